@@ -4,7 +4,7 @@
 //! cargo bench --bench events [-- LISTENERS [SECONDS]]
 //! ```
 //!
-//! A peer takes 100 pins a second, first with nobody at `GET /events`, then with `LISTENERS` (1000) of them over TCP that
+//! A peer takes 100 pins a second, first with no listener at `GET /events`, then with `LISTENERS` (1000) of them over TCP that
 //! read everything. The figures are processor time of the peer's process, in percent of one core; the listeners are in this
 //! one. `IPFS_CLUSTER_SERVICE` names another build of the program to measure in its place.
 

@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn rows_are_joined_by_cid_and_ours_says_what_the_pin_is() {
+    async fn rows_are_joined_by_cid_and_ours_decides_what_the_pin_is() {
         let answers = all(vec![
             list(vec![row(0, 0, "ours"), row(0, 1, "one")]),
             list(vec![row(1, 1, "one"), row(1, 0, "theirs")]),

@@ -22,9 +22,9 @@ pub enum PinsetEvent {
     Reallocated {
         /// The content.
         cid: Cid,
-        /// Whom it was for.
+        /// The peers it was for.
         before: Vec<PeerId>,
-        /// Whom it is for.
+        /// The peers it is for.
         now: Vec<PeerId>,
     },
     /// A CID left the pinset (or one of its adds did: look at the pinset).

@@ -33,7 +33,7 @@ pub(crate) async fn run(make: impl Fn() -> Subject) {
         |subject| Box::pin(a_pin_is_replaced_only_as_it_was_read(subject)),
         |subject| Box::pin(unpinning_what_is_not_there_is_no_error(subject)),
         |subject| Box::pin(events_follow_the_order_of_writes(subject)),
-        |subject| Box::pin(a_pin_that_goes_to_other_peers_is_told_with_both(subject)),
+        |subject| Box::pin(a_pin_that_goes_to_other_peers_is_reported_with_both(subject)),
         |subject| Box::pin(after_stopping_nothing_is_accepted(subject)),
     ];
     for check in checks {
@@ -53,7 +53,7 @@ pub(crate) fn pin(n: u64, name: &str) -> Pin {
     pin
 }
 
-/// The next event, or a failure that says what was missing.
+/// The next event, or a failure that names what was missing.
 pub(crate) async fn next_event(events: &mut mpsc::Receiver<PinsetEvent>, missing: &str) -> PinsetEvent {
     let event = tokio::time::timeout(PATIENCE, events.recv()).await;
     event
@@ -126,7 +126,7 @@ async fn events_follow_the_order_of_writes(mut subject: Subject) {
     );
 }
 
-async fn a_pin_that_goes_to_other_peers_is_told_with_both(mut subject: Subject) {
+async fn a_pin_that_goes_to_other_peers_is_reported_with_both(mut subject: Subject) {
     let peers = [PeerId::random(), PeerId::random()];
     let to = |peer: PeerId, name| Pin { allocations: Some(vec![peer]), ..pin(1, name) };
     for pin in [to(peers[0], "one"), to(peers[0], "renamed"), to(peers[1], "moved")] {

@@ -23,7 +23,7 @@ pub fn export(pinset: &Pinset, mut out: impl Write) -> Result<u64, Error> {
         let reader = reader.spawn_scoped(scope, move || read_pages(pinset, &pages)).map_err(failed)?;
         let mut n_pins = 0;
         let mut text = Vec::new();
-        // ends when the reader does; where this ends first, the reader finds nobody left
+        // ends when the reader does; where this ends first, the reader finds the channel closed
         for pins in read {
             let pins: Vec<Pin> = pins?;
             text.clear();

@@ -64,7 +64,7 @@ impl<R: Read> Import<R> {
                 (Place::Start, b'[') => Place::List { is_new: true },
                 (Place::Item, b',') => Place::List { is_new: false },
                 (Place::Item, b']') => Place::End,
-                // more likely the outcome of a filter gone wrong than a wish to lose all pins
+                // more likely the outcome of a filter gone wrong than a request to lose all pins
                 (Place::List { is_new: true }, b']') => {
                     return Err(self.misplaced("the list has no pins; `state cleanup` is for that"));
                 }
@@ -114,7 +114,7 @@ impl<R: Read> Import<R> {
                 }
                 None if self.is_at_end => return Ok(None),
                 Some(Err(cause)) if self.is_at_end || !cause.is_eof() => {
-                    return Err(self.failed(self.words(&cause)));
+                    return Err(self.failed(self.message(&cause)));
                 }
                 Some(Err(_)) if rest.len() > MAX_PIN_BYTES => {
                     return Err(self.failed(format!("no end within {MAX_PIN_BYTES} bytes")));
@@ -135,9 +135,9 @@ impl<R: Read> Import<R> {
         Ok(())
     }
 
-    /// Why a document is no pin. A bad CID, peer or time says so in the reference's words; what is no JSON, or of
+    /// Why a document is no pin. A bad CID, peer or time gets the reference's message; what is no JSON, or of
     /// another shape, in the decoder's, with its line.
-    fn words(&self, cause: &serde_json::Error) -> String {
+    fn message(&self, cause: &serde_json::Error) -> String {
         let text = cause.to_string();
         let reason = text.rsplit_once(" at line ").map_or(text.as_str(), |(reason, _)| reason);
         if reason == "invalid unicode code point" {
@@ -223,8 +223,8 @@ mod tests {
             assert_eq!(pins.len(), 2, "{bad}");
             let refused = pins[1].as_ref().unwrap_err();
             assert!(matches!(refused, Error::Import { number: 2, .. }), "{bad}: {refused}");
-            let is_words = refused.to_string() == "invalid cid: cid too short";
-            assert!(is_words || refused.to_string().starts_with("json: pin 2: "), "{bad}: {refused}");
+            let is_message = refused.to_string() == "invalid cid: cid too short";
+            assert!(is_message || refused.to_string().starts_with("json: pin 2: "), "{bad}: {refused}");
         }
     }
 

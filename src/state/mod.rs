@@ -1,6 +1,6 @@
 //! The pinset as it stands, read from a [`Reads`](crate::store::Reads); its index, its export and import.
 //!
-//! Rows of [`Table::Values`](crate::store::Table) are pins: the key is spelt as [`crate::wire::key`] says, the value is
+//! Rows of [`Table::Values`](crate::store::Table) are pins: the key is spelt by [`crate::wire::key`], the value is
 //! [`crate::wire::pin_pb`]. The room writes its index alone:
 //! the pins are the consensus's.
 //!

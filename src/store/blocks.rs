@@ -41,7 +41,7 @@ pub fn get<'v>(view: &'v dyn KvRead, key: &[u8]) -> Result<Option<Block<'v>>, Er
     }
 }
 
-/// Whether the row of a block says that the CRDT has merged it.
+/// Whether the row of a block records that the CRDT has merged it.
 pub fn is_processed(row: &[u8]) -> bool {
     row.first().is_some_and(|flags| flags & PROCESSED != 0)
 }

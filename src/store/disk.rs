@@ -125,7 +125,7 @@ impl Db {
         built
     }
 
-    /// Gives this handle up and waits until nobody else has one, so that the folder can be opened again or moved. False
+    /// Gives this handle up and waits until all others are dropped, so that the folder can be opened again or moved. False
     /// where another handle is left after `limit`. Blocks.
     pub fn close(self, limit: Duration) -> bool {
         let closing = heed::env_closing_event(self.folder());
@@ -218,7 +218,7 @@ fn open_env(
         options.max_dbs(MAX_TABLES).max_readers(MAX_READERS);
         options.map_size(usize::try_from(size).unwrap_or(usize::MAX / 2));
         if is_filling {
-            // SAFETY: it weakens durability alone, and what is being filled is nobody's until it has been synced
+            // SAFETY: it weakens durability alone, and what is being filled is not used until it has been synced
             unsafe { options.flags(EnvFlags::NO_SYNC) };
         }
         // SAFETY: the folder is this peer's own, locked by `cluster.lock`; no flag that weakens LMDB's locks is set
@@ -291,7 +291,7 @@ impl Inner {
     fn error(&self, cause: heed::Error) -> Error {
         match cause {
             heed::Error::Mdb(heed::MdbError::MapFull) => Error::Full { map_size_bytes: self.map_size_bytes },
-            // LMDB's word for a write that was cut short
+            // LMDB's error for a write that was cut short
             heed::Error::Io(cause) if cause.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) => {
                 Error::DiskFull(format!("{cause}; the disk may be full"))
             }

@@ -49,7 +49,7 @@ pub enum Error {
     Unsuitable {
         /// The folder.
         folder: PathBuf,
-        /// What the system said.
+        /// The system's error.
         message: String,
         /// Its name, in brackets, where it is known.
         file_system: String,
@@ -61,7 +61,7 @@ pub enum Error {
     Format {
         /// The folder.
         folder: PathBuf,
-        /// The format it says it has; empty when it says none.
+        /// The format that it records; empty when it records none.
         found: String,
     },
     /// The folder holds the log of an original peer in raft mode.

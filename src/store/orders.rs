@@ -81,7 +81,7 @@ pub fn remove_drain(transaction: &mut dyn KvWrite, peer: &PeerId) -> Result<(), 
     transaction.delete(Table::Meta, &drain_key(peer)).map(drop)
 }
 
-/// The peers for whose drain pins may have copies that nobody needs any more.
+/// The peers for whose drain pins may have surplus copies.
 pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
     let mut peers = Vec::new();
     view.scan(Table::Meta, SURPLUS, None, &mut |key, _| {
@@ -213,7 +213,7 @@ fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
     let (from, to) = ids.split_at_checked(usize::from(*length))?;
     let (to, max) = match PeerId::from_bytes(to) {
         Ok(to) => (to, None),
-        // an id says itself how long it is
+        // an id contains its own length
         Err(_) => {
             let (to, max) = to.split_last_chunk::<8>()?;
             (PeerId::from_bytes(to).ok()?, Some(i64::from_be_bytes(*max)))

@@ -1,7 +1,7 @@
 //! What the daemon beside this peer is still to be brought in line with: one row for each such key of the pinset.
 //!
 //! The consensus notes a key in the transaction that changes it, so a peer that is killed before its tracker knew of
-//! the change finds it here. Whether to pin or to unpin the pinset says. The row goes when the daemon has confirmed.
+//! the change finds it here. The pinset decides whether to pin or to unpin. The row goes when the daemon has confirmed.
 //!
 //! A row is the number of the transaction that noted the key; after a failure what there is to know of that follows.
 
@@ -35,7 +35,7 @@ pub struct Failure {
     pub is_damaged: bool,
     /// How many there were.
     pub n_attempts: u64,
-    /// How many of the last failures in a row say something about the pin.
+    /// How many of the last failures in a row are due to the pin.
     pub n_failures: u64,
     /// When the first of them was, in nanoseconds since 1970.
     pub since: i64,

@@ -23,7 +23,7 @@ use futures::stream::{BoxStream, ReadyChunks};
 use tokio::time::Instant;
 
 use super::Shared;
-use super::held::Held;
+use super::fingerprints::Fingerprints;
 use super::status::LISTED_TYPES;
 use crate::{ipfs, state};
 
@@ -48,7 +48,7 @@ pub(super) struct Beside {
     listed: Option<ReadyChunks<BoxStream<'static, Item>>>,
     /// `None` after its end.
     pages: Option<BoxStream<'static, Result<Vec<Pin>, state::Error>>>,
-    held: Held,
+    held: Fingerprints,
     /// Most that `held` has had.
     n_held_max: usize,
     waiting: HashSet<Cid>,
@@ -83,7 +83,7 @@ impl Beside {
         Self {
             listed: Some(shared.ipfs.pin_ls(LISTED_TYPES).ready_chunks(N_PER_PAGE)),
             pages: Some(shared.pinset.pages()),
-            held: Held::with_room(n_held),
+            held: Fingerprints::with_room(n_held),
             n_held_max: 0,
             waiting: HashSet::new(),
             found: Vec::new(),
@@ -114,7 +114,7 @@ impl Beside {
 
     /// The daemon lists no more, and what it has listed does not count.
     pub(super) fn forget_daemon(&mut self) {
-        (self.listed, self.held) = (None, Held::default());
+        (self.listed, self.held) = (None, Fingerprints::default());
     }
 
     /// Reads on in one of the lists.

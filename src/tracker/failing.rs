@@ -20,7 +20,7 @@ const N_PER_PAGE: usize = 256;
 /// for the first time. [`Tracker::failures_after`] is the same as a stream that waits for the next failure. What has
 /// been done in the end is no longer there: ask [`Tracker::failure_of`] before acting on an item that is not fresh.
 /// `since` and `n_failures` distinguish a passing fault from a lasting one, and `could_move` whether another peer could help:
-/// the pin is not one of every peer's, so it may be allocated elsewhere. `cause` says whether that is worth it, since
+/// the pin is not one of every peer's, so it may be allocated elsewhere. `cause` shows whether that is worth it, since
 /// what no peer serves ([`Cause::Stalled`]) is had elsewhere only by peers that hold it already. Marks end with the
 /// process; the failures themselves survive a restart.
 #[derive(Debug, Clone, PartialEq, Eq)]

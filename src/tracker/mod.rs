@@ -8,8 +8,8 @@
 //!   status / status_all / recover ◄── pinset ── pin/ls of the daemon
 //! ```
 //!
-//! The consensus notes on disk which keys of the pinset it changes, in the same transaction, and an event says that
-//! there is something to look at. What is to be done with a CID the pinset says at that moment. The row goes when the
+//! The consensus notes on disk which keys of the pinset it changes, in the same transaction, and an event signals that
+//! there is something to look at. The pinset at that moment decides what is done with a CID. The row goes when the
 //! daemon has confirmed, so a restart goes on where the peer was, failures included.
 //!
 //! The table ([`ops`]) is pure and holds what is under way or failed, nothing else; the status of what is neither comes from the
@@ -20,7 +20,7 @@
 //! Pins for other peers stay on disk where they come in great number ([`remotes`]), and all pins where memory is limited
 //! ([`put_off`]).
 //!
-//! What failed is tried again by itself ([`retry`]), and pins that nobody has leave their worker to others ([`queue`]).
+//! What failed is tried again by itself ([`retry`]), and pins without a provider leave their worker to others ([`queue`]).
 //!
 //! Absences: no room above is called from here; no clock is read in [`ops`]; nothing is collected but fingerprints while a
 //! list is made ([`beside`]).
@@ -29,7 +29,7 @@ mod activity;
 mod audit;
 mod beside;
 mod failing;
-mod held;
+mod fingerprints;
 mod index;
 mod journal;
 mod operation;
@@ -142,7 +142,7 @@ struct Shared {
     kv: Arc<dyn Kv>,
     journal: Arc<Journal>,
     ipfs_id: IpfsIdOf,
-    /// Taken from a look at the pinset until the table knows what it said, so that of two looks the later one counts.
+    /// Taken from a look at the pinset until the table has the result, so that of two looks the later one counts.
     /// Held for a few reads; never over an await. Before `state`.
     looking: Mutex<()>,
     /// Taken by every call, for a few lookups; never held over an await.
@@ -342,7 +342,7 @@ impl Shared {
         }
     }
 
-    /// Does what the disk says is left to do about a CID, if anything is. A pin `written` lately stands for that of the
+    /// Does what is pending on disk about a CID, if anything is. A pin `written` lately stands for that of the
     /// pinset where both are the same.
     fn sync(&self, cid: &Cid, written: Option<Pin>) {
         let _turn = self.looking();

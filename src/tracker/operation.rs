@@ -53,7 +53,7 @@ pub(super) struct Trouble {
     pub(super) number: u64,
     /// What the last one was.
     pub(super) cause: Cause,
-    /// Failures in a row that say something about the pin: those of a daemon that was not there do not count.
+    /// Failures in a row that are due to the pin: those of a daemon that was not there do not count.
     pub(super) n_failures: u64,
     /// When the first of them was.
     pub(super) since: Time,
@@ -65,7 +65,7 @@ pub(super) struct Trouble {
     pub(super) reason: String,
 }
 
-/// What the disk says of an operation that failed.
+/// The stored state of an operation that failed.
 #[derive(Debug)]
 pub(super) struct Resumed {
     /// The number of its row.
@@ -145,7 +145,7 @@ impl Operation {
 }
 
 impl Resumed {
-    /// What the disk says of an earlier run.
+    /// The stored state of an earlier run.
     pub(super) fn new(noted_by: u64, failure: pending::Failure) -> Self {
         let time = |nanos| Time::from_unix_nanos(nanos).local();
         let trouble = Trouble {

@@ -1,7 +1,7 @@
 //! The table of operations: what this peer is doing or failed to do, one entry per CID at most.
 //!
 //! Pure: time and chance are arguments, nothing waits here and nothing calls the daemon. A method changes the table
-//! and says what its caller has to do: abort a request ([`Change::aborted`]), run a job ([`Ops::take`]).
+//! and returns what its caller has to do: abort a request ([`Change::aborted`]), run a job ([`Ops::take`]).
 //!
 //! ```text
 //!   pin ───► new │ old │ retries │ hopeless ─► pin workers ─┐            ┌─► done: the entry goes
@@ -12,7 +12,7 @@
 //! Invariants: an operation that waits is in exactly one line; one that runs or failed is in none; a finished one
 //! is in no table, so of what is not here only the pinset and the daemon know the status.
 
-mod figures;
+mod counts;
 #[cfg(test)]
 mod tests;
 
@@ -162,7 +162,7 @@ impl Ops {
         }
     }
 
-    /// The daemon shall pin, unpin, or unpin because others pin. `noted_by` names the row that says so on disk, where
+    /// The daemon shall pin, unpin, or unpin because others pin. `noted_by` names the row that records it on disk, where
     /// there is one.
     pub(super) fn add(&mut self, kind: Kind, pin: Arc<Pin>, noted_by: Option<u64>, now: Time) -> Change {
         let cid = pin.cid;

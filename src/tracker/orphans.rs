@@ -63,7 +63,7 @@ impl Shared {
         let key = key::of_cid(cid);
         let former = kv::read(&*self.kv, |view| {
             let value = former::get(view, key.as_bytes())?;
-            // one that cannot be read says nothing of who pinned it
+            // one that cannot be read does not show who pinned it
             Ok::<_, crate::store::Error>(value.and_then(|value| pin_pb::decode_as(*cid, value).ok()))
         });
         let former = former.map_err(crate::state::Error::from)?.filter(|pin| !pin.is_remote(&self.peer));

@@ -4,7 +4,7 @@
 //! often to hope for much. [`TURNS`] gives each its share of what the workers take; a line that is empty leaves its
 //! turn to the others.
 //!
-//! The pins that can be had may stand behind thousands that nobody has. So a line is served from its old end until a
+//! The pins that can be had may stand behind thousands without a provider. So a line is served from its old end until a
 //! pin from there has made room without a block, then from its new end until that happens there.
 
 use std::collections::BTreeMap;
@@ -88,7 +88,7 @@ impl Queue {
         &mut self.lines[line as usize]
     }
 
-    /// A place at the end of a line that nobody has taken.
+    /// A free place at the end of a line.
     pub(super) fn place(&mut self, line: Line) -> Place {
         self.n_places += 1;
         Place { line, number: self.n_places, is_from_new_end: false }

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};
 
 use super::Shared;
-use super::held::Held;
+use super::fingerprints::Fingerprints;
 use super::status::{LISTED_TYPES, Listing};
 use crate::ipfs;
 use crate::store;
@@ -76,8 +76,8 @@ impl Shared {
         drop(listing);
     }
 
-    async fn list_held(&self) -> Result<Held, ipfs::Error> {
-        let mut held = Held::default();
+    async fn list_held(&self) -> Result<Fingerprints, ipfs::Error> {
+        let mut held = Fingerprints::default();
         let mut listed = self.ipfs.pin_ls(LISTED_TYPES);
         while let Some(item) = listed.next().await {
             let (cid, status) = item?;
@@ -88,7 +88,11 @@ impl Shared {
 
     /// Settles what the daemon does not hold, and enters the rest as far as there is room. The key to go on after; `None`
     /// at the end.
-    fn work_off_page(&self, after: Option<&[u8]>, held: &Held) -> Result<Option<Vec<u8>>, store::Error> {
+    fn work_off_page(
+        &self,
+        after: Option<&[u8]>,
+        held: &Fingerprints,
+    ) -> Result<Option<Vec<u8>>, store::Error> {
         let (rows, last) = self.journal.rows(after, ROWS_PER_PAGE)?;
         let (mut settled, mut stopped_at, mut before) = (Vec::new(), None, after.map(<[u8]>::to_vec));
         for (key, cid, row) in rows {

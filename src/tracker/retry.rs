@@ -1,4 +1,4 @@
-//! When a failed operation is tried again, and the sentence that says so.
+//! When a failed operation is tried again, and the message that reports it.
 
 use cluster_compat::go::time::{Duration, Time};
 
@@ -17,11 +17,11 @@ pub enum Cause {
     Stalled,
     /// The daemon has not answered in time.
     Unanswered,
-    /// It says nothing about the pin: the daemon could not be reached, or the queue was full.
+    /// It is not due to the pin: the daemon could not be reached, or the queue was full.
     NotTried,
     /// The configuration forbids it: another attempt ends the same.
     Forbidden,
-    /// The daemon refused, in words of its own.
+    /// The daemon refused, with a message of its own.
     Refused,
     /// The daemon had lost blocks of the pin.
     Damaged,
@@ -36,7 +36,7 @@ impl Cause {
         self as u8
     }
 
-    /// What a number on disk stands for. One of a later build is taken for a refusal, which says the least.
+    /// What a number on disk stands for. One of a later build is taken for a refusal, the most general cause.
     pub(super) fn of_number(number: u8) -> Self {
         Self::ALL.get(usize::from(number)).copied().unwrap_or(Self::Refused)
     }
@@ -88,7 +88,7 @@ impl Retry {
         Some(now.add(Duration(half + (half as f64 * chance) as i64)))
     }
 
-    /// Why an attempt failed. The daemon's own words stay as they are.
+    /// Why an attempt failed. The daemon's own message stays as it is.
     pub(super) fn reason(&self, failure: Failure, n_attempts: u64, next_at: Option<Time>) -> String {
         let what = match failure.cause {
             Cause::Stalled => format!("no peer has served a block for {}", span(self.pin_timeout)),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_pin_is_told_in_a_sentence_and_the_daemons_words_are_kept() {
+    fn a_stalled_pin_is_reported_in_a_sentence_and_the_daemons_message_is_kept() {
         let failure = |cause| Failure { cause, text: "context canceled".into() };
         let next_at = Some(NOW.add(Duration::from_mins(1)));
         assert_eq!(

@@ -1,4 +1,4 @@
-//! The paced check of what the daemon says it holds: block by block, one pin after another.
+//! The paced check of what the daemon lists as pinned: block by block, one pin after another.
 //!
 //! The pins are taken in the order of the pinset. How far a round is stands on disk, so that a peer that restarts often
 //! gets to the last pin too.

@@ -158,16 +158,19 @@ fn a_full_disk_ends_an_import_and_an_export_with_one_clear_line_and_changes_noth
     let file = folder.file(&many);
     let refused = on_a_small_disk(&folder, &["state", "import", "-f", file.to_str().unwrap()]);
     assert_eq!(refused.status.code(), Some(1));
-    let words = String::from_utf8(refused.stderr).unwrap();
-    assert!(words.contains("error importing state: ") && words.contains("the disk may be full"), "{words}");
+    let message = String::from_utf8(refused.stderr).unwrap();
+    assert!(
+        message.contains("error importing state: ") && message.contains("the disk may be full"),
+        "{message}"
+    );
     assert_eq!(folder.state(), before);
     assert!(!folder.next().exists());
     folder.import(&many);
     let out = folder.0.path().join("out.json");
     let refused = on_a_small_disk(&folder, &["state", "export", "-f", out.to_str().unwrap()]);
     assert_eq!(refused.status.code(), Some(1));
-    let words = String::from_utf8(refused.stderr).unwrap();
-    assert!(words.contains("error exporting state: ") && words.contains("File too large"), "{words}");
+    let message = String::from_utf8(refused.stderr).unwrap();
+    assert!(message.contains("error exporting state: ") && message.contains("File too large"), "{message}");
 }
 
 #[test]

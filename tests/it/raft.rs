@@ -177,7 +177,7 @@ async fn writes_go_on_within_two_election_timeouts_of_the_leaders_death() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_a_write_fails_in_time_and_the_log_says_so_once() {
+async fn without_a_majority_a_write_fails_in_time_and_is_logged_once() {
     let mut three = three().await;
     let leader = three.settled().await;
     assert_eq!(three.peers[leader].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);

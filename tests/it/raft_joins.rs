@@ -61,7 +61,7 @@ async fn a_cluster_starts_again_with_the_lines_it_was_joined_with() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_was_removed_while_it_was_away_says_so_and_joins_again() {
+async fn a_member_that_was_removed_while_it_was_away_logs_it_and_joins_again() {
     let mut three = joined().await;
     assert_eq!(three.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
     let knows_first = async || {
@@ -74,8 +74,8 @@ async fn a_member_that_was_removed_while_it_was_away_says_so_and_joins_again() {
     assert_eq!(removed.status, 204, "{}", removed.text());
     three.peers[2].spawn(&[]);
     assert_eq!(three.peers[2].ended().await.code(), Some(1), "{}", three.peers[2].log());
-    let said = three.peers[2].logged("was removed from its cluster while it was away");
-    assert_eq!(said.len(), 1, "{}", three.peers[2].log());
+    let lines = three.peers[2].logged("was removed from its cluster while it was away");
+    assert_eq!(lines.len(), 1, "{}", three.peers[2].log());
     let addr = three.peers[0].addr();
     three.peers[2].spawn(&["--bootstrap", &addr]);
     three.settled().await;

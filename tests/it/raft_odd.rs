@@ -61,7 +61,7 @@ async fn a_member_that_lost_its_folder_or_runs_twice_gets_no_vote() {
         !three.peers[0].logged("its raft folder is another one").is_empty()
             || !three.peers[1].logged("its raft folder is another one").is_empty()
     };
-    eventually("the others say why they refuse it", logged).await.unwrap_or_else(|missing| {
+    eventually("the others log why they refuse it", logged).await.unwrap_or_else(|missing| {
         panic!("{missing}\n{}\n---\n{}", three.peers[0].log(), three.peers[2].log())
     });
     assert_eq!(three.peers[0].rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
@@ -132,17 +132,17 @@ async fn a_peer_with_another_secret_does_not_join() {
     first.start().await;
     eventually("it leads", async || health(&first).await["state"] == "leader").await.unwrap();
     let (_, addr) = first.id_and_addr().await;
-    let mut stranger = Peer::init_raft(&daemon, OTHER_SECRET, |_| {});
-    stranger.spawn(&["--bootstrap", &addr]);
-    assert_eq!(stranger.ended().await.code(), Some(1), "{}", stranger.log());
-    assert!(!stranger.log().contains("panicked"), "{}", stranger.log());
+    let mut outsider = Peer::init_raft(&daemon, OTHER_SECRET, |_| {});
+    outsider.spawn(&["--bootstrap", &addr]);
+    assert_eq!(outsider.ended().await.code(), Some(1), "{}", outsider.log());
+    assert!(!outsider.log().contains("panicked"), "{}", outsider.log());
     let health = health(&first).await;
     assert_eq!(health["members"].as_array().unwrap().len(), 1, "{health}");
     assert_eq!(health["leader"], first.id());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_database_is_said_in_one_line() {
+async fn a_damaged_database_is_reported_in_one_line() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init_raft(&daemon, SECRET, |_| {});
     peer.start().await;
@@ -175,7 +175,7 @@ async fn a_damaged_database_is_said_in_one_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_waits_for_nobody_ends_with_advice() {
+async fn a_member_that_waits_in_vain_ends_with_advice() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init_raft(&daemon, SECRET, |config| {
         let elsewhere = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
@@ -246,8 +246,8 @@ async fn a_leader_on_a_full_disk_is_replaced_and_takes_part_again_once_there_is_
     let log = || three.peers[full].log();
     assert!(acknowledged.len() > 150, "{} are acknowledged\n{}", acknowledged.len(), log());
     let complaints = errors(&three.peers[full]);
-    let is_told = complaints.iter().all(|line| line.contains("takes no part"));
-    assert!(is_told && (1..4).contains(&complaints.len()), "{complaints:?}");
+    let is_explained = complaints.iter().all(|line| line.contains("takes no part"));
+    assert!(is_explained && (1..4).contains(&complaints.len()), "{complaints:?}");
 
     limit_files(&three.peers[full], None);
     let has_all = async || acknowledged.is_subset(&listed(&three.peers[full]).await);

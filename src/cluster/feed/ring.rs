@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_grow_whatever_the_clock_says_and_readers_go_on_after_theirs() {
+    fn ids_grow_whatever_the_clock_shows_and_readers_go_on_after_theirs() {
         let mut ring = ring(0, 100);
         assert!(matches!(ring.find(100), Found::Nothing));
         add(&mut ring, 3, 200);

@@ -60,7 +60,7 @@ async fn readers_get_every_event_in_order_and_go_on_after_a_break() {
     assert_eq!(read_to(&mut reader, "599").await.0, names(0..600));
     let middle = {
         let mut reader = feed.follow(Some(0)).await;
-        assert!(reader.is_gone, "nobody knows what came before the log");
+        assert!(reader.is_gone, "what came before the log is unknown");
         record(&feed, 600..601);
         read_to(&mut reader, "600").await.1
     };
@@ -74,7 +74,7 @@ async fn readers_get_every_event_in_order_and_go_on_after_a_break() {
 }
 
 #[tokio::test]
-async fn what_memory_has_no_more_comes_from_disk_and_what_nothing_has_is_told() {
+async fn what_memory_has_no_more_comes_from_disk_and_what_nothing_has_is_reported() {
     let tasks = Tasks::new();
     let limits = Limits { memory: 8000, disk: 200_000, write_every: Duration::ZERO };
     let feed = Feed::start_with(Arc::new(Mem::new()), &tasks, limits);

@@ -63,7 +63,7 @@ impl Announcer {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                // what comes while an announcement is due is part of it, and wakes nobody
+                // what comes while an announcement is due is part of it, and wakes no task
                 changed = self.n_made.changed(), if plan.changed_at.is_none() => match changed {
                     Ok(()) => plan.announce_soon(Instant::now()),
                     Err(_) => break,
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn many_writes_are_coalesced_and_the_last_heads_told_again() {
+    fn many_writes_are_coalesced_and_the_last_heads_announced_again() {
         let mut lab = lab(vec![]);
         let mut announced = Vec::new();
         for ms in 0..1000 {
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_that_others_announce_are_not_told_again() {
+    fn heads_that_others_announce_are_not_announced_again() {
         let mut lab = lab(vec![head(1)]);
         lab.plan.announce_soon(lab.started);
         assert_eq!(lab.next().0, Duration::ZERO);

@@ -57,9 +57,9 @@ pub(super) struct Company {
 struct Seen {
     /// Since when there are none but peers of ours.
     ours_since: Option<Instant>,
-    /// Connected peers that did not say that they speak our protocol.
+    /// Connected peers that did not announce our protocol.
     silent: Vec<PeerId>,
-    /// Whom the history was last said to wait for.
+    /// The peers last logged as holding up compaction.
     logged: Option<PeerId>,
 }
 
@@ -85,7 +85,7 @@ impl Company {
         let live: Vec<PeerId> = (self.members)().into_iter().filter(|peer| *peer != self.me).collect();
         let (ours, others): (Vec<_>, Vec<_>) =
             live.iter().copied().partition(|peer| self.network.speaks(peer, PROTOCOL));
-        // what it speaks a peer says a moment after it has connected
+        // a peer announces its protocols a moment after it has connected
         let connected = self.network.connected_peers();
         let silent: Vec<_> = others.iter().copied().filter(|peer| connected.contains(peer)).collect();
         let originals = silent.iter().copied().filter(|peer| seen.silent.contains(peer)).collect::<Vec<_>>();

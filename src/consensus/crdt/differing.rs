@@ -1,4 +1,4 @@
-//! On which keys another peer's set differs from the one here: digests of ranges say where to look, and the rows of those
+//! On which keys another peer's set differs from the one here: digests of ranges show where to look, and the rows of those
 //! ranges are compared.
 
 use std::collections::BTreeMap;

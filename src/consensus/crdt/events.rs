@@ -49,7 +49,7 @@ mod tests {
     use crate::consensus::suite::{cid, pin};
 
     #[test]
-    fn the_tracker_hears_of_the_cid_in_the_key() {
+    fn the_tracker_gets_the_cid_in_the_key() {
         let value = pin_pb::encode(&pin(2, "odd"));
         let change = Change::Put { key: key::of_cid(&cid(1)), value, before: None };
         assert!(matches!(to_event(change, true), Some(PinsetEvent::Pinned(pin)) if pin.cid == cid(1)));

@@ -3,7 +3,7 @@
 //! ```text
 //!   worker ──want──▶ queue ──▶ a peer of ours that may have it: the node, and a stream of what lies beneath
 //!     ▲  ▲                └──▶ anyone: one block over bitswap
-//!     │  └──arrival── the node, or that nobody has it
+//!     │  └──arrival── the node, or that no peer has it
 //!     └──taken────── ahead: what came beneath it, before it was requested
 //! ```
 //!
@@ -11,7 +11,7 @@
 //! the next ones unrequested, in one stream. What is requested while such a stream runs is given a moment to come with it.
 //!
 //! Invariants: asking never waits; a node is fetched once at a time; what came ahead is bounded and checked by hash;
-//! a peer that announces what nobody serves holds up only what it announced itself.
+//! a peer that announces what no peer serves holds up only what it announced itself.
 
 #[cfg(test)]
 mod tests;
@@ -39,7 +39,7 @@ pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 /// Nodes that are fetched at the same time: the branches of the DAG, and heads of several peers.
 const MAX_FETCHES: usize = 256;
 
-/// Those of them for heads that one peer announced, so that one who announces what nobody serves holds up only itself.
+/// Those of them for heads that one peer announced, so that one who announces what no peer serves holds up only itself.
 const MAX_FETCHES_PER_PEER: usize = 16;
 
 /// Bytes of nodes that came before they were requested.
@@ -93,7 +93,7 @@ impl Default for Limits {
 pub(super) enum Arrival {
     /// Its block; the hash is checked.
     Block { cid: Cid, data: Vec<u8> },
-    /// Nobody served it in time.
+    /// No peer served it in time.
     Unavailable(Cid),
 }
 
@@ -370,7 +370,7 @@ impl Fetcher {
     }
 }
 
-/// A stream of nodes under way; when it ends, in whatever manner, nobody waits for it any longer.
+/// A stream of nodes under way; when it ends, in whatever manner, no fetch waits for it any longer.
 struct Streaming<'a> {
     fetcher: &'a Fetcher,
 }

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_put_before_anyone_waited_is_told() {
+    async fn what_was_put_before_anyone_waited_is_reported() {
         let inbox = Inbox::default();
         inbox.put(&[node_cid(b"a")], &[]);
         inbox.filled().await;

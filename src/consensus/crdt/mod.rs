@@ -379,7 +379,7 @@ impl Consensus for Crdt {
         if tokio::time::timeout(STOP_TIMEOUT, stopped.wait_for(|stopped| *stopped)).await.is_err() {
             return Err(Error::Message(format!("the last writes took longer than {STOP_TIMEOUT:?}")));
         }
-        // what nobody else has is gone with this peer until it comes back
+        // what no other peer has is gone with this peer until it comes back
         self.unfetched.wait(self.listeners.clone()).await;
         Ok(())
     }

@@ -16,7 +16,7 @@ use crate::wire::crdt_pb;
 
 /// Replaces the whole pinset. All pins are read, and put in the order of their keys, before anything is written: where
 /// one cannot be read, the old pinset stays. It is written in several transactions, so that memory is bounded; where an
-/// end in between would matter, `kv` is a database that nobody uses yet ([`crate::store::Db::rebuild`]). Of pins of one
+/// end in between would matter, `kv` is a database that is not in use yet ([`crate::store::Db::rebuild`]). Of pins of one
 /// CID the last counts. The DAG starts anew, with nodes as large as batches may be. Returns how many pins were read.
 pub fn import<E: std::fmt::Display>(
     kv: &(impl Kv + ?Sized),
@@ -92,7 +92,7 @@ pub fn info(kv: &(impl Reads + ?Sized)) -> Result<Info, Error> {
     })
 }
 
-/// Draws the DAG for Graphviz, depth first from each head, in the reference's words.
+/// Draws the DAG for Graphviz, depth first from each head, in the reference's format.
 pub fn dot(kv: &(impl Reads + ?Sized), mut out: impl Write) -> Result<(), Error> {
     let heads = info(kv)?.heads;
     let mut text = String::from("digraph CRDTDAG {\nsubgraph heads {\n");

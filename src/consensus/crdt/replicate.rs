@@ -31,11 +31,11 @@ const MAX_HOLDERS: usize = 4096;
 /// Heads of late that are sent to those we fetch from.
 const MAX_RECENT: usize = 128;
 
-/// How long nothing more is logged of a peer that announced what nobody serves.
-const TELL_EVERY: Duration = Duration::from_secs(600);
+/// How long nothing more is logged of a peer that announced what no peer serves.
+const LOG_AGAIN_AFTER: Duration = Duration::from_secs(600);
 
 /// Peers of which that is remembered.
-const MAX_TOLD: usize = 1024;
+const MAX_LOGGED: usize = 1024;
 
 /// A synchronisation that took so long is worth a line in the log.
 const LONG_SYNC: Duration = Duration::from_secs(1);
@@ -50,7 +50,7 @@ pub(super) struct Replication {
     /// Who may have what lies beneath an announced head.
     holders: HashMap<Cid, Vec<PeerId>>,
     holders_order: VecDeque<Cid>,
-    /// When a peer's heads were last said to be served by nobody.
+    /// When a peer's heads were last logged as unavailable.
     logged: HashMap<Option<PeerId>, Instant>,
     /// Nodes merged since the walks were last idle, and since when.
     sync: Option<(usize, Instant)>,
@@ -81,8 +81,8 @@ impl Replication {
     /// Whether a failure of what a peer announced is news.
     fn is_news(&mut self, announced_by: Option<PeerId>) -> bool {
         let now = Instant::now();
-        self.logged.retain(|_, at| now.duration_since(*at) < TELL_EVERY);
-        if self.logged.len() >= MAX_TOLD || self.logged.contains_key(&announced_by) {
+        self.logged.retain(|_, at| now.duration_since(*at) < LOG_AGAIN_AFTER);
+        if self.logged.len() >= MAX_LOGGED || self.logged.contains_key(&announced_by) {
             return false;
         }
         self.logged.insert(announced_by, now);
@@ -232,7 +232,7 @@ impl Worker {
         })
     }
 
-    /// Says what a longer synchronisation has brought, once, when it is through.
+    /// Logs what a longer synchronisation has brought, once, when it is through.
     fn log_sync(&mut self, done: &Done) {
         let (n_merged, since) = self.replication.sync.unwrap_or_else(|| (0, Instant::now()));
         let n_merged = n_merged + done.stored.len();

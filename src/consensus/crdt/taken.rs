@@ -13,7 +13,7 @@ use crate::store::kv;
 /// A set that is being taken.
 pub(super) struct Progress {
     since: Instant,
-    /// No node of others had been merged for a while when it began: perhaps nobody serves them.
+    /// No node of others had been merged for a while when it began: perhaps no peer serves them.
     was_stuck: bool,
     n_changed: usize,
 }

@@ -3,7 +3,7 @@
 //! ```text
 //!   worker ──walking since──▶ taker ──request──▶ a trusted peer of ours
 //!      ▲                        │ ◀──extent, names of nodes, rows──┘
-//!      └──────── parts ─────────┘ (one at a time: the worker says whether to go on)
+//!      └──────── parts ─────────┘ (one at a time: the worker answers whether to go on)
 //! ```
 //!
 //! What is taken lies beneath heads that a trusted peer has announced in a signed message, since only those are walked; the

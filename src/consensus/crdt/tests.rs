@@ -197,7 +197,7 @@ async fn stopping_commits_the_pending_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_batch_queue_refuses_with_the_reference_s_words() {
+async fn a_full_batch_queue_refuses_with_the_references_message() {
     let folder = TempDir::new().unwrap();
     let mut config = batching(1_000_000, GoDuration::from_secs(3600));
     config.batching.max_queue_size = 1;
@@ -211,7 +211,7 @@ async fn a_full_batch_queue_refuses_with_the_reference_s_words() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_peer_refuses_with_the_reference_s_words() {
+async fn a_stopped_peer_refuses_with_the_references_message() {
     let folder = TempDir::new().unwrap();
     let peer = Peer::start(folder.path(), config::Crdt::default());
     peer.crdt.stop().await.unwrap();
@@ -231,21 +231,21 @@ async fn stopping_the_tasks_alone_flushes_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trust_follows_the_configuration_and_what_was_added() {
-    let (friend, stranger) = (PeerId::random(), PeerId::random());
+    let (friend, untrusted) = (PeerId::random(), PeerId::random());
     let folder = TempDir::new().unwrap();
     let config = config::Crdt { trust_all: false, trusted_peers: vec![friend], ..config::Crdt::default() };
     let peer = Peer::start(folder.path(), config);
     assert!(peer.crdt.is_trusted(&friend) && peer.crdt.is_trusted(&peer.crdt.peer));
-    assert!(!peer.crdt.is_trusted(&stranger));
-    peer.crdt.trust(stranger);
-    assert!(peer.crdt.is_trusted(&stranger));
-    peer.crdt.distrust(&stranger);
-    assert!(!peer.crdt.is_trusted(&stranger));
+    assert!(!peer.crdt.is_trusted(&untrusted));
+    peer.crdt.trust(untrusted);
+    assert!(peer.crdt.is_trusted(&untrusted));
+    peer.crdt.distrust(&untrusted);
+    assert!(!peer.crdt.is_trusted(&untrusted));
     assert_eq!(peer.crdt.peers().await.unwrap(), [peer.crdt.peer]);
     peer.stop().await;
 }
 
-/// The child of the test below: writes until it is killed, and says what was acknowledged.
+/// The child of the test below: writes until it is killed, and prints what was acknowledged.
 #[test]
 fn child_that_writes_until_killed() {
     let Ok(folder) = std::env::var("CRDT_CHILD_FOLDER") else { return };

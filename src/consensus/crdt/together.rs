@@ -199,17 +199,17 @@ async fn a_peer_that_was_away_catches_up_and_brings_what_it_wrote_alone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_writes_of_an_untrusted_peer_do_not_count() {
     let first = Member::start(config::Crdt::default(), &[]).await;
-    let stranger = Member::start(config::Crdt::default(), &[&first]).await;
-    let careful = Member::start(trusting(&[first.network.local_peer()]), &[&first, &stranger]).await;
+    let untrusted = Member::start(config::Crdt::default(), &[&first]).await;
+    let careful = Member::start(trusting(&[first.network.local_peer()]), &[&first, &untrusted]).await;
     first.pin(1).await;
-    agree(&[&first, &stranger, &careful]).await;
+    agree(&[&first, &untrusted, &careful]).await;
     let heads = first.peer.crdt.heads();
-    stranger.pin(2).await;
+    untrusted.pin(2).await;
     // the first trusts all, and has the pin; the careful one has not
-    agree(&[&first, &stranger]).await;
+    agree(&[&first, &untrusted]).await;
     assert_eq!(careful.peer.crdt.heads(), heads);
     first.pin(3).await;
     // what a trusted peer builds upon counts
-    agree(&[&first, &stranger, &careful]).await;
+    agree(&[&first, &untrusted, &careful]).await;
     assert!(careful.peer.crdt.pinset().get(&cid(2)).unwrap().is_some());
 }

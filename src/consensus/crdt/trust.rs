@@ -44,7 +44,7 @@ impl Trust {
     }
 
     /// [`Trust::is_trusted`], for the sender of an update. An untrusted peer that writes is named once in the log; one that
-    /// only announces what trusted peers have written, as followers do, is not. `is_known` says whether a node has been
+    /// only announces what trusted peers have written, as followers do, is not. `is_known` returns whether a node has been
     /// taken into the pinset here.
     pub(super) fn accepts_update_of(
         &self,

@@ -1,4 +1,4 @@
-//! Heads made here that nobody has taken in yet: a peer that leaves waits for them to be fetched.
+//! Heads made here that no other peer has taken in yet: a peer that leaves waits for them to be fetched.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tracing::warn;
 /// Longest wait of a leaving peer. Others fetch an announced head within milliseconds, if at all.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The heads made here since the start that nobody else is known to have.
+/// The heads made here since the start that no other peer is known to have.
 pub(super) struct Unfetched {
     heads: watch::Sender<BTreeSet<Cid>>,
 }
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_waits_where_nobody_listens() {
+    async fn a_peer_without_subscribers_does_not_wait() {
         let unfetched = Unfetched::default();
         let head = node_cid(b"a");
         unfetched.on_heads(&[head], &[head]);

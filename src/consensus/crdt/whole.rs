@@ -76,17 +76,17 @@ async fn a_peer_that_was_away_while_the_history_ended_loses_nothing_it_wrote() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_taken_from_a_peer_that_is_not_trusted() {
     let first = Member::start(config::Crdt::default(), &[]).await;
-    let stranger = Member::start(config::Crdt::default(), &[&first]).await;
+    let untrusted = Member::start(config::Crdt::default(), &[&first]).await;
     let trusted = first.network.local_peer();
-    let careful = Member::start(trusting(&[trusted]), &[&first, &stranger]).await;
+    let careful = Member::start(trusting(&[trusted]), &[&first, &untrusted]).await;
     first.pin(1).await;
-    agree(&[&first, &stranger, &careful]).await;
+    agree(&[&first, &untrusted, &careful]).await;
     let (parts, _parts) = mpsc::channel(1);
     let trust = Arc::clone(&careful.peer.crdt.trust);
     let walking = watch::channel(None).1;
     let (db, digests) = (careful.peer.db.clone(), Arc::default());
     let taker = Taker { network: careful.network.clone(), trust, parts, db, digests, walking };
-    assert!(careful.network.connected_peers().contains(&stranger.network.local_peer()));
+    assert!(careful.network.connected_peers().contains(&untrusted.network.local_peer()));
     assert_eq!(taker.givers(), [trusted]);
 }
 

@@ -70,13 +70,13 @@ pub(super) trait Disk: Send + Sync + 'static {
     /// A folder for files that are on their way, which is the member's own.
     fn folder(&self) -> PathBuf;
 
-    /// Runs [`write_group`] for what comes, until nobody can send any more.
+    /// Runs [`write_group`] for what comes, until all senders are dropped.
     fn serve(self: Arc<Self>, writes: mpsc::Receiver<Write>, tasks: &Tasks);
 
     /// Runs a job that blocks: it reads the tables for long, or files.
     fn background(self: Arc<Self>, job: Look);
 
-    /// Whether [`Disk::background`] returns when the job is done, so that the job may wait for nobody.
+    /// Whether [`Disk::background`] returns when the job is done, so that the job must not wait for the caller.
     fn is_inline(&self) -> bool {
         false
     }

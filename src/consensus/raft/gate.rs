@@ -52,7 +52,7 @@ struct Known {
     since: Option<LogId>,
     is_kept: bool,
     /// Another folder that has spoken under this name, which has been logged.
-    stranger: Option<Vec<u8>>,
+    other_folder: Option<Vec<u8>>,
 }
 
 impl Gate {
@@ -125,7 +125,7 @@ impl Gate {
             let kept = kept.map_err(|cause: crate::store::Error| cause.to_string())?;
             let is_kept = kept.is_some();
             let folder = kept.unwrap_or_else(|| greeting.to_vec());
-            known.insert(*peer, Known { folder, since: None, is_kept, stranger: None });
+            known.insert(*peer, Known { folder, since: None, is_kept, other_folder: None });
         }
         let Some(member) = known.get_mut(peer) else { return Ok(()) };
         if member.folder == *greeting {
@@ -136,7 +136,8 @@ impl Gate {
         let named_at = membership.filter(|(first, _)| is_of_this_log(first)).map(|(_, at)| at);
         if named_at.is_some() && named_at >= *named_here && named_at > member.since {
             info!(target: "raft", "{peer} has left the cluster and come back with a new folder");
-            *member = Known { folder: greeting.to_vec(), since: named_at, is_kept: false, stranger: None };
+            *member =
+                Known { folder: greeting.to_vec(), since: named_at, is_kept: false, other_folder: None };
             return Ok(());
         }
         let refusal = format!(
@@ -144,8 +145,8 @@ impl Gate {
              same identity, or the folder was lost; then stop it, remove it with `ipfs-cluster-ctl peers rm {peer}` and \
              start it with --bootstrap"
         );
-        if member.stranger.as_deref() != Some(greeting) {
-            member.stranger = Some(greeting.to_vec());
+        if member.other_folder.as_deref() != Some(greeting) {
+            member.other_folder = Some(greeting.to_vec());
             error!(target: "raft", "{refusal}");
         }
         Err(refusal)
@@ -158,8 +159,8 @@ impl Gate {
     }
 
     /// Whether another folder has spoken under a peer's name.
-    pub(super) fn has_stranger(&self, peer: &PeerId) -> bool {
-        self.lock().folders.get(peer).is_some_and(|known| known.stranger.is_some())
+    pub(super) fn has_other_folder(&self, peer: &PeerId) -> bool {
+        self.lock().folders.get(peer).is_some_and(|known| known.other_folder.is_some())
     }
 
     /// The next peer of that name is welcome.

@@ -38,7 +38,7 @@ pub(super) async fn of(local: &Local, courier: &Courier, ask_leader: bool) -> Ra
     let mut members: Vec<RaftMember> = members.collect();
     members.sort_by_cached_key(|member| member.peer.to_string());
     let state = match metrics.state {
-        // one that a majority does not answer leads nobody
+        // one that a majority does not answer is no leader
         ServerState::Leader if leader != Some(local.peer) => "candidate",
         ServerState::Leader => "leader",
         ServerState::Candidate => "candidate",

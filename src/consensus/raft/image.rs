@@ -63,13 +63,13 @@ pub(super) struct Image {
 enum Source {
     /// Only the extent is of interest.
     Nothing,
-    /// A reader holds a transaction open and waits for a word.
+    /// A reader holds a transaction open and waits for a signal.
     Held(Held),
     /// Sorted rows.
     File(PassingFile),
 }
 
-/// A file that goes when nobody needs it any more.
+/// A file that is removed when it is dropped.
 pub(super) struct PassingFile(PathBuf);
 
 impl Drop for PassingFile {
@@ -80,7 +80,7 @@ impl Drop for PassingFile {
 }
 
 impl PassingFile {
-    /// A name that nobody uses.
+    /// An unused name.
     pub(super) fn new(folder: &Path) -> Self {
         Self(folder.join(format!("{PASSING}{:016x}", u64::from_be_bytes(chance::bytes()))))
     }
@@ -200,7 +200,7 @@ pub(super) fn settle(file: &PassingFile, folder: &Path) -> Result<(), Error> {
     settled.map_err(|cause| Error::Message(format!("keeping {}: {cause}", target.display())))
 }
 
-/// Removes what is left of snapshots that nobody needs any more.
+/// Removes what is left of snapshots that are no longer needed.
 pub(super) fn sweep(folder: &Path, is_installing: bool) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name();

@@ -152,7 +152,7 @@ struct Link {
 }
 
 impl Link {
-    /// Serves requests until nobody can send any.
+    /// Serves requests until all senders are dropped.
     async fn run(mut self) {
         while let Some(first) = self.requests.recv().await {
             let reason = match self.open().await {

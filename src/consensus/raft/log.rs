@@ -28,7 +28,7 @@ pub(super) struct Log {
     pub(super) covered: watch::Receiver<u64>,
 }
 
-/// A failure to read, in openraft's words for it.
+/// A failure to read, as openraft's error.
 pub(super) fn unreadable(cause: impl std::fmt::Display) -> StorageError<Member> {
     StorageIOError::read(AnyError::error(cause)).into()
 }

@@ -1,4 +1,4 @@
-//! This member: its engine, whom it follows, and what it answers the others.
+//! This member: its engine, its leader, and what it answers the others.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -369,11 +369,11 @@ impl Local {
         changed.map_or_else(|refusal| refusal, |()| Reply::Done)
     }
 
-    /// Whether a member that asks to join speaks from a folder that is not the one it is known by. What it says in a stream
+    /// Whether a member that asks to join speaks from a folder that is not the one it is known by. Its greeting on a stream
     /// shows it, and one that was open before it started anew has to fail first.
     async fn has_lost_its_state(&self, member: &Member) -> bool {
         let asked = async {
-            while !self.gate.has_stranger(&member.0) {
+            while !self.gate.has_other_folder(&member.0) {
                 let probe = Request::Probe { last: None };
                 match ask(&*self.transport, member.0, probe, self.heartbeat_timeout).await {
                     Ok(_) => return false,

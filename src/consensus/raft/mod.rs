@@ -226,7 +226,7 @@ impl Raft {
         }
     }
 
-    /// There is a leader, this peer has a say, and its readers see what was agreed on when it began to.
+    /// There is a leader, this peer is a voter, and its readers see what was agreed on when it began to.
     async fn join(&self) {
         loop {
             let metrics = self.local.metrics();

@@ -6,7 +6,7 @@
 //!   log_pin ─┘
 //! ```
 //!
-//! Where a leader is lost in the middle, nobody knows what became of the batch. It is proposed again under the same id,
+//! Where a leader is lost in the middle, it is unknown what became of the batch. It is proposed again under the same id,
 //! and takes effect once ([`super::machine`]).
 
 use std::sync::Arc;
@@ -35,7 +35,7 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 const MAX_BATCHES: usize = 3;
 
 /// How long a batch waits for the one before it to be agreed on. What comes meanwhile joins it: a few large batches cost fewer
-/// syncs of all disks than many small ones. A slow line or a lost leader holds up nobody for longer.
+/// syncs of all disks than many small ones. A slow line or a lost leader holds up no write for longer.
 const MAX_GATHERING: Duration = Duration::from_millis(50);
 
 /// The longest part of the last batch's time that the next one waits for as many writes as that had: its authors come again all
@@ -188,7 +188,7 @@ impl Courier {
         matches!(tokio::time::timeout(self.local.heartbeat_timeout, seen).await, Ok(Ok(_)))
     }
 
-    /// Asks the leader; again where it was lost or refuses, as often as is configured. One that says it leads no more has
+    /// Asks the leader; again where it was lost or refuses, as often as is configured. One that replies that it leads no more has
     /// tried nothing, and does not count.
     pub(super) async fn deliver(&self, request: Request) -> Result<Reply, String> {
         let began = Instant::now();

@@ -13,7 +13,7 @@ use crate::wire::raft::{
     decode_vote, encode_entry, encode_log_id, encode_membership, encode_vote,
 };
 
-/// Whom this member follows.
+/// The term, and the leader or candidate that this member voted for.
 const VOTE: &[u8] = b"vote";
 /// The last entry of the log.
 const LAST: &[u8] = b"last";

@@ -18,17 +18,17 @@ use crate::wire::raft::{SnapshotHead, StoredMembership};
 
 const MAP: u64 = 1 << 30;
 
-/// There is nobody else.
-struct Nobody;
+/// There are no other members.
+struct NoMembers;
 
 #[async_trait]
-impl Transport for Nobody {
+impl Transport for NoMembers {
     fn send(&self, _: PeerId, _: Request) -> oneshot::Receiver<Answer> {
         oneshot::channel().1
     }
 
     async fn send_snapshot(&self, _: PeerId, _: SnapshotHead, _: PassingFile) -> Answer {
-        Err("there is nobody".into())
+        Err("there are no other members".into())
     }
 }
 
@@ -62,7 +62,7 @@ impl Alone {
             disk,
             writes,
             gate,
-            transport: Arc::new(Nobody),
+            transport: Arc::new(NoMembers),
             is_staging: false,
             events: events_tx,
             tasks: tasks.clone(),
@@ -128,7 +128,7 @@ async fn gate(peer: PeerId, tasks: &Tasks, known: Option<(u8, u64)>, members: &[
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_came_back_is_welcome_where_nobody_knows_that_it_left() {
+async fn a_member_that_came_back_is_welcome_where_no_member_knows_that_it_left() {
     let tasks = Tasks::new();
     let (away, back) = (PeerId::random(), PeerId::random());
     let both = [away, back];

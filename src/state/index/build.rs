@@ -3,7 +3,7 @@
 //! One snapshot is read; its rows are sorted outside the database and written in order, so that each page is written once.
 //! What changes meanwhile is logged with the pin as the snapshot has it, and brought in line at the end.
 //!
-//! A build that is interrupted leaves rows that nobody reads, the last of them in [`WRITTEN`], and changes go on to be logged.
+//! A build that is interrupted leaves rows that no query reads, the last of them in [`WRITTEN`], and changes go on to be logged.
 //! So the next one sees the same snapshot: the pinset with the logged pins in the place of the present ones. It sorts that
 //! again and goes on behind the last row.
 
@@ -21,7 +21,7 @@ use super::{LOGGED, PHASE, Phase, apply, clear, decode_logged, phase, put_count,
 use crate::store::{self, Db, Kv, KvRead, KvWrite, Table, kv};
 use crate::task::Tasks;
 
-/// The row of [`Table::IndexState`] that says which row was written last; [`ALL`] after the last one.
+/// The row of [`Table::IndexState`] that records which row was written last; [`ALL`] after the last one.
 const WRITTEN: &[u8] = b"written";
 
 /// Behind every row.

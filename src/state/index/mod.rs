@@ -7,8 +7,8 @@
 //!   find ◄── rows in order ◄── pins
 //! ```
 //!
-//! - The transaction that changes a pin changes its rows, so the index says what the pinset says, at any moment.
-//! - A row says where to look: each pin is read and compared before it is an answer.
+//! - The transaction that changes a pin changes its rows, so the index matches the pinset, at any moment.
+//! - A row is a hint: each pin is read and compared before it is an answer.
 //! - A database without an index is whole: builds that know none open it, and the next one that does builds it again
 //!   ([`Table::IndexState`] notes the transaction it is valid for).
 
@@ -23,13 +23,13 @@ pub use self::build::{Build, ValueOf, start};
 pub(super) use self::find::find;
 use crate::store::{Error, KvRead, KvWrite, Table};
 
-/// The row of [`Table::IndexState`] that says how far the index is.
+/// The row of [`Table::IndexState`] that records how far the index is.
 const PHASE: &[u8] = b"phase";
 
 /// Before the key of a pin that has changed while the index is built; the row is the pin as the build has seen it.
 const LOGGED: &[u8] = b"logged";
 
-/// What that row says of a whole index. An earlier `ready` lacks rows of pins for all peers: it counts as none.
+/// That row's value for a whole index. An earlier `ready` lacks rows of pins for all peers: it counts as none.
 const READY: &[u8] = b"ready 2";
 const READY_BEFORE: &[u8] = b"ready";
 
@@ -40,7 +40,7 @@ enum Phase {
     Absent,
     /// Changes are logged for the build.
     Building,
-    /// It says what the pinset says.
+    /// It matches the pinset.
     Ready,
 }
 

@@ -34,7 +34,7 @@ fn unusual(folder: &Path) -> Option<&'static str> {
     OF_THE_NETWORK.iter().find(|(other, _)| *other == number).map(|(_, name)| *name)
 }
 
-/// Says once a start that a database lies where another machine could open it too.
+/// Logs once a start that a database lies where another machine could open it too.
 pub(super) fn warn_of_network(folder: &Path) {
     if let Some(name) = unusual(folder).filter(|name| *name != "FUSE") {
         warn!(

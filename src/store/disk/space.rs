@@ -207,7 +207,7 @@ struct Look {
 #[allow(unsafe_code, reason = "LMDB's own functions end what they began")]
 impl Drop for Look {
     fn drop(&mut self) {
-        // SAFETY: both are LMDB's, made by `visit_free`, and used by nobody else; the cursor is closed
+        // SAFETY: both are LMDB's, made by `visit_free`, and used nowhere else; the cursor is closed
         unsafe {
             if !self.transaction.is_null() {
                 ffi::mdb_txn_abort(self.transaction);

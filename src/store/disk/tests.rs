@@ -97,7 +97,7 @@ fn a_rebuild_that_fails_or_was_killed_leaves_the_old_database() {
     let db = Db::open(folder.path(), MAP).unwrap();
     write(&db, |t| t.put(Table::Values, b"old", b"1")).unwrap();
     let other = db.clone();
-    assert!(db.rebuild(|_, _, _| Ok::<_, Error>(())).is_err(), "somebody else has it open");
+    assert!(db.rebuild(|_, _, _| Ok::<_, Error>(())).is_err(), "another handle has it open");
     let refused = other.rebuild(|_, next, _| {
         write(next, |t| t.put(Table::Values, b"new", b"1"))?;
         Err::<(), _>(Error::Database("enough".into()))

@@ -192,7 +192,7 @@ fn pins_that_finish_during_a_list_are_remembered_until_it_ends() {
     assert!(!ops.has_finished(&cid(1)));
 }
 
-/// Ten workers. Nobody has the blocks of the first `n_dead` pins; later ones take a moment.
+/// Ten workers. No provider has the blocks of the first `n_dead` pins; later ones take a moment.
 struct Workers {
     ops: Ops,
     n_dead: u64,

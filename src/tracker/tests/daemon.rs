@@ -1,4 +1,4 @@
-//! A daemon that knows `pin/ls`, `pin/add` and `pin/rm`, fails and stalls on request, and says what it saw.
+//! A daemon that knows `pin/ls`, `pin/add` and `pin/rm`, fails and stalls on request, and records its requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -126,7 +126,7 @@ async fn what_waits_for_the_daemon_is_done_when_it_is_back() {
     lab.daemon_tasks.join(LIMIT).await;
     lab.add(pin(1)).await;
     lab.reaches(1, TrackerStatus::PIN_ERROR).await;
-    assert_eq!(lab.tracker.failure_of(&cid(1)).unwrap().n_failures, 0, "it says nothing about the pin");
+    assert_eq!(lab.tracker.failure_of(&cid(1)).unwrap().n_failures, 0, "it is not due to the pin");
     lab.daemon_tasks = Tasks::new();
     lab.daemon.serve_again(&lab.daemon_tasks).await;
     lab.reaches(1, TrackerStatus::PINNED).await;

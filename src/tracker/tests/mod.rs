@@ -328,7 +328,7 @@ async fn a_pin_for_others_is_unpinned_here_and_stays_remote() {
 }
 
 #[tokio::test]
-async fn a_remote_that_cannot_be_unpinned_says_why() {
+async fn a_remote_that_cannot_be_unpinned_reports_why() {
     let lab = lab_with(Settings { unpin_disable: true, ..Settings::default() }).await;
     lab.add(remote_pin(1)).await;
     let error = async || lab.tracker.status(&cid(1)).await.short.error;

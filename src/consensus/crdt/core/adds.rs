@@ -1,4 +1,4 @@
-//! What an add says: from the block of its node, or kept with the add where that block is not here.
+//! The content of an add: from the block of its node, or kept with the add where that block is not here.
 //!
 //! Of a living add whose node has no block here, either the row of its key holds the value, because it is the current one,
 //! or its own row in [`Table::Adds`] does. That of an add that stands in for another always does.

@@ -140,7 +140,7 @@ impl Batch {
         Ok(())
     }
 
-    /// What the node of this batch will say. Where deletes took back all writes it says nothing, and is made all the
+    /// The delta of this batch's node. Where deletes took back all writes it is empty, and is made all the
     /// same, as the reference does.
     pub(super) fn delta(&self) -> Delta<'_> {
         Delta {

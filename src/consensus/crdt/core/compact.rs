@@ -112,14 +112,14 @@ impl State {
             let key = keys::clean(element.key);
             let pair = keys::pair_of_node(keys::pair_prefix(&key), node);
             let current = Row::read(&key, view)?.filter(|row| row.add == node);
-            let is_told = element.id.is_empty()
+            let is_kept_elsewhere = element.id.is_empty()
                 && current.is_some_and(|row| row.rank() == (delta.priority, element.value));
             let is_dead = view.has(Table::Tombs, &pair)?;
             if is_dead && current.is_none() {
                 effects.delete(Table::Tombs, pair.clone());
                 effects.delete(Table::Adds, pair.clone());
             }
-            if is_told || is_dead || current.is_none() && !view.has(Table::Adds, &pair)? {
+            if is_kept_elsewhere || is_dead || current.is_none() && !view.has(Table::Adds, &pair)? {
                 continue;
             }
             // of several elements of one key the greatest counts from now on, as it does when a delete leaves it

@@ -5,7 +5,7 @@
 //! [`Table::Merged`]; such values stand with their adds ([`super::adds`]). The names are what makes deletes final: an
 //! add whose node is merged, and that is not among the living, is dead.
 //!
-//! A row has two numbers. The first says with which taken set the node was merged here (0: by itself), the second in
+//! A row has two numbers. The first records with which taken set the node was merged here (0: by itself), the second in
 //! which the other replica has named it. A set that is being taken has the number after that of the last one that was
 //! taken whole, so one write makes all its nodes merged at once.
 
@@ -60,12 +60,12 @@ pub(super) fn taking(view: &dyn KvRead) -> Result<Option<u32>, store::Error> {
     number(TAKING, view)
 }
 
-/// The row that says which set was taken last.
+/// The row that records which set was taken last.
 pub(super) fn taken_row(number: u32) -> (Vec<u8>, Vec<u8>) {
     (TAKEN.to_vec(), number.to_be_bytes().to_vec())
 }
 
-/// The row that says which set is being taken.
+/// The row that records which set is being taken.
 pub(super) fn taking_row(number: u32) -> (Vec<u8>, Vec<u8>) {
     (TAKING.to_vec(), number.to_be_bytes().to_vec())
 }
@@ -75,7 +75,7 @@ pub(super) fn name(node: &[u8], view: &dyn KvRead) -> Result<Option<Name>, store
     Ok(view.get(Table::Merged, node)?.and_then(Name::parse))
 }
 
-/// Whether the row of a node says that it is merged, given the last set that was taken.
+/// Whether the row of a node marks it as merged, given the last set that was taken.
 pub(super) fn is_of(row: &[u8], taken: u32) -> bool {
     Name::parse(row).is_some_and(|name| name.merged <= taken)
 }

@@ -2,7 +2,7 @@
 //! ask for nodes.
 //!
 //! Blocks are stored, not merged again. Each names its parents, which come next, so that a chain of them comes in one
-//! stream. What nobody serves is left out until the next repair, and a root has to make up for it ([`super::root`]).
+//! stream. What no peer serves is left out until the next repair, and a root has to make up for it ([`super::root`]).
 
 use std::collections::{HashSet, VecDeque};
 use std::ops::ControlFlow;
@@ -19,7 +19,7 @@ const MAX_FETCHES: usize = 64;
 /// Names read from the store at once.
 const PAGE_NAMES: usize = 256;
 
-/// So many blocks that nobody serves mean that the others have removed theirs.
+/// So many blocks that no peer serves mean that the others have removed theirs.
 const MAX_MISSING: usize = 64;
 
 #[derive(Debug, Default)]
@@ -71,7 +71,7 @@ impl State {
         self.fill_on(view, effects)
     }
 
-    /// Nobody serves a block.
+    /// No peer serves a block.
     pub(super) fn fill_without(
         &mut self,
         cid: &Cid,

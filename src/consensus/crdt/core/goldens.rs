@@ -1,4 +1,4 @@
-//! Recorded nodes in words, listings and whole datastores of the reference, compared with this core.
+//! Recorded nodes as text, listings and whole datastores of the reference, compared with this core.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -49,25 +49,25 @@ fn pinset(replica: Replica) -> Pinset {
 }
 
 #[test]
-fn every_recorded_node_says_what_the_reference_reads_in_it_and_is_made_again_of_those_words() {
+fn every_recorded_node_holds_what_the_reference_reads_in_it_and_is_made_again_of_that() {
     let mut blocks = blocks_by_cid();
-    for words in lines(include_str!("../../../../fixtures/crdt/words.jsonl")) {
-        let title = text_of(&words["cid"]);
-        let block = blocks.remove(&cid(&words["cid"])).unwrap();
-        assert_eq!(crdt_pb::node_cid(&block), cid(&words["cid"]), "{title}");
+    for decoded in lines(include_str!("../../../../fixtures/crdt/words.jsonl")) {
+        let title = text_of(&decoded["cid"]);
+        let block = blocks.remove(&cid(&decoded["cid"])).unwrap();
+        assert_eq!(crdt_pb::node_cid(&block), cid(&decoded["cid"]), "{title}");
 
-        let values: Vec<_> = words["elements"].as_array().unwrap().iter().map(|e| text_of(&e[1])).collect();
+        let values: Vec<_> = decoded["elements"].as_array().unwrap().iter().map(|e| text_of(&e[1])).collect();
         let values: Vec<_> = values.into_iter().map(|value| hex::decode(value).unwrap()).collect();
-        let elements = words["elements"].as_array().unwrap().iter().zip(&values);
-        let tombstones = words["tombstones"].as_array().unwrap().iter();
+        let elements = decoded["elements"].as_array().unwrap().iter().zip(&values);
+        let tombstones = decoded["tombstones"].as_array().unwrap().iter();
         let delta = Delta {
             elements: elements.map(|(e, value)| Element { key: text_of(&e[0]), id: "", value }).collect(),
             tombstones: tombstones
                 .map(|t| Element { key: text_of(&t[0]), id: text_of(&t[1]), value: b"" })
                 .collect(),
-            priority: words["priority"].as_u64().unwrap(),
+            priority: decoded["priority"].as_u64().unwrap(),
         };
-        let parents: Vec<_> = words["parents"].as_array().unwrap().iter().map(cid).collect();
+        let parents: Vec<_> = decoded["parents"].as_array().unwrap().iter().map(cid).collect();
 
         let node = crdt_pb::decode_node(&block).unwrap();
         assert_eq!(node.delta, delta, "{title}");
@@ -182,7 +182,7 @@ fn histories_by_chance_end_as_in_go() {
 }
 
 /// The reference fails to read both forms and takes nothing in. We take the heads: a bare CID names one head, and
-/// those of a message that has a field more, as protobuf says.
+/// those of a message that has a field more, as protobuf specifies.
 #[test]
 fn recorded_broadcasts_of_old_and_coming_peers_are_read() {
     let history = histories().find(|history| history["name"] == "legacy-broadcast").unwrap();

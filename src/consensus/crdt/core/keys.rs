@@ -1,6 +1,6 @@
 //! How keys and ids of the set are stored.
 //!
-//! Usual ones are spelt as [`crate::wire::key`] says; other peers may write any text. [`Table::Values`](crate::store::Table) is keyed by the text, so that it lists in the reference's
+//! Usual ones are spelt by [`crate::wire::key`]; other peers may write any text. [`Table::Values`](crate::store::Table) is keyed by the text, so that it lists in the reference's
 //! order. The other tables keep pairs of key and id, and there base32 is packed back into bytes.
 
 use std::borrow::Cow;
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn pairs_of_a_key_are_told_from_those_of_longer_keys() {
+    fn pairs_of_a_key_are_distinguished_from_those_of_longer_keys() {
         let texts = ["/", "/a", "/a/b", "/AFKREI", "/AFKREIAA", &format!("/{}", "x".repeat(300))];
         let prefixes: Vec<_> = texts.iter().map(|text| pair_prefix(text)).collect();
         for (i, a) in prefixes.iter().enumerate() {

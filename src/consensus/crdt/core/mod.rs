@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The core never reads a clock, never waits, never touches a socket or a disk: it reads through the snapshot it is
-//! given and answers with effects. Its caller applies the writes before the next event, in order, and tells
+//! given and answers with effects. Its caller applies the writes before the next event, in order, and notifies
 //! about the changes only when the writes are durable. One call merges at most one node; while
 //! [`Effects::more`] is set, [`Event::Continue`] follows.
 //!
@@ -62,7 +62,7 @@ const DIRTY_KEY: &[u8] = b"crdt/dirty";
 /// Set while the set is lean ([`State::is_lean`]), in [`Table::Meta`].
 const LEAN_KEY: &[u8] = b"crdt/lean";
 
-/// The row of [`DIRTY_KEY`] where [`Table::Unfinished`] says what is missing.
+/// The row of [`DIRTY_KEY`] where [`Table::Unfinished`] lists what is missing.
 const UNFINISHED: &[u8] = b"unfinished";
 
 /// Why an event could not be handled. The state is to be loaded again.

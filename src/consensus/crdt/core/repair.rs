@@ -1,7 +1,7 @@
 //! What is done about a DAG that is not whole.
 //!
 //! A walk that could not get a node knows where it stopped: that is tried again, and when nothing is left the DAG is
-//! clean. Where an operator has marked it dirty nobody knows what is missing: then all of it is walked, from the
+//! clean. Where an operator has marked it dirty it is unknown what is missing: then all of it is walked, from the
 //! heads down, and what is not processed is walked as below a head that was just announced.
 
 use std::collections::{HashSet, VecDeque};

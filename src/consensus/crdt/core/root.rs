@@ -237,7 +237,7 @@ impl State {
     }
 }
 
-/// What a chunk says of a key: the key, the ids of its adds, its value.
+/// What a chunk holds of a key: the key, the ids of its adds, its value.
 fn winner_of(key: String, adds: Vec<adds::Add>) -> Option<(String, String, Vec<u8>)> {
     let ids = adds.iter().map(adds::Add::id).collect();
     Some((key, ids, adds::best(adds)?.value))

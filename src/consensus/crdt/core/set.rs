@@ -63,7 +63,7 @@ impl<'a> Row<'a> {
 }
 
 /// Merges the delta of the node with this multihash. Reads the state before the node; all changes are effects. A `lean`
-/// set keeps nothing of adds that are dead and whose nodes are merged: that they are not among the living says it all.
+/// set keeps nothing of adds that are dead and whose nodes are merged: that they are not among the living is enough.
 pub(super) fn merge(
     delta: &Delta<'_>,
     node: &[u8],
@@ -226,7 +226,7 @@ fn adds(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Err
     Ok(pairs)
 }
 
-/// The row of an add that stood in the row of its key: where it lives and its block is not here, with what it says.
+/// The row of an add that stood in the row of its key: where it lives and its block is not here, with its content.
 fn kept(row: &Row<'_>, lives: bool, view: &dyn KvRead) -> Result<Vec<u8>, Error> {
     if !lives || view.has(Table::Blocks, row.add)? {
         return Ok(Vec::new());

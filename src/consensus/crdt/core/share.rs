@@ -1,7 +1,7 @@
 //! What a replica sends to another one that takes its set ([`super::take`]).
 //!
 //! One snapshot has the extent: heads, what is still looked for, the names of all merged nodes, and deletes of adds that
-//! are not here yet. The rows of the keys follow from any number of later snapshots: what they say beyond the extent comes
+//! are not here yet. The rows of the keys follow from any number of later snapshots: what they hold beyond the extent comes
 //! from nodes that the other one will merge too.
 
 use std::ops::ControlFlow;

@@ -1,4 +1,4 @@
-//! Writes that stand in for an earlier one: a pin that gets other peers, and that nobody has pinned again.
+//! Writes that stand in for an earlier one: a pin that gets other peers, and that no user has pinned again.
 //!
 //! An add wins over a delete that has not seen it, and the later of two adds over the earlier one. That is right for what
 //! users write. What a peer writes to repair a pin must neither bring back one that was unpinned elsewhere at the same time,
@@ -84,7 +84,7 @@ impl State {
     }
 }
 
-/// Notes what an element means for stand-ins. `wins` says whether its value becomes the current one.
+/// Notes what an element means for stand-ins. `wins` is whether its value becomes the current one.
 pub(super) fn on_element(
     key: &str,
     element: &Element<'_>,

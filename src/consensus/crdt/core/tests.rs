@@ -240,7 +240,7 @@ fn nodes_written_by_the_reference_come_out_the_same() {
     }
 }
 
-/// Writes what the recorded nodes say, as they were written: a node must get the recorded CID.
+/// Writes the deltas of the recorded nodes, as they were written: a node must get the recorded CID.
 #[test]
 fn the_same_writes_give_the_same_nodes() {
     let recorded: Value = serde_json::from_str(include_str!("../../../../fixtures/crdt/nodes.json")).unwrap();
@@ -427,7 +427,7 @@ fn a_delete_that_leaves_a_value_is_a_change_to_that_value() {
 }
 
 #[test]
-fn a_delete_is_told_once_though_the_add_it_kills_was_never_here() {
+fn a_delete_is_reported_once_though_the_add_it_kills_was_never_here() {
     let mut one = Replica::new();
     one.feed(Event::Put { key: "/K", value: b"one" });
     let add = one.made[0];
@@ -475,7 +475,7 @@ fn a_set_that_does_not_come_whole_changes_nothing_that_matters() {
     assert!(!to.state.can_take() && !to.state.is_taking());
     to.feed(Event::Continue);
     assert!(to.state.can_take() && to.rows(Table::Merged).is_empty());
-    // the names of a set that was given up say nothing about the next one
+    // the names of a set that was given up do not count for the next one
     to.feed(Event::Take(Step::Begin));
     to.feed(Event::Take(Step::Rows { range: "", after: "", to: None, rows: &[] }));
     assert_eq!(to.values().len(), 1);

@@ -2,7 +2,7 @@
 //!
 //! A walk starts at a tip and goes on to each parent that is neither processed nor claimed already. Where it meets a
 //! head, the tip takes its place; where it meets processed ground, or the bottom, the tip becomes a head. Nodes are
-//! merged from the top, so what a tip says counts before all that is beneath it is there.
+//! merged from the top, so a tip's delta counts before all that is beneath it is there.
 //!
 //! ```text
 //!   announced ─▶ ready ─▶ merged ─▶ its parents are claimed ─▶ ready …
@@ -56,12 +56,12 @@ pub(super) struct Walk {
 
 #[derive(Debug, Clone, Copy)]
 struct Tip {
-    /// As its delta says; 0 there means the height of whichever node is looked at.
+    /// From its delta; 0 there means the height of whichever node is looked at.
     height: u64,
     /// Whether it has become a head. It need not be one still.
     is_placed: bool,
     n_claims: usize,
-    /// What its row says of `is_placed`, if it has a row.
+    /// The `is_placed` of its row, if it has a row.
     stored: Option<bool>,
 }
 
@@ -143,7 +143,7 @@ impl Walk {
         self.claims.len() - self.n_unfetched_tips
     }
 
-    /// A block nobody waits for is dropped.
+    /// A block that no walk waits for is dropped.
     pub(super) fn on_block(&mut self, cid: Cid, data: Vec<u8>) {
         if self.waiting.remove(&cid) {
             self.fetched.push_back((cid, data));

@@ -57,7 +57,7 @@ impl Exchange for Others {
     }
 }
 
-/// Short enough to wait for, far enough from each other to be told apart on a busy machine.
+/// Short enough to wait for, far enough from each other to be distinguished on a busy machine.
 const SHORT: Limits = Limits {
     fetch: Duration::from_millis(1500),
     stream: Duration::from_millis(200),
@@ -109,7 +109,7 @@ fn block(n: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn what_nobody_serves_is_unavailable_in_the_end_and_holds_up_nothing() {
+async fn what_no_peer_serves_is_unavailable_in_the_end_and_holds_up_nothing() {
     let (missing, there) = (node_cid(b"missing"), node_cid(&block(1)));
     let mut lab = lab(Others { blocks: [(there, block(1))].into(), ..Others::default() });
     let started = Instant::now();
@@ -190,7 +190,7 @@ async fn what_came_ahead_is_bounded_and_forgotten() {
 }
 
 #[tokio::test]
-async fn a_peer_that_announces_what_nobody_serves_holds_up_only_itself() {
+async fn a_peer_that_announces_what_no_peer_serves_holds_up_only_itself() {
     let there = node_cid(&block(1));
     let mut lab = lab(Others { blocks: [(there, block(1))].into(), ..Others::default() });
     let (liar, honest) = (PeerId::random(), PeerId::random());

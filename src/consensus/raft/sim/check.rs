@@ -12,7 +12,7 @@ pub(super) type Value = Option<u32>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Call {
     pub(super) begin: u64,
-    /// `None` where nobody knows what became of it.
+    /// `None` where it is unknown what became of it.
     pub(super) end: Option<u64>,
     pub(super) action: Action,
 }
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn possible_histories_are_told_from_impossible_ones() {
+    fn possible_histories_are_distinguished_from_impossible_ones() {
         let possible = [
             history(&[]),
             history(&[(0, Some(1), Read(None)), (2, Some(3), Write(Some(1))), (4, Some(5), Read(Some(1)))]),
@@ -96,7 +96,7 @@ mod tests {
                 (3, Some(4), Write(None)),
                 (5, Some(6), Read(Some(1))),
             ]),
-            // what nobody wrote
+            // what no client wrote
             history(&[(0, Some(1), Read(Some(7)))]),
         ];
         for calls in impossible {

@@ -169,7 +169,7 @@ async fn change_members(world: &mut World, n: usize) {
     }
 }
 
-/// Runs one history. The error says what does not make sense.
+/// Runs one history. The error describes the violation.
 async fn run(bug: Option<Bug>) -> Result<(), String> {
     let mut world = World::start(N_NODES, 3 + below(3), bug).await;
     let history =
@@ -263,7 +263,7 @@ fn watch_panics() {
 /// Real time after which a history goes round in circles: usual ones take a fraction of a second.
 const MAX_REAL: Duration = Duration::from_secs(120);
 
-/// Ends the process where a history does not end. Simulated time stands still then, so nothing in it can say so.
+/// Ends the process where a history does not end. Simulated time stands still then, so nothing in it can report it.
 fn watch_clock(seed: u64) -> std::sync::mpsc::Sender<()> {
     let (is_over, over) = std::sync::mpsc::channel();
     std::thread::spawn(move || {

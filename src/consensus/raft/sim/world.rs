@@ -49,7 +49,7 @@ pub(super) struct Net {
 }
 
 impl Net {
-    /// Whom a message reaches: as on real streams, only those who know each other's folder.
+    /// The member that a message reaches: as on real streams, only those who know each other's folder.
     fn target(&self, from: PeerId, to: PeerId) -> Option<Arc<Local>> {
         if self.cut.lock().unwrap().contains(&(from, to)) {
             return None;

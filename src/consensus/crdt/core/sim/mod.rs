@@ -40,7 +40,7 @@ struct World {
     replicas: Vec<Replica>,
     /// Who is on the other side of the partition, if there is one.
     cut_off: BTreeSet<usize>,
-    /// Announcements under way: from whom, to whom, and what.
+    /// Announcements under way: sender, receiver, heads.
     mail: Vec<(usize, usize, Vec<Cid>)>,
     /// Blocks that a replica waits for.
     fetches: Vec<(usize, Cid)>,
@@ -222,7 +222,7 @@ impl World {
         self.heal();
     }
 
-    /// What nobody serves any more comes with a set.
+    /// What no peer serves any more comes with a set.
     fn take_missing(&mut self) {
         for at in 0..self.replicas.len() {
             for from in 0..self.replicas.len() {
@@ -233,7 +233,7 @@ impl World {
         }
     }
 
-    /// The partition heals; everything is announced, repaired and fetched until nobody learns anything new.
+    /// The partition heals; everything is announced, repaired and fetched until no replica learns anything new.
     fn heal(&mut self) {
         self.cut_off.clear();
         self.mail.clear();

@@ -1,7 +1,7 @@
 //! What the daemon holds, as small as it gets: one 8-byte fingerprint a pin.
 //!
 //! A list of all statuses needs those of the daemon's pins at hand that it has not come to yet. The fingerprints are SipHash
-//! under a key that is new for every list: nobody can craft a CID that collides, and among a million pins the chance that a
+//! under a key that is new for every list: no client can craft a CID that collides, and among a million pins the chance that a
 //! given lost one hides behind another is 1 in 10¹³, until the next list.
 
 use std::collections::{HashMap, HashSet};
@@ -11,14 +11,14 @@ use cluster_compat::types::{Cid, TrackerStatus};
 
 /// CIDs by fingerprint.
 #[derive(Debug, Default)]
-pub(super) struct Held {
+pub(super) struct Fingerprints {
     key: RandomState,
     pinned: HashSet<u64, BuildHasherDefault<Identity>>,
-    /// Those the daemon called neither recursive nor direct: none, unless it speaks in new words.
+    /// Those the daemon called neither recursive nor direct: none, unless it has a new type.
     other: HashMap<u64, TrackerStatus>,
 }
 
-impl Held {
+impl Fingerprints {
     /// Room for `n_pins`, as far as that is known: a set that grows is copied again and again.
     pub(super) fn with_room(n_pins: usize) -> Self {
         Self {
@@ -32,7 +32,7 @@ impl Held {
         self.pinned.len() + self.other.len()
     }
 
-    /// The daemon holds `cid`, as it says by `status`.
+    /// The daemon holds `cid`, and has listed it with `status`.
     pub(super) fn insert(&mut self, cid: &Cid, status: TrackerStatus) {
         let fingerprint = self.fingerprint(cid);
         if status == TrackerStatus::PINNED {
@@ -42,7 +42,7 @@ impl Held {
         }
     }
 
-    /// What the daemon said of `cid`; `None` when it was not listed.
+    /// The daemon's status of `cid`; `None` when it was not listed.
     pub(super) fn get(&self, cid: &Cid) -> Option<TrackerStatus> {
         let fingerprint = self.fingerprint(cid);
         if self.pinned.contains(&fingerprint) {
@@ -51,7 +51,7 @@ impl Held {
         self.other.get(&fingerprint).copied()
     }
 
-    /// As [`Held::get`], and forgets it.
+    /// As [`Fingerprints::get`], and forgets it.
     pub(super) fn take(&mut self, cid: &Cid) -> Option<TrackerStatus> {
         let fingerprint = self.fingerprint(cid);
         if self.pinned.remove(&fingerprint) {
@@ -99,7 +99,7 @@ mod tests {
         let v0 = Cid::try_from("QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP").unwrap();
         let v1 = Cid::new_v1(v0.codec(), *v0.hash());
         let raw = Cid::new_v1(0x55, *v0.hash());
-        let mut held = Held::default();
+        let mut held = Fingerprints::default();
         held.insert(&v0, TrackerStatus::PINNED);
         held.insert(&raw, TrackerStatus::UNDEFINED);
         assert_eq!(held.get(&v0), Some(TrackerStatus::PINNED));
