@@ -234,7 +234,7 @@ fn the_types_of_libp2p_come_in_one_version() {
 }
 
 #[test]
-fn every_folder_of_fixtures_says_where_it_comes_from() {
+fn every_folder_of_fixtures_names_its_source() {
     let page = fs::read_to_string(root().join("fixtures/README.md")).unwrap();
     for entry in fs::read_dir(root().join("fixtures")).unwrap() {
         let path = entry.unwrap().path();

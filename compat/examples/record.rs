@@ -14,8 +14,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use cluster_compat::testing::golden::record::{Ports, record};
-use cluster_compat::testing::golden::replay::Faces;
-use cluster_compat::testing::golden::{Face, Recording, Replay};
+use cluster_compat::testing::golden::replay::Apis;
+use cluster_compat::testing::golden::{Api, Recording, Replay};
 
 const USAGE: &str = "usage: record [--check] [--whole] [--rest ADDR] [--proxy ADDR] [--pinsvc ADDR] \
                      [--port NUMBER=NAME]... FILE...";
@@ -25,7 +25,7 @@ const USAGE: &str = "usage: record [--check] [--whole] [--rest ADDR] [--proxy AD
 struct Args {
     checks: bool,
     is_whole: bool,
-    faces: Faces,
+    apis: Apis,
     ports: Ports,
     files: Vec<String>,
 }
@@ -34,9 +34,9 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
     let mut args = Args::default();
     while let Some(word) = words.next() {
         let api = match word.as_str() {
-            "--rest" => Face::Rest,
-            "--proxy" => Face::Proxy,
-            "--pinsvc" => Face::Pinsvc,
+            "--rest" => Api::Rest,
+            "--proxy" => Api::Proxy,
+            "--pinsvc" => Api::Pinsvc,
             "--check" => {
                 args.checks = true;
                 continue;
@@ -60,10 +60,9 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
         };
         let value = words.next().unwrap_or_default();
         let addr: SocketAddr = value.parse().map_err(|error| format!("{word} {value}: {error}"))?;
-        args.faces.insert(api, addr);
+        args.apis.insert(api, addr);
     }
-    let is_enough =
-        !args.faces.is_empty() && (args.checks && !args.files.is_empty() || args.files.len() == 1);
+    let is_enough = !args.apis.is_empty() && (args.checks && !args.files.is_empty() || args.files.len() == 1);
     if is_enough { Ok(args) } else { Err(USAGE.to_owned()) }
 }
 
@@ -72,7 +71,7 @@ async fn run(args: Args, command: &str) -> Result<bool, String> {
     for file in &args.files {
         let failed = |error: std::io::Error| format!("{file}: {error}");
         if args.checks {
-            let replay = Replay::load(Path::new(file), args.faces.clone()).map_err(failed)?;
+            let replay = Replay::load(Path::new(file), args.apis.clone()).map_err(failed)?;
             let replay = if args.is_whole { replay.whole() } else { replay };
             let outcome = replay.with_ports(args.ports.clone()).run(None).await;
             is_same &= outcome.differences.is_empty();
@@ -82,7 +81,7 @@ async fn run(args: Args, command: &str) -> Result<bool, String> {
             }
         } else {
             let requests = Recording::load(Path::new(file)).map_err(failed)?;
-            let recording = record(requests, &args.faces, &args.ports, command).await.map_err(failed)?;
+            let recording = record(requests, &args.apis, &args.ports, command).await.map_err(failed)?;
             std::io::stdout().write_all(recording.to_text().as_bytes()).map_err(failed)?;
         }
     }

@@ -78,7 +78,7 @@ async fn events_come_as_lines_or_as_server_sent_events_and_names_stay_text() {
 }
 
 #[tokio::test]
-async fn a_reader_goes_on_where_it_was_and_is_told_what_is_gone() {
+async fn a_reader_goes_on_where_it_was_and_learns_what_is_gone() {
     let server = Served::rest(&HttpApi::rest()).await;
     let log = server.fake.event_log();
     log.add(vec![pinned(5, "a"), pinned(6, "b")]);

@@ -103,7 +103,7 @@ async fn pages_meet_and_conditions_leave_what_they_name() {
     assert_eq!(names(&client.find_pins(&descending).await.unwrap().items), ["Photos 8"]);
 
     let ops = BTreeMap::from([("team".to_owned(), "ops & co".to_owned())]);
-    let nobody = parse_peer_id("12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3").unwrap();
+    let unknown_peer = parse_peer_id("12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3").unwrap();
     let at = |n: u8| Time::from_unix(1_700_000_000 + i64::from(N_PINS - n), 0);
     for (query, n_expected) in [
         (PinQuery { name: "Photos 4".into(), ..PinQuery::default() }, 1),
@@ -119,7 +119,7 @@ async fn pages_meet_and_conditions_leave_what_they_name() {
         (PinQuery { metadata: [("team".to_owned(), String::new())].into(), ..PinQuery::default() }, 0),
         (PinQuery { is_everywhere: true, ..PinQuery::default() }, 0),
         (PinQuery { peer: parse_peer_id(PEER).ok(), ..PinQuery::default() }, 25),
-        (PinQuery { peer: Some(nobody), ..PinQuery::default() }, 0),
+        (PinQuery { peer: Some(unknown_peer), ..PinQuery::default() }, 0),
         (PinQuery { after: at(9), before: at(4), ..PinQuery::default() }, 5),
         (PinQuery { sort: Some(PinSort::Expires), ..PinQuery::default() }, 0),
     ] {

@@ -42,7 +42,7 @@ async fn check(server: &Served, step: &Step, (status, message): (u16, &str)) {
 }
 
 #[tokio::test]
-async fn malformed_requests_are_refused_in_the_references_words() {
+async fn malformed_requests_are_refused_with_the_references_message() {
     let server = Served::rest(&HttpApi::rest()).await;
     let mut n_requests = 0;
 
@@ -356,7 +356,7 @@ async fn a_buffered_add_is_one_list_or_one_error() {
 }
 
 #[tokio::test]
-async fn streams_that_fail_tell_it_in_the_status_or_in_the_trailer() {
+async fn streams_that_fail_report_it_in_the_status_or_in_the_trailer() {
     let server = Served::rest(&HttpApi::rest()).await;
     server.fake.insert_pin(Pin::new(parse_cid(CID).unwrap()));
     for (method, name, target) in

@@ -1,5 +1,5 @@
 // @ts-check
-// What the peer said of itself when the page began.
+// What the peer reported about itself when the page loaded.
 
 /** @typedef {import('./types.js').About} About */
 

@@ -29,7 +29,7 @@ export function activity({ root, signal, onEvent }) {
     el('section', { class: 'card' }, el('h2', {}, 'Events'), list));
 
   const renew = renewing(signal, 500, async () => {
-    fill(list, events.length ? events.map((event) => el('li', {}, time(event.at), ' ', ...say(event))) : el('li', { class: 'soft' }, 'Nothing has happened since this page was opened.'));
+    fill(list, events.length ? events.map((event) => el('li', {}, time(event.at), ' ', ...describe(event))) : el('li', { class: 'soft' }, 'Nothing has happened since this page was opened.'));
   });
   const renewAlerts = renewing(signal, 2000, async () => {
     /** @type {import('./types.js').Alert[] | null} */
@@ -57,7 +57,7 @@ function nameOf({ peer, value }) {
 }
 
 /** An event as a sentence. @param {ClusterEvent} event @returns {import('./dom.js').Child[]} */
-function say(event) {
+function describe(event) {
   const pin = event.cid ? [event.name && named(event.name), ' ', cidLink(event.cid)] : [];
   const peer = event.peername || short(event.peer ?? '');
   switch (event.type) {

@@ -3,7 +3,7 @@
 
 import { isReadOnly } from './about.js';
 import { request } from './api.js';
-import { cidLink, el, fill, named, note, set, words } from './dom.js';
+import { cidLink, el, errorText, fill, named, note, set } from './dom.js';
 import { dropped, stopUploads, upload, uploads, watchUploads } from './upload.js';
 
 /** @typedef {import('./types.js').View} View */
@@ -57,7 +57,7 @@ export function add({ root, signal }) {
     try {
       if (event.dataTransfer?.types.includes('Files')) begin(await dropped(event.dataTransfer));
     } catch (error) {
-      note(words(error));
+      note(errorText(error));
     }
   }, { signal });
 }
@@ -97,10 +97,10 @@ function byCid(signal) {
       fill(result, 'It is in the pinset, and the peers fetch it: ', cidLink(cid));
       path.value = name.value = '';
     } catch (error) {
-      const isWrong = /decoding Cid/i.test(words(error));
+      const isWrong = /decoding Cid/i.test(errorText(error));
       if (isWrong) set(path, 'aria-invalid', 'true');
       fill(result, el('span', { class: 'reason' }, isWrong
-        ? `“${typed}” is neither a CID nor a path: they begin like bafy…, Qm…, /ipfs/… or /ipns/….` : words(error)));
+        ? `“${typed}” is neither a CID nor a path: they begin like bafy…, Qm…, /ipfs/… or /ipns/….` : errorText(error)));
     }
     button.disabled = false;
   };

@@ -187,7 +187,7 @@ const MAX_PAUSE = 15000;
 const eventsAfter = (after) => (after === undefined ? '/events' : `/events?after=${after}`);
 
 /**
- * Follows the events of the peer for as long as the page is open. A tab that nobody sees follows nothing, as browsers give
+ * Follows the events of the peer for as long as the page is open. A hidden tab follows nothing, as browsers give
  * all tabs of a host six connections together; it goes on where it was.
  * @param {(event: ClusterEvent) => void} onEvent
  * @param {(isLive: boolean) => void} onLive

@@ -2,7 +2,7 @@
 // The frame of the page: which part is shown, who is signed in, whether events come.
 
 import { follow, get, whenUnauthorized } from './api.js';
-import { el, note, set, words } from './dom.js';
+import { el, errorText, note, set } from './dom.js';
 import { setAbout } from './about.js';
 import { activity, remember } from './activity.js';
 import { add } from './add.js';
@@ -56,7 +56,7 @@ function show(isFirst) {
       signal.addEventListener('abort', () => listeners.delete(run));
     },
   });
-  // who uses a screen reader hears the new page; who has just come hears the whole of it
+  // a screen reader announces the new page; on the first load it reads the whole document
   if (!isFirst) main.focus();
 }
 
@@ -90,7 +90,7 @@ function introduce(about) {
 }
 
 /** @param {ClusterEvent} event */
-function tell(event) {
+function dispatch(event) {
   for (const listener of [...listeners]) listener(event);
 }
 
@@ -106,7 +106,7 @@ function showLive(isLive) {
   const until = wasLive ? ` This is what it said until ${new Date().toLocaleTimeString()}.` : '';
   lost.textContent = isLive ? '' : `The peer does not answer.${until} The page tries again by itself.`;
   // other peers have gone on meanwhile
-  if (isLive && wasLive === false) tell({ id: 0, type: 'missed', at: new Date().toISOString() });
+  if (isLive && wasLive === false) dispatch({ id: 0, type: 'missed', at: new Date().toISOString() });
   wasLive = isLive;
 }
 
@@ -115,7 +115,7 @@ const PATIENCE = 500;
 
 async function start() {
   let isLate = false;
-  const introduced = get('/about').then(introduce, (error) => note(words(error))).then(() => isLate && show(true));
+  const introduced = get('/about').then(introduce, (error) => note(errorText(error))).then(() => isLate && show(true));
   await Promise.race([introduced, new Promise((resolve) => setTimeout(resolve, PATIENCE))]);
   isLate = true;
   show(true);
@@ -125,7 +125,7 @@ async function start() {
   follow((event) => {
     if (event.type === 'alive') return;
     remember(event);
-    tell(event);
+    dispatch(event);
   }, showLive);
 }
 

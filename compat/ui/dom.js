@@ -62,7 +62,7 @@ export function table(caption, heads, key, cells) {
   const empty = el('p', { class: 'empty' });
   /** @type {Map<string, HTMLTableRowElement>} */
   let rows = new Map();
-  /** @param {T[]} items @param {string} nothing what to say where there are none */
+  /** @param {T[]} items @param {string} nothing the text to show where there are none */
   const draw = (items, nothing) => {
     /** @type {typeof rows} */
     const next = new Map();
@@ -111,9 +111,9 @@ const STATES = {
  */
 export function badge(state, count) {
   const [kind, sign] = STATES[state] ?? ['', '–'];
-  const words = state.replaceAll('_', ' ');
+  const label = state.replaceAll('_', ' ');
   return el('span', { class: `badge ${kind}` },
-    el('span', { 'aria-hidden': 'true' }, `${sign} `), count === undefined ? words : `${number(count)} ${words}`);
+    el('span', { 'aria-hidden': 'true' }, `${sign} `), count === undefined ? label : `${number(count)} ${label}`);
 }
 
 /** @param {string} state */
@@ -169,8 +169,8 @@ export function time(text) {
     relative.format(Math.round(seconds / span), unit));
 }
 
-/** What went wrong, in words. @param {unknown} error */
-export function words(error) {
+/** The message of an error. @param {unknown} error */
+export function errorText(error) {
   // a document whose fields are of other types than a peer sends
   if (error instanceof TypeError) return 'The peer has sent what this page cannot read.';
   return error instanceof Error ? error.message : String(error);
@@ -179,7 +179,7 @@ export function words(error) {
 /** When messages go. @type {WeakMap<Element, number>} */
 const ends = new WeakMap();
 
-/** A message that stays until it is closed, or for ten seconds after it was last said. @param {string} text */
+/** A message that stays until it is closed, or for ten seconds after it was last shown. @param {string} text */
 export function note(text) {
   const notes = document.getElementById('notes');
   const shown = [...notes?.children ?? []].find((one) => one.firstChild?.textContent === text);
@@ -205,17 +205,17 @@ export function sure(title, text, yes) {
   answer(false);
   const dialog = /** @type {HTMLDialogElement} */ (document.getElementById('question'));
   /** @param {string} id @param {string} text */
-  const say = (id, text) => {
+  const setText = (id, text) => {
     const node = document.getElementById(id);
     if (node) node.textContent = text;
   };
-  say('question-title', title);
-  say('question-text', text);
-  say('question-yes', yes);
+  setText('question-title', title);
+  setText('question-text', text);
+  setText('question-yes', yes);
   dialog.returnValue = 'no';
   dialog.showModal();
   return new Promise((resolve) => {
-    // the browser may tell of the question before this one when this one is open already
+    // the browser may report the end of the previous question when this one is open already
     const closed = () => {
       if (!dialog.open) answer(dialog.returnValue === 'yes');
     };
@@ -250,7 +250,7 @@ export function renewing(signal, every, run) {
       try {
         await run();
       } catch (error) {
-        if (!isAbort(error) && !(error instanceof Unreachable)) note(words(error));
+        if (!isAbort(error) && !(error instanceof Unreachable)) note(errorText(error));
       }
       const pause = Math.max(every, Math.min(10 * (performance.now() - began), MAX_PAUSE));
       await new Promise((resolve) => setTimeout(resolve, pause));

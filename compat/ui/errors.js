@@ -2,7 +2,7 @@
 // What has failed, by cause, and trying it again.
 
 import { lines, request } from './api.js';
-import { badge, cidLink, el, fill, named, note, number, renewing, words } from './dom.js';
+import { badge, cidLink, el, errorText, fill, named, note, number, renewing } from './dom.js';
 import { remedy } from './remedy.js';
 import { troubles } from './troubles.js';
 
@@ -66,14 +66,14 @@ export function errors({ root, signal, onEvent }) {
         el('span', { class: 'hidden' }, ` what failed by: ${group.reason}`))));
   }
 
-  /** @param {() => Promise<string>} work says what it has done */
+  /** @param {() => Promise<string>} work returns a report of what it has done */
   async function alone(work) {
     if (isRetrying) return;
     isRetrying = all.disabled = true;
     try {
       note(await work());
     } catch (error) {
-      note(words(error));
+      note(errorText(error));
     }
     isRetrying = all.disabled = false;
     renew();
@@ -91,7 +91,7 @@ export function errors({ root, signal, onEvent }) {
           n += 1;
           status.textContent = `${number(n)} tried again, ${number(cids.length)} to go`;
         } catch (error) {
-          failure = words(error);
+          failure = errorText(error);
         }
       }
     };

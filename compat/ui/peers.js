@@ -18,7 +18,7 @@ import { el, fill, named, number, renewing, size, table, time } from './dom.js';
  * @property {string} error
  * @property {string | null} since
  * @property {number | null} room
- * @property {number | null} queue null where the peer does not say
+ * @property {number | null} queue null where the peer does not report it
  * @property {number | null} errors
  * @property {{ id: string, name: string }[]} links
  */
@@ -190,7 +190,7 @@ async function activities(signal) {
   return found;
 }
 
-/** The connections as a picture, beside the table that has them in words. @param {Row[]} rows */
+/** The connections as a picture, beside the table that lists them. @param {Row[]} rows */
 function picture(rows) {
   if (rows.length < 2 || rows.length > MAX_DRAWN) return [];
   /** @param {string} tag @param {Record<string, string | number>} attributes */

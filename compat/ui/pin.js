@@ -3,7 +3,7 @@
 
 import { fileAddress, isReadOnly } from './about.js';
 import { Refused, Unreachable, get, isAbort, request } from './api.js';
-import { badge, el, fill, isBad, note, renewing, short, size, sure, table, time, words } from './dom.js';
+import { badge, el, errorText, fill, isBad, note, renewing, short, size, sure, table, time } from './dom.js';
 import { remedy } from './remedy.js';
 
 /** @typedef {import('./types.js').View} View */
@@ -43,7 +43,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
       if (isAbort(error) || error instanceof Unreachable) throw error;
       const isWrong = error instanceof Refused && error.code === 400;
       if (isWrong) clearInterval(timer);
-      status.textContent = isWrong ? `This is no CID: ${cid}` : words(error);
+      status.textContent = isWrong ? `This is no CID: ${cid}` : errorText(error);
       known.hidden = isWrong;
       return;
     }
@@ -81,7 +81,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
       note('What has failed is tried again.');
       renew();
     } catch (error) {
-      note(words(error));
+      note(errorText(error));
     }
   }
 
@@ -93,7 +93,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
       note(`${name || short(cid)} is not pinned any more.`);
       location.hash = '#/pins';
     } catch (error) {
-      note(words(error));
+      note(errorText(error));
     }
   }
 }

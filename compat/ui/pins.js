@@ -3,7 +3,7 @@
 
 import { fileAddress, isReadOnly } from './about.js';
 import { get, isAbort } from './api.js';
-import { badge, cidLink, el, named, number, renewing, table, time, words } from './dom.js';
+import { badge, cidLink, el, errorText, named, number, renewing, table, time } from './dom.js';
 import { MAX_LISTED, PAGE_ROWS, pages, states } from './listing.js';
 
 /** @typedef {import('./types.js').View} View */
@@ -83,7 +83,7 @@ export function pins({ root, signal, onEvent }) {
       draw();
       await Promise.all([readStates(own), isAll && !isLast && count(own)]);
     } catch (error) {
-      if (!isAbort(error)) status.textContent = words(error);
+      if (!isAbort(error)) status.textContent = errorText(error);
     } finally {
       clearTimeout(slow);
     }
@@ -140,7 +140,7 @@ export function pins({ root, signal, onEvent }) {
     if (['pinned', 'unpinned', 'missed', 'started'].includes(event.type)) renewList();
     else if (isShown) renewStates();
   });
-  // other peers tell their own listeners: what is under way is looked at again
+  // other peers send events only to their own clients, so the page polls pins that are under way
   const timer = setInterval(() => {
     const isMoving = (/** @type {Row} */ row) => Object.values(row.peers ?? {}).some((info) => /queued|pinning/.test(info.status));
     if (!document.hidden && rows.some(isMoving)) renewStates();

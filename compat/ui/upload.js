@@ -2,7 +2,7 @@
 // Uploads: they go on while another part of the page is shown.
 
 import { Unreachable, address, authorization, isAbort, request, signedIn } from './api.js';
-import { note, number, size, words } from './dom.js';
+import { errorText, note, number, size } from './dom.js';
 
 /** @typedef {import('./types.js').Added} Added */
 /** @typedef {{ path: string, file: File }} Item */
@@ -103,7 +103,7 @@ async function work() {
       outcome.cid = added[added.length - 1]?.cid ?? null;
       n.added += 1;
     } catch (error) {
-      outcome.error = isAbort(error) ? STOPPED : words(error);
+      outcome.error = isAbort(error) ? STOPPED : errorText(error);
       n.failed += 1;
       if (error instanceof Unreachable) {
         n.failed += waiting.length;
@@ -125,7 +125,7 @@ function ask(event) {
 }
 
 /**
- * One upload with its progress, which fetch does not tell.
+ * One upload with its progress, which fetch does not report.
  * @param {Job} job
  * @param {(bytes: number) => void} onProgress
  * @returns {Promise<Added[]>}

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -18,7 +18,7 @@ use ipfs_cluster::adder::{self, Batch, Hold, Host};
 use multihash_codetable::{Code, MultihashDigest as _};
 use serde_json::Value;
 use tokio::runtime::Runtime;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::fixture;
 
@@ -124,7 +124,7 @@ impl Host for Keeper {
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin, adder::Error> {
-        self.pins.lock().unwrap_or_else(PoisonError::into_inner).push(pin.cid);
+        self.pins.lock().await.push(pin.cid);
         Ok(pin)
     }
 
@@ -145,7 +145,7 @@ fn added(file: VecDeque<Bytes>) -> (Vec<String>, Vec<Cid>) {
     let events = adder::import(params, upload, host.clone());
     let lines = events.map(|event| format!("{event:?}")).collect();
     let lines = RUNTIME.with(|runtime| runtime.block_on(lines));
-    let pins = host.pins.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let pins = host.pins.blocking_lock().clone();
     (lines, pins)
 }
 

@@ -62,14 +62,14 @@ impl Session {
                 Some(arg) => tokio::select! {
                     biased;
                     result = work => result,
-                    never = tell_of_waiting(&client, &self.screen, &arg) => match never {},
+                    never = show_wait_progress(&client, &self.screen, &arg) => match never {},
                 },
                 None => work.await,
             };
             if let Some(rehearsal) = &rehearsal {
                 let requests = rehearsal.take();
                 if !requests.is_empty() {
-                    pipe.say(&requests.join("\n"));
+                    pipe.print_line(&requests.join("\n"));
                     continue;
                 }
             }
@@ -97,13 +97,13 @@ impl Session {
 }
 
 /// Prints how many peers hold the awaited pin.
-async fn tell_of_waiting(client: &RestClient, screen: &Screen, cid: &str) -> Infallible {
+async fn show_wait_progress(client: &RestClient, screen: &Screen, cid: &str) -> Infallible {
     let Ok(cid) = parse_cid(cid) else { return std::future::pending().await };
     loop {
         tokio::time::sleep(WAITING_EVERY).await;
         let Ok(status) = client.status(cid, false).await else { continue };
         let wanted = status.peer_map.values().filter(|short| short.status != TrackerStatus::REMOTE).count();
         let pinned = status.peer_map.values().filter(|short| short.status == TrackerStatus::PINNED).count();
-        screen.tell(&format!("pinned on {pinned} of {wanted} peers"));
+        screen.set_status(&format!("pinned on {pinned} of {wanted} peers"));
     }
 }

@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn hints_say_what_is_missing() {
+    fn hints_show_what_is_missing() {
         let app = crate::commands::app();
         assert_eq!(hint("why", &app).as_deref(), Some(" CID"));
         assert_eq!(hint("why ", &app).as_deref(), Some("CID"));

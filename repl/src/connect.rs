@@ -24,9 +24,9 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
     };
     let address = address(text).map_err(Fault::Usage)?;
     if session.hosts.len() >= MAX_HOSTS {
-        return Err(Fault::Said(format!("{MAX_HOSTS} peers are connected, which is the most")));
+        return Err(Fault::Message(format!("{MAX_HOSTS} peers are connected, which is the most")));
     }
-    let client = (session.connector)(address.clone()).await.map_err(Fault::Said)?;
+    let client = (session.connector)(address.clone()).await.map_err(Fault::Message)?;
     let id = client.id().await?;
     name_the_first(session).await;
     let is_free = |name: &str| session.hosts.iter().all(|host| host.name != name);
@@ -59,7 +59,7 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
             session.current = session.hosts.len() - 1;
         }
     }
-    pipe.say(&format!("{name} is peer {}", id.id.map(|id| id.to_string()).unwrap_or_default()));
+    pipe.print_line(&format!("{name} is peer {}", id.id.map(|id| id.to_string()).unwrap_or_default()));
     Ok(())
 }
 

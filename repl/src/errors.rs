@@ -174,7 +174,7 @@ async fn retry(session: &mut Session, which: Option<&str>, is_dry: bool, pipe: &
         for cid in cids {
             // what would be sent is all that there is to know
             let _ = client.recover(cid, false).await;
-            if !pipe.say(&rehearsal.take().join("\n")) {
+            if !pipe.print_line(&rehearsal.take().join("\n")) {
                 return Err(Fault::Gone);
             }
         }
@@ -193,7 +193,7 @@ async fn retry(session: &mut Session, which: Option<&str>, is_dry: bool, pipe: &
             Err(error) => failure = Some(error),
         }
     }
-    pipe.say(&format!("{} again; watch errors shows what becomes of them", {
+    pipe.print_line(&format!("{} again; watch errors shows what becomes of them", {
         let pins = guard::counted(n_tried, "pin");
         if n_tried == 1 { format!("{pins} is tried") } else { format!("{pins} are tried") }
     }));

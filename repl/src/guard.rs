@@ -99,9 +99,9 @@ pub(crate) fn all(session: &mut Session, words: &[Word]) -> Done {
 /// Asks a person; scripts have answered beforehand.
 pub(crate) fn confirm(session: &mut Session, question: &str) -> Done {
     let is_yes = match session.asks {
-        Asks::Nobody(true) => true,
-        Asks::Nobody(false) => {
-            return Err(Fault::Said(format!("{question}: nobody can be asked here, so it takes --yes")));
+        Asks::Unattended(true) => true,
+        Asks::Unattended(false) => {
+            return Err(Fault::Message(format!("{question}: nobody can be asked here, so it takes --yes")));
         }
         Asks::Terminal => {
             session.screen.rest();
@@ -109,5 +109,5 @@ pub(crate) fn confirm(session: &mut Session, question: &str) -> Done {
             crate::editor::ask(&format!("{question}? [y/N] "))
         }
     };
-    if is_yes { Ok(()) } else { Err(Fault::Said("nothing was done".into())) }
+    if is_yes { Ok(()) } else { Err(Fault::Message("nothing was done".into())) }
 }

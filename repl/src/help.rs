@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_say_what_to_try() {
+    fn failures_suggest_what_to_try() {
         let refused =
             "Get \"http://127.0.0.1:9094/id\": dial tcp 127.0.0.1:9094: connect: connection refused";
         assert_eq!(

@@ -52,7 +52,7 @@ async fn of_the_session(session: &mut Session, name: &str, args: &[&str], pipe: 
         ("clear", _) => session.screen.clear(),
         ("use", [name]) => session.current = session.host_named(name)?,
         ("hosts", _) => hosts(&session.hosts, session.current, pipe),
-        ("format", []) => _ = pipe.say(session.format.name()),
+        ("format", []) => _ = pipe.print_line(session.format.name()),
         ("format", [name]) => {
             session.format = Format::parse(name).ok_or_else(|| {
                 let known = Format::ALL.map(|(name, _)| name).join(", ");
@@ -63,7 +63,7 @@ async fn of_the_session(session: &mut Session, name: &str, args: &[&str], pipe: 
         ("absolute", args) => switch(name, args, &mut session.is_absolute, pipe)?,
         ("set", []) => {
             for (name, value) in &session.variables {
-                pipe.say(&format!("{name}={value}"));
+                pipe.print_line(&format!("{name}={value}"));
             }
         }
         ("set", [name, value]) => {
@@ -82,7 +82,7 @@ async fn of_the_session(session: &mut Session, name: &str, args: &[&str], pipe: 
         ("history", args) => {
             let text = args.join(" ");
             for line in session.typed.iter().filter(|line| line.contains(&text)) {
-                pipe.say(line);
+                pipe.print_line(line);
             }
         }
         _ => {
@@ -96,7 +96,7 @@ async fn of_the_session(session: &mut Session, name: &str, args: &[&str], pipe: 
 
 fn switch(name: &str, args: &[&str], value: &mut bool, pipe: &mut Pipe) -> Done {
     match args {
-        [] => _ = pipe.say(if *value { "on" } else { "off" }),
+        [] => _ = pipe.print_line(if *value { "on" } else { "off" }),
         ["on"] => *value = true,
         ["off"] => *value = false,
         other => {
@@ -111,6 +111,6 @@ fn hosts(hosts: &[Host], current: usize, pipe: &mut Pipe) {
     for (at, host) in hosts.iter().enumerate() {
         let mark = if at == current { "*" } else { " " };
         let state = if host.is_reached { "" } else { "  offline" };
-        pipe.say(&format!("{mark} {:12}  {}{state}", host.name, host.address));
+        pipe.print_line(&format!("{mark} {:12}  {}{state}", host.name, host.address));
     }
 }

@@ -253,14 +253,14 @@ async fn until_forgotten(session: &Session, client: &RestClient, cid: Cid) -> Do
     session.screen.work();
     loop {
         let why =
-            ClusterApi::why(client, cid).await.map_err(|error| Fault::Said(of_message(&error.message)))?;
+            ClusterApi::why(client, cid).await.map_err(|error| Fault::Message(of_message(&error.message)))?;
         let counts = |peer: &&WhyPeer| {
             let figure = |metric: &Metric| metric.peer == Some(peer.peer) && metric.name != "ping";
             peer.allocated && !peer.member && why.metrics.iter().any(figure)
         };
         let Some(gone) = why.peers.iter().find(counts) else { return Ok(()) };
         let name = if gone.peername.is_empty() { gone.peer.to_string() } else { gone.peername.clone() };
-        session.screen.tell(&format!("until the figures of {name} have run out"));
+        session.screen.set_status(&format!("until the figures of {name} have run out"));
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
@@ -286,7 +286,7 @@ pub(crate) async fn repin(session: &mut Session, run: &Run, args: &[&str], pipe:
         }
         let written = writer.pin(cid, &stored.options).await;
         match &rehearsal {
-            Some(rehearsal) => _ = pipe.say(&rehearsal.take().join("\n")),
+            Some(rehearsal) => _ = pipe.print_line(&rehearsal.take().join("\n")),
             None => show(&written?, pipe)?,
         }
     }

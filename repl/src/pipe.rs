@@ -159,7 +159,7 @@ impl Pipe {
                 let started = screen.start(line, true);
                 End::Program(
                     started
-                        .map_err(|error| Fault::Said(format!("{}: {}", brief(line, 60), cause(&error))))?,
+                        .map_err(|error| Fault::Message(format!("{}: {}", brief(line, 60), cause(&error))))?,
                 )
             }
             (None, Some(Redirect { path, append })) => {
@@ -167,7 +167,7 @@ impl Pipe {
                 options.create(true).write(true).append(*append).truncate(!append);
                 let file = options.open(path);
                 let file =
-                    file.map_err(|error| Fault::Said(format!("{}: {}", brief(path, 200), cause(&error))))?;
+                    file.map_err(|error| Fault::Message(format!("{}: {}", brief(path, 200), cause(&error))))?;
                 End::File(BufWriter::new(file), path.clone())
             }
             (None, None) => End::Screen(screen.clone()),
@@ -191,7 +191,7 @@ impl Pipe {
     }
 
     /// Takes a text that is no answer: notes below a table, pages.
-    pub(crate) fn say(&mut self, text: &str) -> bool {
+    pub(crate) fn print_line(&mut self, text: &str) -> bool {
         text.lines().all(|line| self.take(Answer { text: format!("{line}\n"), ..Answer::default() }))
     }
 
@@ -211,7 +211,7 @@ impl Pipe {
             self.text.push_str(text);
             self.print()
         } else {
-            self.say(text)
+            self.print_line(text)
         };
         self.last_cid = Some(cid.to_string());
         is_read

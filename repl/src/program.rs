@@ -160,7 +160,7 @@ pub async fn client_of(address: Address, dialer: DialerOf) -> Result<RestClient,
 /// The client that the flags of the program ask for, or what a person should read.
 async fn client(globals: &Values, dialer: DialerOf) -> Result<RestClient, String> {
     connect(globals, &dialer).await.map_err(|failure| match Fault::from(failure) {
-        Fault::Said(text) | Fault::Usage(text) => text.trim_start_matches("creating configs: ").to_owned(),
+        Fault::Message(text) | Fault::Usage(text) => text.trim_start_matches("creating configs: ").to_owned(),
         Fault::Gone | Fault::Exit => String::new(),
     })
 }

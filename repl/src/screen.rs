@@ -144,8 +144,8 @@ impl Screen {
         }
     }
 
-    /// Prints how far it is.
-    pub(crate) fn tell(&self, text: &str) {
+    /// Sets the text beside the spinner.
+    pub(crate) fn set_status(&self, text: &str) {
         if let Some(busy) = &*self.busy.lock() {
             busy.bar.set_message(format!("{}, ", clean(text)));
         }

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::Read as _;
 
-pub(crate) use cluster_compat::go::system::words as cause;
+pub(crate) use cluster_compat::go::system::error_text as cause;
 
 use crate::parse::MAX_LINE_BYTES;
 use crate::view::brief;

@@ -62,14 +62,14 @@ pub(crate) enum Asks {
     /// On the terminal.
     Terminal,
     /// There is no user to answer: `true` is yes to all.
-    Nobody(bool),
+    Unattended(bool),
 }
 
 /// Why a command ended early.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// What a person should read.
-    Said(String),
+    Message(String),
     /// The line cannot be read, or names nothing that there is.
     Usage(String),
     /// The reader of the answers is gone.
@@ -80,7 +80,7 @@ pub(crate) enum Fault {
 
 impl From<cluster_compat::client::Error> for Fault {
     fn from(error: cluster_compat::client::Error) -> Self {
-        Self::Said(help::of_call(&error))
+        Self::Message(help::of_call(&error))
     }
 }
 
@@ -91,7 +91,7 @@ impl From<Failure> for Fault {
             Failure::Call(error) => error.into(),
             Failure::Line(failure) => {
                 let line = failure.line.strip_prefix("error ").unwrap_or(&failure.line);
-                Self::Said(help::of_message(line.strip_prefix(": ").unwrap_or(line)))
+                Self::Message(help::of_message(line.strip_prefix(": ").unwrap_or(line)))
             }
         }
     }
@@ -157,7 +157,7 @@ impl Session {
             current: 0,
             connector: args.connector,
             screen: args.screen,
-            asks: args.asks.map_or(Asks::Terminal, Asks::Nobody),
+            asks: args.asks.map_or(Asks::Terminal, Asks::Unattended),
             clock: args.clock,
             format: Format::default(),
             has_timing: false,
@@ -236,7 +236,7 @@ impl Session {
                 Err(Fault::Exit) => return None,
                 Err(Fault::Gone) => return Some(code),
                 Err(Fault::Usage(text)) => (text, 2),
-                Err(Fault::Said(text)) => (text, 1),
+                Err(Fault::Message(text)) => (text, 1),
             };
             self.complain(&text);
             code = found;
@@ -262,11 +262,11 @@ impl Session {
         let Some(first) = statement.words.first() else {
             let line = statement.program.as_deref().unwrap_or_default();
             let mut program =
-                self.screen.start(line, false).map_err(|error| Fault::Said(format!("{line}: {error}")))?;
+                self.screen.start(line, false).map_err(|error| Fault::Message(format!("{line}: {error}")))?;
             return match program.wait() {
                 Ok(0) => Ok(()),
-                Ok(code) => Err(Fault::Said(format!("the program ended with exit code {code}"))),
-                Err(error) => Err(Fault::Said(format!("waiting for the program: {error}"))),
+                Ok(code) => Err(Fault::Message(format!("the program ended with exit code {code}"))),
+                Err(error) => Err(Fault::Message(format!("waiting for the program: {error}"))),
             };
         };
         let text = first.to_string();
@@ -295,9 +295,10 @@ impl Session {
             }
             match self.command(statement, &statement.words[1..]).await {
                 // one that is away does not keep the others from answering
-                Err(Fault::Said(text)) if name == "all" => {
+                Err(Fault::Message(text)) if name == "all" => {
                     self.complain(&text);
-                    result = Err(Fault::Said(format!("not all of {} peers could do it", self.hosts.len())));
+                    result =
+                        Err(Fault::Message(format!("not all of {} peers could do it", self.hosts.len())));
                 }
                 Ok(()) => {}
                 other => {
@@ -352,7 +353,7 @@ impl Session {
             clock: self.clock,
         })?;
         let done = match action {
-            Action::Help(path) => help::page(&self.app, &path).map(|text| _ = pipe.say(&text)),
+            Action::Help(path) => help::page(&self.app, &path).map(|text| _ = pipe.print_line(&text)),
             Action::Run(run) => self.action(&run, words, &mut pipe).await,
         };
         // what was found before a failure is shown
@@ -363,7 +364,7 @@ impl Session {
             Ok(()) | Err(Fault::Gone) => {}
             Err(fault) => return Err(fault),
         }
-        let (last_cid, collected) = finished.map_err(Fault::Said)?;
+        let (last_cid, collected) = finished.map_err(Fault::Message)?;
         if let Some(cid) = last_cid {
             self.variables.insert("_".to_owned(), cid);
         }
@@ -405,7 +406,7 @@ impl Session {
             cids.iter()
                 .map(|cid| Word { chars: cid.chars().map(|c| (c, true)).collect(), empties: Vec::new() }),
         );
-        let asks = std::mem::replace(&mut self.asks, Asks::Nobody(true));
+        let asks = std::mem::replace(&mut self.asks, Asks::Unattended(true));
         let statement = Statement { words: words.clone(), ..statement };
         let done = Box::pin(self.command(&statement, &words)).await;
         self.asks = asks;
@@ -428,9 +429,11 @@ impl Session {
     /// `source`
     pub(crate) async fn source(&mut self, path: &str, arguments: &[String]) -> Done {
         if self.script_depth >= MAX_SCRIPT_DEPTH {
-            return Err(Fault::Said(format!("{path}: scripts are nested more than {MAX_SCRIPT_DEPTH} deep")));
+            return Err(Fault::Message(format!(
+                "{path}: scripts are nested more than {MAX_SCRIPT_DEPTH} deep"
+            )));
         }
-        let text = crate::script::read(path).map_err(Fault::Said)?;
+        let text = crate::script::read(path).map_err(Fault::Message)?;
         let before = self.arguments();
         self.set_arguments(arguments);
         self.script_depth += 1;
@@ -441,7 +444,7 @@ impl Session {
             None => Err(Fault::Exit),
             Some(0) => Ok(()),
             Some(2) => Err(Fault::Usage(format!("{} was not run to its end", brief(path, 200)))),
-            Some(_) => Err(Fault::Said(format!("{} was not run to its end", brief(path, 200)))),
+            Some(_) => Err(Fault::Message(format!("{} was not run to its end", brief(path, 200)))),
         }
     }
 

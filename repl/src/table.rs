@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_fits_the_terminal_and_says_nothing_twice() {
+    fn a_table_fits_the_terminal_and_shows_nothing_twice() {
         let pins = || vec![pin("photos of a long summer by the sea", &["a", "b"]), pin("x", &["a"])];
         let expected = "\
 CID            NAME               PEER  STATE

@@ -196,7 +196,7 @@ impl Drop for Restored {
 
 pub(crate) async fn run(session: &mut Session) -> Done {
     if !session.screen.is_live() || !std::io::stdin().is_terminal() {
-        return Err(Fault::Said(
+        return Err(Fault::Message(
             "top needs a terminal; health metrics and errors print the same figures".into(),
         ));
     }
@@ -213,7 +213,7 @@ pub(crate) async fn run(session: &mut Session) -> Done {
             tokio::time::sleep(LOOK_EVERY).await;
         }
     });
-    let mut terminal = ratatui::try_init().map_err(|error| Fault::Said(format!("top: {error}")))?;
+    let mut terminal = ratatui::try_init().map_err(|error| Fault::Message(format!("top: {error}")))?;
     let _restored = Restored;
     let mut chosen = Chosen::default();
     let mut shown = Look::default();
@@ -222,10 +222,10 @@ pub(crate) async fn run(session: &mut Session) -> Done {
             shown = rx.borrow().clone();
         }
         let drawn = terminal.draw(|frame| draw(frame, &shown, &chosen, session.screen.colour));
-        drawn.map_err(|error| Fault::Said(format!("top: {error}")))?;
+        drawn.map_err(|error| Fault::Message(format!("top: {error}")))?;
         // the looks go on in other threads while this one waits for a key
         let key = event::poll(KEY_WAIT).and_then(|is_there| is_there.then(event::read).transpose());
-        match key.map_err(|error| Fault::Said(format!("top: {error}")))? {
+        match key.map_err(|error| Fault::Message(format!("top: {error}")))? {
             Some(Event::Key(key)) if key.kind != KeyEventKind::Release => {
                 if !chosen.on_key(key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
                     return Ok(());

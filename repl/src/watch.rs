@@ -89,7 +89,7 @@ pub(crate) async fn run(session: &mut Session, run: &Run, statement: &Statement)
         }
         let is_reached = until.is_some_and(|until| done.is_ok() && holds(&text, until));
         let shown = match &done {
-            Err(Fault::Said(cause)) => format!("{text}{cause}\n"),
+            Err(Fault::Message(cause)) => format!("{text}{cause}\n"),
             _ => text,
         };
         if let Some(Full(_, last)) = &mut full {
@@ -97,7 +97,7 @@ pub(crate) async fn run(session: &mut Session, run: &Run, statement: &Statement)
             last.clone_from(&shown);
         } else if before.as_deref() != Some(&shown) {
             let is_read = match &mut pipe {
-                Some(pipe) => pipe.say(&shown) && pipe.idle(),
+                Some(pipe) => pipe.print_line(&shown) && pipe.idle(),
                 None => session.screen.print(&shown),
             };
             if !is_read {
@@ -111,7 +111,7 @@ pub(crate) async fn run(session: &mut Session, run: &Run, statement: &Statement)
         match timeout {
             Some(timeout) if begun.elapsed() + every > timeout => {
                 let Some(until) = until else { break Ok(()) };
-                break Err(Fault::Said(format!(
+                break Err(Fault::Message(format!(
                     "watch: {} was not seen within {timeout:?}",
                     brief(until, 60)
                 )));
@@ -121,7 +121,7 @@ pub(crate) async fn run(session: &mut Session, run: &Run, statement: &Statement)
     };
     drop(full);
     if let Some(pipe) = pipe {
-        pipe.finish().map_err(Fault::Said)?;
+        pipe.finish().map_err(Fault::Message)?;
     }
     outcome
 }

@@ -20,7 +20,7 @@ use crate::session::{Done, Fault, Session};
 use crate::table::{Table, wrap};
 use crate::view::{Tone, View, brief, clean, relative, span};
 
-/// Width of the words at the left of the page.
+/// Width of the labels at the left of the page.
 const LABEL: usize = 10;
 
 /// Age of a ping, in seconds, up to which its peer is taken to live.
@@ -51,7 +51,7 @@ async fn one(session: &mut Session, text: &str, pipe: &mut Pipe) -> Done {
     let why = ClusterApi::why(&client, cid).await;
     let current = session.current;
     session.hosts[current].is_reached = !matches!(&why, Err(error) if error.message.contains("dial "));
-    let why = why.map_err(|error| Fault::Said(crate::help::of_message(&error.message)))?;
+    let why = why.map_err(|error| Fault::Message(crate::help::of_message(&error.message)))?;
     if pipe.takes_pages() {
         let page = match pipe.picks() {
             true => lines(&why, &View { colour: false, ..pipe.view().clone() }, usize::MAX),

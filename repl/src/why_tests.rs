@@ -45,7 +45,7 @@ fn next(pin: bool, fields: &str) -> String {
 }
 
 #[test]
-fn a_page_says_who_has_it_who_should_and_what_happens_next() {
+fn a_page_shows_who_has_it_who_should_and_what_happens_next() {
     let peers = [
         peer(
             0,

@@ -34,7 +34,7 @@ pub(super) fn starts() -> (Starts, mpsc::Receiver<Start>) {
 pub(super) async fn run(host: Arc<dyn Host>, mut starts: mpsc::Receiver<Start>) {
     while let Some(Start { destinations, hold, blocks, ended }) = starts.recv().await {
         let result = host.put_blocks(&destinations, hold, blocks).await;
-        // Nobody listens only if the import is being dropped.
+        // The receiver is gone only if the import is being dropped.
         let _ = ended.send(result);
     }
 }

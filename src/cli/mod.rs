@@ -6,7 +6,7 @@
 //! ```
 //!
 //! - [`table`] describes programs, commands and flags once, for parsing, help and tests; `help` prints the pages.
-//! - [`exit`] has the last words: `error <doing>: <cause>` and the exit codes scripts depend on.
+//! - [`exit`] has the final messages: `error <doing>: <cause>` and the exit codes scripts depend on.
 //! - [`service`] is `ipfs-cluster-service`, [`ctl`] is `ipfs-cluster-ctl`, [`follow`] is `ipfs-cluster-follow`, [`repl`]
 //!   is `ipfs-cluster-repl`.
 //! - `complete` and `man` print completions for shells and manual pages from the same tables.

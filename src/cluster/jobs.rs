@@ -213,7 +213,7 @@ impl Cluster {
         if let Ok(daemon) = inner.ipfs.id().await
             && let Some(id) = daemon.id
         {
-            let shown = daemon.addresses.unwrap_or_default().into_iter().filter(may_be_told).collect();
+            let shown = daemon.addresses.unwrap_or_default().into_iter().filter(may_be_announced).collect();
             inner.daemon_seen.set(id, shown);
         }
         let (ipfs_id, ipfs_addresses) = inner.daemon_seen.get();
@@ -393,7 +393,7 @@ struct PingValue<'a> {
 
 /// Whether an address of the daemon is sent to other peers: DNS names and global unicast in Go's sense (private
 /// ranges included; loopback, link-local, multicast, unspecified and broadcast not).
-fn may_be_told(addr: &Multiaddr) -> bool {
+fn may_be_announced(addr: &Multiaddr) -> bool {
     match addr.iter().next() {
         Some(Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_)) => true,
         Some(Protocol::Ip4(ip)) => {
@@ -415,7 +415,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_are_told_dns_names_and_global_unicast_addresses_only() {
+    fn others_are_sent_dns_names_and_global_unicast_addresses_only() {
         let examples = [
             ("/ip4/10.1.2.3/tcp/4001", true),
             ("/ip4/192.168.0.1/tcp/4001", true),
@@ -435,7 +435,7 @@ mod tests {
             ("/unix/api", false),
         ];
         for (addr, expected) in examples {
-            assert_eq!(may_be_told(&addr.parse().unwrap()), expected, "{addr}");
+            assert_eq!(may_be_announced(&addr.parse().unwrap()), expected, "{addr}");
         }
     }
 }

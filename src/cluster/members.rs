@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pings_tell_names_and_daemons_as_far_as_they_can_be_read() {
+    fn pings_carry_names_and_daemons_as_far_as_they_can_be_read() {
         let daemon = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
         let ping = Ping::parse(&format!(
             r#"{{"peer_name":"a","ipfs_id":"{daemon}","ipfs_addresses":["/ip4/1.2.3.4/tcp/1","?"],"x":1}}"#

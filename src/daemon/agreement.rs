@@ -34,14 +34,14 @@ pub(super) struct Needs<'a> {
     pub(super) consensus_tasks: &'a Tasks,
 }
 
-/// How long the peers to join by may take to say whether this one is a member.
+/// How long the bootstrap peers may take to report whether this one is a member.
 const MEMBERSHIP_LIMIT: Duration = Duration::from_secs(5);
 
 /// Pause between two attempts to reach them: a cluster may start as a whole.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Before the database is opened: a raft peer that joins others leaves behind what it had. One that is a member already keeps it,
-/// since a majority that has forgotten its log could not go on; it has nobody to join then. Returns by whom to join.
+/// since a majority that has forgotten its log could not go on; it need not join then. Returns the peers to join by.
 pub(super) async fn prepare(args: &RunArgs, network: &Network) -> Result<Vec<Multiaddr>, Error> {
     if args.config.consensus() != Some(Kind::Raft) || args.bootstrap.is_empty() {
         return Ok(args.bootstrap.clone());

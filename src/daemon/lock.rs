@@ -108,22 +108,22 @@ mod tests {
     }
 
     fn is_free_for_others(folder: &Path) -> bool {
-        succeeds_elsewhere("another_process_takes_the_lock_it_is_told_to", folder)
+        succeeds_elsewhere("another_process_takes_the_given_lock", folder)
     }
 
     fn is_checked_as_free_by_others(folder: &Path) -> bool {
-        succeeds_elsewhere("another_process_checks_the_lock_it_is_told_to", folder)
+        succeeds_elsewhere("another_process_checks_the_given_lock", folder)
     }
 
     #[test]
-    fn another_process_checks_the_lock_it_is_told_to() {
+    fn another_process_checks_the_given_lock() {
         if let Some(folder) = std::env::var_os(FOLDER) {
             Lock::check(Path::new(&folder)).unwrap();
         }
     }
 
     #[test]
-    fn another_process_takes_the_lock_it_is_told_to() {
+    fn another_process_takes_the_given_lock() {
         if let Some(folder) = std::env::var_os(FOLDER) {
             Lock::take(Path::new(&folder)).unwrap();
         }

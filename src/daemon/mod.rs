@@ -41,7 +41,7 @@ use crate::node::{Node, NodeArgs};
 /// Why a peer could not be started, or stopped in error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A step of the start failed; `step` is one of the reference's words for it.
+    /// A step of the start failed; `step` is the reference's name for it.
     #[error("error {step}: {cause}")]
     Step {
         /// What was being done: `opening datastore`, `creating REST API component`, …

@@ -10,7 +10,7 @@ use libp2p::multiaddr::Protocol;
 use super::Error;
 use crate::net::ports::{check_free, moved};
 
-/// The key whose listener is the swarm's, with words of its own.
+/// The key whose listener is the swarm's, which has an error message of its own.
 const SWARM: &str = "cluster.listen_multiaddress";
 
 /// Addresses that one key sets.

@@ -53,7 +53,7 @@ impl Signals {
     /// Acts on every further signal: a banner, then the end of the process. Never returns.
     pub async fn escalate(mut self) {
         self.first().await;
-        // a closed standard error must not stop anybody from being killed
+        // a closed standard error must not keep the process from being killed
         let _ = std::io::stderr().write_all(BANNER.as_bytes());
         self.first().await;
         let _ = std::io::stderr().write_all(b"exiting cluster NOW");

@@ -75,7 +75,7 @@ impl Tunnel {
         for addr in listening {
             addrs.push_str(&format!("        {addr}\n"));
         }
-        server.tell(&format!("(libp2p-http): ENABLED. Listening on:\n{addrs}"));
+        server.log_listening(&format!("(libp2p-http): ENABLED. Listening on:\n{addrs}"));
         let slots = Arc::new(Semaphore::new(MAX_STREAMS));
         let mut serving = JoinSet::new();
         loop {

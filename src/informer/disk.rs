@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn space_is_told_as_the_reference_tells_it() {
+    fn space_is_reported_as_by_the_reference() {
         let stat = |repo_size, storage_max| IpfsRepoStat { repo_size, storage_max };
         let reported = |kind, stat| {
             let metric = measured(kind, stat);

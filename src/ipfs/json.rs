@@ -1,7 +1,7 @@
 //! JSON of the daemon's replies: one document, or documents one after the other.
 //!
 //! Keys are matched without regard to case and unknown ones skipped, as `encoding/json` does; strings are
-//! borrowed from the buffer where they have no escapes. A syntax error is worded as Go words it: the text is
+//! borrowed from the buffer where they have no escapes. A syntax error has Go's message: the text is
 //! shown to users as the error of a pin.
 
 use std::borrow::Cow;
@@ -199,7 +199,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Go's words where the text is no JSON, serde's where it is JSON of another shape.
+/// Go's message where the text is no JSON, serde's where it is JSON of another shape.
 fn wording(failure: &serde_json::Error, text: &[u8], alone: bool) -> String {
     error_of(text, alone).unwrap_or_else(|| format!("json: {failure}"))
 }
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn syntax_errors_read_as_go_words_them() {
+    fn syntax_errors_read_as_go_prints_them() {
         for (text, expected) in [
             ("", "unexpected end of JSON input"),
             ("{\"a\":", "unexpected end of JSON input"),

@@ -1,7 +1,7 @@
 //! Kubo's RPC, as a client.
 //!
 //! ```text
-//!  pin  ls  block  repo  swarm  config      the calls, in the daemon's words
+//!  pin  ls  block  repo  swarm  config      the calls, as the daemon names them
 //!          └─────┬─────┘
 //!             request      the rate limit (throttle), redirects, status → Error, limits, trailers
 //!                │
@@ -70,7 +70,7 @@ pub enum Error {
         path: String,
         /// The HTTP status.
         status: u16,
-        /// The daemon's words.
+        /// The daemon's message.
         message: String,
     },
     /// Something answered, but not as a daemon does.
@@ -90,7 +90,7 @@ pub enum Error {
         method: &'static str,
         /// The request.
         url: String,
-        /// Go's words for what happened.
+        /// Go's message for what happened.
         cause: String,
     },
     /// The call took too long, or its pin stalled, while it waited for its turn or read the reply.

@@ -24,7 +24,7 @@ pub(super) struct Traced {
 }
 
 impl Traced {
-    /// Begins to count, where anybody wants it. `path` is all that follows `/api/v0/`.
+    /// Begins to count, if tracing is on. `path` is all that follows `/api/v0/`.
     pub(super) fn begin(path: &str, sent: Option<Arc<AtomicU64>>) -> Option<Box<Self>> {
         trace::is_on().then(|| {
             let (endpoint, query) = path.split_once('?').unwrap_or((path, ""));

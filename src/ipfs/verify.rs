@@ -34,7 +34,7 @@ pub enum Verified {
     Whole,
     /// The daemon does not list the pin.
     NotPinned,
-    /// One is not; the daemon's words.
+    /// One is not; the daemon's message.
     Damaged(String),
 }
 

@@ -278,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_that_is_not_utf8_is_kept_and_told_as_kubo_tells_it() {
+    fn a_text_that_is_not_utf8_is_kept_and_printed_as_by_kubo() {
         // a2 61 ff 01 61 80 62 c3 28: two keys and a value that are none
         let block = [0xa2, 0x61, 0xff, 0x01, 0x61, 0x80, 0x62, 0xc3, 0x28];
         let value = decode(&block, true).unwrap();

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_lead_where_git_says() {
+    fn objects_have_the_links_that_git_gives_them() {
         let cid = Cid::new_v1(GIT_RAW, Multihash::wrap(SHA1, &hex::decode(HEX).unwrap()).unwrap());
         let entry = [b"100644 a\0".as_slice(), &hex::decode(HEX).unwrap()].concat();
         let expected = format!(r#"{{"a":{{"hash":{{"/":"{cid}"}},"mode":"100644"}}}}"#);
@@ -163,13 +163,13 @@ mod tests {
         let commit = format!(
             "tree {HEX}\nparent {HEX}\nparent {HEX}\nauthor A B <a@b> 1 +0200\ncommitter C <> 2 +0000\n\nwhy\n"
         );
-        let said = json("commit", commit.as_bytes()).unwrap();
-        assert_eq!(said.matches(&cid.to_string()).count(), 3, "{said}");
+        let document = json("commit", commit.as_bytes()).unwrap();
+        assert_eq!(document.matches(&cid.to_string()).count(), 3, "{document}");
         assert!(
-            said.contains(r#""author":{"date":"1","email":"a@b","name":"A B","timezone":"+0200"}"#),
-            "{said}"
+            document.contains(r#""author":{"date":"1","email":"a@b","name":"A B","timezone":"+0200"}"#),
+            "{document}"
         );
-        assert!(said.contains(r#""message":"why\n""#), "{said}");
+        assert!(document.contains(r#""message":"why\n""#), "{document}");
         let tag = format!("object {HEX}\ntype commit\ntag v1\ntagger C <c@d> 2 +0000\n\nnew\n");
         assert!(json("tag", tag.as_bytes()).unwrap().contains(&cid.to_string()));
         assert_eq!(json("blob", b"hello"), Ok(r#"{"/":{"bytes":"YmxvYiA1AGhlbGxv"}}"#.into()));

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn links_and_bytes_are_what_the_key_of_one_slash_says() {
+    fn links_and_bytes_are_marked_by_the_key_of_one_slash() {
         let value = decode(br#"{"a":{"/":{"bytes":"AQI="}},"b":[{"/":"bafkqaaa"}]}"#, true).unwrap();
         assert_eq!(encode(&value, true), br#"{"a":{"/":{"bytes":"AQI"}},"b":[{"/":"bafkqaaa"}]}"#);
         for bad in [

@@ -176,7 +176,7 @@ fn has_link(value: &Value) -> bool {
 }
 
 impl Value {
-    /// Its kind in IPLD's words.
+    /// Its kind, as IPLD names it.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Null => "null",

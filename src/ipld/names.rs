@@ -8,7 +8,7 @@ pub(crate) const SHA2_256: u64 = 0x12;
 pub(super) const BLAKE2B_8: u64 = 0xb201;
 pub(super) const BLAKE2S_8: u64 = 0xb241;
 
-/// Shortest digest that names data: fewer bytes name what anybody chooses, and daemons refuse them. (Go: boxo
+/// Shortest digest that names data: shorter ones are easy to forge, and daemons refuse them. (Go: boxo
 /// `verifcid`)
 pub(crate) const MIN_DIGEST_BYTES: u8 = 20;
 

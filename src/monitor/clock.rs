@@ -17,7 +17,7 @@ const MAX_STRETCH: i64 = 3;
 const MIN_OFFSET: i64 = 10_000_000_000;
 
 /// Pause between two warnings about one peer.
-const TELL_EVERY: i64 = 3_600_000_000_000;
+const LOG_EVERY: i64 = 3_600_000_000_000;
 
 /// What to log of a clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Clock {
         if offset == 0 {
             return self.logged_at.take().map(|_| Verdict::Right);
         }
-        if self.logged_at.is_some_and(|logged| now.saturating_sub(logged) < TELL_EVERY) {
+        if self.logged_at.is_some_and(|logged| now.saturating_sub(logged) < LOG_EVERY) {
             return None;
         }
         self.logged_at = Some(now);
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_off_is_told_once_an_hour_with_its_offset() {
+    fn a_clock_that_is_off_is_logged_once_an_hour_with_its_offset() {
         for offset in [HOUR, -HOUR, 100, -100] {
             let logged = verdicts(&mut Clock::default(), every_15(2 * HOUR, offset));
             assert_eq!(logged, [(45, offset), (45 + HOUR, offset)]);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_right_is_told_once() {
+    fn a_clock_that_is_set_right_is_logged_once() {
         let mut clock = Clock::default();
         assert_eq!(verdicts(&mut clock, every_15(60, -HOUR)), [(45, -HOUR)]);
         let right = (100..400).step_by(15).map(|now| (now, now));

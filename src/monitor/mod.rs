@@ -192,7 +192,7 @@ impl Shared {
         let verdict = known.clocks.entry(peer).or_default().on_ping(now.unix_nanos(), expire);
         drop(known);
         if let Some(verdict) = verdict {
-            tell_clock(&peer, verdict);
+            log_clock(&peer, verdict);
         }
     }
 
@@ -215,7 +215,7 @@ impl Shared {
     }
 }
 
-fn tell_clock(peer: &PeerId, verdict: Verdict) {
+fn log_clock(peer: &PeerId, verdict: Verdict) {
     match verdict {
         Verdict::Off(by) if by.0 < 0 => warn!(
             target: "monitor",

@@ -20,7 +20,7 @@ impl Monitor {
     pub fn publish(&self, metric: Metric) {
         let now = Time::now();
         if is_discarded(&metric, now.unix_nanos()) {
-            warn!(target: "monitor", "discarding invalid metric: {}", in_go_words(&metric));
+            warn!(target: "monitor", "discarding invalid metric: {}", go_text(&metric));
             return;
         }
         debug!(target: "monitor", name = metric.name, value = metric.value, "publish metric");
@@ -82,7 +82,7 @@ pub(super) fn on_message(shared: &Shared, message: &net::Message) {
 }
 
 /// As the reference prints the struct.
-fn in_go_words(metric: &Metric) -> String {
+fn go_text(metric: &Metric) -> String {
     format!(
         "{{Name:{} Peer:{} Value:{} Expire:{} Valid:{} Weight:{} Partitionable:{} ReceivedAt:{}}}",
         metric.name,

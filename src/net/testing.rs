@@ -57,11 +57,11 @@ impl TestPeer {
     pub(super) async fn meets(&self, other: &Self, protocol: &str) {
         self.knows(other);
         self.network.dial(other.id()).await.unwrap();
-        self.hears_of(other.id(), protocol).await;
-        other.hears_of(self.id(), protocol).await;
+        self.wait_for_peer(other.id(), protocol).await;
+        other.wait_for_peer(self.id(), protocol).await;
     }
 
-    pub(super) async fn hears_of(&self, other: PeerId, protocol: &str) {
+    pub(super) async fn wait_for_peer(&self, other: PeerId, protocol: &str) {
         let mut events = self.network.peer_events();
         let identified = async {
             while !self.network.speaks(&other, protocol) {
@@ -139,7 +139,7 @@ impl RawPeer {
         };
         within("the connection", connected).await;
         if let Some(protocol) = protocols.first() {
-            target.hears_of(id, protocol).await;
+            target.wait_for_peer(id, protocol).await;
         }
         (raw, accepted)
     }

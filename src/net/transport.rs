@@ -43,7 +43,7 @@ const MAX_STREAMS: usize = 4096;
 /// The same on QUIC, where the other side waits when there are so many; each takes memory once it is used.
 const MAX_QUIC_STREAMS: u32 = 1024;
 
-/// Largest WebSocket message, read before anybody has proved anything. Original peers send as one message what they
+/// Largest WebSocket message, read before the peer is authenticated. Original peers send as one message what they
 /// write at once, 64 KiB at most.
 const MAX_WS_MESSAGE_BYTES: usize = 1 << 20;
 

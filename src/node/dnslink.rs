@@ -1,4 +1,4 @@
-//! DNSLink: the content that a domain leads to. (<https://dnslink.org>; Go: boxo `namesys/dns_resolver.go`, its words)
+//! DNSLink: the content that a domain leads to. (<https://dnslink.org>; Go: boxo `namesys/dns_resolver.go`, its messages)
 //!
 //! Domains of the configuration need no DNS. What DNS answers is kept for its time to live, and that a domain leads
 //! nowhere for [`NOTHING_AGE`]: a gateway asks for the `Host` of each request.
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_are_kept_as_long_as_they_say() {
+    async fn answers_are_kept_for_their_ttl() {
         let links = DnsLinks::new(&BTreeMap::new());
         let link = |secs| Ok(Followed { path: "/ipfs/bafkqaaa".into(), fresh: Duration::from_secs(secs) });
         links.remember("kept.example".into(), link(60));

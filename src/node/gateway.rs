@@ -46,7 +46,7 @@ use multibase::Base;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use tokio::sync::Semaphore;
 
-use self::answer::{Refusal, TIMEOUT, moved, without_body, words_of};
+use self::answer::{Refusal, TIMEOUT, moved, text_response, without_body};
 use self::format::{Format, shows_pages};
 use self::host::{Hosts, Origin, Route};
 use super::car::{Reach, Walk, Wanted};
@@ -165,13 +165,13 @@ impl Gateway {
         if !matches!(head.method, Method::GET | Method::HEAD) {
             let mut response = match head.method {
                 Method::OPTIONS => respond::empty(StatusCode::OK),
-                _ => words_of(StatusCode::METHOD_NOT_ALLOWED, "this gateway is read only"),
+                _ => text_response(StatusCode::METHOD_NOT_ALLOWED, "this gateway is read only"),
             };
             response.headers_mut().insert(ALLOW, allowed);
             return Ok(response);
         }
         let place = mux::decoded_path(&head.uri);
-        let refused = |words: &str| Refusal::new(StatusCode::BAD_REQUEST, words);
+        let refused = |message: &str| Refusal::new(StatusCode::BAD_REQUEST, message);
         let place = std::str::from_utf8(&place).map_err(|_| refused("the path is not UTF-8"))?;
         let query = Query::parse(head.uri.query().unwrap_or_default());
         if let Some(place) = of_protocol(place, &query)? {
@@ -191,14 +191,16 @@ impl Gateway {
         }
         let format = Format::of(&query, &head.headers)?;
         let car = match format {
-            Some(Format::Car) => car::Options::of(&query, &head.headers).map_err(|words| refused(&words))?,
+            Some(Format::Car) => {
+                car::Options::of(&query, &head.headers).map_err(|message| refused(&message))?
+            }
             _ => car::Options::default(),
         };
         let path = path::parse(&text).map_err(Refusal::from)?;
         if !has_files && !can_be_verified(&path, format) {
-            let words = "only trustless requests are accepted on this gateway: \
+            let message = "only trustless requests are accepted on this gateway: \
                          https://specs.ipfs.tech/http-gateways/trustless-gateway/";
-            return Err(Refusal::new(StatusCode::NOT_ACCEPTABLE, words));
+            return Err(Refusal::new(StatusCode::NOT_ACCEPTABLE, message));
         }
         let (raw_query, is_head) = (head.uri.query().unwrap_or_default(), head.method == Method::HEAD);
         let headers = &head.headers;
@@ -220,8 +222,9 @@ impl Gateway {
         let is_cached = wants_cached(request.headers);
         let is_offline = is_cached || self.core.config.no_fetch;
         let missing = || {
-            let words = format!("{} not in local datastore", cluster_compat::go::quote::quote(&request.text));
-            Refusal::new(StatusCode::PRECONDITION_FAILED, words)
+            let message =
+                format!("{} not in local datastore", cluster_compat::go::quote::quote(&request.text));
+            Refusal::new(StatusCode::PRECONDITION_FAILED, message)
         };
         if request.format == Some(Format::Record) {
             let has_peers = !self.core.swarm.connections().is_empty();
@@ -342,7 +345,7 @@ fn etags(
     })
 }
 
-/// Says that a client has the answer already, and how long it may keep it.
+/// The response for a client whose cached copy is current, with how long it may keep it.
 fn unchanged(etag: &str, resolved: &Resolved, request: &ContentRequest<'_>) -> Response {
     let mut response = respond::empty(StatusCode::NOT_MODIFIED);
     let headers = response.headers_mut();
@@ -447,8 +450,8 @@ fn of_protocol(place: &str, query: &Query) -> Result<Option<String>, Refusal> {
     }
     let (scheme, rest) = uri.split_once("://").unwrap_or_default();
     if !matches!(scheme, "ipfs" | "ipns") {
-        let words = format!("uri query parameter scheme must be ipfs or ipns: {uri:?}");
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, words));
+        let message = format!("uri query parameter scheme must be ipfs or ipns: {uri:?}");
+        return Err(Refusal::new(StatusCode::BAD_REQUEST, message));
     }
     let (path, query) = rest.split_once('?').map_or((rest, None), |(path, query)| (path, Some(query)));
     let path = headers::escape(&percent_decode_str(path).decode_utf8_lossy());
@@ -462,8 +465,8 @@ fn misplaced(text: &str, origin: &Origin, head: &Parts) -> Result<Option<Respons
     let (namespace, root) = (segments.next().unwrap_or_default(), segments.next().unwrap_or_default());
     let rest: String = segments.map(|segment| format!("/{segment}")).collect();
     if rest.is_empty() && head.headers.get("service-worker").is_some_and(|value| value == "script") {
-        let words = "navigator.serviceWorker: registration is not allowed for this scope";
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, words));
+        let message = "navigator.serviceWorker: registration is not allowed for this scope";
+        return Err(Refusal::new(StatusCode::BAD_REQUEST, message));
     }
     if *origin != Origin::Shared {
         return Ok(None);

@@ -18,7 +18,7 @@ use crate::ipld;
 const CHUNK: usize = 64;
 
 /// Removes what no pin holds. `removed` gets each block as a CID of raw bytes, as Kubo names it, and returns whether
-/// anybody still listens; the collection goes on either way. Blocks.
+/// the caller still listens; the collection goes on either way. Blocks.
 pub(super) fn collect(repo: &Repo, mut removed: impl FnMut(Cid)) -> Result<(), Error> {
     let began = repo.leases().collect().ok_or(Error::Collecting)?;
     mark(repo, &began.roots)?;

@@ -1,7 +1,7 @@
 //! Records of names: what a key signs about where its name leads. (<https://specs.ipfs.tech/ipns/ipns-record/>)
 //!
 //! A record is believed when its version 2 signature is that of the name's key, what stands beside the signed data
-//! agrees with it, and its time is not over. Records come from anybody: sizes are bounded, and nothing is taken from a
+//! agrees with it, and its time is not over. Records are untrusted: sizes are bounded, and nothing is taken from a
 //! record before it was checked.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

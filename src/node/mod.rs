@@ -13,7 +13,7 @@
 //! - What is answered is on disk: a block before `block/put` answers, a pin before `pin/add` does.
 //! - A collection never removes what is pinned, being added, or being pinned ([`lease`]).
 //! - Memory is bounded: bodies stream, walks keep a bounded frontier. Marks of a collection take 8 bytes a block.
-//! - No CID and no block makes it panic; the storage limit refuses what is new in Kubo's words.
+//! - No CID and no block makes it panic; the storage limit refuses what is new with Kubo's message.
 
 mod announced;
 mod car;
@@ -114,13 +114,13 @@ pub enum Error {
     /// A text that is no path. (Go: boxo `path`)
     #[error("invalid path {0}")]
     BadPath(String),
-    /// A path that leads nowhere, in the words of boxo's resolver.
+    /// A path that leads nowhere, with the message of boxo's resolver.
     #[error("{0}")]
     NoPath(String),
     /// A second collection at the same time.
     #[error("garbage collection is already running")]
     Collecting,
-    /// Anything with words of its own.
+    /// Any other error, with its message.
     #[error("{0}")]
     Message(String),
 }

@@ -120,7 +120,7 @@ fn no_link(name: &str, cid: Cid) -> Error {
     Error::NoPath(format!("no link named {} under {cid}", quote(name)))
 }
 
-/// Why there is no way on. (Go: `go-ipld-prime`, its words)
+/// Why there is no way on. (Go: `go-ipld-prime`, its messages)
 fn no_step(place: &Value, segment: &str, cid: Cid) -> Error {
     let kind = place.kind();
     match place {

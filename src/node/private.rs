@@ -79,7 +79,7 @@ mod tests {
         assert_eq!(written("base16", hex::encode(key).as_bytes()), Ok(key));
         assert_eq!(written("base16", format!("{}\n", hex::encode_upper(key)).as_bytes()), Ok(key));
         assert_eq!(written("base64", format!("{}\n", STANDARD.encode(key)).as_bytes()), Ok(key));
-        for (refused, words) in [
+        for (refused, expected) in [
             (written("bin", &key[..31]), "31 bytes instead of 32"),
             (written("base16", b"abcd\n"), "2 bytes instead of 32"),
             (written("base17", b""), "unknown encoding: /base17/"),
@@ -87,7 +87,7 @@ mod tests {
             (parse(b""), "EOF"),
         ] {
             let refused = refused.unwrap_err();
-            assert!(refused.contains(words), "{refused}");
+            assert!(refused.contains(expected), "{refused}");
         }
     }
 

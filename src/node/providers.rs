@@ -1,4 +1,4 @@
-//! Telling the DHTs what the node has: new blocks when they come, all that is kept again before records expire.
+//! Announces to the DHTs what the node has: new blocks when they come, all that is kept again before records expire.
 //!
 //! One announcement asks up to twenty peers of each DHT, so there are only a few at a time, and what waits is bounded:
 //! beyond that the oldest are left to the next round. New roots go first, what is beneath them follows. Where no peer is

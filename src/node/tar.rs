@@ -215,7 +215,7 @@ mod tests {
     use crate::ipld;
 
     #[tokio::test]
-    async fn a_file_that_is_shorter_than_it_says_ends_the_archive() {
+    async fn a_file_that_is_shorter_than_declared_ends_the_archive() {
         let (_folder, repo) = testing::repo();
         // a file with the bytes "hello", whose header claims 1000
         let file = testing::named(ipld::DAG_PB, b"\x0a\x0c\x08\x02\x12\x05hello\x18\xe8\x07");

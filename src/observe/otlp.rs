@@ -91,7 +91,7 @@ mod tests {
     use crate::observe::trace::Context;
 
     #[test]
-    fn a_span_is_written_as_the_protocol_says() {
+    fn a_span_is_written_as_the_protocol_specifies() {
         let finished = Finished {
             context: Context { trace_id: 0x0102, span_id: 3, is_sampled: true },
             parent: Some(4),

@@ -118,9 +118,9 @@ pub enum Kind {
 /// The attributes of a span.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
-    /// Words.
+    /// A text.
     Text(String),
-    /// A figure.
+    /// A number.
     Number(u64),
 }
 
@@ -137,7 +137,7 @@ pub(super) struct Finished {
     pub(super) failure: Option<String>,
 }
 
-/// Whether anybody wants spans; what is counted with them is counted only then.
+/// Whether tracing is on; what is counted with them is counted only then.
 pub fn is_on() -> bool {
     TRACER.get().is_some()
 }
@@ -452,7 +452,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_traceparent_is_read_and_written_as_w3c_says() {
+    fn a_traceparent_is_read_and_written_as_w3c_specifies() {
         let text = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         let context = Context::parse(text).unwrap();
         assert!(context.is_sampled);
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn the_collector_is_where_the_environment_says_else_beside_the_agent() {
+    fn the_collector_comes_from_the_environment_or_is_beside_the_agent() {
         let tasks = Tasks::new();
         let url = |addr: &str, vars: &[(&str, &str)]| {
             let env =
@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_collector_says_when_to_come_again() {
+    fn a_busy_collector_sets_the_time_of_the_retry() {
         let wait = |status: u16, text: &str| {
             let mut headers = http::HeaderMap::new();
             if !text.is_empty() {
@@ -531,7 +531,7 @@ mod tests {
     #[tokio::test]
     async fn while_tracing_is_off_a_span_is_none() {
         let mut span = span(Kind::Server, "x", None);
-        span.set("a", || unreachable!("nobody asks"));
+        span.set("a", || unreachable!("tracing is off"));
         assert_eq!((span.context(), span.scope(async { current() }).await), (None, None));
     }
 }

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn long_cut_and_foreign_values_are_told_apart() {
+    async fn long_cut_and_foreign_values_are_distinguished() {
         let mut endless = Incoming::new(tokio::io::repeat(0x91));
         assert!(matches!(endless.value(1 << 16).await, Err(Error::TooLong { max: 65536 })));
         assert!(matches!(Incoming::new(&b"\xa3abc"[..]).value(3).await, Err(Error::TooLong { max: 3 })));

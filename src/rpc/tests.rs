@@ -223,7 +223,7 @@ async fn peers_that_are_not_trusted_may_call_what_is_open() {
 }
 
 #[tokio::test]
-async fn nobody_may_call_what_is_closed() {
+async fn no_peer_may_call_what_is_closed() {
     let reply = client::unary(serve(Arc::new(Fake::default())), Call::RepoGcLocal.method(), &[0x80]).await;
     let error = reply.unwrap_err();
     assert!(error.is_refusal(), "{error}");

@@ -34,7 +34,7 @@ pub(super) struct Served {
 }
 
 impl Served {
-    /// Begins to count, where anybody wants it.
+    /// Begins to count, if tracing is on.
     pub(super) fn begin(method: &Method, peer: &PeerId) -> Option<Arc<Self>> {
         trace::is_on().then(|| {
             Arc::new(Self {

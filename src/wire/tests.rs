@@ -121,7 +121,7 @@ fn recorded_arguments_and_replies_are_read_and_written_back() {
 }
 
 #[test]
-fn recorded_replies_mean_what_the_reference_says() {
+fn recorded_replies_decode_as_in_the_reference() {
     let Recording { callee, items } = recording(include_str!("../../fixtures/wire/rpc-calls.json"));
     for item in items {
         let (title, method) = (item["title"].as_str().unwrap(), item["method"].as_str().unwrap());
@@ -164,7 +164,7 @@ fn recorded_replies_mean_what_the_reference_says() {
 }
 
 #[test]
-fn nobody_speaks_for_another_peer() {
+fn no_peer_answers_for_another() {
     let named = parse_peer_id("12D3KooWCzcBPSRVQGSdgtpVwPo1HaNKATUrMcRdcYmZbNpp7pqi").unwrap();
     let answering = PeerId::random();
     let data = hex::decode("81a16bc0").unwrap();

@@ -81,7 +81,7 @@ func (a *answers) serve(ctx context.Context, s network.Stream) {
 	sent, _ := s.Write(r.first)
 	switch r.mode {
 	case "hang":
-		// nothing tells of a reset but a write, which would be an answer
+		// only a write detects a reset, and it would be an answer
 		<-ctx.Done()
 	case "send":
 		s.CloseWrite()

@@ -90,7 +90,7 @@ func newHost(ctx context.Context, s settings) (host.Host, error) {
 	return h, printIdentify(ctx, h)
 }
 
-// printIdentify prints what peers say of themselves.
+// printIdentify prints what peers report about themselves.
 func printIdentify(ctx context.Context, h host.Host) error {
 	sub, err := h.EventBus().Subscribe(new(event.EvtPeerIdentificationCompleted))
 	if err != nil {
@@ -143,7 +143,7 @@ func newGossip(ctx context.Context, h host.Host, s settings) (*pubsub.PubSub, er
 }
 
 // meshTracer prints grafts and prunes: a message published before the first graft of its
-// topic reaches nobody.
+// topic reaches no peer.
 type meshTracer struct{}
 
 func (meshTracer) Graft(p peer.ID, topic string) { emit("graft", M{"peer": p, "topic": topic}) }

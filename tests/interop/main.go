@@ -1,6 +1,6 @@
 // Interop is a small peer of an ipfs-cluster 1.1.6 cluster in CRDT mode, for the tests of
 // this repository: public libp2p modules at the versions the reference uses, driven by
-// lines on standard input, telling what happens as JSON lines on standard output.
+// lines on standard input, reporting what happens as JSON lines on standard output.
 // README.md lists both.
 package main
 

@@ -140,13 +140,13 @@ func (p *aPeer) joinSet(ctx context.Context, ps *pubsub.PubSub, s settings) (err
 type announcer struct {
 	topic *pubsub.Topic
 	deaf  bool
-	heard chan []byte
+	inbox chan []byte
 	// what was published by hand: it is not for this peer's own set
 	byHand sync.Map
 }
 
 func newAnnouncer(ctx context.Context, self peer.ID, topic *pubsub.Topic, sub *pubsub.Subscription, deaf bool) *announcer {
-	a := &announcer{topic: topic, deaf: deaf, heard: make(chan []byte)}
+	a := &announcer{topic: topic, deaf: deaf, inbox: make(chan []byte)}
 	go func() {
 		for {
 			msg, err := sub.Next(ctx)
@@ -170,7 +170,7 @@ func newAnnouncer(ctx context.Context, self peer.ID, topic *pubsub.Topic, sub *p
 // take gives a message to the set.
 func (a *announcer) take(ctx context.Context, data []byte) {
 	select {
-	case a.heard <- data:
+	case a.inbox <- data:
 	case <-ctx.Done():
 	}
 }
@@ -187,7 +187,7 @@ func (a *announcer) Broadcast(ctx context.Context, data []byte) error {
 
 func (a *announcer) Next(ctx context.Context) ([]byte, error) {
 	select {
-	case data := <-a.heard:
+	case data := <-a.inbox:
 		return data, nil
 	case <-ctx.Done():
 		return nil, crdt.ErrNoMoreBroadcast

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// command runs one line; README.md says what each does.
+// command runs one line; README.md describes what each does.
 func (p *aPeer) command(ctx context.Context, line string) (M, error) {
 	word, rest, _ := strings.Cut(line, " ")
 	switch word {

@@ -44,7 +44,7 @@ fn documents(answer: &Answer) -> Vec<Value> {
 
 /// T02: streamed by the one API and as a list by the other, in turns.
 #[tokio::test(flavor = "multi_thread")]
-async fn known_inputs_have_their_known_cids_through_both_faces() {
+async fn known_inputs_have_their_known_cids_through_both_apis() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
@@ -84,7 +84,7 @@ async fn known_inputs_have_their_known_cids_through_both_faces() {
     }
     assert!(n_added > 60, "{n_added}");
     assert!(daemon.pins().is_empty());
-    eprintln!("{n_added} inputs through both faces");
+    eprintln!("{n_added} inputs through both APIs");
     assert!(peer.stop().await.success());
 }
 

@@ -122,7 +122,7 @@ async fn is_well(peer: &Peer, daemon: &FakeKubo) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hostile_forms_are_refused_in_words_and_harm_nobody() {
+async fn hostile_forms_are_refused_with_a_message_and_do_no_harm() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
     attack(&peer, &daemon, &attacks::all()).await;
@@ -131,7 +131,7 @@ async fn hostile_forms_are_refused_in_words_and_harm_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hostile_cars_are_refused_in_words_and_harm_nobody() {
+async fn hostile_cars_are_refused_with_a_message_and_do_no_harm() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
     attack(&peer, &daemon, &attack_cars::all()).await;

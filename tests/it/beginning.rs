@@ -47,11 +47,14 @@ async fn all_taken_ports_of_a_peer_are_named_with_free_ones_to_start_with() {
         config["api"]["restapi"]["http_listen_multiaddress"] = rest.clone().into();
     });
     let refused = peer.service(&["daemon"]);
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert_eq!(refused.status.code(), Some(1), "{said}");
-    assert!(said.contains(&format!("listen address {swarm} is already in use")), "{said}");
-    assert!(said.contains("cluster.listen_multiaddress, api.restapi.http_listen_multiaddress in "), "{said}");
-    let line = said.lines().find_map(|line| line.strip_prefix("    CLUSTER_")).expect("variables to set");
+    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
+    assert_eq!(refused.status.code(), Some(1), "{stderr}");
+    assert!(stderr.contains(&format!("listen address {swarm} is already in use")), "{stderr}");
+    assert!(
+        stderr.contains("cluster.listen_multiaddress, api.restapi.http_listen_multiaddress in "),
+        "{stderr}"
+    );
+    let line = stderr.lines().find_map(|line| line.strip_prefix("    CLUSTER_")).expect("variables to set");
     let line = format!("CLUSTER_{line}");
     let variables: Vec<(&str, &str)> = line.split(' ').map(|set| set.split_once('=').unwrap()).collect();
     let mut child = spawn_quiet(service(&peer.path(""), &["daemon"]).envs(variables.clone()));
@@ -67,7 +70,7 @@ async fn all_taken_ports_of_a_peer_are_named_with_free_ones_to_start_with() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn systemd_hears_at_once_which_daemon_a_peer_waits_for_and_then_that_it_is_ready() {
+async fn systemd_is_notified_at_once_which_daemon_a_peer_waits_for_and_then_that_it_is_ready() {
     let daemon = FakeKubo::start().await.unwrap();
     let missing = format!("/ip4/127.0.0.1/tcp/{}", free_port());
     let peer = Peer::init(&daemon, |config| {

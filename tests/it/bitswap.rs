@@ -87,13 +87,13 @@ impl Probe {
         tokio::time::timeout(LIMIT, found).await.unwrap_or_else(|_| panic!("no {name}"))
     }
 
-    async fn say(&mut self, line: &str) {
+    async fn send_line(&mut self, line: &str) {
         self.stdin.write_all(format!("{line}\n").as_bytes()).await.unwrap();
         self.stdin.flush().await.unwrap();
     }
 
     async fn fetches(&mut self, cid: &Cid) -> Vec<u8> {
-        self.say(&format!("fetch {cid}")).await;
+        self.send_line(&format!("fetch {cid}")).await;
         let event = self.event("block").await;
         assert_eq!(event["cid"], cid.to_string());
         hex::decode(event["block"].as_str().unwrap()).unwrap()
@@ -134,7 +134,7 @@ async fn blocks_go_both_ways_beside_the_original_bitswap() {
     // from it
     let blocks: Vec<Vec<u8>> = (0..n_blocks).map(|i| format!("theirs {i:0400}").into_bytes()).collect();
     for block in &blocks {
-        probe.say(&format!("block {}", hex::encode(block))).await;
+        probe.send_line(&format!("block {}", hex::encode(block))).await;
         probe.event("done").await;
     }
     let began = Instant::now();
@@ -153,7 +153,7 @@ async fn blocks_go_both_ways_beside_the_original_bitswap() {
     let (fetched, ()) = tokio::join!(network.fetch_block(cid_of(late), &likely), async {
         // what is requested later is answered later: it knows by now what we wait for
         network.fetch_block(cid_of(&blocks[0]), &likely).await.unwrap();
-        probe.say(&format!("block {}", hex::encode(late))).await;
+        probe.send_line(&format!("block {}", hex::encode(late))).await;
     });
     assert_eq!(fetched.unwrap(), &late[..]);
     probe.event("done").await;

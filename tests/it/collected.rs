@@ -29,8 +29,8 @@ struct Placed {
 
 /// A peer with its own node, and one before a real Kubo.
 async fn peers(change: impl Fn(&mut Value)) -> Vec<Placed> {
-    let nobody = FakeKubo::start().await.unwrap();
-    let peer = Peer::init(&nobody, |config| {
+    let unused_daemon = FakeKubo::start().await.unwrap();
+    let peer = Peer::init(&unused_daemon, |config| {
         config["ipfs_connector"]["embedded"] =
             json!({ "swarm_listen_multiaddress": [], "bootstrap": [], "mdns": false });
         change(config);
@@ -39,7 +39,7 @@ async fn peers(change: impl Fn(&mut Value)) -> Vec<Placed> {
     let mut placed = vec![Placed { peer, daemon, n_own_pins: 0, _kubo: None }];
     if let Some(program) = kubo::program() {
         let kubo = Kubo::start(&program, "127.0.0.1", |_| {}).await;
-        let peer = Peer::init(&nobody, |config| {
+        let peer = Peer::init(&unused_daemon, |config| {
             config["api"]["ipfsproxy"]["node_multiaddress"] = kubo.rpc.addr().into();
             config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = kubo.rpc.addr().into();
             change(config);
@@ -151,7 +151,7 @@ async fn what_is_being_added_is_no_garbage() {
             let ended = tokio::time::timeout(Duration::from_millis(300), collection.join_next()).await;
             upload.send(second).await;
             let root = upload.end(&placed.peer).await;
-            // once more, before anybody has looked at the pin
+            // once more, before any client has queried the pin
             placed.collect().await;
             if ended.is_err() {
                 let ended = tokio::time::timeout(LIMIT, collection.join_next()).await;
@@ -201,7 +201,7 @@ async fn a_client_that_stalls_holds_up_no_collection_and_loses_nothing() {
 }
 
 /// More updates of a pin than there are workers, to content that no peer has.
-async fn update_to_what_nobody_has(peer: &Peer) {
+async fn update_to_what_no_peer_has(peer: &Peer) {
     let request = with_file(peer.client("rest").post("http://peer/add"), b"old");
     let added: Value = serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap();
     let old = added["cid"].as_str().unwrap();
@@ -212,12 +212,12 @@ async fn update_to_what_nobody_has(peer: &Peer) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_update_to_what_nobody_has_ends_and_frees_the_daemon() {
+async fn an_update_to_what_no_peer_has_ends_and_frees_the_daemon() {
     let change = |config: &mut Value| {
         config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1s".into();
     };
     for Placed { peer, .. } in &mut peers(change).await {
-        update_to_what_nobody_has(peer).await;
+        update_to_what_no_peer_has(peer).await;
         for n in 0..12 {
             let failed = async || {
                 peer.rest("GET", &format!("/pins/{}", cid(n)))
@@ -234,12 +234,12 @@ async fn an_update_to_what_nobody_has_ends_and_frees_the_daemon() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_daemon_works_while_updates_wait_for_what_nobody_has() {
+async fn the_daemon_works_while_updates_wait_for_what_no_peer_has() {
     let change = |config: &mut Value| {
         config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into();
     };
     for mut placed in peers(change).await {
-        update_to_what_nobody_has(&placed.peer).await;
+        update_to_what_no_peer_has(&placed.peer).await;
         let waits = async || placed.peer.rest("GET", "/pins?filter=pinning").await.documents().len() > 1;
         eventually("they are requested from the daemon", waits).await.unwrap();
         placed.collect().await;
@@ -252,7 +252,7 @@ async fn the_daemon_works_while_updates_wait_for_what_nobody_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_that_the_daemon_refuses_unread_has_its_words() {
+async fn an_upload_that_the_daemon_refuses_unread_has_its_message() {
     for Placed { peer, .. } in &mut peers(|_| {}).await {
         for _ in 0..10 {
             let body = vec![7; 8 << 20];

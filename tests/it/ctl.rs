@@ -52,7 +52,7 @@ fn large_file(peer: &Peer) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_the_daemon_is_down_it_says_so_and_what_programs_read_stays() {
+async fn where_the_daemon_is_down_ctl_reports_it_and_what_programs_read_stays() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| config["cluster"]["peername"] = "alpha".into());
     peer.start().await;

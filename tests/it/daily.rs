@@ -11,7 +11,7 @@ fn status_of(reply: &Reply) -> String {
 }
 
 async fn until_status(peer: &Peer, target: &str, status: &str) {
-    eventually(&format!("{target} says {status}"), async || {
+    eventually(&format!("{target} reports {status}"), async || {
         status_of(&peer.rest("GET", target).await) == status
     })
     .await

@@ -60,7 +60,7 @@ fn story(seen: &[Value], cid: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_life_of_a_pin_is_told_in_order_and_a_reader_goes_on_over_a_restart() {
+async fn the_life_of_a_pin_is_reported_in_order_and_a_reader_goes_on_over_a_restart() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| config["cluster"]["peername"] = "alpha".into());
     peer.start().await;
@@ -98,7 +98,7 @@ async fn the_life_of_a_pin_is_told_in_order_and_a_reader_goes_on_over_a_restart(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_that_come_and_go_are_told_by_name() {
+async fn peers_that_come_and_go_are_reported_by_name() {
     let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
     let mut first = Peer::init_member(&daemons[0], SECRET, |_| ());
     first.start().await;

@@ -238,14 +238,14 @@ async fn follows(
 
     // writes of an untrusted peer do not count, however it sends them
     let addr = owner.id_and_addr().await.1;
-    let stranger = start_peer(program.as_ref(), &daemon_b, Some("*"), json!([addr])).await;
-    let ids = [id_of(&owner), id_of(&stranger)];
+    let untrusted = start_peer(program.as_ref(), &daemon_b, Some("*"), json!([addr])).await;
+    let ids = [id_of(&owner), id_of(&untrusted)];
     let knows_all = async || {
         let pings = follower.rest("GET", "/monitor/metrics/ping").await.text();
         ids.iter().all(|id| pings.contains(id.as_str()))
     };
     eventually("the follower knows both peers", knows_all).await.unwrap();
-    pin(&stranger, &pins[1], "stranger").await;
+    pin(&untrusted, &pins[1], "stranger").await;
     pin(&owner, &pins[2], "owner").await;
     lists(&follower, &format!("{:<20} {} owner\n", "pinned", pins[2])).await;
     assert!(!follower.list().contains(&pins[1]), "{}", follower.list());
@@ -276,11 +276,11 @@ async fn follows(
     follower.start(&[]).await;
     let second = follower.ended(&["run"]);
     assert!(second.status.code() == Some(1), "{second:?}");
-    let words = String::from_utf8(second.stderr).unwrap();
-    assert!(words.contains("someone else has the lock\ncreating datastore\n"), "{words}");
+    let stderr = String::from_utf8(second.stderr).unwrap();
+    assert!(stderr.contains("someone else has the lock\ncreating datastore\n"), "{stderr}");
     let cleanup = service(&follower.path(""), &["state", "cleanup", "-f"]).output().unwrap();
-    let words = String::from_utf8(cleanup.stderr).unwrap();
-    assert!(words.contains("error obtaining execution lock: lock "), "{words}");
+    let stderr = String::from_utf8(cleanup.stderr).unwrap();
+    assert!(stderr.contains("error obtaining execution lock: lock "), "{stderr}");
     follower.kill();
     assert!(follower.path("api-socket").exists());
     follower.start(&[]).await;
@@ -295,12 +295,12 @@ async fn follows_on_a_fake(program: Option<OsString>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_takes_what_its_trusted_peer_pins_and_has_no_say() {
+async fn a_follower_takes_what_its_trusted_peer_pins_and_cannot_write() {
     follows_on_a_fake(None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_takes_what_a_trusted_original_pins_and_has_no_say() {
+async fn a_follower_takes_what_a_trusted_original_pins_and_cannot_write() {
     let Some(go) = original() else { return };
     follows_on_a_fake(Some(go)).await;
 }

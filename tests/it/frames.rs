@@ -174,33 +174,33 @@ fn recorded_frames_are_read_and_written_again() {
         let bytes = hex::decode(frame["frame"].as_str().unwrap()).unwrap();
         let rpc = Rpc::decode(&bytes[..]).unwrap();
         assert_eq!(hex::encode(rpc.encode_to_vec()), frame["frame"].as_str().unwrap());
-        let said = &frame["decoded"];
-        let list = |name: &str| said[name].as_array().cloned().unwrap_or_default();
+        let expected = &frame["decoded"];
+        let list = |name: &str| expected[name].as_array().cloned().unwrap_or_default();
         let control = rpc.control.unwrap_or_default();
-        for (read, said) in rpc.subscriptions.iter().zip(list("subscriptions")) {
+        for (read, expected) in rpc.subscriptions.iter().zip(list("subscriptions")) {
             assert_eq!(
                 (read.subscribe, read.topic.as_deref()),
-                (said["subscribe"].as_bool(), said["topic"].as_str())
+                (expected["subscribe"].as_bool(), expected["topic"].as_str())
             );
         }
-        for (read, said) in control.ihave.iter().zip(list("ihave")) {
+        for (read, expected) in control.ihave.iter().zip(list("ihave")) {
             assert_eq!(
                 (read.topic.as_deref(), hexes(&read.ids)),
-                (said["topic"].as_str(), said["ids"].clone())
+                (expected["topic"].as_str(), expected["ids"].clone())
             );
         }
-        for (read, said) in control.graft.iter().zip(list("graft")) {
-            assert_eq!(read.topic.as_deref(), said["topic"].as_str());
+        for (read, expected) in control.graft.iter().zip(list("graft")) {
+            assert_eq!(read.topic.as_deref(), expected["topic"].as_str());
         }
-        for (read, said) in control.prune.iter().zip(list("prune")) {
+        for (read, expected) in control.prune.iter().zip(list("prune")) {
             assert_eq!(
                 (read.topic.as_deref(), read.backoff),
-                (said["topic"].as_str(), said["backoff"].as_u64())
+                (expected["topic"].as_str(), expected["backoff"].as_u64())
             );
         }
         for (read, name) in [(&control.iwant, "iwant"), (&control.idontwant, "idontwant")] {
-            for (read, said) in read.iter().zip(list(name)) {
-                assert_eq!(hexes(&read.ids), said["ids"], "{name}");
+            for (read, expected) in read.iter().zip(list(name)) {
+                assert_eq!(hexes(&read.ids), expected["ids"], "{name}");
             }
         }
         let counts = [
@@ -220,11 +220,11 @@ fn recorded_frames_are_read_and_written_again() {
 fn recorded_messages_bear_valid_signatures_and_the_recorded_ids() {
     let mut n_messages = 0;
     for frame in frames() {
-        for said in frame["decoded"]["publish"].as_array().into_iter().flatten() {
+        for expected in frame["decoded"]["publish"].as_array().into_iter().flatten() {
             let message =
-                Published::decode(&hex::decode(said["message"].as_str().unwrap()).unwrap()[..]).unwrap();
-            assert_eq!(hex::encode(message.id()), said["id"].as_str().unwrap());
-            assert!(message.is_signed(), "{said}");
+                Published::decode(&hex::decode(expected["message"].as_str().unwrap()).unwrap()[..]).unwrap();
+            assert_eq!(hex::encode(message.id()), expected["id"].as_str().unwrap());
+            assert!(message.is_signed(), "{expected}");
             let mut forged = message.clone();
             forged.data.as_mut().unwrap().push(0);
             assert!(!forged.is_signed());
@@ -237,19 +237,19 @@ fn recorded_messages_bear_valid_signatures_and_the_recorded_ids() {
 #[test]
 fn recorded_peers_identify_themselves_with_signed_records() {
     let file: Value = serde_json::from_str(include_str!("../../fixtures/wire/identify.json")).unwrap();
-    for said in file["peers"].as_array().unwrap() {
-        let raw = hex::decode(said["raw"].as_str().unwrap()).unwrap();
+    for expected in file["peers"].as_array().unwrap() {
+        let raw = hex::decode(expected["raw"].as_str().unwrap()).unwrap();
         let message = Identify::decode_length_delimited(&raw[..]).unwrap();
-        assert_eq!(hex::encode(message.encode_length_delimited_to_vec()), said["raw"].as_str().unwrap());
+        assert_eq!(hex::encode(message.encode_length_delimited_to_vec()), expected["raw"].as_str().unwrap());
         let peer = PublicKey::try_decode_protobuf(message.public_key.as_ref().unwrap()).unwrap().to_peer_id();
-        assert_eq!(peer.to_string(), said["peer"].as_str().unwrap());
+        assert_eq!(peer.to_string(), expected["peer"].as_str().unwrap());
         let envelope =
             SignedEnvelope::from_protobuf_encoding(message.signed_peer_record.as_ref().unwrap()).unwrap();
         let record = PeerRecord::from_signed_envelope_interop(envelope).unwrap();
         assert_eq!(record.peer_id(), peer);
         let listen: Value = record.addresses().iter().map(ToString::to_string).collect();
-        assert_eq!(listen, said["listen"]);
-        assert_eq!(message.agent_version.as_deref(), said["agent"].as_str());
+        assert_eq!(listen, expected["listen"]);
+        assert_eq!(message.agent_version.as_deref(), expected["agent"].as_str());
     }
 }
 
@@ -276,7 +276,7 @@ async fn next(messages: &mut mpsc::Receiver<Message>) -> Message {
 }
 
 #[tokio::test]
-async fn recorded_frames_are_heard_once_and_forged_ones_never() {
+async fn recorded_frames_are_delivered_once_and_forged_ones_never() {
     let (_listener, raw, mut messages, mut stream) = listener("/meshsub/1.3.0").await;
     let mut expected = Vec::new();
     let mut known = HashSet::new();

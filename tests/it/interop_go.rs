@@ -214,7 +214,7 @@ async fn odd_contents_of_a_node_do_no_harm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_head_that_nobody_serves_holds_up_no_other() {
+async fn a_head_that_no_peer_serves_holds_up_no_other() {
     let Some(mut pair) = Pair::start(&[], |_| {}).await else { return };
     let mut withheld = Vec::new();
     for n in 0..3 {
@@ -321,13 +321,13 @@ async fn a_peer_of_ours_that_was_killed_comes_back_to_what_it_missed() {
 async fn a_peer_with_another_secret_gets_nowhere() {
     let Some(mut pair) = Pair::start(&[], |_| {}).await else { return };
     let addr = pair.ours.id_and_addr().await.1;
-    let stranger =
+    let outsider =
         Scripted::start_on("/ip4/127.0.0.1/tcp/0", &"11".repeat(32), &["--bootstrap", &addr]).await;
-    let mut stranger = stranger.expect("it started before");
-    let refused = stranger.event("it is refused", |event| event["event"] == "unreachable").await;
+    let mut outsider = outsider.expect("it started before");
+    let refused = outsider.event("it is refused", |event| event["event"] == "unreachable").await;
     assert!(refused["error"].as_str().unwrap().contains("failed to negotiate"), "{refused}");
-    put(&mut stranger, 1).await;
-    assert_ne!(stranger.try_run(&format!("connect {addr}")).await["error"], "");
+    put(&mut outsider, 1).await;
+    assert_ne!(outsider.try_run(&format!("connect {addr}")).await["error"], "");
 
     let mut expected = BTreeMap::from([put(&mut pair.go, 2).await]);
     expected.extend([pin(&pair.ours, 3).await]);

@@ -128,7 +128,7 @@ impl Blocks for Served {
     }
 }
 
-/// The bytes of a block that makes no sense to anybody.
+/// The bytes of a block that no peer can decode.
 fn block(n: usize, length: usize) -> Vec<u8> {
     (0..length).map(|i| (i * 31 + n) as u8).collect()
 }

@@ -4,6 +4,7 @@
 mod add;
 mod add_hostile;
 mod add_pins;
+mod api_transports;
 mod attack_cars;
 mod attacks;
 mod beginning;
@@ -16,7 +17,6 @@ mod ctl;
 mod daily;
 mod differing;
 mod events;
-mod faces;
 mod files;
 mod follow;
 mod frames;

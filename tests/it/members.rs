@@ -117,13 +117,13 @@ async fn a_member_that_is_frozen_or_gone_costs_its_own_row() {
         let error = status["peer_map"][&two.ids[1]]["error"].as_str().unwrap_or_default().to_owned();
         error.starts_with("failed to dial: failed to dial ") && error.ends_with("connect: connection refused")
     };
-    eventually("the killed member is an error that says why", gone).await.unwrap();
+    eventually("the killed member is an error with a reason", gone).await.unwrap();
     let unlisted = async || two.peers[0].rest("GET", "/peers").await.documents().len() == 1;
     eventually("the killed member is no member any more", unlisted).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_trusts_nobody_has_no_rows() {
+async fn a_member_that_trusts_no_peer_has_no_rows() {
     let two = two(&["--no-trust"], |n, config| {
         config["consensus"]["crdt"]["trusted_peers"] =
             if n == 0 { serde_json::json!(["*"]) } else { serde_json::json!([]) };

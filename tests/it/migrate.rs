@@ -86,13 +86,15 @@ async fn pins_go_from_the_original_to_ours_and_back_as_files() {
 
         // ours on that folder: logs what it does not read, and starts nothing beside it
         peer.becomes_ours();
-        let words = refused(&peer, &["daemon"]);
+        let message = refused(&peer, &["daemon"]);
         assert!(
-            words.contains(datastore) && words.contains("state export") && words.contains("--start-empty"),
-            "{words}"
+            message.contains(datastore)
+                && message.contains("state export")
+                && message.contains("--start-empty"),
+            "{message}"
         );
-        let words = refused(&peer, &["state", "export"]);
-        assert!(words.contains("kept by the original ipfs-cluster-service"), "{words}");
+        let message = refused(&peer, &["state", "export"]);
+        assert!(message.contains("kept by the original ipfs-cluster-service"), "{message}");
         done(&peer, &["state", "import", "-f", peer.path("go.json").to_str().unwrap()]);
         assert_eq!(export(&peer, "ours.json"), theirs);
         peer.start().await;
@@ -189,8 +191,8 @@ async fn a_raft_cluster_becomes_ours_and_the_original_again() {
     original_state(&first, &["state", "export", "-f", &file]);
     first.becomes_ours();
     second.becomes_ours();
-    let words = refused(&first, &["daemon"]);
-    assert!(words.contains("the raft log of the original program"), "{words}");
+    let message = refused(&first, &["daemon"]);
+    assert!(message.contains("the raft log of the original program"), "{message}");
     done(&first, &["state", "import", "-f", &file]);
     first.start().await;
     second.start_with(&["--bootstrap", &first.addr()]).await;

@@ -168,7 +168,7 @@ fn normalise(value: &mut Value) {
                 if is_of_the_moment.contains(&key.as_str()) {
                     *value = Value::Null;
                 }
-                // the words depend on when and how often each peer has dialled, and whether the connection was still
+                // the message depends on when and how often each peer has dialled, and whether the connection was still
                 // there when it asked; among originals too
                 let is_unreachable = |error: &str| {
                     error.starts_with("failed to dial: ")
@@ -258,11 +258,11 @@ async fn the_last_one_freezes_and_dies(letters: &str) {
         let alerted = eventually_within(Duration::from_secs(40), "alerts", async || {
             alerts = peer.rest("GET", "/health/alerts").await.documents();
             let alerts = alerts[0].as_array().unwrap();
-            let tells =
+            let has_alert =
                 |name| alerts.iter().any(|alert| alert["name"] == name && alert["peer"] == gone.as_str());
-            names.iter().all(|name| tells(*name))
+            names.iter().all(|name| has_alert(*name))
         });
-        assert!(alerted.await.is_ok(), "{kind:?} does not tell of {names:?}: {alerts:?}");
+        assert!(alerted.await.is_ok(), "{kind:?} does not report {names:?}: {alerts:?}");
     }
     n_different += survey.n_different;
     assert_eq!(n_different, 0, "questions whose answers differ; see above");

@@ -105,7 +105,7 @@ async fn a_drained_peer_gives_its_pins_away_and_gets_no_new_ones() {
     })
     .await
     .unwrap();
-    eventually("nobody takes it for drained", async || {
+    eventually("no peer takes it for drained", async || {
         members.peers[0].rest("GET", "/peers/drained").await.text().trim() == "[]"
     })
     .await
@@ -182,14 +182,14 @@ async fn a_copy_moves_to_a_named_peer_and_stays_where_that_never_gets_it() {
     assert_eq!(allocations(&members.peers[2], 1).await, [members.ids[0].clone()]);
     assert!(members.daemons[0].pins().contains_key(&cid(1).to_string()));
 
-    for (target, words) in [
+    for (target, expected) in [
         (format!("/pins/{}/move?to=n0", cid(1)), "on n0 already"),
         (format!("/pins/{}/move?to=nobody", cid(1)), "no member has the name or id nobody"),
         (format!("/pins/{}/move?to=n2&from=n1", cid(1)), "not on n1"),
         (format!("/pins/{}/move", cid(1)), "parameter to is missing"),
     ] {
         let refused = members.peers[0].rest("POST", &target).await;
-        assert_eq!((refused.status, refused.text().contains(words)), (400, true), "{}", refused.text());
+        assert_eq!((refused.status, refused.text().contains(expected)), (400, true), "{}", refused.text());
     }
     assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}/move?to=n1", cid(9))).await.status, 404);
 }
@@ -308,7 +308,7 @@ async fn fewer_copies_are_those_with_the_content() {
         .unwrap();
     }
     for n in 0..12 {
-        eventually("it says so", async || {
+        eventually("the peer reports it", async || {
             let row = members.peers[0].rest("GET", &format!("/pins/{}", cid(n))).await.documents().remove(0);
             row["peer_map"][&members.ids[1]]["status"] == "pinned"
         })

@@ -141,9 +141,9 @@ async fn a_message_is_relayed_and_one_of_an_untrusted_signer_is_not_delivered() 
 async fn another_secret_and_no_secret_are_refused() {
     let ours = start().await;
     for secret in [Some([8; 32]), None] {
-        let stranger = try_start(&config(), secret, vec![]).await.unwrap();
-        stranger.network.add_addr(&full_addr(&ours)).unwrap();
-        let error = tokio::time::timeout(LIMIT, stranger.network.dial(ours.network.local_peer()))
+        let outsider = try_start(&config(), secret, vec![]).await.unwrap();
+        outsider.network.add_addr(&full_addr(&ours)).unwrap();
+        let error = tokio::time::timeout(LIMIT, outsider.network.dial(ours.network.local_peer()))
             .await
             .expect("the dial ends")
             .unwrap_err();
@@ -248,7 +248,7 @@ async fn a_peer_without_known_addresses_is_found_through_a_third() {
     }
     // until the hub has identified both
     let is_dialled = async || leaf.network.dial(other.network.local_peer()).await.is_ok();
-    eventually("the hub tells one where the other is", is_dialled).await.unwrap();
+    eventually("the hub gives one the address of the other", is_dialled).await.unwrap();
     let error = leaf.network.dial(PeerId::random()).await.unwrap_err().to_string();
     assert!(error.contains("no addresses"), "{error}");
     let error = leaf.network.dial(leaf.network.local_peer()).await.unwrap_err().to_string();

@@ -40,7 +40,7 @@ impl Disk {
         let up = async || disk.path().join("node-socket").exists();
         let is_up = eventually("a node on a disk of its own", up).await.is_ok();
         if !is_up && disk.holder.try_wait().unwrap().is_some() {
-            skip("this machine lets nobody mount a disk");
+            skip("this machine does not allow mounting a disk");
             return None;
         }
         assert!(is_up, "the node does not start");

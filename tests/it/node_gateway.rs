@@ -15,7 +15,7 @@ fn content(n: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_is_kept_as_long_as_its_record_says() {
+async fn a_name_is_kept_as_long_as_its_record_allows() {
     let (node, other) = (Local::start().await, Local::start().await);
     node.meet(&other).await;
     let root = node.add_folder(&[("page.html", b"<p>one</p>")]).await;
@@ -140,7 +140,7 @@ async fn a_car_repeats_blocks_where_that_is_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_here_is_told_at_once_where_only_that_counts() {
+async fn what_is_not_here_is_reported_at_once_where_only_that_counts() {
     let (node, other) = (Local::start().await, Local::start().await);
     node.meet(&other).await;
     let root = node.add_folder(&[("here", b"this is here")]).await;

@@ -181,13 +181,13 @@ async fn a_large_file_goes_both_ways() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_block_that_nobody_has_is_given_up_cleanly() {
+async fn a_block_that_no_peer_has_is_given_up_cleanly() {
     let Some(program) = kubo::program() else { return };
     let (kubo, ours) = (Kubo::start(&program, "127.0.0.1", |_| {}).await, Ours::start("127.0.0.1").await);
     ours.rpc.call("swarm/connect", &[("arg", &kubo.addr("/tcp/").to_string())]).await;
-    let nobody = Cid::new_v1(0x55, Code::Sha2_256.digest(b"nobody has this")).to_string();
+    let missing = Cid::new_v1(0x55, Code::Sha2_256.digest(b"nobody has this")).to_string();
     for (from, other) in [(&ours.rpc, &kubo.rpc), (&kubo.rpc, &ours.rpc)] {
-        let failed = from.ask("block/get", &[("arg", &nobody), ("timeout", "2s")]).await.unwrap_err();
+        let failed = from.ask("block/get", &[("arg", &missing), ("timeout", "2s")]).await.unwrap_err();
         assert!(failed.contains("context deadline exceeded"), "{failed}");
         let wants_nothing = async || from.call("bitswap/wantlist", &[]).await["Keys"] == json!([]);
         eventually("an empty wantlist", wants_nothing).await.unwrap();
@@ -305,7 +305,7 @@ async fn dht() -> Option<(Vec<Kubo>, Ours, String)> {
         kubos.push(Kubo::start(&program, &ip, with_dht).await);
     }
     let ours = Ours::start(&ip).await;
-    // a hub that everybody knows
+    // a hub that every node knows
     for other in &kubos[1..] {
         other.rpc.call("swarm/connect", &[("arg", &kubos[0].addr("/tcp/").to_string())]).await;
     }
@@ -320,10 +320,10 @@ async fn names_lead_the_same_way_on_both_sides() {
     for (from, to) in [(&ours.rpc, &kubos[2].rpc), (&kubos[3].rpc, &ours.rpc)] {
         let made = from.call("key/gen", &[("arg", "a name")]).await;
         let args = [("arg", value), ("key", "a name")];
-        let said = within("publish", from.ask("name/publish", &args)).await.unwrap();
-        let said: serde_json::Value = serde_json::from_slice(&said).unwrap();
-        assert_eq!((&said["Name"], &said["Value"]), (&made["Id"], &json!(value)));
-        let name = format!("/ipns/{}", said["Name"].as_str().unwrap());
+        let published = within("publish", from.ask("name/publish", &args)).await.unwrap();
+        let published: serde_json::Value = serde_json::from_slice(&published).unwrap();
+        assert_eq!((&published["Name"], &published["Value"]), (&made["Id"], &json!(value)));
+        let name = format!("/ipns/{}", published["Name"].as_str().unwrap());
         let args = [("arg", name.as_str()), ("nocache", "true")];
         let path = within("resolve", to.ask("name/resolve", &args)).await.unwrap();
         assert_eq!(serde_json::from_slice::<serde_json::Value>(&path).unwrap(), json!({ "Path": value }));

@@ -100,10 +100,10 @@ async fn a_private_network_has_its_own_members_alone() {
         std::fs::write(folder.path().join("ipfs/swarm.key"), key).unwrap();
         Local::start_in(folder).await.unwrap()
     };
-    let (one, friend, stranger, open) =
+    let (one, friend, outsider, open) =
         (with_key("a").await, with_key("a").await, with_key("b").await, Local::start().await);
     one.meet(&friend).await;
-    for other in [&stranger, &open] {
+    for other in [&outsider, &open] {
         let refused = within("a refusal", other.rpc.ask("swarm/connect", &[("arg", &one.addr())])).await;
         assert!(refused.unwrap_err().contains("failure"));
     }
@@ -111,7 +111,7 @@ async fn a_private_network_has_its_own_members_alone() {
     let cid = put[0]["Key"].as_str().unwrap();
     let got = within("the block", friend.rpc.ask("block/get", &[("arg", cid)])).await;
     assert_eq!(got.unwrap(), b"among friends");
-    for node in [one, friend, stranger, open] {
+    for node in [one, friend, outsider, open] {
         node.stop().await;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -128,10 +128,10 @@ async fn where_private_networks_are_forced_nothing_starts_without_a_key() {
         let mut command = service(folder.path(), args);
         command.env("LIBP2P_FORCE_PNET", "1").envs(ON_LOOPBACK).output().unwrap()
     };
-    let words = "private network was not configured but is enforced by the environment";
+    let expected = "private network was not configured but is enforced by the environment";
     let refused = run(&["node"]);
     let printed = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && printed.contains(words), "{printed}");
+    assert!(!refused.status.success() && printed.contains(expected), "{printed}");
     // a cluster without a secret is open too
     assert!(run(&["init"]).status.success());
     let path = folder.path().join("service.json");
@@ -140,5 +140,5 @@ async fn where_private_networks_are_forced_nothing_starts_without_a_key() {
     std::fs::write(&path, config.to_string()).unwrap();
     let refused = run(&["daemon"]);
     let printed = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && printed.contains(words), "{printed}");
+    assert!(!refused.status.success() && printed.contains(expected), "{printed}");
 }

@@ -95,7 +95,7 @@ async fn a_domain_of_the_configuration_is_a_website() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_that_fetches_nothing_says_so_at_once() {
+async fn a_gateway_that_fetches_nothing_refuses_at_once() {
     let (node, other) = (start(|config| config.no_fetch = true).await, Local::start().await);
     node.meet(&other).await;
     let here = node.add_folder(&[("a.txt", b"here")]).await;

@@ -19,7 +19,7 @@ const NOT_SERVED: &[(&str, &str)] = &[
     ("libp2p_eventbus_", "a part of Go's library that ours has not"),
     ("libp2p_holepunch_", "how Go's library punches holes"),
     ("libp2p_identify_addrs_", "sizes of Go's own records"),
-    ("libp2p_identify_conn_push_support_total", "our library does not tell"),
+    ("libp2p_identify_conn_push_support_total", "our library does not report it"),
     ("libp2p_identify_identify_pushes_triggered_total", "our library pushes to each connection by itself"),
     ("libp2p_identify_protocols_", "sizes of Go's own records"),
     ("libp2p_rcmgr_conn_memory", "our swarm reserves no memory"),
@@ -65,8 +65,8 @@ fn families(page: &str) -> Families {
 fn recorded() -> Families {
     let lines = include_str!("../../fixtures/metrics/families.txt").lines();
     let family = |line: &str| {
-        let mut words = line.split(' ').map(str::to_owned);
-        (words.next().unwrap(), (words.next().unwrap(), words.collect()))
+        let mut fields = line.split(' ').map(str::to_owned);
+        (fields.next().unwrap(), (fields.next().unwrap(), fields.collect()))
     };
     lines.map(family).collect()
 }
@@ -213,7 +213,7 @@ async fn metrics_and_traces_of_a_peer_are_those_of_the_original() {
     for (name, family) in &theirs {
         match is_served(name) {
             true => assert_eq!(ours.get(name), Some(family), "{name}"),
-            false => assert!(!ours.contains_key(name), "{name} is served and said not to be"),
+            false => assert!(!ours.contains_key(name), "{name} is served but listed as not served"),
         }
     }
     let counts = ["ipfscluster_pins", "ipfscluster_pins_pin_add", "ipfscluster_pins_pin_add_errors"];
@@ -313,36 +313,36 @@ fn logged(vars: &[(&str, &str)], args: &[&str]) -> (String, String, String) {
 }
 
 #[test]
-fn logs_go_where_and_how_the_environment_says() {
-    let words = "state successfully exported";
+fn logs_go_where_and_how_the_environment_specifies() {
+    let message = "state successfully exported";
     let (out, err, _) = logged(&[], &[]);
     let columns: Vec<&str> = err.trim_end().split('\t').collect();
     assert_eq!(
         (out.as_str(), columns.len(), &columns[1..3], columns[4]),
-        ("", 6, &["INFO", "service"][..], words)
+        ("", 6, &["INFO", "service"][..], message)
     );
     for key in ["GOLOG_LOG_FMT", "IPFS_LOGGING_FMT"] {
         let (_, err, _) = logged(&[(key, "json"), ("GOLOG_LOG_LABELS", "dc=sjc")], &[]);
         let line: Value = serde_json::from_str(&err).unwrap();
         let values = ["level", "logger", "msg", "dc"].map(|key| line[key].as_str().unwrap());
-        assert_eq!(values, ["info", "service", words, "sjc"]);
+        assert_eq!(values, ["info", "service", message, "sjc"]);
         assert!(line["ts"].is_string() && line["caller"].is_string() && line["n_pins"] == 0, "{line}");
     }
     assert!(logged(&[("GOLOG_LOG_FMT", "color")], &[]).1.contains("\x1b[34mINFO"));
     let (out, err, file) = logged(&[("GOLOG_FILE", "FILE")], &[]);
-    assert!(out.is_empty() && err.is_empty() && file.contains(words));
+    assert!(out.is_empty() && err.is_empty() && file.contains(message));
     let (out, err, file) = logged(&[("GOLOG_FILE", "FILE"), ("GOLOG_OUTPUT", "stdout+stderr+file")], &[]);
-    assert!([out, err, file].iter().all(|text| text.contains(words)));
+    assert!([out, err, file].iter().all(|text| text.contains(message)));
     // levels: flags and variables, of all or of one facility
     for levels in ["warn", "service:error", "info,service:fatal", "service:critical"] {
         assert_eq!(logged(&[], &["--loglevel", levels]).1, "", "{levels}");
         assert_eq!(logged(&[("IPFS_CLUSTER_LOG_LEVEL", levels)], &[]).1, "", "{levels}");
     }
     for levels in ["debug", "error,service:INFO", "crdt:error"] {
-        assert!(logged(&[], &["--loglevel", levels]).1.contains(words), "{levels}");
+        assert!(logged(&[], &["--loglevel", levels]).1.contains(message), "{levels}");
     }
     // the environment moves what the program has no level for
     for key in ["GOLOG_LOG_LEVEL", "IPFS_LOGGING"] {
-        assert!(logged(&[(key, "error,service=debug")], &[]).1.contains(words));
+        assert!(logged(&[(key, "error,service=debug")], &[]).1.contains(message));
     }
 }

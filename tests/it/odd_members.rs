@@ -73,7 +73,7 @@ fn head(service: &str, method: &str, error: &str, error_type: i64) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clock_that_is_off_by_an_hour_is_named_once_and_harms_nobody() {
+async fn a_clock_that_is_off_by_an_hour_is_named_once_and_does_no_harm() {
     let Some(ahead) = Scripted::start(&[]).await else { return };
     let Some(behind) = Scripted::start(&[]).await else { return };
     let Some(right) = Scripted::start(&[]).await else { return };

@@ -34,7 +34,7 @@ impl Blocks for Shelf {
     }
 }
 
-/// A swarm that everybody may join, with these blocks.
+/// A swarm that any peer may join, with these blocks.
 pub(crate) async fn start_open(listen: Vec<Multiaddr>, blocks: Arc<dyn Blocks>, tasks: &Tasks) -> Network {
     let network = Network::start_open(OpenArgs {
         keypair: Keypair::generate_ed25519(),
@@ -89,7 +89,7 @@ fn raw(data: &[u8]) -> Cid {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn blocks_go_both_ways_over_tcp_and_quic_whoever_dials() {
+async fn blocks_go_both_ways_over_tcp_and_quic_whichever_side_dials() {
     let Some(program) = kubo::program() else { return };
     let kubo = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     for transport in ["/tcp/", "/quic-v1"] {

@@ -210,10 +210,10 @@ fn a_link_of_another_programs_name_is_that_program() {
         let name = format!("ipfs-cluster-{program}");
         let link = folder.path().join(&name);
         std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_ipfs-cluster-service"), &link).unwrap();
-        let said = |program: &Path| text(&Command::new(program).arg(arg).output().unwrap().stdout);
+        let printed = |program: &Path| text(&Command::new(program).arg(arg).output().unwrap().stdout);
         let own = Path::new(env!("CARGO_BIN_EXE_ipfs-cluster-service")).with_file_name(&name);
-        assert_eq!(said(&link), said(&own));
-        assert!(said(&link).contains(&name), "{}", said(&link));
+        assert_eq!(printed(&link), printed(&own));
+        assert!(printed(&link).contains(&name), "{}", printed(&link));
     }
 }
 

@@ -124,7 +124,7 @@ async fn names_and_errors_of_every_kind_are_shown_as_they_are_on_a_small_screen(
     assert_eq!(browser.complaints, Vec::<String>::new());
 }
 
-/// Answers everything but the page itself with what no peer says.
+/// Answers everything but the page itself with what no peer would send.
 fn garble(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
         let text = match request.uri().path() {

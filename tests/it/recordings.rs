@@ -444,7 +444,7 @@ recordings! {
     odd_configurations_are_accepted_as_recorded = "config-load-accepted",
     sources_are_fetched_as_recorded = "config-source",
     ctl_offers_what_was_recorded = "ctl-help",
-    ctl_without_a_server_says_what_was_recorded = "ctl-no-server",
+    ctl_without_a_server_prints_what_was_recorded = "ctl-no-server",
     usage_errors_of_ctl_are_as_recorded = "ctl-usage-errors",
     follow_offers_what_was_recorded = "follow-help",
     followers_are_initialised_as_recorded = "follow-init",

@@ -129,7 +129,7 @@ async fn a_copy_that_stays_in_error_moves_if_another_peer_has_the_content() {
     for target in [target(1, &[0, 1]), target(2, &[1])] {
         assert_eq!(members.peers[0].rest("POST", &target).await.status, 200);
     }
-    eventually("the copy is on another peer, and the content that nobody has stays", async || {
+    eventually("the copy is on another peer, and the content that no peer has stays", async || {
         let pins = members.pins(0).await;
         let of = |n: usize| {
             let pin = pins.iter().find(|pin| pin["cid"] == cid(n).to_string()).unwrap();

@@ -177,7 +177,7 @@ async fn has_all(
 }
 
 /// Waits until a peer knows that each of the others is there, and has room: before that it has no peer to allocate to.
-async fn hears_all(peer: &Peer, ids: &[String]) {
+async fn sees_all(peer: &Peer, ids: &[String]) {
     for metric in ["ping", "freespace"] {
         wait(&format!("it has a {metric} of each"), peer, async || {
             let metrics = peer.rest("GET", &format!("/monitor/metrics/{metric}")).await.text();
@@ -217,9 +217,9 @@ async fn replace(load: &Load, peers: &mut [Peer], ids: &[String], at: usize) {
     wait("ours has caught up", peer, async || has_all(peer, &kept, &unpinned).await).await;
     eprintln!("ours in place of {at} has {} pins after {:.2?}", kept.len(), started.elapsed());
     for peer in peers.iter() {
-        hears_all(peer, ids).await;
+        sees_all(peer, ids).await;
     }
-    eprintln!("all hear all after {:.2?}", started.elapsed());
+    eprintln!("all peers see each other after {:.2?}", started.elapsed());
     *load.is_asked[at].write().await = true;
 }
 
@@ -240,7 +240,7 @@ async fn whole_set(peer: &Peer) -> BTreeMap<String, Value> {
 }
 
 /// The sets are equal to each other and to what was acknowledged, the daemons hold what they are to hold, and every
-/// peer says so.
+/// peer reports it.
 async fn check_all(book: &Book, daemons: &[FakeKubo], peers: &[Peer], ids: &[String]) {
     let mut expected = book.kept.clone();
     expected.extend(book.passing.iter().cloned());
@@ -287,7 +287,7 @@ async fn check_all(book: &Book, daemons: &[FakeKubo], peers: &[Peer], ids: &[Str
     }
     assert!(n_on_two > 0, "no pin was on two peers only");
     for (at, peer) in peers.iter().enumerate() {
-        wait(&format!("the states that {at} tells"), peer, async || {
+        wait(&format!("the states that {at} reports"), peer, async || {
             let rows = peer.rest("GET", "/pins").await.documents();
             let is_well = |row: &Value| ["pinned", "remote"].iter().any(|state| row["status"] == *state);
             let bad = rows.iter().find_map(|row| {
@@ -308,7 +308,7 @@ async fn originals_are_replaced_one_by_one_under_load_and_nothing_acknowledged_i
     let Some(go) = original() else { return };
     let Members { daemons, mut peers, ids } = start_originals(&go).await;
     for peer in &peers {
-        hears_all(peer, &ids).await;
+        sees_all(peer, &ids).await;
     }
     let load = Load::new(&peers);
     let replaced = async {

@@ -36,8 +36,8 @@ fn find_program() -> Result<PathBuf, String> {
     if built.status.success() {
         return Ok(path);
     }
-    let said = String::from_utf8_lossy(&built.stderr);
-    Err(format!("go build fails: {}", said.lines().last().unwrap_or_default()))
+    let stderr = String::from_utf8_lossy(&built.stderr);
+    Err(format!("go build fails: {}", stderr.lines().last().unwrap_or_default()))
 }
 
 /// A Go peer; gone when dropped.

@@ -36,7 +36,7 @@ fn text(output: &Output) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_peers_answer_the_shell_and_say_why() {
+async fn three_peers_answer_the_shell_and_explain_a_pin() {
     let folder = tempfile::tempdir().unwrap();
     let demo = Demo::start(folder.path().join("demo"), 3).await.unwrap();
     let host = demo.peers()[0].rest.clone();

@@ -4,7 +4,7 @@
 //
 // FIRST is judged by SECOND: a test that fails with FIRST and passes with SECOND fails the run. Without SECOND every
 // failure does. A program is started on its own folder for each group of tests (`init`, `config`, `daemon`); README.md
-// beside this file says how the modules are installed.
+// beside this file describes how the modules are installed.
 
 import { spawn, execFileSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync, existsSync, statSync } from 'node:fs'
@@ -25,7 +25,7 @@ const TEST_LIMIT = 40_000
 /** What the suite's own clients skip: a request whose answer is read while its body is sent. */
 const SKIPPED = ['should support bidirectional streaming', 'should error during add-all stream']
 
-/** A port nobody listens on. */
+/** A free port. */
 const port = () => new Promise((done, fail) => {
   const server = createServer().once('error', fail).listen(0, '127.0.0.1', () => {
     const { port } = server.address()
@@ -58,8 +58,8 @@ class Factory {
     config.Ipns = { ...config.Ipns, DelegatedPublishers: [] }
     writeFileSync(path, JSON.stringify(config))
     const child = spawn(this.#program, ['daemon'], { env, stdio: ['ignore', 'ignore', 'pipe'] })
-    let said = ''
-    child.stderr.on('data', text => { said = (said + text).slice(-4000) })
+    let logged = ''
+    child.stderr.on('data', text => { logged = (logged + text).slice(-4000) })
     const ended = new Promise(done => child.once('exit', done))
     this.#running.push({ child, ended, folder })
     const client = create({ url: `http://127.0.0.1:${api}` })
@@ -67,7 +67,7 @@ class Factory {
     for (;;) {
       const peer = await client.id().catch(() => undefined)
       if (peer) return { api: client, peer, clean: () => this.clean() }
-      if (Date.now() > limit || child.exitCode !== null) throw new Error(`${this.#program} does not answer: ${said}`)
+      if (Date.now() > limit || child.exitCode !== null) throw new Error(`${this.#program} does not answer: ${logged}`)
       await new Promise(done => setTimeout(done, 20))
     }
   }

@@ -1,4 +1,4 @@
-"""What the documents say beyond OpenAPI, for schemathesis.
+"""What the documents specify beyond OpenAPI, for schemathesis.
 
 A response with `x-newline-separated` is one document a line. A 500 is a failure of ours unless its message is one that
 the reference gives to such a request.

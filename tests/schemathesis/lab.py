@@ -113,7 +113,7 @@ def main():
 
 
 # Left out are checks of what is the reference's to decide: it answers unknown methods with 404 or 405 by its table of
-# routes and takes wrong values where nobody reads them. Whether a 500 is a failure of ours is the business of hooks.py.
+# routes and takes wrong values where no handler reads them. Whether a 500 is a failure of ours is the business of hooks.py.
 CHECKS = [
     "status_code_conformance", "content_type_conformance", "response_headers_conformance",
     "response_schema_conformance", "no_failure_of_ours",

@@ -58,7 +58,7 @@ async fn a_document_is_read_and_credentials_are_sent() {
 }
 
 #[tokio::test]
-async fn refusals_keep_their_code_and_words() {
+async fn refusals_keep_their_code_and_message() {
     let (address, _served) = serve(
         "HTTP/1.1 401 Unauthorized\r\nContent-Length: 31\r\n\r\n{\"code\":401,\"message\":\"denied\"}",
         "\r\n\r\n",

@@ -1,4 +1,4 @@
-//! Where an endpoint is and how it is reached, with Go's words when it is not.
+//! Where an endpoint is and how it is reached, with Go's error message when it is not.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closed_port_is_refused_in_gos_words() {
+    async fn a_closed_port_is_refused_with_gos_message() {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let address = parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{port}")).unwrap();
         let endpoint = Endpoint::resolve(&address, &Means::default()).await.unwrap().remove(0);

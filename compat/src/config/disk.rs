@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read as _};
 use std::path::Path;
 
 use super::MAX_FILE_BYTES;
-use crate::go::system::words;
+use crate::go::system::error_text;
 use crate::text;
 
 /// Reads a file of bounded size that a person may have written: UTF-16 becomes UTF-8, a byte-order mark goes.
@@ -69,7 +69,7 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
     written.map_err(|reason| go_error("open", path, &reason))
 }
 
-/// An error of the operating system as Go words it: `open <path>: no such file or directory`.
+/// An error of the operating system as Go prints it: `open <path>: no such file or directory`.
 pub fn go_error(operation: &str, path: &Path, reason: &std::io::Error) -> String {
-    format!("{operation} {}: {}", path.display(), words(reason))
+    format!("{operation} {}: {}", path.display(), error_text(reason))
 }

@@ -72,7 +72,7 @@ impl Embedded {
         place(folder, &self.folder)
     }
 
-    /// What the gateway serves under which names: `localhost` by subdomains, unless the configuration says otherwise.
+    /// What the gateway serves under which names: `localhost` by subdomains, unless the configuration overrides it.
     pub fn known_gateways(&self) -> BTreeMap<String, PublicGateway> {
         gateways::known(&self.public_gateways)
     }
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn gateways_and_domains_are_read_in_our_words_and_in_kubos() {
+    fn gateways_and_domains_are_read_under_our_keys_and_under_kubos() {
         assert!(Embedded::default().known_gateways()["localhost"].use_subdomains);
         let section = r#"{"no_fetch": true, "dnslinks": {"docs.example.org": "/ipfs/bafkqaaa/x"}, "public_gateways": {
             "example.com": {"use_subdomains": true, "paths": ["/ipfs"]},
@@ -224,7 +224,7 @@ mod tests {
         let own = parse(section, &variables).unwrap();
         assert_eq!(own.known_gateways().keys().collect::<Vec<_>>(), ["a.example", "localhost"]);
         assert_eq!((own.dnslinks.len(), own.no_fetch), (2, false));
-        for (section, words) in [
+        for (section, expected) in [
             (r#"{"public_gateways": {"a": {"subdomains": true}}}"#, "there is no key \"subdomains\""),
             (r#"{"public_gateways": {"a": {"use_subdomains": "yes"}}}"#, "a.use_subdomains of type bool"),
             (
@@ -240,7 +240,7 @@ mod tests {
             (r#"{"dnslinks": {"a.example": "bafkqaaa"}}"#, "which is no path of content"),
         ] {
             let refused = parse(section, &[]).unwrap_err();
-            assert!(refused.contains(words), "{refused}");
+            assert!(refused.contains(expected), "{refused}");
         }
     }
 

@@ -12,7 +12,7 @@
 //! the reference's text, which names the key.
 //!
 //! - Loading writes nothing. Only [`Config::save`] writes `service.json`, and only `init` calls it.
-//! - A section that is absent has its defaults and says so ([`Section::present`]); a variable never makes it
+//! - A section that is absent has its defaults and is marked as absent ([`Section::present`]); a variable never makes it
 //!   present.
 //! - Relative paths are relative to the configuration folder, except `raft.data_folder`.
 

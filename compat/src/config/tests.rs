@@ -90,7 +90,7 @@ fn without_place(text: &str) -> &str {
 }
 
 #[tokio::test]
-async fn what_the_reference_refuses_is_refused_in_its_words() {
+async fn what_the_reference_refuses_is_refused_with_its_message() {
     let cases: Vec<Refused> = fixture("refused.json");
     assert!(cases.len() > 150);
     let folder = tempfile::tempdir().unwrap();
@@ -126,7 +126,7 @@ fn what_the_reference_loads_loads() {
 }
 
 #[test]
-fn variables_the_reference_refuses_are_refused_in_its_words() {
+fn variables_the_reference_refuses_are_refused_with_its_message() {
     let cases: Vec<RefusedVariables> = fixture("refused-variables.json");
     for case in cases {
         let shown = format!("{:?}", case.env);

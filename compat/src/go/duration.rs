@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_durations_are_refused_in_gos_words() {
+    fn bad_durations_are_refused_with_gos_message() {
         for (text, error) in [
             ("", r#"time: invalid duration """#),
             ("x", r#"time: invalid duration "x""#),

@@ -2,9 +2,13 @@
 
 use std::io;
 
+/// The former name of [`error_text`].
+#[doc(hidden)]
+pub use self::error_text as words;
+
 /// What the system reports, without the number of the error: the first letter is small, unless it begins an
 /// abbreviation.
-pub fn words(error: &io::Error) -> String {
+pub fn error_text(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();
     let mut rest = text.chars();
@@ -22,7 +26,7 @@ mod tests {
 
     #[test]
     fn only_the_first_letter_becomes_small() {
-        let message = |text: &str| words(&io::Error::other(text));
+        let message = |text: &str| error_text(&io::Error::other(text));
         assert_eq!(message("Connection refused (os error 111)"), "connection refused");
         assert_eq!(message("Remote I/O error (os error 121)"), "remote I/O error");
         assert_eq!(message("RFS specific error (os error 83)"), "RFS specific error");

@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_times_are_refused_with_gos_words() {
+    fn bad_times_are_refused_with_gos_message() {
         let layout = r#" as "2006-01-02T15:04:05Z07:00": cannot parse "#;
         let cannot = |text: &str, rest: &str, element: &str| {
             (text.to_string(), format!("parsing time {text:?}{layout}{rest:?} as {element:?}"))
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn the_offset_changes_where_the_zone_says_so() -> Result<(), jiff::Error> {
+    fn the_offset_changes_at_the_transitions_of_the_zone() -> Result<(), jiff::Error> {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3")?;
         // 2026-03-29T01:00:00Z
         let change = 1_774_746_000;

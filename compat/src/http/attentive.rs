@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::go::system::words;
+use crate::go::system::error_text;
 
 /// See the module.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl<S> Attentive<S> {
         if error.raw_os_error().is_none() {
             return error;
         }
-        let cause = words(&error);
+        let cause = error_text(&error);
         let text =
             if self.ends.is_empty() { cause } else { format!("{call} {}: {call}: {cause}", self.ends) };
         io::Error::new(error.kind(), text)

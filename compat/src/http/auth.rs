@@ -28,7 +28,7 @@ use super::mux;
 use super::respond::{self, Response};
 use crate::go::json;
 
-/// Challenges, as the reference words them.
+/// Challenges, as the reference sends them.
 const BASIC: HeaderValue = HeaderValue::from_static("Basic realm=\"Restricted IPFS Cluster API\"");
 const BEARER: HeaderValue = HeaderValue::from_static("Bearer realm=\"Restricted IPFS Cluster API\"");
 const BAD_TOKEN: HeaderValue =

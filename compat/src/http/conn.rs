@@ -247,18 +247,18 @@ async fn answer(
     Ok(response.map(|body| Sending { body, _exchange: exchange }))
 }
 
-/// The words behind a status where Go has others than hyper.
+/// The reason phrase of a status, where Go's differs from hyper's.
 fn name_status(response: &mut Response) {
     let status = response.status();
-    let words = match status.as_u16() {
+    let phrase = match status.as_u16() {
         203 => "Non-Authoritative Information".to_string(),
         413 => "Request Entity Too Large".to_string(),
         416 => "Requested Range Not Satisfiable".to_string(),
         code if status.canonical_reason().is_none() => format!("status code {code}"),
         _ => return,
     };
-    if let Ok(words) = ReasonPhrase::try_from(words.into_bytes()) {
-        response.extensions_mut().insert(words);
+    if let Ok(phrase) = ReasonPhrase::try_from(phrase.into_bytes()) {
+        response.extensions_mut().insert(phrase);
     }
 }
 
@@ -325,7 +325,7 @@ struct Leftover(Arc<LeftoverState>);
 struct LeftoverState {
     /// Never held over an await.
     body: Mutex<Option<Incoming>>,
-    /// The body broke off or came too late: what follows on the connection is anybody's guess.
+    /// The body broke off or came too late: what follows on the connection cannot be framed.
     is_broken: AtomicBool,
 }
 
@@ -460,7 +460,7 @@ impl http_body::Body for Sending {
     }
 }
 
-/// Why a request's body could not be read, without hyper's words around it.
+/// Why a request's body could not be read, without the text that hyper adds.
 pub fn body_error(error: &(dyn std::error::Error + 'static)) -> String {
     let mut cause = Some(error);
     while let Some(found) = cause {

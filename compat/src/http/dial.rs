@@ -1,4 +1,4 @@
-//! Connections to other servers, for every HTTP client: names are looked up, and their addresses tried as RFC 8305 says.
+//! Connections to other servers, for every HTTP client: names are looked up, and their addresses tried as in RFC 8305.
 
 use std::fmt;
 use std::io;
@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::stream::Stream;
 use super::tls;
-use crate::go::system::words;
+use crate::go::system::error_text;
 
 /// Longest wait for a connection, the look-up and all addresses together. (Go: `net/http.DefaultTransport`)
 const LIMIT: Duration = Duration::from_secs(30);
@@ -35,7 +35,7 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 /// Questions without an answer after which the connection is lost. (Go: `net.KeepAliveConfig`)
 const MAX_UNANSWERED: u32 = 9;
 
-/// Why there is no connection. `Display` is worded as Go words it.
+/// Why there is no connection. `Display` gives Go's message.
 #[derive(Debug)]
 pub struct Error {
     pub(super) step: Step,
@@ -62,7 +62,7 @@ impl Error {
     /// Why, without the address that was dialled.
     pub(crate) fn reason(&self) -> String {
         let is_late = self.cause.kind() == io::ErrorKind::TimedOut && self.cause.raw_os_error().is_none();
-        let cause = if is_late { "i/o timeout".to_owned() } else { words(&self.cause) };
+        let cause = if is_late { "i/o timeout".to_owned() } else { error_text(&self.cause) };
         match &self.step {
             Step::Lookup(name) => format!("lookup {name}: {cause}"),
             Step::Connect(..) if is_late => cause,
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_error_keeps_what_the_system_said() {
+    async fn an_error_keeps_what_the_system_reported() {
         let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let refused = Stream::connect(&Endpoint::Ip(closed.ip(), closed.port())).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_refusal_is_told_and_others_are_tried_at_once() {
+    async fn the_first_refusal_is_reported_and_others_are_tried_at_once() {
         let refusing = || std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let (one, other) = (refusing(), refusing());
         let error = any(&[one, other]).await.unwrap_err().to_string();

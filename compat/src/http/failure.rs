@@ -1,10 +1,10 @@
-//! Why a request to another server got no answer, in Go's words.
+//! Why a request to another server got no answer, with Go's messages.
 
 use std::io;
 
 use super::dial::{self, Step};
 
-/// A request that got no answer. `Display` is worded as Go words it.
+/// A request that got no answer. `Display` gives Go's message.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The server does not prove who it is, or speaks no TLS.
@@ -21,7 +21,7 @@ pub enum Error {
         cause: String,
     },
     /// The connection broke within an answer, or what came is none.
-    #[error("{}", words(.0))]
+    #[error("{}", error_text(.0))]
     Broken(hyper::Error),
     /// The connection ended before an answer.
     #[error("EOF")]
@@ -48,7 +48,7 @@ impl From<dial::Error> for Error {
 }
 
 /// A connection that broke. What the system reports names both ends already: the stream has put them in.
-pub(super) fn words(failure: &hyper::Error) -> String {
+pub(super) fn error_text(failure: &hyper::Error) -> String {
     match io_cause(failure) {
         Some(cause) if cause.kind() != io::ErrorKind::UnexpectedEof => return cause.to_string(),
         Some(_) => return "unexpected EOF".into(),

@@ -36,7 +36,7 @@ pub(super) struct Head {
     pub raw_target: Option<Bytes>,
 }
 
-/// Why a head is refused: the words after the status code, which are also the body, unless that is another.
+/// Why a head is refused: the reason phrase, which is also the body unless another body is given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Refusal {
     status: &'static str,

@@ -1,4 +1,4 @@
-//! The first words of a client that speaks TLS, seen where plain HTTP is expected.
+//! The first bytes of a client that speaks TLS, seen where plain HTTP is expected.
 //!
 //! They hold no line end for certain, so a reader of lines would wait for the rest of one. [`left`] is how much of
 //! them is still to come; the refusal after that makes a client report plain HTTP.

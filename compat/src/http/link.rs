@@ -23,7 +23,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 
 use super::attentive::Attentive;
-use super::failure::{Error, words};
+use super::failure::{Error, error_text};
 use super::stream::Stream;
 
 /// How long an idle connection is kept (Go: `net/http.DefaultTransport`).
@@ -312,7 +312,7 @@ impl<B: Outgoing> Body for Reply<B> {
             Poll::Ready(Some(Err(failure))) => {
                 this.link = None;
                 // the body learns of it too, but its error has lost the cause
-                Poll::Ready(Some(Err(words(&cause.unwrap_or(failure)).into())))
+                Poll::Ready(Some(Err(error_text(&cause.unwrap_or(failure)).into())))
             }
             Poll::Ready(frame) => {
                 if frame.is_none() || this.body.is_end_stream() {

@@ -50,7 +50,10 @@ use std::io;
 use multiaddr::{Multiaddr, Protocol};
 
 pub(crate) use self::stream::writes_through;
-pub use crate::go::system::words as system_words;
+use crate::go::system::error_text;
+/// The former name of [`error_text`].
+#[doc(hidden)]
+pub use crate::go::system::error_text as system_words;
 
 /// What can go wrong before a request is read.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +65,7 @@ pub enum Error {
     #[error("listen {}: the name has no such address", place(.0))]
     NoAddress(Multiaddr),
     /// The system refused.
-    #[error("listen {}: bind: {}", place(address), system_words(source))]
+    #[error("listen {}: bind: {}", place(address), error_text(source))]
     Bind {
         /// Where.
         address: Multiaddr,

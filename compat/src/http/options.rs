@@ -27,12 +27,12 @@ pub struct ConnOptions {
     /// Connections open at a time on one listener. One more takes the place of the one that is open longest and has no
     /// request; while all have one, it waits in the system's queue.
     pub max_connections: usize,
-    /// Our end and the other one, for the words of an error; set for each connection.
+    /// Our end and the other one, for error messages; set for each connection.
     pub ends: Option<(SocketAddr, SocketAddr)>,
 }
 
 impl ConnOptions {
-    /// That a time limit on reading has passed, as Go words it.
+    /// Go's message for a read that has timed out.
     pub(super) fn late(&self) -> String {
         match self.ends {
             Some((ours, theirs)) => {

@@ -170,7 +170,7 @@ impl Server {
     pub async fn serve(self, listeners: Vec<Listener>, stop: CancellationToken) {
         let serving = listeners.into_iter().map(|listener| {
             let authenticated = if self.is_authenticated { " - authenticated" } else { "" };
-            self.tell(&format!("(HTTP{authenticated}): {}", listener.local_addr()));
+            self.log_listening(&format!("(HTTP{authenticated}): {}", listener.local_addr()));
             conn::serve_with_tls(listener, self.tls.clone(), self.handler(), self.options, stop.clone())
         });
         join_all(serving).await;
@@ -184,8 +184,14 @@ impl Server {
         conn::serve_stream(stream, peer, self.handler(), self.options, stop).await;
     }
 
-    /// Logs where the API is served.
+    /// The former name of [`Self::log_listening`].
+    #[doc(hidden)]
     pub fn tell(&self, how: &str) {
+        self.log_listening(how);
+    }
+
+    /// Logs where the API is served.
+    pub fn log_listening(&self, how: &str) {
         match self.facility {
             Facility::RestApi => info!(target: "restapi", "RESTAPI {how}"),
             Facility::PinSvc => info!(target: "pinsvcapi", "PINSVCAPI {how}"),

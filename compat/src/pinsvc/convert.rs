@@ -122,7 +122,7 @@ mod tests {
     ];
 
     #[test]
-    fn the_worst_that_a_peer_says_counts() {
+    fn the_worst_that_a_peer_reports_counts() {
         let cases = [
             (0, Some(Status::FAILED)),
             (TrackerStatus::PINNED.0 | TrackerStatus::UNPIN_ERROR.0, Some(Status::FAILED)),

@@ -35,7 +35,7 @@ pub(super) struct Pin {
     pub(super) meta: BTreeMap<String, String>,
 }
 
-/// Where a pin stands, in the service's words: bits, as filters are unions of them.
+/// The status of a pin, as the service names it: bits, as filters are unions of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Status(u8);
 
@@ -122,7 +122,7 @@ pub(super) struct ListOptions {
 }
 
 impl ListOptions {
-    /// Reads a query in the reference's order; the first failure is returned in its words.
+    /// Reads a query in the reference's order; the first failure is returned with its message.
     pub(super) fn from_query(query: &Query) -> Result<Self, String> {
         let cids = match query.get("cid") {
             "" => Vec::new(),
@@ -261,7 +261,7 @@ enum Wrong {
 }
 
 impl Pin {
-    /// Reads the body of a request, in the order and the words of Go's decoder.
+    /// Reads the body of a request, in the order and with the messages of Go's decoder.
     pub(super) fn from_body(text: &str) -> Result<Self, String> {
         let mut pin = Self { cid: None, name: String::new(), origins: Vec::new(), meta: BTreeMap::new() };
         let mut failure = None;

@@ -167,8 +167,8 @@ pub(super) fn keep_first_agent(headers: &mut HeaderMap) {
 
 /// Asks for packed answers as Go's client does on its own account; whether it did.
 pub(super) fn add_accept_encoding(method: &Method, headers: &mut HeaderMap) -> bool {
-    let says = |name: HeaderName| headers.get(name).is_some_and(|value| !value.is_empty());
-    let asks = !says(ACCEPT_ENCODING) && !says(RANGE) && method != Method::HEAD;
+    let has = |name: HeaderName| headers.get(name).is_some_and(|value| !value.is_empty());
+    let asks = !has(ACCEPT_ENCODING) && !has(RANGE) && method != Method::HEAD;
     if asks {
         headers.append(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
     }
@@ -193,7 +193,7 @@ pub(super) fn client_body(method: &Method, headers: &mut HeaderMap, body: Reques
     body.map_err(BodyError::from).boxed_unsync()
 }
 
-/// An answer whose length everybody reads alike: two programs that disagree about it would take one's body for the
+/// An answer whose length every parser reads alike: two programs that disagree about it would take one's body for the
 /// other's next answer.
 pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Response<Reply>, String> {
     let has_body = !matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
@@ -339,7 +339,7 @@ fn bad_gateway(cause: &str) -> Response {
 }
 
 /// Removes what is meant for one connection: the known names, and those that `Connection` lists (Go's client has
-/// already taken that header away where it says `close`).
+/// already taken that header away where its value is `close`).
 pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     let listed: Vec<HeaderName> = headers
         .get_all(CONNECTION)

@@ -9,7 +9,7 @@ pub(super) fn text<'a>(query: &'a Query, names: &[&str]) -> &'a str {
     names.iter().map(|name| query.get(name)).find(|value| !value.is_empty()).unwrap_or_default()
 }
 
-/// A switch that decides what is kept: one that cannot be read, or is given twice, is refused in Kubo's words.
+/// A switch that decides what is kept: one that cannot be read, or is given twice, is refused with Kubo's message.
 pub(super) fn switch(query: &Query, names: &[&str]) -> Result<Option<bool>, String> {
     let mut found: Option<(&str, &str)> = None;
     for (key, value) in query.iter().filter(|(key, _)| names.contains(key)) {

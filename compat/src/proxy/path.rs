@@ -29,7 +29,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_none_is_told_as_the_reference_does() {
+    fn an_invalid_path_is_refused_as_the_reference_does() {
         let few = "path does not have enough components";
         assert_eq!(parse("").unwrap_err(), format!("invalid path \"\": {few}"));
         assert_eq!(parse("foo").unwrap_err(), format!("invalid path \"foo\": {few}"));

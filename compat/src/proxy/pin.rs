@@ -81,7 +81,7 @@ pub(super) async fn rm(api: &dyn ClusterApi, query: &Query, request: Request) ->
     pins(&cids)
 }
 
-/// Refuses what holds more than its own block, in Kubo's words. The unpin itself fails where there is no pin.
+/// Refuses what holds more than its own block, with Kubo's message. The unpin itself fails where there is no pin.
 async fn check_direct(api: &dyn ClusterApi, path: &str) -> Result<(), Response> {
     let cid = api.resolve(path).await.map_err(|e| error::from_api(&e))?;
     match api.allocation(cid).await {
@@ -230,7 +230,7 @@ pub(super) async fn ls(api: &dyn ClusterApi, query: &Query) -> Response {
 async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, String> {
     let cid = match (parse_cid(arg), path::parse(arg)) {
         (Ok(cid), _) => cid,
-        (Err(_), Ok(path)) => api.resolve(&path).await.map_err(|e| daemons_words(&e.message))?,
+        (Err(_), Ok(path)) => api.resolve(&path).await.map_err(|e| daemon_message(&e.message))?,
         // the reference reads nothing but CIDs here
         (Err(error), Err(_)) => return Err(error),
     };
@@ -241,9 +241,9 @@ async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, S
 }
 
 /// The daemon's message, without the cluster's prefix: clients compare it with Kubo's.
-fn daemons_words(message: &str) -> String {
-    let words = message.strip_prefix("IPFS error (").and_then(|rest| rest.split_once(" Message: "));
-    words.map_or(message, |(_, words)| words).to_string()
+fn daemon_message(message: &str) -> String {
+    let parts = message.strip_prefix("IPFS error (").and_then(|rest| rest.split_once(" Message: "));
+    parts.map_or(message, |(_, inner)| inner).to_string()
 }
 
 fn key(filter: &Filter, pin: &Pin) -> (String, Key) {

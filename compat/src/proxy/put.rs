@@ -134,7 +134,7 @@ async fn put<T: Stored>(shared: Arc<Shared>, target: &str, request: Request) -> 
     pin::streamed(frames)
 }
 
-/// The daemon's own words, with their length if they are few.
+/// The daemon's own response, with its length if it is short.
 async fn refused(status: StatusCode, mut frames: Frames) -> Response {
     let mut start = Vec::new();
     let body = loop {
@@ -233,7 +233,7 @@ impl<T: Stored> Reader<T> {
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(data) => self.buffer.extend_from_slice(&data),
                     Err(frame) => {
-                        // the daemon's last words are passed on
+                        // the daemon's last message is passed on
                         for value in frame
                             .trailers_ref()
                             .into_iter()

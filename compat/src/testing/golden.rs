@@ -27,8 +27,12 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 pub use self::compare::{Difference, comparable, difference};
-pub use self::replay::{Faces, Outcome, Replay, exchange};
+pub use self::replay::{Apis, Outcome, Replay, exchange};
 pub use self::wire::{parse, send};
+
+/// The former names of [`Api`] and [`Apis`].
+#[doc(hidden)]
+pub use self::{Api as Face, replay::Faces};
 
 /// A file of `fixtures/`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -79,7 +83,7 @@ impl Recording {
 /// Which of a peer's servers a request goes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Face {
+pub enum Api {
     /// The REST API, 9094.
     #[default]
     Rest,
@@ -101,7 +105,7 @@ pub struct Step {
     pub no: usize,
     /// Where it goes.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub to: Face,
+    pub to: Api,
     /// Why a fake cluster cannot answer it: such steps need a whole peer.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub whole: String,
@@ -289,7 +293,7 @@ pub struct Answer {
     /// Its code.
     #[serde(default, skip_serializing_if = "is_default")]
     pub status: u16,
-    /// The words after it.
+    /// The reason phrase.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
     /// Header lines in order.

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_bad_parameter_is_named_in_the_references_words() {
+    fn the_first_bad_parameter_is_named_with_the_references_message() {
         let cases = [
             ("shard=x&shard-size=x", "parameter shard_size is invalid"),
             ("layout=x&format=x", "layout parameter is invalid"),

@@ -165,7 +165,7 @@ fn parse_value(name: &str, value: &str) -> Result<Protocol<'static>, String> {
             Some(_) => return Err("empty http path is not allowed".into()),
             None => return Err(format!("invalid URL escape in {}", quote(value))),
         },
-        // the rest is left to the library, in its own words
+        // the rest is left to the library, with its own error messages
         _ => {
             Protocol::from_str_parts([name, value].into_iter()).map_err(|error| error.to_string())?.acquire()
         }
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_addresses_are_refused_with_gos_words() {
+    fn bad_addresses_are_refused_with_gos_message() {
         let cases = [
             ("x", r#"failed to parse multiaddr "x": must begin with /"#),
             ("", r#"failed to parse multiaddr "": empty multiaddr"#),

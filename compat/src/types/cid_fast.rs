@@ -1,6 +1,6 @@
 //! The two usual spellings of a CID, read without allocation: base58 of version 0, and unpadded base32 of version 1
 //! with a SHA2-256. Lists hold them by the million. Whatever else a text may be is left to the careful reader, which
-//! also finds the words for what is wrong with it.
+//! also produces the error message.
 
 use super::Cid;
 

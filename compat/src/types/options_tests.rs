@@ -1,4 +1,4 @@
-//! Pin options from query strings: what is read, what is refused and in which words.
+//! Pin options from query strings: what is read, what is refused and with which message.
 
 use super::*;
 
@@ -57,7 +57,7 @@ fn an_expiry_may_be_a_span_from_now() -> Result<(), String> {
 }
 
 #[test]
-fn the_first_bad_option_is_named_in_the_references_words() {
+fn the_first_bad_option_is_named_with_the_references_message() {
     let layout = r#" as "2006-01-02T15:04:05Z07:00": cannot parse "#;
     let no_peer = "multiaddress does not contain peer ID: protocol not found in multiaddr";
     let cases = [

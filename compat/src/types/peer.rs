@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_peer_ids_are_refused_with_gos_words() {
+    fn bad_peer_ids_are_refused_with_gos_message() {
         let cases = [
             ("", "failed to parse peer ID: invalid cid: cid too short"),
             ("x", "failed to parse peer ID: invalid cid: cid too short"),

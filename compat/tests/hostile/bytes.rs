@@ -4,8 +4,8 @@ use crate::support::*;
 
 #[tokio::test]
 async fn heads_without_measure_are_refused() {
-    let faces = faces().await;
-    for (name, addr, line) in faces.all() {
+    let apis = apis().await;
+    for (name, addr, line) in apis.all() {
         for (what, request) in [
             ("one long line", format!("{line} HTTP/1.1\r\nHost: x\r\nX: {}\r\n\r\n", "a".repeat(80_000))),
             ("a line without end", format!("{line} HTTP/1.1\r\nHost: x\r\nX: {}", "a".repeat(80_000))),
@@ -20,14 +20,14 @@ async fn heads_without_measure_are_refused() {
         let answer = ask(addr, &"\r\n".repeat(50_000)).await;
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 400 "), "{name}: {answer}");
     }
-    faces.are_well("large heads").await;
+    apis.are_well("large heads").await;
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_text_are_refused_or_carried_and_crash_nobody() {
-    let faces = faces().await;
+async fn bytes_that_are_no_text_are_refused_or_carried_and_crash_no_server() {
+    let apis = apis().await;
     let close = b"HTTP/1.1\r\nHost: x\r\nConnection: close\r\n";
-    for (name, addr, _) in faces.all() {
+    for (name, addr, _) in apis.all() {
         for method in ["GET", "POST", "DELETE", "PUT", "OPTIONS"] {
             for target in [
                 &b"/pins/\xff\xfe"[..],
@@ -71,5 +71,5 @@ async fn bytes_that_are_no_text_are_refused_or_carried_and_crash_nobody() {
             assert!(reply.starts_with(b"HTTP/1.1 "), "{name} {head}: {}", reply.escape_ascii());
         }
     }
-    faces.are_well("bytes that are no text").await;
+    apis.are_well("bytes that are no text").await;
 }

@@ -14,8 +14,8 @@ use crate::support::*;
 
 /// Silent connections do not hold up others, on any API, before and after their first request.
 async fn crowd(n_idle: usize) {
-    let faces = faces().await;
-    for (name, addr, line) in faces.all() {
+    let apis = apis().await;
+    for (name, addr, line) in apis.all() {
         let mut idle = Vec::new();
         for n in 0..n_idle {
             let mut client = TcpStream::connect(addr).await.unwrap();
@@ -26,7 +26,7 @@ async fn crowd(n_idle: usize) {
             }
             idle.push(client);
         }
-        faces.are_well(&format!("{n_idle} idle connections of {name}")).await;
+        apis.are_well(&format!("{n_idle} idle connections of {name}")).await;
     }
 }
 
@@ -65,6 +65,6 @@ async fn where_all_places_are_taken_the_longest_idle_connection_gives_up_its_own
 
 /// `CROWD=8000` makes it a crowd indeed, where so many files may be open twice.
 #[tokio::test]
-async fn idle_connections_hold_up_nobody() {
+async fn idle_connections_block_no_client() {
     crowd(std::env::var("CROWD").ok().and_then(|n| n.parse().ok()).unwrap_or(300)).await;
 }

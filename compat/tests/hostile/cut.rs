@@ -16,17 +16,14 @@ fn multipart(path: &str) -> String {
 
 #[tokio::test]
 async fn a_request_cut_anywhere_leaves_nothing_behind() {
-    let faces = faces().await;
+    let apis = apis().await;
     for (addr, request) in [
+        (apis.rest, format!("POST /pins/{CID}?name=a HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nhello")),
+        (apis.rest, multipart("/add?stream-channels=false")),
+        (apis.proxy, multipart("/api/v0/add")),
+        (apis.proxy, multipart("/api/v0/block/put?pin=true")),
         (
-            faces.rest,
-            format!("POST /pins/{CID}?name=a HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nhello"),
-        ),
-        (faces.rest, multipart("/add?stream-channels=false")),
-        (faces.proxy, multipart("/api/v0/add")),
-        (faces.proxy, multipart("/api/v0/block/put?pin=true")),
-        (
-            faces.pinsvc,
+            apis.pinsvc,
             format!("POST /pins HTTP/1.1\r\nHost: x\r\nContent-Length: 58\r\n\r\n{{\"cid\":\"{CID}\"}}"),
         ),
     ] {
@@ -50,22 +47,22 @@ async fn a_request_cut_anywhere_leaves_nothing_behind() {
             }
         }
     }
-    faces.are_well("cut requests").await;
-    let pins: Vec<String> = faces.cluster.pins().iter().map(|pin| pin.cid.to_string()).collect();
+    apis.are_well("cut requests").await;
+    let pins: Vec<String> = apis.cluster.pins().iter().map(|pin| pin.cid.to_string()).collect();
     assert!(pins.is_empty(), "{pins:?}");
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_while_it_is_answered_harms_nobody() {
-    let faces = faces().await;
-    faces.kubo.set_rules(vec![Rule::new(
+async fn a_client_that_leaves_while_it_is_answered_does_no_harm() {
+    let apis = apis().await;
+    apis.kubo.set_rules(vec![Rule::new(
         "/endless",
         vec![
             Part::Bytes(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n".to_vec()),
             Part::Hang,
         ],
     )]);
-    for (_, addr, line) in faces.all() {
+    for (_, addr, line) in apis.all() {
         for read in [0, 1, 20] {
             let mut client = TcpStream::connect(addr).await.unwrap();
             let request = format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n").repeat(8);
@@ -76,17 +73,17 @@ async fn a_client_that_leaves_while_it_is_answered_harms_nobody() {
         }
     }
     for _ in 0..20 {
-        let mut client = TcpStream::connect(faces.proxy).await.unwrap();
+        let mut client = TcpStream::connect(apis.proxy).await.unwrap();
         client.write_all(b"POST /api/v0/endless HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
         client.read_exact(&mut [0; 15]).await.unwrap();
         client.set_zero_linger().unwrap();
     }
-    faces.are_well("clients that left").await;
+    apis.are_well("clients that left").await;
 }
 
 #[tokio::test]
 async fn a_daemon_that_cuts_its_answer_anywhere_is_never_taken_for_one_that_ended() {
-    let faces = faces().await;
+    let apis = apis().await;
     for (whole, marker) in [
         (
             &b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n5\r\nthere\r\n0\r\n\r\n"[..],
@@ -95,12 +92,12 @@ async fn a_daemon_that_cuts_its_answer_anywhere_is_never_taken_for_one_that_ende
         (b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhellothere", "hellothere"),
     ] {
         for at in 0..whole.len() {
-            faces.kubo.set_rules(vec![Rule::new("/cut", vec![Part::Bytes(whole[..at].to_vec())])]);
+            apis.kubo.set_rules(vec![Rule::new("/cut", vec![Part::Bytes(whole[..at].to_vec())])]);
             let request = "POST /api/v0/cut HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-            let answer = ask(faces.proxy, request).await;
+            let answer = ask(apis.proxy, request).await;
             assert!(answer.starts_with("HTTP/1.1 502 ") || !answer.ends_with(marker), "{at}: {answer}");
         }
     }
-    faces.kubo.set_rules(vec![]);
-    faces.are_well("cut answers").await;
+    apis.kubo.set_rules(vec![]);
+    apis.are_well("cut answers").await;
 }

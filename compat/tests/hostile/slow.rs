@@ -40,8 +40,8 @@ async fn dribble(addr: std::net::SocketAddr, start: &str, piece: &[u8]) -> Durat
 
 #[tokio::test]
 async fn a_head_that_dribbles_in_has_its_time_and_no_more() {
-    let faces = faces_with(Limits { head: SHORT, idle: SHORT, ..Limits::default() }).await;
-    for (name, addr, line) in faces.all() {
+    let apis = apis_with(Limits { head: SHORT, idle: SHORT, ..Limits::default() }).await;
+    for (name, addr, line) in apis.all() {
         for start in [String::new(), format!("{line} HTTP/1.1\r\nHost: x\r\nX: ")] {
             let took = dribble(addr, &start, b"a").await;
             assert!(took >= SHORT / 2 && took < LIMIT / 2, "{name}, {start}: {took:?}");
@@ -50,18 +50,18 @@ async fn a_head_that_dribbles_in_has_its_time_and_no_more() {
         let first = format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n{line} HTTP/1.1\r\nX: ");
         dribble(addr, &first, b"a").await;
     }
-    faces.are_well("dribbled heads").await;
+    apis.are_well("dribbled heads").await;
 }
 
 #[tokio::test]
 async fn a_body_that_dribbles_in_ends_with_the_requests_time_and_pins_nothing() {
-    let faces = faces_with(Limits { head: SHORT, request: SHORT, idle: SHORT }).await;
+    let apis = apis_with(Limits { head: SHORT, request: SHORT, idle: SHORT }).await;
     let part = "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\n";
     for (addr, path) in [
-        (faces.rest, "/add"),
-        (faces.proxy, "/api/v0/add"),
-        (faces.proxy, "/api/v0/other"),
-        (faces.pinsvc, "/pins"),
+        (apis.rest, "/add"),
+        (apis.proxy, "/api/v0/add"),
+        (apis.proxy, "/api/v0/other"),
+        (apis.pinsvc, "/pins"),
     ] {
         let start = format!(
             "POST {path} HTTP/1.1\r\nHost: x\r\nContent-Type: multipart/form-data; boundary=b\r\nContent-Length: 100000\r\n\r\n{part}"
@@ -71,12 +71,12 @@ async fn a_body_that_dribbles_in_ends_with_the_requests_time_and_pins_nothing() 
         let start = start.replace(part, &format!("{:x}\r\n{part}\r\n", part.len()));
         dribble(addr, &start, b"1\r\na\r\n").await;
     }
-    assert!(faces.cluster.pins().is_empty());
-    faces.are_well("dribbled bodies").await;
+    assert!(apis.cluster.pins().is_empty());
+    apis.are_well("dribbled bodies").await;
 }
 
 #[tokio::test]
-async fn listings_that_nobody_reads_are_not_made_and_hold_up_nobody() {
+async fn listings_that_no_client_reads_are_not_made_and_block_no_client() {
     const N_CLIENTS: usize = 100;
     /// Rows of a kilobyte that may be under way to one client: hyper's buffer and those of the system.
     const MAX_ROWS: usize = 16 << 10;
@@ -130,7 +130,7 @@ async fn listings_that_nobody_reads_are_not_made_and_hold_up_nobody() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let n_made = tokio::time::timeout(LIMIT, settled).await.expect("listings that nobody reads rest");
+    let n_made = tokio::time::timeout(LIMIT, settled).await.expect("listings that no client reads rest");
     assert!(n_made <= N_CLIENTS * MAX_ROWS, "{n_made} rows for {N_CLIENTS} clients that read none");
     for client in clients {
         client.set_zero_linger().unwrap();

@@ -64,43 +64,43 @@ const BODIES: [&str; 16] = [
 ];
 
 /// Sends it to the proxy and to the REST API; a second request reaches no server.
-async fn hides_nothing(faces: &Faces, request: &str) {
+async fn hides_nothing(apis: &Apis, request: &str) {
     let what = request.escape_debug();
-    let answer = ask(faces.proxy, request).await;
+    let answer = ask(apis.proxy, request).await;
     assert!(answer.matches("HTTP/1.1 ").count() <= 1, "{what}: {answer}");
-    assert!(faces.kubo.saw("hidden").is_empty(), "{what}: the daemon saw two requests");
+    assert!(apis.kubo.saw("hidden").is_empty(), "{what}: the daemon saw two requests");
     let to_rest = request
         .replace("/api/v0/first", "/pins/recover")
         .replace("POST /api/v0/hidden", &format!("DELETE /pins/{CID}"));
-    let answer = ask(faces.rest, &to_rest).await;
+    let answer = ask(apis.rest, &to_rest).await;
     assert!(answer.matches("HTTP/1.1 ").count() <= 1, "{what}: {answer}");
-    assert!(!faces.cluster.calls().iter().any(|call| call == "unpin"), "{what}: something was unpinned");
+    assert!(!apis.cluster.calls().iter().any(|call| call == "unpin"), "{what}: something was unpinned");
 }
 
 #[tokio::test]
 async fn a_head_that_can_be_read_in_two_ways_hides_no_second_request() {
-    let faces = faces().await;
+    let apis = apis().await;
     for head in HEADS {
-        hides_nothing(&faces, &format!("POST /api/v0/first HTTP/1.1\r\nHost: x\r\n{head}{HIDDEN}")).await;
+        hides_nothing(&apis, &format!("POST /api/v0/first HTTP/1.1\r\nHost: x\r\n{head}{HIDDEN}")).await;
     }
     let old = "POST /api/v0/first HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
-    hides_nothing(&faces, &format!("{old}{HIDDEN}")).await;
-    faces.are_well("smuggling").await;
+    hides_nothing(&apis, &format!("{old}{HIDDEN}")).await;
+    apis.are_well("smuggling").await;
 }
 
 #[tokio::test]
 async fn a_chunked_body_that_ends_in_two_ways_hides_no_second_request() {
-    let faces = faces().await;
+    let apis = apis().await;
     let head = "POST /api/v0/first HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n";
     for body in BODIES {
-        hides_nothing(&faces, &format!("{head}{body}{HIDDEN}")).await;
+        hides_nothing(&apis, &format!("{head}{body}{HIDDEN}")).await;
     }
-    faces.are_well("smuggling").await;
+    apis.are_well("smuggling").await;
 }
 
 #[tokio::test]
 async fn what_the_daemon_gets_is_framed_once_whatever_the_client_sent() {
-    let faces = faces().await;
+    let apis = apis().await;
     let second = "POST /api/v0/second HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     for (n, (lines, body)) in [
         ("Content-Length: 5\r\n", "hello"),
@@ -114,9 +114,9 @@ async fn what_the_daemon_gets_is_framed_once_whatever_the_client_sent() {
     .enumerate()
     {
         let request = format!("POST /api/v0/body/{n} HTTP/1.1\r\nHost: x\r\n{lines}\r\n{body}{second}");
-        let answer = ask(faces.proxy, &request).await;
+        let answer = ask(apis.proxy, &request).await;
         assert_eq!(answer.matches("HTTP/1.1 ").count(), 2, "{request}: {answer}");
-        let seen = faces.kubo.requests();
+        let seen = apis.kubo.requests();
         let first = seen.iter().find(|seen| seen.line.contains(&format!("/body/{n}"))).unwrap();
         assert_eq!(first.body, b"hello", "{request}");
         let head = first.head.to_lowercase();
@@ -126,5 +126,5 @@ async fn what_the_daemon_gets_is_framed_once_whatever_the_client_sent() {
             "{head}"
         );
     }
-    assert_eq!(faces.kubo.saw("/second").len(), 6);
+    assert_eq!(apis.kubo.saw("/second").len(), 6);
 }

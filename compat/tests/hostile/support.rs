@@ -25,7 +25,7 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 pub(crate) const CID: &str = "QmXw2sSTXLXyJjrAv6rnWL1oZ1HA8eqvkrngCm7dpxjtFM";
 
 /// All APIs, their cluster and the daemon behind the proxy; they stop when this is dropped.
-pub(crate) struct Faces {
+pub(crate) struct Apis {
     pub(crate) rest: SocketAddr,
     pub(crate) proxy: SocketAddr,
     pub(crate) pinsvc: SocketAddr,
@@ -42,11 +42,11 @@ pub(crate) struct Limits {
     pub(crate) idle: Duration,
 }
 
-pub(crate) async fn faces() -> Faces {
-    faces_with(Limits { head: LIMIT, request: Duration::ZERO, idle: LIMIT }).await
+pub(crate) async fn apis() -> Apis {
+    apis_with(Limits { head: LIMIT, request: Duration::ZERO, idle: LIMIT }).await
 }
 
-pub(crate) async fn faces_with(limits: Limits) -> Faces {
+pub(crate) async fn apis_with(limits: Limits) -> Apis {
     let cluster = FakeCluster::new();
     let kubo = FakeKubo::start().await.unwrap();
     let api: Arc<dyn ClusterApi> = Arc::new(cluster.clone());
@@ -74,10 +74,10 @@ pub(crate) async fn faces_with(limits: Limits) -> Faces {
     };
     let server = Proxy::new(&config, Path::new("."), api).unwrap();
     serving.spawn(server.serve(vec![listener], CancellationToken::new()));
-    Faces { rest, proxy, pinsvc, cluster, kubo, _serving: serving }
+    Apis { rest, proxy, pinsvc, cluster, kubo, _serving: serving }
 }
 
-impl Faces {
+impl Apis {
     /// Each API by name, with a request that it answers with 200 or 404 and nothing else.
     pub(crate) fn all(&self) -> [(&'static str, SocketAddr, String); 3] {
         [

@@ -61,7 +61,7 @@ async fn read_head(stream: &mut TcpStream) -> Option<(String, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn a_daemon_that_refuses_an_upload_unread_is_heard() {
+async fn a_daemon_that_refuses_an_upload_unread_has_its_answer_passed_on() {
     const REFUSAL: &str = "{\"Message\":\"no space left on device\",\"Code\":0,\"Type\":\"error\"}";
     let (addr, _daemon) = bytes_daemon(|mut stream| async move {
         let Some((head, _)) = read_head(&mut stream).await else { return };
@@ -177,7 +177,7 @@ async fn a_kept_connection_that_the_daemon_has_ended_costs_no_request() {
 }
 
 #[tokio::test]
-async fn a_daemon_that_answers_before_it_has_read_all_is_heard() {
+async fn a_daemon_that_answers_before_it_has_read_all_has_its_answer_passed_on() {
     let (addr, _daemon) = bytes_daemon(|mut stream| async move {
         read_head(&mut stream).await;
         let refusal = "HTTP/1.1 413 Too Large\r\nConnection: close\r\nContent-Length: 5\r\nContent-Type: a/b\r\n\r\nlarge";

@@ -47,7 +47,7 @@ async fn arguments_from_standard_input_come_as_lines_of_a_file() {
 }
 
 #[tokio::test]
-async fn a_cluster_above_is_told_how_far_pins_are() {
+async fn a_cluster_above_receives_the_status_of_pins() {
     let (server, _kubo) = with_kubo().await;
     for (cid, status, error) in [(ALPHA, "pinning", ""), (BRAVO, "pin_error", "no")] {
         server.fake.insert_pin(pin(cid, PinMode::Recursive, ""));
@@ -105,7 +105,7 @@ async fn lists_are_filtered_by_type_and_name() {
 }
 
 #[tokio::test]
-async fn a_path_that_leads_nowhere_is_told_in_the_daemons_words_and_indirect_pins_are_the_daemons() {
+async fn a_path_that_leads_nowhere_gets_the_daemons_message_and_indirect_pins_are_the_daemons() {
     let (server, kubo) = with_kubo().await;
     let answer = post(&server, &format!("/api/v0/pin/ls?arg=/ipfs/{ALPHA}/nothere")).await;
     assert_eq!(

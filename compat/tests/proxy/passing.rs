@@ -63,7 +63,7 @@ async fn everything_else_passes_with_its_headers_bodies_and_trailers() {
 }
 
 #[tokio::test]
-async fn trailers_nobody_announced_and_unnamed_types_pass_too() {
+async fn unannounced_trailers_and_unnamed_types_pass_too() {
     let (server, kubo) = with_kubo().await;
     let odd = |head: &str, body: &str| {
         vec![Part::Bytes(format!("HTTP/1.1 {head}\r\nConnection: close\r\n{body}").into_bytes())]
@@ -93,7 +93,7 @@ async fn trailers_nobody_announced_and_unnamed_types_pass_too() {
 }
 
 #[tokio::test]
-async fn pieces_pass_as_they_come_and_a_client_that_leaves_is_told_to_the_daemon() {
+async fn pieces_pass_as_they_come_and_the_daemon_notices_a_client_that_leaves() {
     let (left_tx, mut left) = mpsc::channel::<()>(1);
     let handler: Handler = Arc::new(move |_, _| {
         let left = left_tx.clone();
@@ -164,10 +164,10 @@ async fn a_switched_protocol_is_a_tunnel() {
 }
 
 #[tokio::test]
-async fn words_that_come_together_leave_together() {
+async fn pieces_that_come_together_leave_together() {
     let (server, kubo) = with_kubo().await;
-    let words = ["{", "\"", "hello", "\"", ":", "\"", "world", "\"", "}"];
-    kubo.set_rules(vec![Rule::stream("/dag/get", &words, Some("late"))]);
+    let pieces = ["{", "\"", "hello", "\"", ":", "\"", "world", "\"", "}"];
+    kubo.set_rules(vec![Rule::stream("/dag/get", &pieces, Some("late"))]);
     let answer = post(&server, "/api/v0/dag/get").await;
     assert_eq!(text(&answer), "{\"hello\":\"world\"}");
     assert_eq!(answer.chunks.len(), 1, "{:?}", answer.chunks);
@@ -181,7 +181,7 @@ fn packed(text: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn packed_answers_nobody_asked_for_are_unpacked_with_their_trailers() {
+async fn answers_packed_without_request_are_unpacked_with_their_trailers() {
     let (server, kubo) = with_kubo().await;
     let packed = packed("hello");
     let head = "HTTP/1.1 200 OK\r\nContent-Type: a/b\r\nContent-Encoding: gzip\r\nConnection: close\r\n";
@@ -303,7 +303,7 @@ async fn a_daemon_behind_a_unix_socket_is_reached() {
 }
 
 #[tokio::test]
-async fn requests_that_are_none_reach_nobody() {
+async fn malformed_requests_are_not_forwarded() {
     let (server, kubo) = with_kubo().await;
     let before = kubo.requests().len();
     for (request, status) in [

@@ -19,8 +19,8 @@ use cluster_compat::pinsvc::PinSvc;
 use cluster_compat::proxy::Proxy;
 use cluster_compat::rest::Rest;
 use cluster_compat::testing::cluster::FakeCluster;
-use cluster_compat::testing::golden::replay::Faces;
-use cluster_compat::testing::golden::{Face, Recording, Replay};
+use cluster_compat::testing::golden::replay::Apis;
+use cluster_compat::testing::golden::{Api, Recording, Replay};
 use cluster_compat::testing::kubo::{FakeKubo, header_rules};
 use cluster_compat::testing::served::listen;
 use cluster_compat::types::{Metric, parse_cid};
@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 /// A recording about to be replayed, and what stands behind the APIs.
 struct Stage {
     path: PathBuf,
-    faces: Faces,
+    apis: Apis,
     cluster: FakeCluster,
     kubo: FakeKubo,
     _serving: JoinSet<()>,
@@ -52,26 +52,26 @@ async fn stage(name: &str) -> Stage {
         cluster.insert_metric(metric);
     }
     let api: Arc<dyn ClusterApi> = Arc::new(cluster.clone());
-    let (mut faces, mut serving) = (Faces::new(), JoinSet::new());
+    let (mut apis, mut serving) = (Apis::new(), JoinSet::new());
     let folder = Path::new(".");
     let (listener, addr) = listen().await;
-    faces.insert(Face::Rest, addr);
+    apis.insert(Api::Rest, addr);
     let rest = Rest::new(&config.restapi, folder, Arc::clone(&api)).unwrap();
     serving.spawn(rest.serve(vec![listener], CancellationToken::new()));
     let (listener, addr) = listen().await;
-    faces.insert(Face::Pinsvc, addr);
+    apis.insert(Api::Pinsvc, addr);
     let pinsvc = PinSvc::new(&config.pinsvcapi, folder, Arc::clone(&api)).unwrap();
     serving.spawn(pinsvc.serve(vec![listener], CancellationToken::new()));
     let (listener, addr) = listen().await;
-    faces.insert(Face::Proxy, addr);
+    apis.insert(Api::Proxy, addr);
     let proxy = Proxy::new(&config.ipfsproxy, folder, api).unwrap();
     serving.spawn(proxy.serve(vec![listener], CancellationToken::new()));
-    Stage { path, faces, cluster, kubo, _serving: serving }
+    Stage { path, apis, cluster, kubo, _serving: serving }
 }
 
 impl Stage {
     async fn replay(&self) {
-        Replay::load(&self.path, self.faces.clone()).unwrap().check(Some(&self.kubo)).await;
+        Replay::load(&self.path, self.apis.clone()).unwrap().check(Some(&self.kubo)).await;
     }
 
     fn insert_paths(&self, paths: &[(&str, &str)]) {

@@ -89,7 +89,7 @@ async fn nodes_are_put_as_recorded() {
 }
 
 #[tokio::test]
-async fn repositories_are_told_as_recorded() {
+async fn repositories_are_reported_as_recorded() {
     replay("proxy/repo").await;
 }
 

@@ -16,11 +16,11 @@ const REQUESTS: &str = r#"{"about": "a pin and who holds it", "steps": [
 ]}"#;
 
 #[tokio::test]
-async fn what_is_recorded_can_be_replayed_and_tells_other_servers_apart() {
+async fn what_is_recorded_can_be_replayed_and_distinguishes_other_servers() {
     let server = stage("rest/redirects").await;
     let requests: Recording = serde_json::from_str(REQUESTS).unwrap();
     let ports = Ports::from([(9096, "cluster".to_owned())]);
-    let recording = record(requests, &server.faces, &ports, "record requests.json").await.unwrap();
+    let recording = record(requests, &server.apis, &ports, "record requests.json").await.unwrap();
     assert!(recording.recorded.starts_with("ipfs-cluster 1.1.6, "), "{}", recording.recorded);
     assert!(recording.recorded.ends_with(", by `record requests.json`"), "{}", recording.recorded);
     let numbers: Vec<usize> = recording.steps.iter().map(|step| step.no).collect();
@@ -33,7 +33,7 @@ async fn what_is_recorded_can_be_replayed_and_tells_other_servers_apart() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("new.json");
     fs::write(&file, &text).unwrap();
-    let replay = || Replay::load(&file, server.faces.clone()).unwrap();
+    let replay = || Replay::load(&file, server.apis.clone()).unwrap();
     let outcome = replay().with_ports(ports.clone()).run(None).await;
     assert_eq!((outcome.n_compared, outcome.differences.len()), (5, 0), "{:?}", outcome.differences);
     let outcome = replay().run(None).await;
@@ -51,8 +51,8 @@ async fn what_is_recorded_can_be_replayed_and_tells_other_servers_apart() {
 async fn a_step_without_an_address_is_named() {
     let server = stage("rest/redirects").await;
     let requests = r#"{"steps": [{"to":"pinsvc","method":"GET","target":"/pins"}]}"#;
-    let mut faces = server.faces.clone();
-    faces.retain(|api, _| *api == Default::default());
-    let failed = record(serde_json::from_str(requests).unwrap(), &faces, &Ports::new(), "x").await;
+    let mut apis = server.apis.clone();
+    apis.retain(|api, _| *api == Default::default());
+    let failed = record(serde_json::from_str(requests).unwrap(), &apis, &Ports::new(), "x").await;
     assert_eq!(failed.unwrap_err().to_string(), "step 0 goes to Pinsvc, which has no address");
 }

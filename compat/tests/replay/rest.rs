@@ -1,6 +1,6 @@
 //! The REST API.
 
-use cluster_compat::testing::golden::{Face, Recording};
+use cluster_compat::testing::golden::{Api, Recording};
 use cluster_compat::types::GlobalPinInfo;
 
 use super::{replay, stage};
@@ -60,8 +60,7 @@ async fn configured_headers_are_added_as_recorded() {
 async fn status_filters_are_as_recorded() {
     let stage = stage("rest/status-filter").await;
     let recording = Recording::load(&stage.path).unwrap();
-    let listing =
-        recording.steps.iter().find(|step| step.to == Face::Rest && step.target == "/pins").unwrap();
+    let listing = recording.steps.iter().find(|step| step.to == Api::Rest && step.target == "/pins").unwrap();
     for line in listing.answer.body.text().lines() {
         stage.cluster.insert_info(serde_json::from_str::<GlobalPinInfo>(line).unwrap());
     }

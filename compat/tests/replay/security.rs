@@ -47,7 +47,7 @@ async fn version(addr: std::net::SocketAddr) -> io::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_handshakes_that_hang_hold_nobody_up_and_end() {
+async fn a_thousand_handshakes_that_hang_block_no_client_and_end() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls");
     let mut config = Config::defaults(Consensus::Crdt, Engine::Lmdb, &folder);
     let section = &mut config.restapi.value;

@@ -1,4 +1,4 @@
-//! How programs end: last words and exit codes.
+//! How programs end: final messages and exit codes.
 
 use std::fmt::Display;
 use std::io::Write as _;

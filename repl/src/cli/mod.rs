@@ -3,7 +3,7 @@
 //! - [`table`] describes programs, commands and flags once, for parsing, help and tests; [`help`] prints the pages.
 //! - [`complete`] and [`man`] print completions for shells and manual pages from the same tables; [`offers`] has the
 //!   words that completions ask the program for.
-//! - [`exit`] has the last words: `error <doing>: <cause>` and the exit codes scripts depend on.
+//! - [`exit`] has the final messages: `error <doing>: <cause>` and the exit codes scripts depend on.
 //! - [`ctl`] is `ipfs-cluster-ctl` but for the process around it; the shell runs the same commands.
 
 pub mod complete;

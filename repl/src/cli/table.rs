@@ -1,6 +1,6 @@
 //! Commands and flags as tables: one description feeds parsing, help and tests.
 //!
-//! The words are those of Go's `flag` and urfave/cli v1, which service and ctl are known for: `-name` as good as
+//! Syntax and messages are those of Go's `flag` and urfave/cli v1, which service and ctl are known for: `-name` as good as
 //! `--name`, no bundling, flags of a command anywhere among its arguments, `--` ends them.
 //!
 //! Parsing has no side effects: [`App::parse`] returns what to print and the exit code, or which command to run.
@@ -139,7 +139,7 @@ pub enum Parsed {
     Run(Run),
 }
 
-/// Last words.
+/// What a program prints before it exits.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Done {
     /// For standard output, with its line ends.
@@ -483,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn usage_errors_are_told_in_gos_words() {
+    fn usage_errors_have_gos_messages() {
         for (line, first) in [
             (
                 "--frob add",

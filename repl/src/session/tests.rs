@@ -90,5 +90,5 @@ async fn yes_to_many_is_no_yes_to_what_comes_next() {
     let stopped = session
         .run_until("pins where status=error | each status", async { requested.recv().await.unwrap() })
         .await;
-    assert_eq!((stopped, session.asks), (None, Asks::Nobody(false)), "{}", contents(&memory));
+    assert_eq!((stopped, session.asks), (None, Asks::Unattended(false)), "{}", contents(&memory));
 }

@@ -54,7 +54,7 @@ async fn every_root_of_a_car_is_reported_and_pinned() {
     assert!(events.iter().all(|event| event.bytes == 113));
     let pinned: Vec<String> = pinned(&host).iter().map(ToString::to_string).collect();
     assert_eq!(pinned, [FILE, LEAF]);
-    // The blocks of one root are not told from those of another.
+    // The blocks of one root are not distinguished from those of another.
     let mut params = AddParams { shard: true, ..car_params() };
     params.options.shard_size = 1000;
     let (_, error) = add(params.clone(), upload("x.car", car(&[FILE, LEAF]).into()), &host).await;

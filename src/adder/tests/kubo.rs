@@ -1,4 +1,4 @@
-//! Uploads by chance, compared with a real Kubo (`KUBO_BIN`); without one these tests say so and pass.
+//! Random uploads, compared with a real Kubo (`KUBO_BIN`); without one these tests are skipped.
 //!
 //! A daemon without a network takes the same bodies as the importer, by `add?only-hash=true`: every event must be the
 //! same, in the same order. `ADD_CASES=10000` makes it as many instead of a few hundred, `ADD_FROM=n` begins at another

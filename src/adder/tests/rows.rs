@@ -29,11 +29,11 @@ F25 F26: src/adder/shard_dag.rs large_indexes_have_leaves_under_a_root
 E03: src/adder/tests/cars.rs a_single_raw_block_is_a_car
 F01 F02 F03 F04 F05 F06 F07 F08 F09 F10 F11 F12 F13 F14 F15 F16 F17 F18 F19 F20 F21 F22: vectors
 T01 T04 T05 T06: src/adder/tests/vectors.rs small_inputs_and_directories_have_their_known_cids
-T02 T20: tests/it/add.rs known_inputs_have_their_known_cids_through_both_faces
+T02 T20: tests/it/add.rs known_inputs_have_their_known_cids_through_both_apis
 T03: src/adder/tests/kubo.rs what_the_originals_tests_compare_with_kubo_is_equal
 T07 T08 T09 T11: tests/it/add.rs a_lone_destination_that_fails_fails_the_add_at_its_end
 T10: tests/it/add.rs one_destination_of_three_that_fails_is_made_up_for_later
-T12: compat/src/types/add.rs the_first_bad_parameter_is_named_in_the_references_words
+T12: compat/src/types/add.rs the_first_bad_parameter_is_named_with_the_references_message
 T13: src/adder/chunker.rs bad_chunkers_get_the_text_of_the_reference
 T14 T43: compat/src/types/add.rs parameters_are_read_with_the_references_defaults
 T15: src/adder/hash.rs unknown_versions_and_hashes_are_named_in_this_order

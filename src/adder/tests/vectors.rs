@@ -41,7 +41,7 @@ pub(super) fn leaf_lengths(kept: &Kept, root: Cid) -> Vec<u64> {
     lengths
 }
 
-/// One line: the root, what else it says, and that everything beneath the root was sent.
+/// One line: the root, its other fields, and that everything beneath the root was sent.
 async fn check(vector: &Value, data: &mut Data) {
     let id = vector["id"].as_str().unwrap();
     let Some((params, upload)) = case(vector, data) else { return };

@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_padded_and_tell_errors_after_the_name() {
+    fn rows_are_padded_and_show_errors_after_the_name() {
         let cid = "QmbrCtydGyPeHiLURSPMqrvE5mCgMCwFYq3UD4XLCeAYw6".parse().unwrap();
         assert_eq!(
             row("pin_error", Some(&cid), "site", "context deadline exceeded"),

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_socket_that_nobody_serves_is_removed() {
+    fn only_a_socket_that_no_process_serves_is_removed() {
         let folder = tempfile::tempdir().unwrap();
         let one = follower(folder.path(), &[]);
         remove_stale_socket(&one).unwrap();

@@ -4,13 +4,13 @@
 //! (`daemon::lock`) while they do. An error is one line, `error <doing>: <cause>`, and exit code 1.
 
 mod demo;
+mod help;
 mod init;
 mod node;
 mod prompt;
 mod run;
 mod shell;
 mod state;
-mod words;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -172,7 +172,7 @@ fn app(folder: &Path) -> App {
         name: NAME.to_owned(),
         usage: "IPFS Cluster peer".to_owned(),
         version: VERSION.to_owned(),
-        description: words::APP,
+        description: help::APP,
         flags: vec![
             Flag::string(
                 "config, c",
@@ -190,7 +190,7 @@ fn app(folder: &Path) -> App {
                 name: "init",
                 usage: "Creates a configuration and generates an identity",
                 args_usage: "[http-source-url]",
-                description: words::INIT,
+                description: help::INIT,
                 flags: vec![
                     Flag::string("consensus", "select consensus: 'crdt' or 'raft'", "crdt"),
                     Flag::string(
@@ -249,13 +249,13 @@ fn app(folder: &Path) -> App {
             Command {
                 name: "node",
                 usage: "Runs the embedded IPFS node alone",
-                description: words::NODE,
+                description: help::NODE,
                 ..Command::default()
             },
             Command {
                 name: "demo",
                 usage: "Runs a cluster of several peers in one process, to try things out",
-                description: words::DEMO,
+                description: help::DEMO,
                 flags: vec![
                     Flag::int("peers", "how many peers", 3),
                     Flag::string("consensus", "how they agree on the pins: crdt or raft", "crdt"),
@@ -286,14 +286,14 @@ fn state_commands() -> Command {
             Command {
                 name: "export",
                 usage: "save the state to a JSON file",
-                description: words::EXPORT,
+                description: help::EXPORT,
                 flags: vec![Flag::string("file, f", "writes to an output file", "")],
                 ..Command::default()
             },
             Command {
                 name: "import",
                 usage: "load the state from a file produced by 'export'",
-                description: words::IMPORT,
+                description: help::IMPORT,
                 flags: vec![
                     force("skips confirmation prompt"),
                     Flag::int(
@@ -317,7 +317,7 @@ fn state_commands() -> Command {
             Command {
                 name: "cleanup",
                 usage: "remove persistent data",
-                description: words::CLEANUP,
+                description: help::CLEANUP,
                 flags: vec![force("skip confirmation prompt")],
                 ..Command::default()
             },

@@ -35,7 +35,7 @@ impl Cluster {
     pub(super) async fn run_drains(&self) {
         let moves = &self.inner.moves;
         loop {
-            self.tell_ends().await;
+            self.announce_ends().await;
             let has_no_surplus = self.remove_surplus().await;
             let begun = Instant::now();
             let drains: Vec<Drain> = lock(&moves.kept).values().map(|kept| kept.order.clone()).collect();

@@ -129,7 +129,7 @@ impl Cluster {
     }
 
     /// Lets members that are back learn which peers are drained no more.
-    pub(super) async fn tell_ends(&self) {
+    pub(super) async fn announce_ends(&self) {
         let ends: Vec<DrainEnd> = lock(&self.inner.moves.ends).clone();
         for end in ends {
             let order = DrainOrder { peer: end.peer, to: None, is_end: true, since: end.at };

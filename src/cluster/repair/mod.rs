@@ -275,7 +275,7 @@ impl Cluster {
 }
 
 /// The log line about members that are away in too great a number.
-fn tell_vanished(vanished: &Vanished) {
+fn log_vanished(vanished: &Vanished) {
     let peers: Vec<String> = vanished.peers.iter().map(ToString::to_string).collect();
     error!(
         target: "cluster",

@@ -13,7 +13,7 @@ use super::super::Cluster;
 use super::super::closest::n_closer;
 use super::plan::{refill, standing};
 use super::watch::At;
-use super::{PINGS_PER_TURN, TICKS_PER_PING, tell_vanished};
+use super::{PINGS_PER_TURN, TICKS_PER_PING, log_vanished};
 use crate::allocator::{AllocateArgs, candidates};
 use crate::consensus::{self, Replacement};
 use crate::observe::metrics;
@@ -105,7 +105,7 @@ impl Cluster {
             };
             if let Some(vanished) = vanished {
                 if !was_held && !self.is_passive() {
-                    tell_vanished(&vanished);
+                    log_vanished(&vanished);
                 }
                 was_held = true;
                 continue;

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_copies_are_replaced_up_to_the_maximum_and_kept_where_nobody_can() {
+    fn lost_copies_are_replaced_up_to_the_maximum_and_kept_where_no_peer_can() {
         let (watch, peers) = watch(300, 1);
         let repaired = |pin: &Pin, now, candidates: &[PeerId]| {
             let standing = standing(pin, &watch, Time::now()).unwrap();

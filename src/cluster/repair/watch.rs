@@ -26,7 +26,7 @@ const MAX_DOUBLED: u32 = 6;
 struct Life {
     /// Its last ping, as the monitor stamped it.
     stamp: i64,
-    heard_at: Option<At>,
+    last_seen_at: Option<At>,
     /// Since when its daemon does not work.
     daemon_lost_at: Option<At>,
     /// Whether it is trusted, and counts where members are counted.
@@ -97,7 +97,7 @@ impl Watch {
                 continue;
             }
             life.stamp = stamp;
-            if life.heard_at.is_none() || life.is_missing {
+            if life.last_seen_at.is_none() || life.is_missing {
                 changes.came.push(peer);
             }
             if life.is_missing {
@@ -109,11 +109,11 @@ impl Watch {
                 };
                 life.returned_at = now;
             }
-            life.heard_at = Some(now);
+            life.last_seen_at = Some(now);
         }
         let (awake_since, limit) = (self.awake_since, self.ping_every * N_PINGS_OF_LIFE);
         for (peer, life) in &mut self.peers {
-            let since = life.heard_at.unwrap_or_default().max(awake_since);
+            let since = life.last_seen_at.unwrap_or_default().max(awake_since);
             if !life.is_missing && now.saturating_sub(since) >= limit {
                 life.is_missing = true;
                 changes.went.push(*peer);
@@ -144,7 +144,7 @@ impl Watch {
             return is_missing.then_some(self.awake_since);
         };
         if life.is_missing {
-            return Some(life.heard_at.unwrap_or_default().max(self.awake_since));
+            return Some(life.last_seen_at.unwrap_or_default().max(self.awake_since));
         }
         life.daemon_lost_at.map(|at| at.max(self.awake_since))
     }
@@ -190,7 +190,7 @@ impl Watch {
         let members = || self.peers.iter().filter(|(_, life)| life.is_member);
         let mut missing: Vec<(At, PeerId)> = members()
             .filter(|(_, life)| life.is_missing)
-            .map(|(peer, life)| (life.heard_at.unwrap_or_default().max(self.awake_since), *peer))
+            .map(|(peer, life)| (life.last_seen_at.unwrap_or_default().max(self.awake_since), *peer))
             .collect();
         missing.sort_unstable();
         let together = self.grace;
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_peer_is_due_after_the_grace_and_one_never_heard_counts_from_the_start() {
+    fn a_silent_peer_is_due_after_the_grace_and_one_never_seen_counts_from_the_start() {
         let mut scene = Scene::new(4);
         scene.run(100, &[0, 1, 2]);
         assert_eq!((scene.due(0), scene.due(3)), (None, Some((60, 120))));
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn who_wakes_from_a_freeze_hears_the_others_first() {
+    fn a_peer_that_wakes_from_a_freeze_waits_for_the_others_first() {
         let mut scene = Scene::new(4);
         scene.run(100, &[0, 1, 2, 3]);
         scene.now = 1000;

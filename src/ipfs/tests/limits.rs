@@ -1,4 +1,4 @@
-//! Daemons that say nothing, say no early, or want a token first.
+//! Daemons that send nothing, refuse early, or want a token first.
 
 use super::*;
 
@@ -6,7 +6,7 @@ const HEAD: &[u8] =
     b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n";
 
 #[tokio::test]
-async fn an_update_that_says_nothing_is_ended_and_becomes_a_pin() {
+async fn an_update_that_sends_nothing_is_ended_and_becomes_a_pin() {
     let stall = Duration::from_millis(300);
     let (kubo, client) = fake_with(|options| options.pin_timeout = stall).await;
     kubo.set_pinned(ALPHA, "recursive");
@@ -21,7 +21,7 @@ async fn an_update_that_says_nothing_is_ended_and_becomes_a_pin() {
         assert!(start.elapsed() >= stall);
     }
     assert_eq!((kubo.saw("pin/update").len(), kubo.saw("pin/add").len()), (2, 2));
-    // what nobody has is given up as any other pin, and then retried by the tracker
+    // content that no peer has is given up as any other pin, and then retried by the tracker
     kubo.set_unpinned(BRAVO);
     kubo.set_rules(vec![
         Rule::new("pin/update", vec![Part::Hang]),
@@ -45,7 +45,7 @@ async fn an_update_to_a_root_that_no_peer_has_is_not_begun() {
 }
 
 #[tokio::test]
-async fn a_daemon_that_refuses_blocks_unread_is_heard() {
+async fn a_daemon_that_refuses_blocks_unread_has_its_answer_passed_on() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
     std::thread::spawn(move || {
@@ -79,7 +79,7 @@ async fn a_daemon_that_refuses_blocks_unread_is_heard() {
 }
 
 #[tokio::test]
-async fn a_daemon_behind_a_token_hears_it_and_nobody_else_does() {
+async fn the_token_is_sent_to_the_daemon_alone() {
     let (kubo, client) = fake_with(|options| options.api_auth = ApiAuth::new("bearer:s3cret")).await;
     client.id().await.unwrap();
     let elsewhere = FakeKubo::start().await.unwrap();
@@ -100,7 +100,7 @@ async fn a_daemon_behind_a_token_hears_it_and_nobody_else_does() {
 }
 
 #[tokio::test]
-async fn roots_are_pinned_by_the_hold_or_it_says_what_is_missing() {
+async fn roots_are_pinned_by_the_hold_or_it_reports_what_is_missing() {
     let (kubo, client) = fake().await;
     let limit = Duration::from_secs(20);
     let roots = [cid(ALPHA), cid(BRAVO_RAW)];

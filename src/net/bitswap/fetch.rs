@@ -302,7 +302,7 @@ impl Wants {
     /// Asks all peers that were not queried yet.
     fn widen(&mut self, cid: &Cid, now: Instant, out: &mut Vec<Effect>) {
         let Some(wanted) = self.wants.get_mut(cid) else { return };
-        // without anybody to ask, the first that comes will be
+        // with no peer to ask, the first that connects is asked
         wanted.is_wide = !self.peers.is_empty();
         let mut others: Vec<PeerId> =
             self.peers.keys().filter(|peer| !wanted.asks.contains_key(*peer)).copied().collect();

@@ -393,7 +393,7 @@ impl Outbox {
     }
 
     /// Whatever the peer knew it may have forgotten.
-    fn say_all(&self) {
+    fn resend_all(&self) {
         let mut lines = self.lines();
         let Lines { news, all, .. } = &mut *lines;
         for (cid, line) in all.iter() {
@@ -443,7 +443,7 @@ pub(super) async fn send_wants(network: Network, peer: PeerId, outbox: Arc<Outbo
             }
         };
         debug!(target: "bitswap", %peer, "the stream for our wants broke: {end}");
-        outbox.say_all();
+        outbox.resend_all();
         if opened_at.elapsed() > LONGEST_PAUSE {
             pause = FIRST_PAUSE;
         }

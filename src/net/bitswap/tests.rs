@@ -110,7 +110,7 @@ async fn scripted(target: &TestPeer) -> (RawPeer, Wantlists) {
 }
 
 /// Sends a message on a stream of its own, as originals do.
-async fn say(raw: &RawPeer, to: &TestPeer, message: Builder) {
+async fn send_message(raw: &RawPeer, to: &TestPeer, message: Builder) {
     let mut stream = within("a stream", raw.open(to.id(), BITSWAP)).await.unwrap();
     stream.write_all(&message.build()).await.unwrap();
     stream.close().await.unwrap();
@@ -184,7 +184,7 @@ async fn a_chain_of_blocks_is_fetched_one_after_another_and_many_at_once() {
 const MAX_TEST_BLOCK: usize = 2 << 20;
 
 #[tokio::test]
-async fn a_block_that_comes_later_is_sent_to_whoever_waits_and_to_many_waiting_here() {
+async fn a_block_that_comes_later_is_sent_to_waiting_peers_and_to_many_waiting_here() {
     let ((a, shelf), (b, _), (c, _)) = (peer().await, peer().await, peer().await);
     b.meets(&a, BITSWAP).await;
     let cid = cid_of(b"later");
@@ -205,7 +205,7 @@ async fn a_block_that_comes_later_is_sent_to_whoever_waits_and_to_many_waiting_h
             while shelf.read.lock().unwrap().iter().filter(|read| **read == cid).count() < 1 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
-            c.hears_of(a.id(), BITSWAP).await;
+            c.wait_for_peer(a.id(), BITSWAP).await;
         };
         within("the question", expected).await;
         shelf.put(b"later");
@@ -240,16 +240,16 @@ async fn a_peer_that_lies_is_not_believed_and_the_next_is_asked() {
         let expected = Line { cid, want: Want::Block, is_cancelled: false, wants_dont_have: true };
         assert_eq!(line, expected);
         // other bytes under the wanted prefix, an unwanted block, and garbage
-        say(&liar, &a, block(&cid, b"lie")).await;
-        say(&liar, &a, block(&cid_of(b"spam"), b"spam")).await;
+        send_message(&liar, &a, block(&cid, b"lie")).await;
+        send_message(&liar, &a, block(&cid_of(b"spam"), b"spam")).await;
         let mut stream = liar.open(a.id(), BITSWAP).await.unwrap();
         stream.write_all(&[5, 0xff, 0xff, 0xff, 0xff, 0xff]).await.unwrap();
-        say(&liar, &a, presence(&cid, false)).await;
+        send_message(&liar, &a, presence(&cid, false)).await;
         let line = to_honest.line().await;
         assert_eq!(line, Line { want: Want::Have, ..expected });
-        say(&honest, &a, presence(&cid, true)).await;
+        send_message(&honest, &a, presence(&cid, true)).await;
         assert_eq!(to_honest.line().await, expected);
-        say(&honest, &a, block(&cid, b"truth")).await;
+        send_message(&honest, &a, block(&cid, b"truth")).await;
         // a peer that did not send it does not remember it
         assert_eq!(
             to_liar.line().await,
@@ -262,7 +262,7 @@ async fn a_peer_that_lies_is_not_believed_and_the_next_is_asked() {
     let next = cid_of(b"next");
     let play = async {
         assert_eq!(to_honest.line().await.cid, next);
-        say(&honest, &a, self::block(&next, b"next")).await;
+        send_message(&honest, &a, self::block(&next, b"next")).await;
     };
     assert_eq!(tokio::join!(fetched(&a, next, &[]), play).0, &b"next"[..]);
 }
@@ -277,7 +277,7 @@ async fn a_silent_peer_costs_its_head_start_and_given_up_wants_are_cancelled() {
         assert_eq!(to_silent.line().await.want, Want::Block);
         assert_eq!(to_other.line().await.want, Want::Have);
         // small blocks come at once
-        say(&other, &a, block(&cid, b"block")).await;
+        send_message(&other, &a, block(&cid, b"block")).await;
         assert!(to_silent.line().await.is_cancelled);
     };
     let likely = [silent.id()];
@@ -314,7 +314,7 @@ async fn a_connection_that_breaks_in_the_middle_is_made_good() {
         to_second.open = None;
         let (is_full, lines) = to_second.next().await;
         assert!(is_full && lines.len() == 1 && lines[0].cid == cid);
-        say(&second, &a, block(&cid, b"block")).await;
+        send_message(&second, &a, block(&cid, b"block")).await;
         (second, to_second)
     };
     assert_eq!(tokio::join!(fetched(&a, cid, &likely), play).0, &b"block"[..]);
@@ -345,7 +345,7 @@ async fn no_peer_is_asked_for_more_than_it_remembers() {
                 message.block(&prefix(&cid), by_cid[&cid]);
                 n_answered += 1;
             }
-            say(&other, &a, message).await;
+            send_message(&other, &a, message).await;
         }
     };
     let (all, ()) = tokio::join!(all, play);
@@ -359,13 +359,13 @@ async fn questions_are_answered_as_originals_answer_them() {
     let small = shelf.put(&[1; 1024]);
     let large = shelf.put(&[2; 1025]);
     let missing = cid_of(b"missing");
-    say(&raw, &a, want(&small, Want::Have)).await;
+    send_message(&raw, &a, want(&small, Want::Have)).await;
     assert_eq!(answer(&mut answers).await, (vec![vec![1; 1024]], vec![]));
-    say(&raw, &a, want(&large, Want::Have)).await;
+    send_message(&raw, &a, want(&large, Want::Have)).await;
     assert_eq!(answer(&mut answers).await, (vec![], vec![(large, true)]));
-    say(&raw, &a, want(&large, Want::Block)).await;
+    send_message(&raw, &a, want(&large, Want::Block)).await;
     assert_eq!(answer(&mut answers).await, (vec![vec![2; 1025]], vec![]));
-    say(&raw, &a, want(&missing, Want::Block)).await;
+    send_message(&raw, &a, want(&missing, Want::Block)).await;
     assert_eq!(answer(&mut answers).await, (vec![], vec![(missing, false)]));
     // without sendDontHave there is no answer until the block is stored
     let mut quiet = Builder::default();
@@ -378,7 +378,7 @@ async fn questions_are_answered_as_originals_answer_them() {
         want: Want::Have,
         wants_dont_have: false,
     });
-    say(&raw, &a, quiet).await;
+    send_message(&raw, &a, quiet).await;
     shelf.put(b"missing");
     a.network.blocks_stored(&[missing]);
     assert_eq!(answer(&mut answers).await, (vec![b"missing".to_vec()], vec![]));
@@ -399,7 +399,7 @@ async fn questions_are_answered_as_originals_answer_them() {
         };
         many.entry(&entry);
     }
-    say(&raw, &a, many).await;
+    send_message(&raw, &a, many).await;
     let mut n_blocks = Vec::new();
     while n_blocks.iter().sum::<usize>() < 7 {
         n_blocks.push(answer(&mut answers).await.0.len());
@@ -408,7 +408,7 @@ async fn questions_are_answered_as_originals_answer_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flood_of_wants_holds_up_nobody_else() {
+async fn a_flood_of_wants_holds_up_no_other_peer() {
     let ((a, shelf), (honest, _)) = (peer().await, peer().await);
     honest.meets(&a, BITSWAP).await;
     let cid = shelf.put(b"block");
@@ -434,11 +434,11 @@ async fn a_flood_of_wants_holds_up_nobody_else() {
             };
             flood.entry(&entry);
         }
-        say(&raw, &a, flood).await;
+        send_message(&raw, &a, flood).await;
     }
     assert_eq!(fetched(&honest, cid, &[a.id()]).await, &b"block"[..]);
     // it is still answered itself
-    say(&raw, &a, want(&cid, Want::Block)).await;
+    send_message(&raw, &a, want(&cid, Want::Block)).await;
     let found = async {
         loop {
             let (blocks, _) = answer(&mut answers).await;

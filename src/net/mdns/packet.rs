@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_tells_the_addresses_of_the_local_network() {
+    fn an_answer_carries_the_addresses_of_the_local_network() {
         let peer = PeerId::random();
         let relayed = format!("/ip4/10.0.0.1/tcp/1/p2p/{peer}/p2p-circuit");
         let listening = addrs(&[

@@ -18,23 +18,23 @@ impl TestPeer {
         self.tasks.spawn("echo", async move {
             while let Some((_, mut stream)) = streams.recv().await {
                 tasks.spawn("echo of one", async move {
-                    let mut said = Vec::new();
-                    stream.read_to_end(&mut said).await.unwrap();
-                    stream.write_all(&said).await.unwrap();
+                    let mut payload = Vec::new();
+                    stream.read_to_end(&mut payload).await.unwrap();
+                    stream.write_all(&payload).await.unwrap();
                     stream.close().await.unwrap();
                 });
             }
         });
     }
 
-    async fn hears_back(&self, from: PeerId, said: &[u8]) -> bool {
+    async fn is_echoed(&self, from: PeerId, payload: &[u8]) -> bool {
         let (mut stream, protocol) = self.network.open(from, &[ECHO]).await.unwrap();
         assert_eq!(protocol, ECHO);
-        stream.write_all(said).await.unwrap();
+        stream.write_all(payload).await.unwrap();
         stream.close().await.unwrap();
         let mut received = Vec::new();
         stream.read_to_end(&mut received).await.unwrap();
-        received == said
+        received == payload
     }
 }
 
@@ -44,10 +44,10 @@ async fn five_hundred_streams_opened_at_once_dial_once_and_all_arrive() {
     b.echo(4);
     a.knows(&b);
     let echoes = futures::future::join_all((0..500).map(|i| {
-        let said = format!("stream {i}").into_bytes();
+        let payload = format!("stream {i}").into_bytes();
         let a = &a;
         let b = b.id();
-        async move { a.hears_back(b, &said).await }
+        async move { a.is_echoed(b, &payload).await }
     }));
     let echoes = within("500 echoes", echoes).await;
     assert!(echoes.iter().all(|received| *received));
@@ -65,9 +65,9 @@ async fn closing_resetting_and_losing_the_connection_are_seen_on_the_other_side(
     // half a close
     ours.write_all(b"question").await.unwrap();
     ours.close().await.unwrap();
-    let mut said = Vec::new();
-    within("the end of the question", theirs.read_to_end(&mut said)).await.unwrap();
-    assert_eq!(said, b"question");
+    let mut payload = Vec::new();
+    within("the end of the question", theirs.read_to_end(&mut payload)).await.unwrap();
+    assert_eq!(payload, b"question");
     theirs.write_all(b"answer").await.unwrap();
     theirs.flush().await.unwrap();
     let mut received = [0; 6];
@@ -84,7 +84,7 @@ async fn closing_resetting_and_losing_the_connection_are_seen_on_the_other_side(
     let (ours, _) = a.network.open(b.id(), &[ECHO]).await.unwrap();
     let (_, mut theirs) = within("the stream", streams.recv()).await.unwrap();
     drop(ours);
-    within("the reset", theirs.read_to_end(&mut said)).await.unwrap();
+    within("the reset", theirs.read_to_end(&mut payload)).await.unwrap();
     assert!(theirs.write_all(b"too late").await.is_err());
     assert!(!theirs.is_cut().await);
 
@@ -102,7 +102,7 @@ async fn closing_resetting_and_losing_the_connection_are_seen_on_the_other_side(
 }
 
 #[tokio::test]
-async fn what_cannot_be_opened_is_an_error_that_says_why() {
+async fn what_cannot_be_opened_is_an_error_with_a_reason() {
     let (a, b) = (TestPeer::start().await, TestPeer::start().await);
     let mut events = a.network.peer_events();
     b.echo(4);
@@ -143,7 +143,7 @@ async fn a_protocol_is_accepted_again_when_its_acceptor_left() {
         assert!(nothing.is_empty());
     }
     b.echo(4);
-    assert!(a.hears_back(b.id(), b"again").await);
+    assert!(a.is_echoed(b.id(), b"again").await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,7 +159,7 @@ async fn a_peer_with_thousands_of_streams_pays_alone() {
     assert!(opened.len() >= MAX_INBOUND_PER_PEER);
 
     // the hostile peer's streams fill its share and the slow queue; no other peer notices
-    assert!(within("an echo", honest.hears_back(target.id(), b"still there?")).await);
+    assert!(within("an echo", honest.is_echoed(target.id(), b"still there?")).await);
     let (mut ours, _) = within("a stream", honest.network.open(target.id(), &[SLOW])).await.unwrap();
     ours.write_all(b"me too").await.unwrap();
     ours.flush().await.unwrap();
@@ -173,9 +173,9 @@ async fn a_peer_with_thousands_of_streams_pays_alone() {
         n_hostile += 1;
         kept.push(stream);
     };
-    let mut said = [0; 6];
-    within("the words", theirs.read_exact(&mut said)).await.unwrap();
-    assert_eq!(&said, b"me too");
+    let mut payload = [0; 6];
+    within("the message", theirs.read_exact(&mut payload)).await.unwrap();
+    assert_eq!(&payload, b"me too");
     while n_hostile < MAX_INBOUND_PER_PEER {
         let (from, stream) = within("a waiting stream", slow.recv()).await.unwrap();
         assert_ne!(from, honest.id());

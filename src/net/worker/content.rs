@@ -50,7 +50,7 @@ struct Find {
 struct Provide {
     respond_to: oneshot::Sender<Result<(), Error>>,
     n_queries: usize,
-    is_told: bool,
+    is_announced: bool,
 }
 
 impl Worker {
@@ -124,7 +124,7 @@ impl Worker {
         self.content.next += 1;
         let n_queries = queries.len();
         self.content.queries.extend(queries.into_iter().map(|query| (query, number)));
-        self.content.provides.insert(number, Provide { respond_to, n_queries, is_told: false });
+        self.content.provides.insert(number, Provide { respond_to, n_queries, is_announced: false });
     }
 
     /// Asks for the values of a key; no request is sent where no peer is known.
@@ -160,7 +160,7 @@ impl Worker {
             if find.seen.len() >= MAX_PROVIDERS || !find.seen.insert(peer) {
                 continue;
             }
-            let addrs = if peer == local_peer { Vec::new() } else { self.addrs_told(scope, peer) };
+            let addrs = if peer == local_peer { Vec::new() } else { self.addrs_received(scope, peer) };
             let Some(find) = self.content.finds.get_mut(&number) else { break };
             // a slow caller has enough of them, one that left needs no more
             if find.found.try_send(Contact { peer, addrs }).is_err() && find.found.is_closed() {
@@ -174,7 +174,7 @@ impl Worker {
     }
 
     /// The addresses of a peer that a query has received: it keeps them to itself, but for dials.
-    fn addrs_told(&mut self, scope: Scope, peer: PeerId) -> Vec<Multiaddr> {
+    fn addrs_received(&mut self, scope: Scope, peer: PeerId) -> Vec<Multiaddr> {
         let id = ConnectionId::new_unchecked(usize::MAX);
         let known = self.dht(scope).handle_pending_outbound_connection(id, Some(peer), &[], Endpoint::Dialer);
         let mut addrs: Vec<Multiaddr> = known.unwrap_or_default();
@@ -213,11 +213,11 @@ impl Worker {
         }
         if let Some(provide) = self.content.provides.get_mut(&number) {
             provide.n_queries -= 1;
-            provide.is_told |= is_ok;
+            provide.is_announced |= is_ok;
             if provide.n_queries == 0
                 && let Some(provide) = self.content.provides.remove(&number)
             {
-                let result = if provide.is_told { Ok(()) } else { Err(Error::NotProvided) };
+                let result = if provide.is_announced { Ok(()) } else { Err(Error::NotProvided) };
                 let _ = provide.respond_to.send(result);
             }
         }

@@ -102,7 +102,7 @@ async fn an_unreachable_peer_is_reached_through_a_relay_and_then_directly() {
 }
 
 #[tokio::test]
-async fn a_peer_that_is_not_reachable_relays_for_nobody() {
+async fn a_peer_that_is_not_reachable_relays_for_no_peer() {
     let no_relay = start(|_| {}).await;
     let hidden = start(Worker::make_private).await;
     hidden.network.add_addr(&full_addr(&no_relay)).unwrap();
@@ -177,7 +177,7 @@ async fn a_connection_that_carries_something_or_leads_to_a_member_is_not_one_too
 #[allow(dead_code, reason = "the tests of whole peers use the rest")]
 mod kubo;
 
-/// An embedded node's swarm that everybody may join.
+/// An embedded node's swarm that any peer may join.
 async fn start_open(change: impl FnOnce(&mut Worker)) -> TestPeer {
     let args = OpenArgs {
         keypair: Keypair::generate_ed25519(),

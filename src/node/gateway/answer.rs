@@ -37,14 +37,14 @@ const SHARED: [(HeaderName, &str); 4] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Refusal {
     pub(super) status: StatusCode,
-    pub(super) words: String,
+    pub(super) message: String,
     /// A block is not here, and no other node got a request for it.
     pub(super) is_missing: bool,
 }
 
 impl Refusal {
-    pub(super) fn new(status: StatusCode, words: impl Into<String>) -> Self {
-        Self { status, words: words.into(), is_missing: false }
+    pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self { status, message: message.into(), is_missing: false }
     }
 
     /// Of a path that cannot be followed.
@@ -52,17 +52,17 @@ impl Refusal {
         let refusal = Self::from(cause);
         match cause {
             Error::BadPath(_) => refusal,
-            _ => Self { words: format!("failed to resolve {path}: {}", refusal.words), ..refusal },
+            _ => Self { message: format!("failed to resolve {path}: {}", refusal.message), ..refusal },
         }
     }
 
     /// As a page for browsers, as a line for others.
     pub(super) fn into_response(self, shows_pages: bool) -> Response {
-        let Self { status, words, .. } = self;
+        let Self { status, message, .. } = self;
         if !shows_pages {
-            return words_of(status, &words);
+            return text_response(status, &message);
         }
-        let mut response = pages::response(pages::error(status, &words));
+        let mut response = pages::response(pages::error(status, &message));
         *response.status_mut() = status;
         response
     }
@@ -87,8 +87,8 @@ impl From<Error> for Refusal {
 }
 
 /// A line of text.
-pub(super) fn words_of(status: StatusCode, words: &str) -> Response {
-    let mut response = Response::new(Body::whole(format!("{words}\n")));
+pub(super) fn text_response(status: StatusCode, message: &str) -> Response {
+    let mut response = Response::new(Body::whole(format!("{message}\n")));
     *response.status_mut() = status;
     let kind = HeaderValue::from_static("text/plain; charset=utf-8");
     response.headers_mut().insert(CONTENT_TYPE, kind);

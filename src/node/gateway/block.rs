@@ -35,12 +35,12 @@ pub(super) fn form_of(own: Option<Format>, request: &ContentRequest<'_>) -> Resu
         return Ok(wanted);
     }
     let has = own.map_or("another codec", Format::word);
-    let words = format!(
+    let message = format!(
         "format {:?} requested but the block has {has}: codec conversion is not supported, fetch the raw block with \
          ?format=raw and convert it",
         wanted.word()
     );
-    Err(Refusal::new(StatusCode::NOT_ACCEPTABLE, words))
+    Err(Refusal::new(StatusCode::NOT_ACCEPTABLE, message))
 }
 
 /// Whether a document is shown as a page: browsers cannot show these.
@@ -58,12 +58,12 @@ pub(super) async fn document(
     request: &ContentRequest<'_>,
 ) -> Result<Response, Refusal> {
     if !resolved.remainder.is_empty() {
-        let words = format!(
+        let message = format!(
             "{:?} is inside of the block {}: only links can be followed; read the whole block, /ipfs/{1}",
             resolved.remainder.join("/"),
             resolved.cid
         );
-        return Err(Refusal::new(StatusCode::NOT_IMPLEMENTED, words));
+        return Err(Refusal::new(StatusCode::NOT_IMPLEMENTED, message));
     }
     let own = Format::of_codec(resolved.cid.codec());
     let form = form_of(own, request)?;
@@ -107,7 +107,7 @@ async fn serve(
     Ok(response)
 }
 
-/// Says what an answer is, and by what name it is saved.
+/// Sets the type of a response, and the name under which it is saved.
 pub(super) fn attach(
     response: &mut Response,
     form: Format,

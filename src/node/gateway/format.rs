@@ -47,8 +47,8 @@ impl Format {
                 return Ok(Some(*format));
             }
             if kind.starts_with("application/vnd.ipld.") || kind.starts_with("application/vnd.ipfs.") {
-                let words = format!("unsupported response format requested: {kind}");
-                return Err(Refusal::new(StatusCode::BAD_REQUEST, words));
+                let message = format!("unsupported response format requested: {kind}");
+                return Err(Refusal::new(StatusCode::BAD_REQUEST, message));
             }
         }
         Ok(None)

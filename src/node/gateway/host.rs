@@ -264,8 +264,8 @@ fn label(text: &str, cid: &Cid) -> Result<String, Refusal> {
     if shorter.len() <= MAX_LABEL {
         return Ok(shorter);
     }
-    let words = format!("CID incompatible with DNS label length limit of {MAX_LABEL}: {shorter}");
-    Err(Refusal::new(StatusCode::BAD_REQUEST, words))
+    let message = format!("CID incompatible with DNS label length limit of {MAX_LABEL}: {shorter}");
+    Err(Refusal::new(StatusCode::BAD_REQUEST, message))
 }
 
 /// Whether a label may stand for a domain.
@@ -279,8 +279,9 @@ fn inline(domain: &str) -> Result<String, Refusal> {
     if label.len() <= MAX_LABEL {
         return Ok(label);
     }
-    let words = format!("inlined DNSLink incompatible with DNS label length limit of {MAX_LABEL}: {label:?}");
-    Err(Refusal::new(StatusCode::BAD_REQUEST, words))
+    let message =
+        format!("inlined DNSLink incompatible with DNS label length limit of {MAX_LABEL}: {label:?}");
+    Err(Refusal::new(StatusCode::BAD_REQUEST, message))
 }
 
 /// The domain that such a label stands for.

@@ -54,8 +54,8 @@ pub(super) async fn serve(
         Ok(found) => {
             let index = unixfs::stat(source, found.cid).await?;
             if index.kind != EntryKind::File {
-                let words = "index.html could not be read: not a file";
-                return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, words));
+                let message = "index.html could not be read: not a file";
+                return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, message));
             }
             // the directory names its page, as a change of either changes its CID
             let etag = headers::etag(&entry.cid, None);

@@ -1,6 +1,6 @@
 //! The pages that the gateway makes itself: what they have in common.
 //!
-//! Names and texts come from anybody: each is escaped where it is written, and a page can load nothing and run nothing.
+//! Names and texts are untrusted: each is escaped where it is written, and a page can load nothing and run nothing.
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;
@@ -53,9 +53,9 @@ pub(super) fn page(title: &str, body: &str) -> String {
 }
 
 /// What went wrong.
-pub(super) fn error(status: StatusCode, words: &str) -> String {
+pub(super) fn error(status: StatusCode, message: &str) -> String {
     let title = status.to_string();
-    page(&title, &format!("<h1>{}</h1>\n<p>{}</p>\n", escape(&title), escape(words)))
+    page(&title, &format!("<h1>{}</h1>\n<p>{}</p>\n", escape(&title), escape(message)))
 }
 
 /// An answer with a page.

@@ -10,7 +10,7 @@ use http::header::{
     IF_RANGE, RANGE,
 };
 
-use super::answer::words_of;
+use super::answer::text_response;
 
 /// The bytes that are served.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,8 +54,8 @@ impl Part {
 
 /// The answer to a request for bytes behind the last one.
 pub(super) fn beyond(size: u64) -> Response {
-    let words = format!("invalid range: there are {size} bytes");
-    let mut response = words_of(StatusCode::RANGE_NOT_SATISFIABLE, &words);
+    let message = format!("invalid range: there are {size} bytes");
+    let mut response = text_response(StatusCode::RANGE_NOT_SATISFIABLE, &message);
     if let Ok(value) = HeaderValue::try_from(format!("bytes */{size}")) {
         response.headers_mut().insert(CONTENT_RANGE, value);
     }

@@ -21,7 +21,7 @@ pub(super) async fn serve(
     is_offline: bool,
     request: &ContentRequest<'_>,
 ) -> Result<Response, Refusal> {
-    let refused = |words: String| Refusal::new(StatusCode::BAD_REQUEST, words);
+    let refused = |message: String| Refusal::new(StatusCode::BAD_REQUEST, message);
     let name = match &request.path {
         Path::Immutable { .. } => return Err(refused(format!("{} is not an IPNS link", request.text))),
         Path::Mutable { segments, .. } if !segments.is_empty() => {

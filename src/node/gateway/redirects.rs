@@ -1,5 +1,5 @@
 //! `_redirects`: what a website answers for paths that lead nowhere.
-//! (<https://specs.ipfs.tech/http-gateways/web-redirects-file/>; errors in the words of `go-ipfs-redirects-file`)
+//! (<https://specs.ipfs.tech/http-gateways/web-redirects-file/>; error messages of `go-ipfs-redirects-file`)
 
 use super::headers;
 
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_bad_line_is_named() {
-        for (line, words) in [
+        for (line, expected) in [
             ("/a", "missing 'to' path"),
             ("/a /b 301 x", "must match format"),
             ("a /b", "path must begin with '/'"),
@@ -149,7 +149,7 @@ mod tests {
             ("/a /b 418", "status code is not supported: \"418\""),
         ] {
             let refused = parse(line.as_bytes()).unwrap_err();
-            assert!(refused.contains(words), "{line}: {refused}");
+            assert!(refused.contains(expected), "{line}: {refused}");
         }
         assert!(parse(&[b'#'; MAX_BYTES + 1]).unwrap_err().contains("cannot exceed 65536 bytes"));
         assert!(parse(&[b'#'; MAX_BYTES]).unwrap().is_empty());

@@ -11,7 +11,7 @@ use http::StatusCode;
 use hyper_util::rt::TokioIo;
 use tracing::debug;
 
-use super::answer::words_of;
+use super::answer::text_response;
 use super::{Gateway, serving};
 
 /// Connections of this kind at a time.
@@ -20,8 +20,8 @@ pub(super) const MAX_TUNNELS: usize = 256;
 /// Answers what comes through the connection that a request becomes.
 pub(super) fn open(gateway: &Arc<Gateway>, mut request: Request, peer: PeerAddr) -> Response {
     let Ok(room) = Arc::clone(&gateway.tunnels).try_acquire_owned() else {
-        let words = format!("there are {MAX_TUNNELS} connections of this kind");
-        return words_of(StatusCode::SERVICE_UNAVAILABLE, &words);
+        let message = format!("there are {MAX_TUNNELS} connections of this kind");
+        return text_response(StatusCode::SERVICE_UNAVAILABLE, &message);
     };
     let upgrade = hyper::upgrade::on(&mut request);
     let (tasks, handler) = (&gateway.core.tasks, serving(Arc::clone(gateway)));

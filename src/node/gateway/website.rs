@@ -34,7 +34,7 @@ pub(super) async fn instead(
     let Path::Immutable { segments, .. } = path else { return Ok(None) };
     let here = format!("/{}", segments.join("/"));
     let rules = rules(source, path).await.map_err(|refusal| Refusal {
-        words: format!("trouble processing _redirects file of {}: {}", request.text, refusal.words),
+        message: format!("trouble processing _redirects file of {}: {}", request.text, refusal.message),
         ..refusal
     })?;
     let found = rules.iter().find_map(|rule| rule.apply(&here).map(|to| (rule.status, to)));
@@ -63,7 +63,7 @@ async fn rules(source: &Source, website: &Path) -> Result<Vec<Rule>, Refusal> {
         Err(Error::NoPath(_)) => return Ok(Vec::new()),
         Err(cause) => return Err(cause.into()),
     };
-    let wrong = |words: &str| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, words);
+    let wrong = |message: &str| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, message);
     if file.kind != EntryKind::File {
         return Err(wrong("_redirects is not a file"));
     }
@@ -101,8 +101,8 @@ async fn page(
     let found = path::resolve(source, path).await.map_err(refused)?;
     let entry = unixfs::stat(source, found.cid).await.map_err(refused)?;
     if entry.kind != EntryKind::File {
-        let words = format!("could not convert node for {status} page to file");
-        return Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, words));
+        let message = format!("could not convert node for {status} page to file");
+        return Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, message));
     }
     let body = match request.is_head {
         true => Body::empty(),

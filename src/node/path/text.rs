@@ -92,12 +92,12 @@ mod tests {
         assert_eq!(parse(cid).unwrap(), path(&[]));
         assert_eq!(parse(&format!("/ipfs/{cid}/a//b/")).unwrap(), path(&["a", "b"]));
         assert_eq!(parse(&format!("{cid}/a/../c")).unwrap(), path(&["c"]));
-        for (text, words) in [
+        for (text, expected) in [
             ("foo", "invalid path \"foo\": path does not have enough components"),
             ("", "invalid path \"\": path does not have enough components"),
             ("/nope/x", "invalid path \"/nope/x\": unknown namespace: \"nope\""),
         ] {
-            assert_eq!(parse(text).unwrap_err().to_string(), words);
+            assert_eq!(parse(text).unwrap_err().to_string(), expected);
         }
         assert!(matches!(parse("/ipns/foo/x").unwrap(), Path::Mutable { .. }));
     }

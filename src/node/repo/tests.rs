@@ -53,7 +53,7 @@ fn blocks_pins_and_counts_are_there_after_reopening() {
 }
 
 #[test]
-fn what_exceeds_the_storage_limit_is_refused_whole_in_kubos_words() {
+fn what_exceeds_the_storage_limit_is_refused_whole_with_kubos_message() {
     let folder = tempfile::tempdir().unwrap();
     let repo = Repo::open(folder.path(), 100).unwrap();
     let (small, large) = (block(&[1; 60]), block(&[2; 60]));
@@ -71,17 +71,20 @@ fn what_exceeds_the_storage_limit_is_refused_whole_in_kubos_words() {
 fn pins_follow_kubos_rules() {
     let (_folder, repo) = repo();
     let (a, b) = (block(b"a").cid, block(b"b").cid);
-    let words = |result: Result<(), Error>| result.unwrap_err().to_string();
-    assert_eq!(words(repo.remove_pin(a, true)), "not pinned or pinned indirectly");
+    let error_text = |result: Result<(), Error>| result.unwrap_err().to_string();
+    assert_eq!(error_text(repo.remove_pin(a, true)), "not pinned or pinned indirectly");
     repo.set_pin(a, pin(PinKind::Direct, "")).unwrap();
-    assert_eq!(words(repo.update_pin(a, b, true)), "'from' cid was not recursively pinned already");
+    assert_eq!(error_text(repo.update_pin(a, b, true)), "'from' cid was not recursively pinned already");
     repo.set_pin(a, pin(PinKind::Recursive, "n")).unwrap();
-    assert_eq!(words(repo.set_pin(a, pin(PinKind::Direct, ""))), format!("{a} already pinned recursively"));
-    assert_eq!(words(repo.remove_pin(a, false)), format!("{a} is pinned recursively"));
+    assert_eq!(
+        error_text(repo.set_pin(a, pin(PinKind::Direct, ""))),
+        format!("{a} already pinned recursively")
+    );
+    assert_eq!(error_text(repo.remove_pin(a, false)), format!("{a} is pinned recursively"));
     repo.update_pin(a, a, true).unwrap();
     repo.update_pin(a, b, false).unwrap();
     assert_eq!(repo.pin_of(&b).unwrap(), Some(pin(PinKind::Recursive, "n")));
-    assert_eq!(words(repo.update_pin(a, b, true)), "'to' cid was already recursively pinned");
+    assert_eq!(error_text(repo.update_pin(a, b, true)), "'to' cid was already recursively pinned");
     repo.remove_pin(b, true).unwrap();
     repo.update_pin(a, b, true).unwrap();
     assert_eq!(repo.pin_of(&a).unwrap(), None);

@@ -58,9 +58,9 @@ fn commit(db: &Db, shared: &Shared, batch: Vec<Job>) {
             }
         }
         Err(cause) => {
-            let words = cause.to_string();
+            let message = cause.to_string();
             for job in batch {
-                let _ = job.done.send(Err(Error::Write(words.clone())));
+                let _ = job.done.send(Err(Error::Write(message.clone())));
             }
         }
     }

@@ -143,9 +143,9 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
             }
             Err(adder::Error::NoParts) => Some(Err(Failure::new("expected a file argument"))),
             Err(cause) => {
-                let words = cause.to_string();
-                let words = words.strip_prefix("bad CID Version: ").unwrap_or(&words);
-                Some(Err(Failure::new(words)))
+                let message = cause.to_string();
+                let message = message.strip_prefix("bad CID Version: ").unwrap_or(&message);
+                Some(Err(Failure::new(message)))
             }
         };
         futures::future::ready(event)

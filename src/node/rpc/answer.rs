@@ -62,7 +62,7 @@ enum FailureKind {
 }
 
 impl Failure {
-    /// In Kubo's words.
+    /// Kubo's message.
     pub(in crate::node) fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), kind: FailureKind::Server }
     }
@@ -247,8 +247,8 @@ fn failed(failure: &Failure) -> Response {
 }
 
 /// What Go's `http.Error` sends.
-pub(in crate::node) fn plain(status: StatusCode, words: &str) -> Response {
-    let mut response = Response::new(Body::whole(format!("{words}\n")));
+pub(in crate::node) fn plain(status: StatusCode, message: &str) -> Response {
+    let mut response = Response::new(Body::whole(format!("{message}\n")));
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));

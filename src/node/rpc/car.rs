@@ -143,13 +143,13 @@ async fn one(
         if let Some(block) = next {
             if let Err(found) = verify(&block.cid, &block.data) {
                 let place = previous.map_or_else(String::new, |cid| format!(" after block \"{cid}\""));
-                let words = match found {
+                let message = match found {
                     Some(found) => {
                         format!("mismatch in content integrity, expected: {}, got: {found}", block.cid)
                     }
                     None => no_such_hash(block.cid.hash().code()),
                 };
-                return Err(Failure::new(format!("import failed{place}: {words}")));
+                return Err(Failure::new(format!("import failed{place}: {message}")));
             }
             check_size(allows_big, block.data.len())
                 .and_then(|()| ipld::links(&block.cid, &block.data).map(drop).map_err(Failure::new))

@@ -159,8 +159,8 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
         for arg in &args {
             let resolved = path::resolve(&source, &path::parse(arg)?).await?;
             if !resolved.remainder.is_empty() {
-                let words = "cannot return size for anything other than a DAG with a root CID";
-                return Err(Failure::new(words));
+                let message = "cannot return size for anything other than a DAG with a root CID";
+                return Err(Failure::new(message));
             }
             let root = resolved.cid;
             summary.dags.push(DagStat { cid: encoder.text(&root), ..DagStat::default() });

@@ -1,5 +1,5 @@
 //! `files/*`: the mutable files. Every change is written before it is answered, whatever `flush` is.
-//! (Go: `core/commands/files.go`, its words)
+//! (Go: `core/commands/files.go`, its messages)
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -321,7 +321,7 @@ async fn unlink_file(edit: &Edit, path: &str) -> Result<(), Error> {
     edit.set(path, None).await
 }
 
-/// Puts what was added into the tree. (Go: `commands/add.go`, its words)
+/// Puts what was added into the tree. (Go: `commands/add.go`, its messages)
 pub(super) async fn put_added(
     core: &Core,
     source: Source,
@@ -374,9 +374,9 @@ pub(super) async fn mv(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
 /// `files/rm`.
 pub(super) async fn rm(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     if call.maybe("flush") == Some(false) {
-        let words =
+        let message =
             "files rm always flushes for safety. The --flush flag cannot be set to false for this command";
-        return Err(Failure::new(words));
+        return Err(Failure::new(message));
     }
     let edit = core.files.edit(core.source(call.is_offline()), None).await?;
     let mut rows = Vec::new();
@@ -518,7 +518,8 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Answer, Failure
             None => return Err(Failure::new("file argument 'data' is required")),
         }
     }
-    let upload = Patched { is_told: false, content: Content::new(source.clone(), old, files, offset, count) };
+    let upload =
+        Patched { is_started: false, content: Content::new(source.clone(), old, files, offset, count) };
     let host = NodeHost::new(Arc::clone(&core), String::new());
     let mut events = import(params, Box::new(upload), Arc::new(host));
     let mut root = None;

@@ -138,9 +138,9 @@ fn refuse(access: &Access, method: &Method, headers: &HeaderMap) -> Option<Respo
         return Some(response);
     }
     if !access.token.is_empty() && !shows(headers, &access.token) {
-        let words = "Kubo RPC Access Denied: Please provide a valid authorization token as defined in the \
+        let message = "Kubo RPC Access Denied: Please provide a valid authorization token as defined in the \
                      API.Authorizations configuration.";
-        return Some(plain(StatusCode::FORBIDDEN, words));
+        return Some(plain(StatusCode::FORBIDDEN, message));
     }
     let text = |name| headers.get(&name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
     let is_known = |origin: &str| access.origins.iter().any(|known| known == origin || known == "*");
@@ -185,8 +185,8 @@ fn other_version(headers: &HeaderMap) -> Option<Response> {
     let is_kubo = agent.contains("/kubo/") || agent.contains("/go-ipfs/");
     let ours = format!("/kubo/{KUBO_VERSION}/");
     (is_kubo && !agent.starts_with(&ours)).then(|| {
-        let words = format!("api version mismatch ({ours} != {agent})");
-        let mut refusal = plain(StatusCode::BAD_REQUEST, &words);
+        let message = format!("api version mismatch ({ours} != {agent})");
+        let mut refusal = plain(StatusCode::BAD_REQUEST, &message);
         refusal.headers_mut().remove(http::header::VARY);
         refusal
     })

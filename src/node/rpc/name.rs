@@ -1,4 +1,4 @@
-//! `key/*` and `name/*`. (Go: kubo `core/commands/{keystore.go,name}`, their words)
+//! `key/*` and `name/*`. (Go: kubo `core/commands/{keystore.go,name}`, their messages)
 
 use std::sync::Arc;
 use std::time::Duration;

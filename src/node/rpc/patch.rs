@@ -93,14 +93,14 @@ impl Content {
 
 /// That content as an upload of one file.
 pub(super) struct Patched {
-    pub(super) is_told: bool,
+    pub(super) is_started: bool,
     pub(super) content: Content,
 }
 
 #[async_trait]
 impl Upload for Patched {
     async fn next_entry(&mut self) -> api::Result<Option<Entry>> {
-        let is_first = !std::mem::replace(&mut self.is_told, true);
+        let is_first = !std::mem::replace(&mut self.is_started, true);
         Ok(is_first.then(|| Entry { path: b"file".to_vec(), kind: PartKind::File, abspath: None }))
     }
 

@@ -51,8 +51,8 @@ pub(super) async fn root_of(source: &Source, text: &str) -> Result<Cid, Error> {
 
 fn check_name(name: &str) -> Result<(), Failure> {
     if name.len() > MAX_NAME_BYTES {
-        let words = format!("pin name is {} bytes (max {MAX_NAME_BYTES} bytes)", name.len());
-        return Err(Failure::new(words));
+        let message = format!("pin name is {} bytes (max {MAX_NAME_BYTES} bytes)", name.len());
+        return Err(Failure::new(message));
     }
     Ok(())
 }
@@ -318,12 +318,13 @@ fn visit(
             roots.push(cid);
         }
     }
-    let mut is_heard = true;
+    let mut is_connected = true;
     for root in roots {
         pins::below(repo, root, &mut seen, &mut |link| {
-            is_heard = is_heard && send(encoder.link(&link.cid, link.long_cid.as_deref()), None, "indirect");
+            is_connected =
+                is_connected && send(encoder.link(&link.cid, link.long_cid.as_deref()), None, "indirect");
         })?;
-        if !is_heard {
+        if !is_connected {
             return Ok(());
         }
     }

@@ -52,8 +52,8 @@ pub(super) async fn gc(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
                 let cause = cause.to_string();
                 if streams_errors {
                     let _ = rows.blocking_send(Ok(RemovedBlock { key: None, error: cause }));
-                    let words = "encountered errors during gc run";
-                    let _ = rows.blocking_send(Err(Failure::new(words)));
+                    let message = "encountered errors during gc run";
+                    let _ = rows.blocking_send(Err(Failure::new(message)));
                 } else {
                     let _ = rows.blocking_send(Err(Failure::new(cause)));
                 }
@@ -132,8 +132,8 @@ pub(super) async fn verify(core: Arc<Core>, call: Call) -> Result<Answer, Failur
             }
         }
         if n_bad > 0 {
-            let words = format!("verify complete, some blocks were corrupt ({n_bad} of {n})");
-            let _ = rows.blocking_send(Err(Failure::new(words)));
+            let message = format!("verify complete, some blocks were corrupt ({n_bad} of {n})");
+            let _ = rows.blocking_send(Err(Failure::new(message)));
         } else {
             let msg = "verify complete, all blocks validated.".to_owned();
             let _ = rows.blocking_send(Ok(Verified { msg, progress: n }));

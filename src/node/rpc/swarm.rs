@@ -206,7 +206,7 @@ async fn peer_addrs(texts: &[String]) -> Result<Vec<(PeerId, Multiaddr)>, Failur
     Ok(found)
 }
 
-/// Why a dial failed, in Kubo's words.
+/// Why a dial failed, as Kubo reports it.
 fn dial_failure(swarm: &Swarm, peer: PeerId, cause: &net::Error) -> String {
     if peer == swarm.local_peer() {
         return "failed to dial: dial to self attempted".to_owned();
@@ -275,7 +275,7 @@ struct Pinged {
 }
 
 impl Pinged {
-    fn said(text: String) -> Self {
+    fn note(text: String) -> Self {
         Self { is_success: true, nanoseconds: 0, text }
     }
 
@@ -314,11 +314,11 @@ impl Pinging {
             match self.step {
                 Step::LookUp => {
                     self.step = Step::Begin;
-                    return Some(Ok(Pinged::said(format!("Looking up peer {}", self.peer))));
+                    return Some(Ok(Pinged::note(format!("Looking up peer {}", self.peer))));
                 }
                 Step::Begin => {
                     self.step = Step::Ping;
-                    return Some(Ok(Pinged::said(format!("PING {}.", self.peer))));
+                    return Some(Ok(Pinged::note(format!("PING {}.", self.peer))));
                 }
                 Step::Ping if self.n_left == 0 => self.step = Step::End,
                 Step::Ping => {
@@ -334,7 +334,7 @@ impl Pinging {
                     }
                     let total: Duration = self.times.iter().sum();
                     let average = total.as_secs_f64() * 1000.0 / self.times.len() as f64;
-                    return Some(Ok(Pinged::said(format!("Average latency: {average:.2}ms"))));
+                    return Some(Ok(Pinged::note(format!("Average latency: {average:.2}ms"))));
                 }
                 Step::Over => return None,
             }

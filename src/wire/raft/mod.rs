@@ -56,9 +56,9 @@ pub type StoredMembership = openraft::StoredMembership<Member, EmptyNode>;
 impl Default for Member {
     /// No member: the leader of a log's first entry.
     fn default() -> Self {
-        let nobody = PeerId::from_bytes(&[0, 0]);
+        let placeholder = PeerId::from_bytes(&[0, 0]);
         // an identity multihash of no bytes is a peer id
-        Self(nobody.unwrap_or_else(|_| PeerId::random()))
+        Self(placeholder.unwrap_or_else(|_| PeerId::random()))
     }
 }
 

@@ -100,7 +100,7 @@ fn messages_survive_both_ways() {
 }
 
 #[test]
-fn a_batch_says_what_was_written_into_it() {
+fn a_batch_holds_what_was_written_into_it() {
     let (id, base, changes) = batch().read().unwrap();
     assert_eq!((id, base, changes.len()), ([7; 16], 300, 3));
     assert!(matches!(&changes[0], Change::Pin(read) if read.options.name == "name" && read.cid == pin().cid));

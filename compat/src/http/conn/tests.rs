@@ -125,7 +125,7 @@ async fn short_bodies_have_a_length_and_long_ones_are_one_chunk() {
 }
 
 #[tokio::test]
-async fn each_item_is_a_chunk_and_errors_are_trailers_nobody_asked_for() {
+async fn each_item_is_a_chunk_and_errors_are_unrequested_trailers() {
     let answer = get("/items").await;
     assert!(answer.contains("Trailer: X-Stream-Error\r\n"), "{answer}");
     let body = answer.split_once("\r\n\r\n").unwrap().1;
@@ -374,7 +374,7 @@ async fn work_for_a_client_that_is_gone_ends_within_the_grace() {
         // nor does one that only listens keep it for ever
         assert_eq!(half_closed(request, options).await, "");
     }
-    // a write that fails tells it earlier than the grace does
+    // a write that fails shows it earlier than the grace does
     let (mut client, mut tasks) = connect(ConnOptions { half_closed_grace: LIMIT * 2, ..options });
     client.write_all(b"GET /slow HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     drop(client);

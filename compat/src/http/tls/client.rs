@@ -102,8 +102,8 @@ pub(super) fn is_no_record(error: &io::Error) -> bool {
     matches!(cause, Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)))
 }
 
-/// Why a handshake failed, in the words of Go where it has plain ones.
-pub fn words(error: &io::Error) -> String {
+/// Why a handshake failed, with Go's message where that is clear.
+pub fn error_text(error: &io::Error) -> String {
     let Some(cause) = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) else {
         return match error.kind() {
             io::ErrorKind::UnexpectedEof => "EOF".into(),
@@ -112,7 +112,7 @@ pub fn words(error: &io::Error) -> String {
     };
     match cause {
         rustls::Error::InvalidCertificate(cause) => {
-            format!("tls: failed to verify certificate: x509: {}", certificate_words(cause))
+            format!("tls: failed to verify certificate: x509: {}", certificate_error_text(cause))
         }
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "http: server gave HTTP response to HTTPS client".into()
@@ -127,7 +127,7 @@ pub fn words(error: &io::Error) -> String {
     }
 }
 
-fn certificate_words(cause: &CertificateError) -> String {
+fn certificate_error_text(cause: &CertificateError) -> String {
     match cause {
         CertificateError::NotValidForNameContext { expected: ServerName::IpAddress(ip), presented } => {
             let ip = IpAddr::from(*ip);

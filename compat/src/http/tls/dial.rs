@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::client::{Client, is_no_record, words};
+use super::client::{Client, error_text, is_no_record};
 use crate::http::stream::{Given, Stream, writes_through};
 
 /// The start of every answer in plain HTTP.
@@ -24,7 +24,7 @@ pub(crate) async fn dial(tls: &Client, host: &str, stream: Stream) -> Result<Str
     match tls.connect(host, Stream::Given(Given(Box::new(noted)))).await {
         Ok(stream) => Ok(Stream::Tls(Box::new(stream))),
         Err(error) if is_no_record(&error) && !is_http.load(Ordering::Relaxed) => Err(NO_TLS.to_owned()),
-        Err(error) => Err(words(&error)),
+        Err(error) => Err(error_text(&error)),
     }
 }
 

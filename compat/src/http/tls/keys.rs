@@ -20,7 +20,7 @@ struct Block {
     bytes: Vec<u8>,
 }
 
-/// The chain of `certificate` and the key of `key`; the error is in the reference's words, as far as it has any.
+/// The chain of `certificate` and the key of `key`; the error is the reference's message, where it has one.
 pub fn key_pair(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, String> {
     let chain = chain(blocks(certificate))?;
     let key = signing_key(blocks(key))?;
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_file_lacks_is_said_as_the_reference_says_it() {
+    fn what_a_file_lacks_is_reported_as_by_the_reference() {
         let certificate = pem(CERTIFICATE);
         let cases = [
             (refused(b"x", b""), "tls: failed to find any PEM data in certificate input"),

@@ -31,7 +31,10 @@ use tracing::debug;
 
 use super::options::ConnOptions;
 use super::stream::writes_through;
-pub use client::{Client, words};
+/// The former name of [`error_text`].
+#[doc(hidden)]
+pub use client::error_text as words;
+pub use client::{Client, error_text};
 pub(crate) use dial::dial;
 pub use keys::key_pair;
 
@@ -48,7 +51,7 @@ pub enum Error {
 
 /// Longest handshake where a section has no time limit at all.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the last words to a client that speaks no TLS may take to arrive.
+/// How long the last message to a client that speaks no TLS may take to arrive.
 const LINGER: Duration = Duration::from_millis(500);
 /// The answer to a client that speaks HTTP without TLS. (Go: `net/http`)
 const PLAIN_HTTP: &[u8] =
@@ -164,11 +167,11 @@ fn is_record(header: &[u8]) -> bool {
     matches!(header[0], 21 | 22) && header[1] < 16
 }
 
-/// Says `words` and closes, when the other side has closed or after a moment: closed at once, with input unread, the
-/// words would be lost.
-async fn end_plain<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, words: &[u8]) {
+/// Sends `message` and closes, when the other side has closed or after a moment: closed at once, with input unread, the
+/// message would be lost.
+async fn end_plain<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, message: &[u8]) {
     let ending = async {
-        stream.write_all(words).await?;
+        stream.write_all(message).await?;
         stream.shutdown().await?;
         let mut sink = [0; 4096];
         while stream.read(&mut sink).await? > 0 {}

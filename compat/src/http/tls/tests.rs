@@ -43,7 +43,7 @@ fn serving(server: &Server, options: ConnOptions) -> (DuplexStream, JoinSet<Opti
     (here, serving)
 }
 
-/// Says hello through TLS; what was agreed on.
+/// Sends a greeting through TLS; returns what was negotiated.
 async fn greet(server: &Server, client: &Client) -> io::Result<(ProtocolVersion, NamedGroup, Vec<u8>)> {
     let (here, mut serving) = serving(server, ConnOptions::default());
     let greeting = async {
@@ -79,7 +79,7 @@ async fn every_kind_of_key_that_go_loads_is_served() {
 
 #[test]
 fn keys_that_cannot_be_served_are_refused_with_the_reason() {
-    for (certificate, key, words) in [
+    for (certificate, key, expected) in [
         ("rsa.crt", "rsa-encrypted.key", "tls: failed to parse private key: it is encrypted"),
         ("rsa.crt", "rsa-legacy.key", "tls: failed to parse private key: it is encrypted"),
         ("rsa.crt", "p256.key", "tls: private key does not match public key"),
@@ -90,8 +90,8 @@ fn keys_that_cannot_be_served_are_refused_with_the_reason() {
         ("rsa.crt", "none.key", "open "),
     ] {
         let refusal = load(certificate, key).err().unwrap().to_string();
-        let words = format!("error loading TLS certificate/key: {words}");
-        assert!(refusal.starts_with(&words), "{certificate} {key}: {refusal}");
+        let expected = format!("error loading TLS certificate/key: {expected}");
+        assert!(refusal.starts_with(&expected), "{certificate} {key}: {refusal}");
     }
 }
 
@@ -133,7 +133,7 @@ async fn suites_beside_those_of_the_reference_are_not_agreed_on() {
 }
 
 #[tokio::test]
-async fn a_certificate_nobody_vouches_for_is_refused_unless_told_otherwise() {
+async fn an_untrusted_certificate_is_refused_unless_verification_is_off() {
     let server = load("rsa.crt", "rsa.key").unwrap();
     for (host, expected) in [
         ("localhost", "certificate signed by unknown authority"),
@@ -142,12 +142,15 @@ async fn a_certificate_nobody_vouches_for_is_refused_unless_told_otherwise() {
     ] {
         let (here, _serving) = serving(&server, ConnOptions::default());
         let refusal = client("other.crt", |_| ()).connect(host, here).await.unwrap_err();
-        assert_eq!(words(&refusal), format!("tls: failed to verify certificate: x509: {expected}"));
+        assert_eq!(error_text(&refusal), format!("tls: failed to verify certificate: x509: {expected}"));
     }
     let bare = load("rsa-bare.crt", "rsa.key").unwrap();
     let (here, _serving) = serving(&bare, ConnOptions::default());
     let refusal = client("other.crt", |_| ()).connect("127.0.0.1", here).await.unwrap_err();
-    assert!(words(&refusal).ends_with("for 127.0.0.1 because it doesn't contain any IP SANs"), "{refusal}");
+    assert!(
+        error_text(&refusal).ends_with("for 127.0.0.1 because it doesn't contain any IP SANs"),
+        "{refusal}"
+    );
     greet(&server, &Client::unchecking().unwrap()).await.unwrap();
     greet(&bare, &Client::unchecking().unwrap()).await.unwrap();
     Client::checking().unwrap();
@@ -166,7 +169,7 @@ async fn answer(bytes: &[u8], options: ConnOptions) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn plain_http_is_told_so_and_anything_else_is_closed_without_a_word() {
+async fn plain_http_gets_an_error_and_anything_else_is_closed_silently() {
     for start in ["GET / HTTP/1.1\r\n\r\n", "POST /", "PUT /x", "HEAD /", "OPTIONS *", "DELETE /", "PATCH /"]
     {
         assert_eq!(answer(start.as_bytes(), ConnOptions::default()).await, PLAIN_HTTP, "{start}");

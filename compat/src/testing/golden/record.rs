@@ -6,8 +6,8 @@ use std::io;
 use serde_json::Value;
 
 use super::compare::mask_times;
-use super::replay::{Faces, exchange};
-use super::{Answer, Data, Face, Recording, Step};
+use super::replay::{Apis, exchange};
+use super::{Answer, Api, Data, Recording, Step};
 use crate::go::time::Time;
 
 /// Numbers of ports and what stands for them in a file: 9096 and `cluster` for `{cluster}`.
@@ -17,12 +17,12 @@ pub type Ports = BTreeMap<u16, String>;
 /// to run replaced, long bodies as digests. `command` is the command line that made it.
 pub async fn record(
     mut requests: Recording,
-    faces: &Faces,
+    apis: &Apis,
     ports: &Ports,
     command: &str,
 ) -> io::Result<Recording> {
     for (no, step) in requests.steps.iter_mut().enumerate() {
-        let Some(addr) = faces.get(&step.to) else {
+        let Some(addr) = apis.get(&step.to) else {
             let text = format!("step {no} goes to {:?}, which has no address", step.to);
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         };
@@ -33,19 +33,19 @@ pub async fn record(
     }
     let today = Time::now().to_string();
     let today = today.split('T').next().unwrap_or_default();
-    requests.recorded = format!("{}, {today}, by `{command}`", version(faces).await);
+    requests.recorded = format!("{}, {today}, by `{command}`", version(apis).await);
     Ok(requests)
 }
 
-/// Who answers, in its own words.
-async fn version(faces: &Faces) -> String {
+/// The versions that the servers report.
+async fn version(apis: &Apis) -> String {
     let questions = [
-        (Face::Rest, "GET", "/version", "version", "ipfs-cluster"),
-        (Face::Proxy, "POST", "/api/v0/version", "Version", "Kubo behind a proxy"),
+        (Api::Rest, "GET", "/version", "version", "ipfs-cluster"),
+        (Api::Proxy, "POST", "/api/v0/version", "Version", "Kubo behind a proxy"),
     ];
     let mut versions = Vec::new();
     for (api, method, target, key, program) in questions {
-        let Some(addr) = faces.get(&api) else { continue };
+        let Some(addr) = apis.get(&api) else { continue };
         let Ok(answer) = exchange(*addr, &Step::request(method, target)).await else { continue };
         let document: Value = serde_json::from_str(answer.body.text()).unwrap_or_default();
         if let Some(version) = document[key].as_str() {

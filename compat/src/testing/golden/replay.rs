@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::compare::{Difference, difference};
 use super::record::{Ports, filled, named};
 use super::wire::{parse, request, send, send_raw};
-use super::{Answer, Data, Face, Recording, Step};
+use super::{Answer, Api, Data, Recording, Step};
 use crate::testing::kubo::{FakeKubo, Part, Rule, Seen};
 
 /// How long one exchange, or the wait for a state, may take before the replay fails and names it.
@@ -21,14 +21,18 @@ const LIMIT: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Where the APIs of a server listen.
-pub type Faces = BTreeMap<Face, SocketAddr>;
+pub type Apis = BTreeMap<Api, SocketAddr>;
+
+/// The former name of [`Apis`].
+#[doc(hidden)]
+pub type Faces = Apis;
 
 /// A recording about to be replayed.
 #[derive(Debug)]
 pub struct Replay {
     path: PathBuf,
     recording: Recording,
-    faces: Faces,
+    apis: Apis,
     ports: Ports,
     is_whole: bool,
 }
@@ -63,9 +67,9 @@ pub async fn exchange(server: SocketAddr, step: &Step) -> io::Result<Answer> {
 
 impl Replay {
     /// Reads a file of `fixtures/`.
-    pub fn load(path: &Path, faces: Faces) -> io::Result<Self> {
+    pub fn load(path: &Path, apis: Apis) -> io::Result<Self> {
         let (recording, ports) = (Recording::load(path)?, Ports::new());
-        Ok(Self { path: path.to_owned(), recording, faces, ports, is_whole: false })
+        Ok(Self { path: path.to_owned(), recording, apis, ports, is_whole: false })
     }
 
     /// The same against a whole peer: no step is left out.
@@ -92,7 +96,7 @@ impl Replay {
         let mut outcome = Outcome::default();
         for i in 0..self.recording.steps.len() {
             let step = self.recording.steps[i].clone();
-            let Some(addr) = self.faces.get(&step.to).copied() else { continue };
+            let Some(addr) = self.apis.get(&step.to).copied() else { continue };
             if !step.whole.is_empty() && !self.is_whole {
                 continue;
             }

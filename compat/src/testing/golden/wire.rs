@@ -18,10 +18,10 @@ pub fn request(step: &Step) -> Vec<u8> {
     for (name, value) in &step.headers {
         head.push_str(&format!("{name}: {value}\r\n"));
     }
-    let says_length = !body.is_empty() || ["POST", "PUT", "PATCH"].contains(&step.method.as_str());
+    let sends_length = !body.is_empty() || ["POST", "PUT", "PATCH"].contains(&step.method.as_str());
     if step.chunked_body.is_some() {
         head.push_str("Transfer-Encoding: chunked\r\n");
-    } else if says_length && !has("content-length") {
+    } else if sends_length && !has("content-length") {
         head.push_str(&format!("Content-Length: {}\r\n", body.len()));
     }
     if !has("connection") {

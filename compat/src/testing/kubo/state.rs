@@ -37,7 +37,7 @@ fn one(text: String) -> Vec<u8> {
     reply("200 OK", false, &[text])
 }
 
-/// An error as Kubo words it.
+/// An error as Kubo sends it.
 fn failure(message: &str) -> Vec<u8> {
     let message = Value::from(message);
     let text = format!("{{\"Message\":{message},\"Code\":0,\"Type\":\"error\"}}\n");

@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use cluster_compat::api::{self, Entry, EntryKind, Upload};
-use cluster_compat::go::system::words;
+use cluster_compat::go::system::error_text;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -219,7 +219,7 @@ fn local(argument: &OsStr, rules: Rules) -> Result<Source, String> {
     let path = if argument == "." {
         std::env::current_dir()
             .and_then(std::fs::canonicalize)
-            .map_err(|error| format!("getwd: {}", words(&error)))?
+            .map_err(|error| format!("getwd: {}", error_text(&error)))?
     } else {
         clean(Path::new(argument))
     };
@@ -237,7 +237,7 @@ fn local(argument: &OsStr, rules: Rules) -> Result<Source, String> {
 /// What a path is; only files, folders and links can be sent.
 fn about(path: &Path) -> Result<Metadata, String> {
     let about = std::fs::symlink_metadata(path)
-        .map_err(|error| format!("lstat {}: {}", path.display(), words(&error)))?;
+        .map_err(|error| format!("lstat {}: {}", path.display(), error_text(&error)))?;
     let kind = about.file_type();
     if kind.is_file() || kind.is_dir() || kind.is_symlink() {
         Ok(about)
@@ -273,7 +273,7 @@ fn clean(path: &Path) -> PathBuf {
 }
 
 fn failed(what: &str, path: &Path, error: &io::Error) -> api::Error {
-    api::Error::internal(format!("{what} {}: {}", path.display(), words(error)))
+    api::Error::internal(format!("{what} {}: {}", path.display(), error_text(error)))
 }
 
 /// Whether the reference takes an argument for a URL: a scheme that starts with `http`.
@@ -319,9 +319,9 @@ fn web_error(url: &str, error: &reqwest::Error) -> String {
         let host = parsed.as_ref().and_then(|url| Some((url.host_str()?, url.port_or_known_default()?)));
         return match host {
             Some((host, port)) if error.is_connect() => {
-                format!("Get \"{url}\": dial tcp {host}:{port}: connect: {}", words(io))
+                format!("Get \"{url}\": dial tcp {host}:{port}: connect: {}", error_text(io))
             }
-            _ => format!("Get \"{url}\": {}", words(io)),
+            _ => format!("Get \"{url}\": {}", error_text(io)),
         };
     }
     format!("Get \"{url}\": {cause}")

@@ -38,7 +38,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use cluster_compat::client::{Dialer, Options, RestClient};
-use cluster_compat::go::system::words;
+use cluster_compat::go::system::error_text;
 use cluster_compat::http::tls;
 use cluster_compat::types::{Cid, Multiaddr, multiaddr_peer, parse_cid, parse_multiaddr};
 
@@ -221,5 +221,5 @@ fn commands() -> String {
 fn write_file(path: &str, content: &[u8]) -> Result<(), Failure> {
     std::fs::File::create(path)
         .and_then(|mut file| file.write_all(content))
-        .map_err(|error| Failure::new("creating output file", format!("open {path}: {}", words(&error))))
+        .map_err(|error| Failure::new("creating output file", format!("open {path}: {}", error_text(&error))))
 }

@@ -292,7 +292,7 @@ async fn peers_are_drained_and_pins_moved_by_name_or_id() {
 }
 
 #[tokio::test]
-async fn events_are_printed_as_they_come_and_the_end_says_where_to_go_on() {
+async fn events_are_printed_as_they_come_and_the_end_shows_where_to_go_on() {
     let cluster = FakeCluster::new();
     let (host, guard) = served(&cluster).await;
     assert_eq!(ctl(&host, &["events", "--type", "moon"]).await.0, 1);

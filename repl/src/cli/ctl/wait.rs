@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_says_who_has_it_and_how_far_the_others_are() {
+    fn the_line_shows_who_has_it_and_how_far_the_others_are() {
         const BETA: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
         let peers = [
             ("1", "alpha", "pinned"),

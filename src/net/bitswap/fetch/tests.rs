@@ -61,15 +61,15 @@ impl Play {
         self
     }
 
-    fn said(&mut self) -> Vec<(PeerId, char)> {
-        let said = self.out.drain(..).filter_map(|effect| match effect {
+    fn sent(&mut self) -> Vec<(PeerId, char)> {
+        let sent = self.out.drain(..).filter_map(|effect| match effect {
             Effect::Ask { peer, want: Want::Block, .. } => Some((peer, 'B')),
             Effect::Ask { peer, want: Want::Have, .. } => Some((peer, 'H')),
             Effect::Cancel { peer, .. } => Some((peer, '-')),
             Effect::Forget { peer, .. } => Some((peer, '.')),
             Effect::Missing { .. } => None,
         });
-        said.collect()
+        sent.collect()
     }
 }
 
@@ -77,17 +77,17 @@ impl Play {
 fn the_likely_peer_has_a_head_start_and_the_giver_is_likely() {
     let [a, b, c] = peers();
     let mut play = Play::with(&[a, b, c]);
-    assert_eq!(play.wants(cid(1), &[b]).said(), [(b, 'B')]);
-    assert_eq!(play.after(HEAD_START / 2).said(), []);
-    assert_eq!(play.after(HEAD_START / 2).said(), [(a, 'H'), (c, 'H')]);
+    assert_eq!(play.wants(cid(1), &[b]).sent(), [(b, 'B')]);
+    assert_eq!(play.after(HEAD_START / 2).sent(), []);
+    assert_eq!(play.after(HEAD_START / 2).sent(), [(a, 'H'), (c, 'H')]);
     assert!(play.received(b, cid(1)) && !play.received(b, cid(1)));
-    assert_eq!(play.said(), [(a, '-'), (b, '.'), (c, '-')]);
-    assert_eq!(play.wants(cid(2), &[]).said(), [(b, 'B')]);
-    // it has not: everybody at once
-    assert_eq!(play.on_presence(b, cid(2), false).said(), [(a, 'H'), (c, 'H')]);
+    assert_eq!(play.sent(), [(a, '-'), (b, '.'), (c, '-')]);
+    assert_eq!(play.wants(cid(2), &[]).sent(), [(b, 'B')]);
+    // it lacks the block: all other peers are asked at once
+    assert_eq!(play.on_presence(b, cid(2), false).sent(), [(a, 'H'), (c, 'H')]);
     assert_eq!(play.wants.next_look(), Some(play.now + HEAD_START));
     play.wants.given_up(&cid(2), play.now, &mut play.out);
-    assert_eq!(play.said(), [(a, '-'), (b, '-'), (c, '-')]);
+    assert_eq!(play.sent(), [(a, '-'), (b, '-'), (c, '-')]);
     assert_eq!(play.wants.next_look(), None);
     assert!(play.wants.peers.values().all(|peer| peer.asks.is_empty() && peer.idle.is_empty()));
 }
@@ -96,57 +96,57 @@ fn the_likely_peer_has_a_head_start_and_the_giver_is_likely() {
 fn of_those_that_have_it_one_after_the_other_is_asked() {
     let [a, b, c] = peers();
     let mut play = Play::with(&[a, b, c]);
-    assert_eq!(play.wants(cid(1), &[]).said(), [(a, 'H'), (b, 'H'), (c, 'H')]);
-    assert_eq!(play.on_presence(b, cid(1), true).said(), [(b, 'B')]);
-    assert_eq!(play.on_presence(c, cid(1), true).said(), []);
+    assert_eq!(play.wants(cid(1), &[]).sent(), [(a, 'H'), (b, 'H'), (c, 'H')]);
+    assert_eq!(play.on_presence(b, cid(1), true).sent(), [(b, 'B')]);
+    assert_eq!(play.on_presence(c, cid(1), true).sent(), []);
     // silent for a second, and there is another
-    assert_eq!(play.after(PATIENCE).said(), []);
-    assert_eq!(play.after(PATIENCE).said(), [(c, 'B')]);
-    assert_eq!(play.on_presence(c, cid(1), false).said(), []);
-    assert_eq!(play.on_presence(a, cid(1), true).said(), [(a, 'B')]);
+    assert_eq!(play.after(PATIENCE).sent(), []);
+    assert_eq!(play.after(PATIENCE).sent(), [(c, 'B')]);
+    assert_eq!(play.on_presence(c, cid(1), false).sent(), []);
+    assert_eq!(play.on_presence(a, cid(1), true).sent(), [(a, 'B')]);
     // the late answer counts
     assert!(play.received(b, cid(1)));
-    assert_eq!(play.said(), [(a, '-'), (b, '.'), (c, '-')]);
+    assert_eq!(play.sent(), [(a, '-'), (b, '.'), (c, '-')]);
 }
 
 #[test]
 fn a_silent_peer_comes_last_until_it_answers() {
     let [a, b] = peers();
     let mut play = Play::with(&[a, b]);
-    play.wants(cid(1), &[a]).after(Duration::from_secs(6)).said();
+    play.wants(cid(1), &[a]).after(Duration::from_secs(6)).sent();
     assert!(play.received(b, cid(1)));
-    play.said();
-    assert_eq!(play.wants(cid(2), &[a]).said(), [(b, 'B')]);
+    play.sent();
+    assert_eq!(play.wants(cid(2), &[a]).sent(), [(b, 'B')]);
     play.on_presence(a, cid(2), true);
-    assert_eq!(play.said(), [], "it was not asked");
+    assert_eq!(play.sent(), [], "it was not asked");
     assert!(play.received(a, cid(2)));
-    play.said();
-    assert_eq!(play.wants(cid(3), &[a]).said(), [(a, 'B')]);
+    play.sent();
+    assert_eq!(play.wants(cid(3), &[a]).sent(), [(a, 'B')]);
 }
 
 #[test]
 fn the_question_is_repeated_and_newcomers_are_asked() {
     let [a, b, c] = peers();
     let mut play = Play::new();
-    assert_eq!(play.wants(cid(1), &[c]).after(HEAD_START).said(), []);
+    assert_eq!(play.wants(cid(1), &[c]).after(HEAD_START).sent(), []);
     play.wants.peer_up(a, play.now, &mut play.out);
-    assert_eq!(play.said(), [(a, 'B')]);
+    assert_eq!(play.sent(), [(a, 'B')]);
     play.on_presence(a, cid(1), false);
     play.wants.peer_up(b, play.now, &mut play.out);
     play.wants.peer_up(c, play.now, &mut play.out);
     play.wants.peer_up(c, play.now, &mut play.out);
-    assert_eq!(play.said(), [(b, 'H'), (c, 'B')]);
+    assert_eq!(play.sent(), [(b, 'H'), (c, 'B')]);
     play.on_presence(b, cid(1), false).on_presence(c, cid(1), false);
-    assert_eq!(play.after(Duration::from_secs(10)).said(), []);
-    assert_eq!(play.after(Duration::from_secs(6)).said(), [(a, 'B'), (b, 'H'), (c, 'B')]);
+    assert_eq!(play.after(Duration::from_secs(10)).sent(), []);
+    assert_eq!(play.after(Duration::from_secs(6)).sent(), [(a, 'B'), (b, 'H'), (c, 'B')]);
     play.wants.peer_down(&a, play.now, &mut play.out);
-    assert_eq!(play.said(), []);
-    assert_eq!(play.after(REPEAT_EVERY).said(), [(b, 'H'), (c, 'B')]);
+    assert_eq!(play.sent(), []);
+    assert_eq!(play.after(REPEAT_EVERY).sent(), [(b, 'H'), (c, 'B')]);
     // one that leaves while it is queried alone
     let mut play = Play::with(&[a, b]);
-    assert_eq!(play.wants(cid(1), &[a]).said(), [(a, 'B')]);
+    assert_eq!(play.wants(cid(1), &[a]).sent(), [(a, 'B')]);
     play.wants.peer_down(&a, play.now, &mut play.out);
-    assert_eq!(play.said(), [(b, 'H')]);
+    assert_eq!(play.sent(), [(b, 'H')]);
 }
 
 #[test]
@@ -156,16 +156,16 @@ fn a_peer_is_asked_for_no_more_than_it_remembers() {
     for n in 0..MAX_ASKS_PER_PEER + 3 {
         play.wants(cid(n), &[a]);
     }
-    assert_eq!(play.said().len(), MAX_ASKS_PER_PEER);
+    assert_eq!(play.sent().len(), MAX_ASKS_PER_PEER);
     // an answer makes room for the next in the line
     assert!(play.received(a, cid(5)));
-    assert_eq!(play.said(), [(a, '.'), (a, 'B')]);
+    assert_eq!(play.sent(), [(a, '.'), (a, 'B')]);
     // so does a block it has not got: that question is taken back
-    assert_eq!(play.on_presence(a, cid(6), false).said(), [(a, '-'), (a, 'B')]);
+    assert_eq!(play.on_presence(a, cid(6), false).sent(), [(a, '-'), (a, 'B')]);
     play.on_presence(a, cid(7), false);
-    assert_eq!(play.said(), [(a, '-'), (a, 'B')]);
-    assert_eq!(play.on_presence(a, cid(8), false).said(), []);
-    assert_eq!(play.wants(cid(9999), &[a]).said(), [(a, '-'), (a, 'B')]);
+    assert_eq!(play.sent(), [(a, '-'), (a, 'B')]);
+    assert_eq!(play.on_presence(a, cid(8), false).sent(), []);
+    assert_eq!(play.wants(cid(9999), &[a]).sent(), [(a, '-'), (a, 'B')]);
     assert_eq!(play.wants.peers[&a].asks.len(), MAX_ASKS_PER_PEER);
     assert!(play.wants.peers[&a].backlog.is_empty());
     // all of them are answered in the end
@@ -181,7 +181,7 @@ fn a_peer_is_asked_for_no_more_than_it_remembers() {
 }
 
 #[test]
-fn that_nobody_has_a_block_is_said_once_per_round() {
+fn that_no_peer_has_a_block_is_reported_once_per_round() {
     let [a, b] = peers();
     let missed = |play: &mut Play| {
         play.out.drain(..).filter(|effect| matches!(effect, Effect::Missing { .. })).count()

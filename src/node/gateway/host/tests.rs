@@ -96,7 +96,7 @@ async fn subdomains_lead_to_their_content() {
     for host in [format!("{long}.ipfs.example.com"), "example.com".into()] {
         let refused = route(&host, &format!("/ipfs/{long}"), &[]).await.unwrap_err();
         assert_eq!(refused.status, StatusCode::BAD_REQUEST, "{host}");
-        assert!(refused.words.starts_with("CID incompatible with DNS label length limit of 63"));
+        assert!(refused.message.starts_with("CID incompatible with DNS label length limit of 63"));
     }
 }
 

@@ -32,7 +32,7 @@ fn text(output: &Output) -> (Option<i32>, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_api_is_reached_by_libp2p_with_its_credentials_and_by_nobody_else() {
+async fn an_api_is_reached_by_libp2p_with_its_credentials_and_by_no_other_peer() {
     let daemon = FakeKubo::start().await.unwrap();
     let key = Keypair::generate_ed25519();
     let id = key.public().to_peer_id().to_base58();
