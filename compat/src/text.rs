@@ -4,6 +4,12 @@
 //! zero byte beside it is UTF-16. Everything else is taken as it is: UTF-8, or the bytes of a binary file.
 
 use std::io::{self, Read};
+use std::path::Path;
+
+use crate::go::system::go_error;
+
+/// Largest configuration that is read, from a file or a URL; a full one has ten thousand bytes.
+pub(crate) const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// Bytes that name the encoding.
 const MARK_BYTES: usize = 3;
@@ -153,6 +159,19 @@ impl<R: Read> Read for Utf8Reader<R> {
         self.at += n;
         Ok(n)
     }
+}
+
+/// Reads a file of bounded size that a person may have written: UTF-16 becomes UTF-8, a byte-order mark goes.
+pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+    let file = std::fs::File::open(path).map_err(|reason| go_error("open", path, &reason))?;
+    let mut bytes = Vec::new();
+    file.take(MAX_FILE_BYTES + 1)
+        .read_to_end(&mut bytes)
+        .map_err(|reason| go_error("read", path, &reason))?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        return Err(format!("read {}: more than {MAX_FILE_BYTES} bytes", path.display()));
+    }
+    Ok(to_utf8(bytes))
 }
 
 #[cfg(test)]

@@ -97,20 +97,7 @@ fn sets() -> Vec<Vec<u8>> {
 /// What is in a message is in the one built of its parts, kind by kind in the same order.
 fn a_bitswap_message(data: &[u8]) {
     let Ok(message) = Message::decode(data) else { return };
-    let mut builder = Builder::default();
-    if message.is_full {
-        builder.full();
-    }
-    builder.pending_bytes(message.pending_bytes);
-    for part in message.parts() {
-        match part {
-            Part::Entry(entry) => builder.entry(&entry),
-            Part::OldBlock(data) => builder.old_block(data),
-            Part::Block { prefix, data } => builder.block(prefix, data),
-            Part::Presence { cid, has } => builder.presence(cid, has),
-        }
-    }
-    let built = builder.build();
+    let built = Builder::from(&message).build();
     let prefix = built.iter().take_while(|byte| **byte >= 0x80).count() + 1;
     let again = Message::decode(&built[prefix..]).expect("a message we have built can be read");
     assert_eq!((again.is_full, again.pending_bytes), (message.is_full, message.pending_bytes));

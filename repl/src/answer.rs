@@ -7,7 +7,7 @@ use cluster_compat::types::{Cid, PeerId, TrackerStatus};
 use indicatif::ProgressBar;
 
 use crate::cli::exit;
-use crate::view::clean;
+use crate::escape::clean;
 
 /// One value of a row.
 #[derive(Debug, Clone, PartialEq, Eq)]

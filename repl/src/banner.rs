@@ -6,7 +6,7 @@ use cluster_compat::client::RestClient;
 use cluster_compat::go::size;
 use cluster_compat::types::{Id, Summary};
 
-use crate::view::clean;
+use crate::escape::clean;
 
 /// Longest time that counts are waited for.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,7 +2,8 @@
 
 use std::ffi::OsString;
 
-use crate::cli::ctl::{self, command};
+use crate::cli::ctl;
+use crate::cli::declare::command;
 use crate::cli::table::{App, Command, Flag, Run, Stop, Values, parse_flags};
 use crate::parse::Word;
 use crate::view::brief;

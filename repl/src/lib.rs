@@ -12,7 +12,7 @@
 //! - A cluster is queried through `RestClient` alone, also one in this process (`RestClient::over`): what `format json`
 //!   shows is what travels.
 //! - Answers are passed on as they come; code that has to hold them is bounded, and prints its limit.
-//! - Text of others gets to a terminal through `view::clean` only.
+//! - Text of others gets to a terminal through `escape::clean` only.
 
 pub mod answer;
 mod banner;
@@ -24,6 +24,7 @@ mod connect;
 mod diff;
 mod editor;
 mod errors;
+mod escape;
 mod filter;
 mod guard;
 mod help;

@@ -13,7 +13,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::view::{Names, clean};
+use crate::escape::clean;
+use crate::view::Names;
 
 /// Pins that are kept for completion, some 150 bytes each.
 pub(crate) const MAX_PINS: usize = 10_000;

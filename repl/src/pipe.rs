@@ -14,12 +14,13 @@ use regex::{Regex, RegexBuilder};
 
 use crate::answer::{Answer, CARD, Cell, Rows, Sink, Wants};
 use crate::cli::exit;
+use crate::escape::clean;
 use crate::parse::{Redirect, Word};
 use crate::screen::{Program, Screen};
 use crate::script::cause;
 use crate::session::Fault;
 use crate::table::Table;
-use crate::view::{Tone, View, brief, clean};
+use crate::view::{Tone, View, brief};
 
 /// Most answers that `sort` and `tail` hold, some 500 bytes each.
 const MAX_HELD: usize = 100_000;

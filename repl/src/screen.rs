@@ -13,7 +13,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-use crate::view::{Tone, clean};
+use crate::escape::clean;
+use crate::view::Tone;
 
 /// Columns of a terminal of unknown width.
 const DEFAULT_COLUMNS: usize = 80;

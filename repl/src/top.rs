@@ -21,9 +21,10 @@ use ratatui::widgets::{Paragraph, Row, Table};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::escape::clean;
 use crate::live::names;
 use crate::session::{Done, Fault, Session};
-use crate::view::{Tone, clean, relative, width};
+use crate::view::{Tone, relative, width};
 
 /// Pause between looks.
 const LOOK_EVERY: Duration = Duration::from_secs(2);

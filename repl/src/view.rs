@@ -3,7 +3,6 @@
 //! All that others have written passes [`clean`] before it gets to a terminal: no control character, no escape
 //! sequence and no change of the writing direction ever does.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -15,6 +14,7 @@ use crossterm::style::{Color, Stylize as _};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 use crate::answer::Cell;
+use crate::escape::clean;
 
 /// Names of peers by their ids.
 pub(crate) type Names = Arc<HashMap<PeerId, String>>;
@@ -69,29 +69,6 @@ impl Tone {
         };
         text.with(colour).to_string()
     }
-}
-
-/// Whether a character may do more on a terminal than stand there.
-fn is_harmful(c: char) -> bool {
-    c.is_control()
-        // marks and overrides of the writing direction, invisible separators, the byte order mark, tags
-        || matches!(c, '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}'
-            | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
-}
-
-/// A text that does nothing but stand there: what could do more is written as `\u{1b}`, line ends and tabs as `\n`, `\t`.
-pub(crate) fn clean(text: &str) -> Cow<'_, str> {
-    if !text.contains(is_harmful) {
-        return Cow::Borrowed(text);
-    }
-    Cow::Owned(text.chars().fold(String::with_capacity(text.len() + 8), |mut out, c| {
-        if is_harmful(c) {
-            out.extend(c.escape_default())
-        } else {
-            out.push(c)
-        }
-        out
-    }))
 }
 
 /// A text of at most `max` columns for an error message, cleaned.
@@ -221,6 +198,8 @@ impl View {
 
 #[cfg(test)]
 mod tests {
+    use std::borrow::Cow;
+
     use super::*;
 
     #[test]

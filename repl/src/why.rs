@@ -15,10 +15,11 @@ use serde::{Serialize, Serializer};
 use crate::answer::{Cell, Rows, essence};
 use crate::cli::ctl::format::Text;
 use crate::cli::ctl::rows::copies;
+use crate::escape::clean;
 use crate::pipe::Pipe;
 use crate::session::{Done, Fault, Session};
 use crate::table::{Table, wrap};
-use crate::view::{Tone, View, brief, clean, relative, span};
+use crate::view::{Tone, View, brief, relative, span};
 
 /// Width of the labels at the left of the page.
 const LABEL: usize = 10;

@@ -33,6 +33,7 @@ mod host;
 mod import;
 mod keeper;
 mod layout;
+mod placement;
 mod rolling;
 mod shard;
 mod shard_dag;

@@ -18,8 +18,8 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{AddedOutput, Block, Cid, PeerId, Pin, PinType};
 use tracing::{debug, info};
 
+use super::placement::{Allocated, SinkArgs};
 use super::shard_dag::Index;
-use super::sink::{Allocated, SinkArgs};
 use super::transfer::Transfer;
 use super::{Error, Guard};
 
@@ -153,7 +153,7 @@ impl Sharded {
         for Complete { root, shards, n_bytes } in std::mem::take(&mut self.complete) {
             let n_shards = shards.len();
             let (cluster_dag, nodes) = shards.into_nodes();
-            let mut transfer = Transfer::new(&self.args, vec![self.args.host.local_peer()]);
+            let mut transfer = self.args.transfer(vec![self.args.host.local_peer()]);
             let guard = self.write(&mut transfer, cluster_dag, nodes).await?;
             let name = format!("{}-clusterDAG", self.args.options.name);
             let output = AddedOutput {
@@ -236,7 +236,7 @@ impl Shard {
     async fn new(args: &SinkArgs) -> Result<Self, Error> {
         let Allocated { allocations, destinations } =
             Allocated::new(&*args.host, &args.options, args.is_local).await?;
-        let transfer = Transfer::new(args, destinations);
+        let transfer = args.transfer(destinations);
         Ok(Self { allocations, transfer, blocks: Index::default(), n_bytes: 0 })
     }
 }

@@ -7,7 +7,7 @@ use cluster_compat::types::{Block, Cid, PeerId, Pin, PinType};
 use futures::stream::{self, StreamExt};
 use tracing::info;
 
-use super::sink::{Allocated, SinkArgs};
+use super::placement::{Allocated, SinkArgs};
 use super::transfer::Transfer;
 use super::{Error, Host};
 
@@ -43,7 +43,7 @@ impl Single {
         let args = &self.args;
         let Allocated { allocations, destinations } =
             Allocated::new(&*args.host, &args.options, args.is_local).await?;
-        let (_, transfer) = self.started.insert((allocations, Transfer::new(args, destinations)));
+        let (_, transfer) = self.started.insert((allocations, args.transfer(destinations)));
         transfer.put(block).await
     }
 

@@ -11,7 +11,6 @@ use cluster_compat::types::{Block, PeerId};
 use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 
-use super::sink::SinkArgs;
 use super::{BATCH_BLOCKS, BATCH_BYTES, Batch, Error, Hold, Host, MAX_QUEUED_BATCHES};
 
 /// Where new transfers are announced. One is under way at a time.
@@ -61,9 +60,8 @@ struct Stream {
 }
 
 impl Transfer {
-    pub(super) fn new(args: &SinkArgs, destinations: Vec<PeerId>) -> Self {
-        let hold = if args.no_pin { None } else { args.host.hold(&destinations) };
-        Self { starts: args.starts.clone(), destinations, hold, stream: None }
+    pub(super) fn new(starts: Starts, destinations: Vec<PeerId>, hold: Option<Arc<dyn Hold>>) -> Self {
+        Self { starts, destinations, hold, stream: None }
     }
 
     /// What keeps the blocks, once all are there.

@@ -10,6 +10,7 @@ pub mod log;
 pub mod metrics;
 mod otlp;
 pub mod page;
+mod span;
 pub mod trace;
 
 /// Why logging cannot be set up.

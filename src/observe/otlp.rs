@@ -1,6 +1,6 @@
 //! Spans as OpenTelemetry collectors take them: the protobuf of OTLP, as far as spans need it.
 
-use super::trace::{Finished, Kind, Value};
+use super::span::{Finished, Kind, Value};
 use crate::protobuf::put_varint;
 
 /// Whom spans are from.
@@ -88,7 +88,7 @@ fn nested(out: &mut Vec<u8>, field: u64, fill: impl FnOnce(&mut Vec<u8>)) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observe::trace::Context;
+    use crate::observe::span::Context;
 
     #[test]
     fn a_span_is_written_as_the_protocol_specifies() {

@@ -23,6 +23,8 @@ use tracing::{debug, info, warn};
 
 use super::metrics::{TRACE_SPANS_DROPPED, TRACE_SPANS_SENT};
 use super::otlp::{self, Service};
+use super::span::Finished;
+pub use super::span::{Context, Kind, Value};
 use crate::task::Tasks;
 
 /// Finished spans that wait for the collector; filled while it is slow or away.
@@ -65,76 +67,6 @@ struct Tracer {
     queue: mpsc::Sender<Finished>,
     /// Of 2^64.
     sampled_below: u64,
-}
-
-/// What names a span to others.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Context {
-    /// All spans of one story have it.
-    pub trace_id: u128,
-    /// This one's.
-    pub span_id: u64,
-    /// Whether the trace is sent to the collector.
-    pub is_sampled: bool,
-}
-
-impl Context {
-    /// Reads a W3C `traceparent`.
-    pub fn parse(text: &str) -> Option<Self> {
-        let mut parts = text.split('-');
-        let (version, trace, span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
-        let is_known = version == "00" && parts.next().is_none();
-        let is_later = version.len() == 2 && version != "ff" && u8::from_str_radix(version, 16).is_ok();
-        let is_hex = |part: &str| part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-        if !(is_known || is_later && version != "00")
-            || (trace.len(), span.len(), flags.len()) != (32, 16, 2)
-            || ![trace, span, flags].into_iter().all(is_hex)
-        {
-            return None;
-        }
-        let context = Self {
-            trace_id: u128::from_str_radix(trace, 16).ok()?,
-            span_id: u64::from_str_radix(span, 16).ok()?,
-            is_sampled: u8::from_str_radix(flags, 16).ok()? & 1 == 1,
-        };
-        (context.trace_id != 0 && context.span_id != 0).then_some(context)
-    }
-
-    /// The W3C `traceparent`.
-    pub fn to_traceparent(self) -> String {
-        format!("00-{:032x}-{:016x}-{:02x}", self.trace_id, self.span_id, u8::from(self.is_sampled))
-    }
-}
-
-/// Which end of a request a span is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    /// It got the request.
-    Server,
-    /// It sent the request.
-    Client,
-}
-
-/// The attributes of a span.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Value {
-    /// A text.
-    Text(String),
-    /// A number.
-    Number(u64),
-}
-
-/// A span that is over.
-#[derive(Debug)]
-pub(super) struct Finished {
-    pub(super) context: Context,
-    pub(super) parent: Option<u64>,
-    pub(super) kind: Kind,
-    pub(super) name: Cow<'static, str>,
-    pub(super) began_unix_nanos: u64,
-    pub(super) took_nanos: u64,
-    pub(super) attributes: Vec<(&'static str, Value)>,
-    pub(super) failure: Option<String>,
 }
 
 /// Whether tracing is on; what is counted with them is counted only then.

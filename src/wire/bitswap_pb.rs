@@ -273,6 +273,26 @@ impl Builder {
     }
 }
 
+impl From<&Message<'_>> for Builder {
+    /// A builder with all parts of `message`.
+    fn from(message: &Message<'_>) -> Self {
+        let mut builder = Self::default();
+        if message.is_full {
+            builder.full();
+        }
+        builder.pending_bytes(message.pending_bytes);
+        for part in message.parts() {
+            match part {
+                Part::Entry(entry) => builder.entry(&entry),
+                Part::OldBlock(data) => builder.old_block(data),
+                Part::Block { prefix, data } => builder.block(prefix, data),
+                Part::Presence { cid, has } => builder.presence(cid, has),
+            }
+        }
+        builder
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
@@ -294,20 +314,7 @@ mod tests {
     }
 
     fn rebuilt(message: &Message<'_>) -> Vec<u8> {
-        let mut builder = Builder::default();
-        if message.is_full {
-            builder.full();
-        }
-        builder.pending_bytes(message.pending_bytes);
-        for part in message.parts() {
-            match part {
-                Part::Entry(entry) => builder.entry(&entry),
-                Part::OldBlock(data) => builder.old_block(data),
-                Part::Block { prefix, data } => builder.block(prefix, data),
-                Part::Presence { cid, has } => builder.presence(cid, has),
-            }
-        }
-        builder.build()
+        Builder::from(message).build()
     }
 
     fn framed(message: &[u8]) -> Vec<u8> {

@@ -16,6 +16,7 @@ use super::section::{
 use super::value::{Map, Switch, Texts};
 use crate::go::time::Duration;
 use crate::http::tls;
+use crate::text::read_file;
 use crate::types::{Multiaddr, PeerId, parse_peer_id};
 
 const MIN_MAX_HEADER_BYTES: i64 = 4096;
@@ -150,8 +151,7 @@ fn join(folder: &Path, name: &str) -> PathBuf {
 
 /// Reads certificate and key to know that they can be served.
 fn check_keys(certificate: &Path, key: &Path) -> Result<(), String> {
-    let pair = super::read_file(certificate)
-        .and_then(|certificate| tls::key_pair(&certificate, &super::read_file(key)?));
+    let pair = read_file(certificate).and_then(|certificate| tls::key_pair(&certificate, &read_file(key)?));
     pair.map(|_| ()).map_err(|reason| tls::Error::Keys(reason).to_string())
 }
 

@@ -1,24 +1,10 @@
 //! Files and folders of a configuration. Errors are Go's texts.
 
-use std::io::{ErrorKind, Read as _};
+use std::io::ErrorKind;
 use std::path::Path;
 
-use super::MAX_FILE_BYTES;
-use crate::go::system::error_text;
-use crate::text;
-
-/// Reads a file of bounded size that a person may have written: UTF-16 becomes UTF-8, a byte-order mark goes.
-pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
-    let file = std::fs::File::open(path).map_err(|reason| go_error("open", path, &reason))?;
-    let mut bytes = Vec::new();
-    file.take(MAX_FILE_BYTES + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|reason| go_error("read", path, &reason))?;
-    if bytes.len() as u64 > MAX_FILE_BYTES {
-        return Err(format!("read {}: more than {MAX_FILE_BYTES} bytes", path.display()));
-    }
-    Ok(text::to_utf8(bytes))
-}
+use crate::go::system::go_error;
+use crate::text::{self, read_file};
 
 /// Reads the text of a configuration file, in whatever encoding it was saved.
 pub fn read_text(path: &Path) -> Result<String, String> {
@@ -67,9 +53,4 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
         _ => write(&target),
     };
     written.map_err(|reason| go_error("open", path, &reason))
-}
-
-/// An error of the operating system as Go prints it: `open <path>: no such file or directory`.
-pub fn go_error(operation: &str, path: &Path, reason: &std::io::Error) -> String {
-    format!("{operation} {}: {}", path.display(), error_text(reason))
 }

@@ -58,8 +58,7 @@ pub use self::api::HttpApi;
 pub use self::cluster::{Cluster, ConnectionManager, Pubsub, Repair, ResourceManager, parse_secret};
 pub use self::crdt::{Batching, Crdt};
 pub use self::datastore::{Badger, Badger3, Datastore, Leveldb, Lmdb, Pebble};
-pub(crate) use self::disk::read_file;
-pub use self::disk::{go_error, make_folder, read_text, write_private};
+pub use self::disk::{make_folder, read_text, write_private};
 pub use self::embedded::Embedded;
 pub use self::gateways::{PublicGateway, PublicGateways};
 pub use self::identity::Identity;
@@ -73,15 +72,13 @@ pub use self::raft::Raft;
 pub use self::section::{Env, Section};
 pub use self::tracker::Stateless;
 pub use self::verify::Verify;
+pub use crate::go::system::go_error;
 
 use self::declare::Keys as _;
 use self::file::{Document, SECTIONS};
 use self::json::{Json, Writer};
 use self::section::Part;
 use self::unknown::Shape;
-
-/// Largest configuration that is read, from a file or a URL; a full one has ten thousand bytes.
-const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// Why a configuration or an identity was refused. The texts are the reference's.
 #[derive(Debug, thiserror::Error)]

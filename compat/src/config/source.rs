@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use super::{Error, MAX_FILE_BYTES};
+use super::Error;
+use crate::text::MAX_FILE_BYTES;
 
 /// Longest time for a configuration to arrive. The reference waits forever; a peer that hangs without a word at
 /// its start is worse than one that fails and is started again.

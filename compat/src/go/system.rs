@@ -1,6 +1,7 @@
 //! Errors of the operating system, worded as Go prints them.
 
 use std::io;
+use std::path::Path;
 
 /// The former name of [`error_text`].
 #[doc(hidden)]
@@ -18,6 +19,11 @@ pub fn error_text(error: &io::Error) -> String {
         }
         _ => text.to_owned(),
     }
+}
+
+/// An error of the operating system as Go prints it: `open <path>: no such file or directory`.
+pub fn go_error(operation: &str, path: &Path, reason: &io::Error) -> String {
+    format!("{operation} {}: {}", path.display(), error_text(reason))
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ mod args;
 mod error;
 mod forward;
 mod headers;
+mod lines;
 mod options;
 mod path;
 mod pin;

@@ -6,16 +6,17 @@
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http::StatusCode;
-use http::header::{HeaderMap, HeaderValue, TRAILER};
+use http::header::HeaderMap;
 use http_body::Frame;
 use serde::Serialize;
 
+use super::lines::streamed;
 use super::{args, error, ok, options, path, stated};
 use crate::api::{ClusterApi, Items};
 use crate::go::json;
 use crate::go::query::Query;
 use crate::http::conn::Request;
-use crate::http::respond::{self, Body, BodyError, Coalesce, Lines, Response, X_STREAM_ERROR};
+use crate::http::respond::{self, BodyError, Lines, Response, X_STREAM_ERROR};
 use crate::types::{Cid, NOT_UTF8, Pin, PinMode, PinOptions, PinType, PinTypes, parse_cid};
 
 #[derive(Serialize)]
@@ -298,14 +299,4 @@ fn stream_all(pins: Items<Pin>, filter: Filter) -> Response {
         futures::future::ready(frame.map(Ok::<Frame<Bytes>, BodyError>))
     });
     streamed(frames)
-}
-
-/// 200 with lines that are sent as they fill a buffer, and errors in the trailer.
-pub(super) fn streamed(
-    frames: impl futures::Stream<Item = Result<Frame<Bytes>, BodyError>> + Send + 'static,
-) -> Response {
-    let mut response = Response::new(Body::frames(Coalesce::new(frames.boxed())));
-    *response.status_mut() = StatusCode::OK;
-    response.headers_mut().insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
-    response
 }

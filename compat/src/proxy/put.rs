@@ -12,7 +12,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::forward::{Frames, add_accept_encoding, client_body};
-use super::{Shared, error, forward, pin};
+use super::lines::streamed;
+use super::{Shared, error, forward};
 use crate::go::query::Query;
 use crate::go::quote::quote_char;
 use crate::http::conn::Request;
@@ -131,7 +132,7 @@ async fn put<T: Stored>(shared: Arc<Shared>, target: &str, request: Request) -> 
             None => Some((Ok::<_, BodyError>(Frame::trailers(std::mem::take(&mut reader.trailers))), None)),
         }
     });
-    pin::streamed(frames)
+    streamed(frames)
 }
 
 /// The daemon's own response, with its length if it is short.

@@ -10,7 +10,8 @@ use http_body::Frame;
 use http_body_util::{BodyExt, Limited};
 use tracing::error;
 
-use super::{Shared, error as reply, ok, options, pin};
+use super::lines::streamed;
+use super::{Shared, error as reply, ok, options};
 use crate::api::ClusterApi;
 use crate::go::json;
 use crate::go::query::Query;
@@ -90,7 +91,7 @@ pub(super) async fn gc(api: &dyn ClusterApi, query: &Query) -> Response {
         trailers.insert(X_STREAM_ERROR, header_safe(&errors));
         frames.push(Ok(Frame::trailers(trailers)));
     }
-    pin::streamed(stream::iter(frames))
+    streamed(stream::iter(frames))
 }
 
 fn announced(mut response: Response) -> Response {

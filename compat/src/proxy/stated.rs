@@ -8,6 +8,7 @@ use http::header::HeaderMap;
 use http_body::Frame;
 use serde::Serialize;
 
+use super::lines::streamed;
 use super::options;
 use crate::api::ClusterApi;
 use crate::go::json;
@@ -88,7 +89,7 @@ pub(super) fn all(api: &dyn ClusterApi, is_direct: bool) -> Response {
         };
         futures::future::ready(frame.map(Ok))
     });
-    super::pin::streamed(frames)
+    streamed(frames)
 }
 
 #[cfg(test)]

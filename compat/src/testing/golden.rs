@@ -12,6 +12,7 @@
 //! `BLESS=1` writes our answer into the steps that have a `ruling`, and nowhere else.
 
 pub mod compare;
+mod ports;
 pub mod record;
 pub mod replay;
 pub mod wire;

@@ -1,4 +1,4 @@
-//! Metrics that peers publish about themselves.
+//! Metrics that peers publish about themselves, and alerts about those that have expired.
 
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
@@ -51,7 +51,7 @@ impl Metric {
 }
 
 /// Writes the metric's fields, also into the larger document of an alert.
-pub(super) fn serialize_fields<S: SerializeStruct>(metric: &Metric, out: &mut S) -> Result<(), S::Error> {
+fn serialize_fields<S: SerializeStruct>(metric: &Metric, out: &mut S) -> Result<(), S::Error> {
     out.serialize_field("name", &metric.name)?;
     out.serialize_field("peer", &PeerJson(metric.peer.as_ref()))?;
     out.serialize_field("value", &metric.value)?;
@@ -66,6 +66,26 @@ impl Serialize for Metric {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut out = serializer.serialize_struct("Metric", 8)?;
         serialize_fields(self, &mut out)?;
+        out.end()
+    }
+}
+
+/// A metric that stopped.
+#[derive(Debug, Clone, Deserialize)]
+pub struct Alert {
+    /// Its last sample.
+    #[serde(flatten)]
+    pub metric: Metric,
+    /// When this peer noticed.
+    #[serde(default, deserialize_with = "or_default")]
+    pub triggered_at: Time,
+}
+
+impl Serialize for Alert {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut out = serializer.serialize_struct("Alert", 9)?;
+        serialize_fields(&self.metric, &mut out)?;
+        out.serialize_field("triggered_at", &self.triggered_at)?;
         out.end()
     }
 }

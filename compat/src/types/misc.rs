@@ -1,4 +1,4 @@
-//! Small answers: version, garbage collection, alerts, bandwidth, repository sizes.
+//! Small answers: version, garbage collection, bandwidth, repository sizes.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,8 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::cid::{CidJson, deserialize_cid};
-use super::metric::serialize_fields;
 use super::peer::{PeerJson, deserialize_some_peer};
-use super::{Cid, Metric, PeerId};
-use crate::go::time::Time;
+use super::{Cid, PeerId};
 
 /// Reads a field whose `null` means its zero value, as Go does.
 pub(super) fn or_default<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(
@@ -24,17 +22,6 @@ pub struct Version {
     /// `1.1.6`.
     #[serde(default, deserialize_with = "or_default")]
     pub version: String,
-}
-
-/// A metric that stopped.
-#[derive(Debug, Clone, Deserialize)]
-pub struct Alert {
-    /// Its last sample.
-    #[serde(flatten)]
-    pub metric: Metric,
-    /// When this peer noticed.
-    #[serde(default, deserialize_with = "or_default")]
-    pub triggered_at: Time,
 }
 
 /// Traffic of one protocol.
@@ -110,15 +97,6 @@ pub struct Block {
     pub is_spare: bool,
 }
 
-impl Serialize for Alert {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut out = serializer.serialize_struct("Alert", 9)?;
-        serialize_fields(&self.metric, &mut out)?;
-        out.serialize_field("triggered_at", &self.triggered_at)?;
-        out.end()
-    }
-}
-
 impl Serialize for RepoGcKey {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut out = serializer.serialize_struct("IPFSRepoGC", 2)?;
@@ -147,6 +125,7 @@ impl Serialize for RepoGc {
 mod tests {
     use super::*;
     use crate::go::json;
+    use crate::types::Alert;
 
     fn round_trip<T: Serialize + serde::de::DeserializeOwned>(text: &str) {
         match serde_json::from_str::<T>(text) {

@@ -48,10 +48,8 @@ pub use self::graph::ConnectGraph;
 pub use self::id::{Id, IpfsId};
 pub use self::imported::ImportedPin;
 pub use self::info::{GlobalPinInfo, PeerMap, PinInfo, PinInfoShort};
-pub use self::metric::Metric;
-pub use self::misc::{
-    Alert, Bandwidth, Bandwidths, Block, GlobalRepoGc, IpfsRepoStat, RepoGc, RepoGcKey, Version,
-};
+pub use self::metric::{Alert, Metric};
+pub use self::misc::{Bandwidth, Bandwidths, Block, GlobalRepoGc, IpfsRepoStat, RepoGc, RepoGcKey, Version};
 pub use self::moves::{Drain, PinMove};
 pub use self::options::{NOT_UTF8, PinMode, PinOptions};
 pub use self::orphan::Orphan;

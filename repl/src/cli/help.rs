@@ -1,6 +1,6 @@
 //! Help pages as urfave/cli v1 lays them out.
 
-use super::table::{App, Command, Flag, Kind};
+use super::declare::{App, Command, Flag, Kind};
 
 /// Stands for the program's name in descriptions of commands that several programs have.
 pub(super) const PROGRAM: &str = "PROGRAM";

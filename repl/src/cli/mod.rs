@@ -8,6 +8,7 @@
 
 pub mod complete;
 pub mod ctl;
+pub(crate) mod declare;
 pub mod exit;
 pub mod help;
 pub mod man;

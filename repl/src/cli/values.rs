@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster_compat::go::number::{NumberError, parse_integer};
 use cluster_compat::go::time::Duration;
 
-use super::table::{Flag, Kind};
+use super::declare::{Flag, Kind};
 
 /// The values of flags, by any of their names.
 #[derive(Debug, Clone, Default)]

@@ -6,24 +6,18 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_compat::api::{Entry, EntryKind, Result as ApiResult, Upload};
-use cluster_compat::types::{AddParams, AddedOutput, Cid, Layout, PeerId, Pin as ClusterPin, PinOptions};
+use cluster_compat::types::{AddParams, AddedOutput, Cid, Layout};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use serde::Serialize;
-use tokio::sync::{mpsc, oneshot};
 
 use super::super::Core;
-use super::super::blocking;
-use super::super::lease::Lease;
-use super::super::repo::{Pin, PinKind};
 use super::answer::{Answer, Failure};
 use super::call::{Call, Files};
+use super::host::NodeHost;
 use super::mfs;
-use crate::adder::{self, Batch, Hold, Host, Shape, import_shaped};
+use crate::adder::{self, Shape, import_shaped};
 use crate::ipld::names;
-
-/// Bytes of blocks that are written together: one sync for many.
-const WRITE_BYTES: usize = 8 << 20;
 
 /// Options of Kubo's that this node does not serve: adding without them would make other content than was requested.
 const UNSERVED: [&str; 9] = [
@@ -123,9 +117,9 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
     let is_silent = call.is("silent");
     let wraps = params.wrap_with_directory;
     let name = call.text("pin-name").to_owned();
-    let host = NodeHost { only_hash, ..NodeHost::new(core, name) };
+    let host = NodeHost::new(Arc::clone(&core), name, only_hash);
     let to_files = call.has("to-files").then(|| call.text("to-files").to_owned());
-    let target = to_files.map(|path| (Arc::clone(&host.core), host.core.source(call.is_offline()), path));
+    let target = to_files.map(|path| (Arc::clone(&core), core.source(call.is_offline()), path));
     let roots: Roots = Roots::default();
     let added = roots.clone();
     let paths = Paths::default();
@@ -231,82 +225,4 @@ impl Upload for Followed {
     async fn read(&mut self) -> ApiResult<Option<Bytes>> {
         self.files.read().await
     }
-}
-
-/// This node as the importer's host: blocks go to its repository.
-pub(super) struct NodeHost {
-    core: Arc<Core>,
-    peer: PeerId,
-    name: String,
-    only_hash: bool,
-    /// Spares what is added until it is pinned.
-    _lease: Lease,
-}
-
-impl NodeHost {
-    /// A host whose pins get a name.
-    pub(super) fn new(core: Arc<Core>, name: String) -> Self {
-        let (peer, lease) = (core.keypair.public().to_peer_id(), core.repo.leases().hold(None));
-        Self { peer, name, only_hash: false, _lease: lease, core }
-    }
-}
-
-#[async_trait]
-impl Host for NodeHost {
-    fn local_peer(&self) -> PeerId {
-        self.peer
-    }
-
-    async fn allocate(&self, _options: &PinOptions) -> Result<Vec<PeerId>, adder::Error> {
-        Ok(vec![self.peer])
-    }
-
-    async fn put_blocks(
-        &self,
-        _destinations: &[PeerId],
-        _hold: Option<Arc<dyn Hold>>,
-        mut blocks: mpsc::Receiver<Batch>,
-    ) -> Result<(), adder::Error> {
-        while let Some(mut batch) = blocks.recv().await {
-            let mut n_bytes: usize = batch.iter().map(|block| block.data.len()).sum();
-            while n_bytes < WRITE_BYTES
-                && let Ok(more) = blocks.try_recv()
-            {
-                n_bytes += more.iter().map(|block| block.data.len()).sum::<usize>();
-                batch.extend(more);
-            }
-            if self.only_hash {
-                continue;
-            }
-            let repo = self.core.repo.clone();
-            let cids: Vec<Cid> = batch.iter().map(|block| block.cid).collect();
-            blocking(move || repo.put(&batch)).await.map_err(failed)?;
-            self.core.stored(&cids);
-        }
-        Ok(())
-    }
-
-    async fn pin(&self, pin: ClusterPin) -> Result<ClusterPin, adder::Error> {
-        let (repo, cid) = (self.core.repo.clone(), pin.cid);
-        let stored = Pin { kind: PinKind::Recursive, name: self.name.clone() };
-        blocking(move || repo.set_pin(cid, stored)).await.map_err(failed)?;
-        self.core.provide(&[cid]);
-        Ok(pin)
-    }
-
-    async fn is_pinned(&self, cid: &Cid) -> Result<bool, adder::Error> {
-        let (repo, cid) = (self.core.repo.clone(), *cid);
-        Ok(blocking(move || repo.pin_of(&cid)).await.map_err(failed)?.is_some())
-    }
-
-    /// Only imports that are spread over shards pin before they end; this node makes none.
-    fn take_back(&self, _cids: Vec<Cid>) -> oneshot::Receiver<()> {
-        let (done, end) = oneshot::channel();
-        let _ = done.send(());
-        end
-    }
-}
-
-fn failed(cause: super::super::Error) -> adder::Error {
-    adder::Error::Api(cluster_compat::api::Error::internal(cause.to_string()))
 }

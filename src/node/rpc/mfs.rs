@@ -15,9 +15,9 @@ use super::super::mfs::{self, Edit, Form};
 use super::super::source::Source;
 use super::super::unixfs::{self, EntryKind};
 use super::super::{Core, Error, path};
-use super::add::NodeHost;
 use super::answer::{Answer, Failure};
 use super::call::Call;
+use super::host::NodeHost;
 use super::patch::{Content, Patched};
 use crate::adder::import;
 use crate::ipld::names;
@@ -520,7 +520,7 @@ pub(super) async fn write(core: Arc<Core>, call: Call) -> Result<Answer, Failure
     }
     let upload =
         Patched { is_started: false, content: Content::new(source.clone(), old, files, offset, count) };
-    let host = NodeHost::new(Arc::clone(&core), String::new());
+    let host = NodeHost::new(Arc::clone(&core), String::new(), false);
     let mut events = import(params, Box::new(upload), Arc::new(host));
     let mut root = None;
     while let Some(event) = events.next().await {

@@ -15,6 +15,7 @@ mod call;
 pub(super) mod car;
 mod dag;
 mod files;
+mod host;
 mod mfs;
 mod misc;
 mod name;

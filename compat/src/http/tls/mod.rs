@@ -82,7 +82,7 @@ pub struct Server(Arc<ServerConfig>);
 impl Server {
     /// From a certificate chain and its key, PEM files both.
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, Error> {
-        let read = |path| crate::config::read_file(path).map_err(Error::Keys);
+        let read = |path| crate::text::read_file(path).map_err(Error::Keys);
         let pair = key_pair(&read(certificate)?, &read(key)?).map_err(Error::Keys)?;
         let provider = CryptoProvider {
             cipher_suites: SUITES.to_vec(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::compare::{Difference, difference};
-use super::record::{Ports, filled, named};
+use super::ports::{Ports, filled, named};
 use super::wire::{parse, request, send, send_raw};
 use super::{Answer, Api, Data, Recording, Step};
 use crate::testing::kubo::{FakeKubo, Part, Rule, Seen};

@@ -11,12 +11,12 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Serialize, Serializer};
 use tokio::io::BufReader;
 
-use super::Request;
 use super::files::{Files, Rules, Stdin};
 use super::format::Text;
 use super::output::{Failure, Output};
-use super::pin::{WAIT_EVERY, expire_at, metadata};
+use super::pin::{WAIT_EVERY, expire_at};
 use super::wait::wait;
+use super::{Request, metadata};
 use crate::answer::Rows;
 
 /// The default of `--hash`.

@@ -6,6 +6,7 @@ use cluster_compat::types::DEFAULT_SHARD_SIZE;
 use super::query::query_help;
 use super::{moves, query};
 use crate::cli::complete;
+use crate::cli::declare::{command, hidden};
 use crate::cli::table::{App, Command, Flag};
 
 /// The version that ctl prints and compares with.
@@ -160,22 +161,8 @@ With --after it goes on where an earlier run has ended: each event has an id.
     app
 }
 
-pub(crate) fn command(
-    name: &'static str,
-    args_usage: &'static str,
-    usage: &'static str,
-    description: &'static str,
-    flags: Vec<Flag>,
-) -> Command {
-    Command { name, usage, args_usage, description, flags, ..Command::default() }
-}
-
 fn group(name: &'static str, usage: &'static str, commands: Vec<Command>) -> Command {
     Command { name, usage, commands, ..Command::default() }
-}
-
-pub(super) fn hidden(command: Command) -> Command {
-    Command { hidden: true, ..command }
 }
 
 fn local() -> Flag {

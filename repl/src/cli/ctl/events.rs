@@ -10,7 +10,8 @@ use super::Request;
 use super::format::Text;
 use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
-use crate::view::{brief, clean};
+use crate::escape::clean;
+use crate::view::brief;
 
 /// `events`
 pub(super) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {

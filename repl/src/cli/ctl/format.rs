@@ -8,7 +8,7 @@ use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
     AddedOutput, Alert, Bandwidth, GlobalPinInfo, GlobalRepoGc, Id, Metric, Multiaddr, PeerId, Pin, PinMode,
-    RaftHealth, RaftMember, Version,
+    RaftHealth, Version,
 };
 
 use super::rows;
@@ -219,15 +219,6 @@ impl Text for BTreeMap<String, Bandwidth> {
     }
 }
 
-/// What a member does for the log.
-pub(super) fn role(health: &RaftHealth, member: &RaftMember) -> &'static str {
-    match () {
-        () if Some(member.peer) == health.leader => "leader",
-        () if member.voter => "follower",
-        () => "catching up",
-    }
-}
-
 impl Text for RaftHealth {
     fn text(&self, _: Time, out: &mut String) {
         let leader = self.leader.map_or_else(|| "none".into(), |leader| leader.to_string());
@@ -235,7 +226,7 @@ impl Text for RaftHealth {
         put!(out, "{} | {} | Term: {} | Leader: {leader}", self.peer, self.state, self.term);
         put!(out, " | Applied: {applied} of {last}\n  > Members:\n");
         for member in &self.members {
-            put!(out, "    - {} | {} | {}", member.peer, member.peername, role(self, member));
+            put!(out, "    - {} | {} | {}", member.peer, member.peername, rows::role(self, member));
             match member.lag {
                 Some(lag) => put!(out, " | Behind: {lag}\n"),
                 None => out.push_str(" | Behind: unknown\n"),

@@ -31,8 +31,7 @@ mod status;
 mod tests;
 mod wait;
 
-pub(crate) use self::app::command;
-
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
 use std::time::Duration;
@@ -69,6 +68,16 @@ impl Request<'_> {
     fn local(&self) -> bool {
         self.flags.bool("local")
     }
+}
+
+/// `key=value` pairs.
+fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let split = |pair: &String| {
+        pair.split_once('=')
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .ok_or_else(|| Failure::new("parsing metadata", "metadata were not in the format key=value"))
+    };
+    pairs.iter().map(split).collect()
 }
 
 /// A CID argument.

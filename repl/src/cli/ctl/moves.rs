@@ -6,11 +6,11 @@ use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Drain, PinMove};
 
-use super::app::{command, hidden};
 use super::format::Text;
 use super::output::{Failure, Output};
 use super::{Request, cid};
 use crate::answer::{Cell, Rows};
+use crate::cli::declare::{command, hidden};
 use crate::cli::table::{Command, Flag};
 
 /// The commands of this file, which the original does not have.

@@ -1,6 +1,5 @@
 //! Writing and reading the pinset.
 
-use std::collections::BTreeMap;
 use std::time::Duration as StdDuration;
 
 use cluster_compat::client::{Wait, parse_path};
@@ -10,7 +9,7 @@ use cluster_compat::types::{
 };
 
 use super::output::{Failure, Output};
-use super::{Request, cid, query};
+use super::{Request, cid, metadata, query};
 
 /// Pause before a status is requested, and between looks while waiting. main.go:42
 pub(super) const WAIT_EVERY: StdDuration = StdDuration::from_secs(1);
@@ -167,16 +166,6 @@ pub(super) fn expire_at(expire_in: &str) -> Result<Time, Failure> {
     }
     let span = Duration::parse(expire_in).map_err(|error| Failure::new("parsing expire-in", error))?;
     Ok(Time::now().add(span))
-}
-
-/// `key=value` pairs.
-pub(super) fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
-    let split = |pair: &String| {
-        pair.split_once('=')
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .ok_or_else(|| Failure::new("parsing metadata", "metadata were not in the format key=value"))
-    };
-    pairs.iter().map(split).collect()
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use futures::stream;
 use serde::Serialize;
 
 use super::format::Text;
+use super::metadata;
 use super::output::{Failure, Output};
-use super::pin::metadata;
 use crate::cli::table::{Flag, Values};
 
 /// Flags whose texts the API takes as they are.

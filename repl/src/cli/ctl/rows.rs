@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
     AddedOutput, Alert, Bandwidth, GlobalPinInfo, GlobalRepoGc, Id, Metric, Multiaddr, Pin, PinMode, PinType,
-    RaftHealth, TrackerStatus, parse_peer_id,
+    RaftHealth, RaftMember, TrackerStatus, parse_peer_id,
 };
 
-use super::format::role;
 use crate::answer::{Cell, Rows};
 
 fn addresses(fields: &mut Vec<(&'static str, Cell)>, name: &'static str, list: Option<&Vec<Multiaddr>>) {
@@ -197,4 +196,13 @@ pub(super) fn garbage(gc: &GlobalRepoGc) -> Rows {
         ]
     });
     Rows::new(&["peer", "removed", "failed", "error"], rows.collect())
+}
+
+/// What a member does for the log.
+pub(super) fn role(health: &RaftHealth, member: &RaftMember) -> &'static str {
+    match () {
+        () if Some(member.peer) == health.leader => "leader",
+        () if member.voter => "follower",
+        () => "catching up",
+    }
 }

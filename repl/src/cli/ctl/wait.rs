@@ -74,7 +74,7 @@ fn how_far(status: &GlobalPinInfo, fetching: &[Fetching], target: TrackerStatus)
 }
 
 fn name(peername: &str, id: &str) -> String {
-    if peername.is_empty() { id.to_owned() } else { crate::view::clean(peername).into_owned() }
+    if peername.is_empty() { id.to_owned() } else { crate::escape::clean(peername).into_owned() }
 }
 
 /// The failure of a wait, with the errors of the peers.
@@ -82,7 +82,7 @@ async fn with_reasons(client: &RestClient, wait: &Wait, error: WaitError) -> Fai
     let status = client.status(wait.cid, false).await.unwrap_or_default();
     let failed = status.peer_map.iter().filter(|(_, info)| !info.error.is_empty());
     let reasons = failed.take(MAX_SHOWN).map(|(id, info)| {
-        format!("{}: {}", name(&info.peername, id), crate::view::clean(&essence(&info.error)))
+        format!("{}: {}", name(&info.peername, id), crate::escape::clean(&essence(&info.error)))
     });
     let reasons: Vec<String> = reasons.collect();
     match reasons.is_empty() {

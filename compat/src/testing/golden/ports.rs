@@ -1,0 +1,81 @@
+//! Names for the ports in recordings, whose numbers differ from run to run.
+
+use std::collections::BTreeMap;
+
+use super::compare::mask_times;
+use super::{Answer, Data, Step};
+
+/// Numbers of ports and what stands for them in a file: 9096 and `cluster` for `{cluster}`.
+pub type Ports = BTreeMap<u16, String>;
+
+/// A request with the numbers of ports in it.
+pub(super) fn filled(step: &Step, ports: &Ports) -> Step {
+    let fill = |text: &str| {
+        ports.iter().fold(text.to_owned(), |text, (port, name)| {
+            text.replace(&format!("{{{name}}}"), &port.to_string())
+        })
+    };
+    let mut step = step.clone();
+    step.target = fill(&step.target);
+    step.host = step.host.as_deref().map(fill);
+    for (_, value) in &mut step.headers {
+        *value = fill(value);
+    }
+    if let Some(Data::Text(text)) = &mut step.body {
+        *text = fill(text);
+    }
+    step
+}
+
+/// An answer with names for the ports in it.
+pub(super) fn named(mut answer: Answer, ports: &Ports, without_times: bool) -> Answer {
+    let name = |text: &str| {
+        let text = ports.iter().fold(text.to_owned(), |text, (port, name)| replace_port(&text, *port, name));
+        if without_times { mask_times(&text) } else { text }
+    };
+    for (_, value) in answer.headers.iter_mut().chain(&mut answer.trailers) {
+        *value = name(value);
+    }
+    let bytes = answer.bytes.iter_mut();
+    for data in answer.chunks.iter_mut().chain([&mut answer.body]).chain(bytes) {
+        if let Data::Text(text) = data {
+            *text = name(text);
+        }
+    }
+    answer
+}
+
+/// Writes `{name}` for a number that stands by itself.
+fn replace_port(text: &str, port: u16, name: &str) -> String {
+    let number = port.to_string();
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some(at) = rest.find(&number) {
+        let (before, after) = (&rest[..at], &rest[at + number.len()..]);
+        let is_part =
+            before.ends_with(|c: char| c.is_ascii_digit()) || after.starts_with(|c: char| c.is_ascii_digit());
+        out.push_str(before);
+        if is_part {
+            out.push_str(&number);
+        } else {
+            out.push_str(&format!("{{{name}}}"));
+        }
+        rest = after;
+    }
+    out.push_str(rest);
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_have_names_where_they_stand_by_themselves() {
+        let text = "/tcp/9096/p2p 127.0.0.1:9096, 19096 and 90961";
+        assert_eq!(
+            replace_port(text, 9096, "cluster"),
+            "/tcp/{cluster}/p2p 127.0.0.1:{cluster}, 19096 and 90961"
+        );
+    }
+}

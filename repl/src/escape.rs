@@ -1,0 +1,26 @@
+//! Makes untrusted text safe to print on a terminal.
+
+use std::borrow::Cow;
+
+/// A text that does nothing but stand there: what could do more is written as `\u{1b}`, line ends and tabs as `\n`, `\t`.
+pub(crate) fn clean(text: &str) -> Cow<'_, str> {
+    if !text.contains(is_harmful) {
+        return Cow::Borrowed(text);
+    }
+    Cow::Owned(text.chars().fold(String::with_capacity(text.len() + 8), |mut out, c| {
+        if is_harmful(c) {
+            out.extend(c.escape_default())
+        } else {
+            out.push(c)
+        }
+        out
+    }))
+}
+
+/// Whether a character may do more on a terminal than stand there.
+fn is_harmful(c: char) -> bool {
+    c.is_control()
+        // marks and overrides of the writing direction, invisible separators, the byte order mark, tags
+        || matches!(c, '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}'
+            | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
+}

@@ -1,0 +1,94 @@
+//! Where `add` and `files/write` put the blocks and pins of an import.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use cluster_compat::types::{Cid, PeerId, Pin as ClusterPin, PinOptions};
+use tokio::sync::{mpsc, oneshot};
+
+use super::super::Core;
+use super::super::blocking;
+use super::super::lease::Lease;
+use super::super::repo::{Pin, PinKind};
+use crate::adder::{self, Batch, Hold, Host};
+
+/// Bytes of blocks that are written together: one sync for many.
+const WRITE_BYTES: usize = 8 << 20;
+
+/// This node as the importer's host: blocks go to its repository.
+pub(super) struct NodeHost {
+    core: Arc<Core>,
+    peer: PeerId,
+    name: String,
+    only_hash: bool,
+    /// Spares what is added until it is pinned.
+    _lease: Lease,
+}
+
+impl NodeHost {
+    /// A host whose pins get a name. With `only_hash` it stores no blocks.
+    pub(super) fn new(core: Arc<Core>, name: String, only_hash: bool) -> Self {
+        let (peer, lease) = (core.keypair.public().to_peer_id(), core.repo.leases().hold(None));
+        Self { peer, name, only_hash, _lease: lease, core }
+    }
+}
+
+#[async_trait]
+impl Host for NodeHost {
+    fn local_peer(&self) -> PeerId {
+        self.peer
+    }
+
+    async fn allocate(&self, _options: &PinOptions) -> Result<Vec<PeerId>, adder::Error> {
+        Ok(vec![self.peer])
+    }
+
+    async fn put_blocks(
+        &self,
+        _destinations: &[PeerId],
+        _hold: Option<Arc<dyn Hold>>,
+        mut blocks: mpsc::Receiver<Batch>,
+    ) -> Result<(), adder::Error> {
+        while let Some(mut batch) = blocks.recv().await {
+            let mut n_bytes: usize = batch.iter().map(|block| block.data.len()).sum();
+            while n_bytes < WRITE_BYTES
+                && let Ok(more) = blocks.try_recv()
+            {
+                n_bytes += more.iter().map(|block| block.data.len()).sum::<usize>();
+                batch.extend(more);
+            }
+            if self.only_hash {
+                continue;
+            }
+            let repo = self.core.repo.clone();
+            let cids: Vec<Cid> = batch.iter().map(|block| block.cid).collect();
+            blocking(move || repo.put(&batch)).await.map_err(failed)?;
+            self.core.stored(&cids);
+        }
+        Ok(())
+    }
+
+    async fn pin(&self, pin: ClusterPin) -> Result<ClusterPin, adder::Error> {
+        let (repo, cid) = (self.core.repo.clone(), pin.cid);
+        let stored = Pin { kind: PinKind::Recursive, name: self.name.clone() };
+        blocking(move || repo.set_pin(cid, stored)).await.map_err(failed)?;
+        self.core.provide(&[cid]);
+        Ok(pin)
+    }
+
+    async fn is_pinned(&self, cid: &Cid) -> Result<bool, adder::Error> {
+        let (repo, cid) = (self.core.repo.clone(), *cid);
+        Ok(blocking(move || repo.pin_of(&cid)).await.map_err(failed)?.is_some())
+    }
+
+    /// Only imports that are spread over shards pin before they end; this node makes none.
+    fn take_back(&self, _cids: Vec<Cid>) -> oneshot::Receiver<()> {
+        let (done, end) = oneshot::channel();
+        let _ = done.send(());
+        end
+    }
+}
+
+fn failed(cause: super::super::Error) -> adder::Error {
+    adder::Error::Api(cluster_compat::api::Error::internal(cause.to_string()))
+}
