@@ -80,6 +80,30 @@ async fn where_the_daemon_is_down_ctl_reports_it_and_what_programs_read_stays() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn query_flags_beside_a_cid_are_named_as_ignored() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| {});
+    peer.start().await;
+    let (first, second) = (cid(1).to_string(), cid(2).to_string());
+    assert_eq!(ctl(&peer, &["pin", "add", "--no-status", &first]).0, Some(0));
+    let warning = "ignored because a CID is given: --name, --limit\n";
+    let with_flags = |args: &[&str]| ctl(&peer, &[args, &["-n", "other", "--limit", "1"]].concat());
+    for (cid, code) in [(&first, 0), (&second, 2)] {
+        let (plain_code, stdout, stderr) = ctl(&peer, &["pin", "ls", cid]);
+        assert_eq!((plain_code, stderr.as_str()), (Some(code), ""));
+        assert_eq!(with_flags(&["pin", "ls", cid]), (Some(code), stdout, warning.to_owned()));
+    }
+    // a status has a time, so two of them cannot be compared as text
+    for args in [&["status", &first][..], &["status", &first, &second]] {
+        let (code, stdout, stderr) = with_flags(args);
+        assert_eq!((code, stderr.as_str()), (Some(0), warning), "{args:?}");
+        assert!(stdout.contains(&first), "{stdout}");
+    }
+    assert_eq!(with_flags(&["pin", "ls"]), (Some(0), String::new(), String::new()));
+    assert!(peer.stop().await.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_terminal_shows_how_far_an_add_and_a_pin_are() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| config["cluster"]["peername"] = "alpha".into());

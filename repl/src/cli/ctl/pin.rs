@@ -73,7 +73,11 @@ pub(super) async fn update(request: &Request<'_>, output: &mut Output<'_>) -> Re
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     match request.arg(0).as_str() {
         "" => list(request, output).await,
-        text => output.show(&request.client.allocation(cid(text)?).await?),
+        text => {
+            let cid = cid(text)?;
+            query::warn_ignored(request.flags, output);
+            output.show(&request.client.allocation(cid).await?)
+        }
     }
 }
 

@@ -75,6 +75,15 @@ pub(super) fn of(flags: &Values, types: PinTypes) -> Result<Option<PinQuery>, Fa
     Ok(query.map(|query| PinQuery { types, ..query }))
 }
 
+/// Names the query flags that were given beside a CID, where they have no effect.
+pub(super) fn warn_ignored(given: &Values, output: &mut Output<'_>) {
+    let names = flags().into_iter().map(|flag| flag.name()).filter(|name| given.is_set(name));
+    let ignored: Vec<String> = names.map(|name| format!("--{name}")).collect();
+    if !ignored.is_empty() {
+        output.note(&format!("ignored because a CID is given: {}", ignored.join(", ")));
+    }
+}
+
 /// Shows a page, and how to get the next one.
 pub(super) async fn show<T: Text + Serialize>(page: Page<T>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.stream(stream::iter(page.items.into_iter().map(Ok))).await?;

@@ -10,6 +10,9 @@ use super::{Request, cid, query, silence};
 /// `status`
 pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let cids = request.cids()?;
+    if !cids.is_empty() {
+        query::warn_ignored(request.flags, output);
+    }
     match cids[..] {
         [] => {
             let text = request.flags.string("filter");
