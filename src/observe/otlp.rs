@@ -1,4 +1,6 @@
 //! Spans as OpenTelemetry collectors take them: the protobuf of OTLP, as far as spans need it.
+//!
+//! The OpenTelemetry crates are not used: they would add an SDK and generated protobuf code for this one message.
 
 use super::span::{Finished, Kind, Value};
 use crate::protobuf::put_varint;
