@@ -13,7 +13,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-use crate::view::{Tone, clean};
+use crate::escape::clean;
+use crate::view::Tone;
 
 /// Columns of a terminal of unknown width.
 const DEFAULT_COLUMNS: usize = 80;
@@ -144,8 +145,8 @@ impl Screen {
         }
     }
 
-    /// Prints how far it is.
-    pub(crate) fn tell(&self, text: &str) {
+    /// Sets the text beside the spinner.
+    pub(crate) fn set_status(&self, text: &str) {
         if let Some(busy) = &*self.busy.lock() {
             busy.bar.set_message(format!("{}, ", clean(text)));
         }

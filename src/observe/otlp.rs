@@ -1,6 +1,8 @@
 //! Spans as OpenTelemetry collectors take them: the protobuf of OTLP, as far as spans need it.
+//!
+//! The OpenTelemetry crates are not used: they would add an SDK and generated protobuf code for this one message.
 
-use super::trace::{Finished, Kind, Value};
+use super::span::{Finished, Kind, Value};
 use crate::protobuf::put_varint;
 
 /// Whom spans are from.
@@ -88,10 +90,10 @@ fn nested(out: &mut Vec<u8>, field: u64, fill: impl FnOnce(&mut Vec<u8>)) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observe::trace::Context;
+    use crate::observe::span::Context;
 
     #[test]
-    fn a_span_is_written_as_the_protocol_says() {
+    fn a_span_is_written_as_the_protocol_specifies() {
         let finished = Finished {
             context: Context { trace_id: 0x0102, span_id: 3, is_sampled: true },
             parent: Some(4),

@@ -12,7 +12,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::forward::{Frames, add_accept_encoding, client_body};
-use super::{Shared, error, forward, pin};
+use super::lines::streamed;
+use super::{Shared, error, forward};
 use crate::go::query::Query;
 use crate::go::quote::quote_char;
 use crate::http::conn::Request;
@@ -131,10 +132,10 @@ async fn put<T: Stored>(shared: Arc<Shared>, target: &str, request: Request) -> 
             None => Some((Ok::<_, BodyError>(Frame::trailers(std::mem::take(&mut reader.trailers))), None)),
         }
     });
-    pin::streamed(frames)
+    streamed(frames)
 }
 
-/// The daemon's own words, with their length if they are few.
+/// The daemon's own response, with its length if it is short.
 async fn refused(status: StatusCode, mut frames: Frames) -> Response {
     let mut start = Vec::new();
     let body = loop {
@@ -233,7 +234,7 @@ impl<T: Stored> Reader<T> {
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(data) => self.buffer.extend_from_slice(&data),
                     Err(frame) => {
-                        // the daemon's last words are passed on
+                        // the daemon's last message is passed on
                         for value in frame
                             .trailers_ref()
                             .into_iter()

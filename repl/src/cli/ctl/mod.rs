@@ -31,14 +31,13 @@ mod status;
 mod tests;
 mod wait;
 
-pub(crate) use self::app::command;
-
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
 use std::time::Duration;
 
 use cluster_compat::client::{Dialer, Options, RestClient};
-use cluster_compat::go::system::words;
+use cluster_compat::go::system::error_text;
 use cluster_compat::http::tls;
 use cluster_compat::types::{Cid, Multiaddr, multiaddr_peer, parse_cid, parse_multiaddr};
 
@@ -69,6 +68,16 @@ impl Request<'_> {
     fn local(&self) -> bool {
         self.flags.bool("local")
     }
+}
+
+/// `key=value` pairs.
+fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let split = |pair: &String| {
+        pair.split_once('=')
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .ok_or_else(|| Failure::new("parsing metadata", "metadata were not in the format key=value"))
+    };
+    pairs.iter().map(split).collect()
 }
 
 /// A CID argument.
@@ -221,5 +230,5 @@ fn commands() -> String {
 fn write_file(path: &str, content: &[u8]) -> Result<(), Failure> {
     std::fs::File::create(path)
         .and_then(|mut file| file.write_all(content))
-        .map_err(|error| Failure::new("creating output file", format!("open {path}: {}", words(&error))))
+        .map_err(|error| Failure::new("creating output file", format!("open {path}: {}", error_text(&error))))
 }

@@ -6,8 +6,8 @@ use futures::stream;
 use serde::Serialize;
 
 use super::format::Text;
+use super::metadata;
 use super::output::{Failure, Output};
-use super::pin::metadata;
 use crate::cli::table::{Flag, Values};
 
 /// Flags whose texts the API takes as they are.
@@ -73,6 +73,15 @@ pub(super) fn of(flags: &Values, types: PinTypes) -> Result<Option<PinQuery>, Fa
     }
     let query = PinQuery::from_query(&query).map_err(|cause| Failure::new("", cause))?;
     Ok(query.map(|query| PinQuery { types, ..query }))
+}
+
+/// Names the query flags that were given beside a CID, where they have no effect.
+pub(super) fn warn_ignored(given: &Values, output: &mut Output<'_>) {
+    let names = flags().into_iter().map(|flag| flag.name()).filter(|name| given.is_set(name));
+    let ignored: Vec<String> = names.map(|name| format!("--{name}")).collect();
+    if !ignored.is_empty() {
+        output.note(&format!("ignored because a CID is given: {}", ignored.join(", ")));
+    }
 }
 
 /// Shows a page, and how to get the next one.
