@@ -211,12 +211,12 @@ fn nothing_unfinished_hides_in_the_sources() {
 }
 
 #[test]
-fn unsafe_code_stands_in_the_disk_store_alone() {
+fn unsafe_code_stands_in_the_disk_store_and_the_allocator_alone() {
     let word = concat!("unsafe", "_code");
     let found: Vec<String> = all_rust_files()
         .iter()
         .filter(|path| !path.ends_with("src/store/disk.rs") && !path.ends_with("src/store/disk/space.rs"))
-        .filter(|path| !path.ends_with("tests/tidy.rs"))
+        .filter(|path| !path.ends_with("src/bin/heap.rs") && !path.ends_with("tests/tidy.rs"))
         .filter(|path| fs::read_to_string(path).unwrap().contains(word))
         .map(|path| path.display().to_string())
         .collect();

@@ -1,5 +1,7 @@
 //! `ipfs-cluster-follow`.
 
+mod heap;
+
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
