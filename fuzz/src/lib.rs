@@ -12,7 +12,7 @@ use std::path::Path;
 use bytes::Bytes;
 use cluster_compat::types::{Cid, PeerId};
 use ipfs_cluster::consensus::crdt::core::{self, Event, State, keys};
-use ipfs_cluster::store::{Mem, kv};
+use ipfs_cluster::store::{Mem, Table, kv, wal};
 use ipfs_cluster::wire::bitswap_pb::{Builder, Message, Part};
 use ipfs_cluster::wire::msgpack::{Reader, Scanner};
 use ipfs_cluster::wire::{add, call, crdt_pb, gc, id, key, metric, pin, pin_pb, set_pb, status};
@@ -47,6 +47,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "car", run: uploads::car, seeds: uploads::cars, max_growth: usize::MAX },
     Target { name: "unixfs", run: uploads::block, seeds: uploads::blocks, max_growth: usize::MAX },
     Target { name: "peerstore", run: peerstore, seeds: peerstores, max_growth: 80 },
+    Target { name: "wal", run: wal_record, seeds: wal_changes, max_growth: 40 },
 ];
 
 fn crdt_node(data: &[u8]) {
@@ -360,4 +361,23 @@ fn peerstores() -> Vec<Vec<u8>> {
     ]
     .map(String::into_bytes)
     .into()
+}
+
+/// As a file, and as the changes of a record whose checksum is right.
+fn wal_record(data: &[u8]) {
+    let epoch = data.first_chunk().copied().unwrap_or_default();
+    let _ = wal::decode(epoch, data);
+    if let Ok(changes) = wal::decode(epoch, &wal::encode_record(epoch, data)) {
+        let mut again = Vec::new();
+        changes.iter().for_each(|change| change.encode(&mut again));
+        assert_eq!(again, data, "changes that read otherwise when written");
+    }
+}
+
+fn wal_changes() -> Vec<Vec<u8>> {
+    let mut changes = Vec::new();
+    for row in [Some(&b"a pin"[..]), None, Some(b"")] {
+        wal::Change { table: Table::Values, key: b"/KEY", row }.encode(&mut changes);
+    }
+    vec![wal::encode_record(*b"an epoch", &changes).repeat(2), changes]
 }

@@ -28,6 +28,7 @@ use crate::net::{Network, NetworkArgs};
 use crate::node::Node;
 use crate::observe::{self, trace};
 use crate::rpc;
+use crate::store::pages::Scope;
 use crate::store::{Db, Table};
 use crate::task::Tasks;
 use crate::tracker::{Tracker, TrackerArgs};
@@ -334,7 +335,10 @@ async fn open_store(args: &RunArgs) -> Result<Db, Error> {
         )));
     }
     let opening = config.clone();
-    let opened = tokio::task::spawn_blocking(move || data::open(&opening)).await;
+    let opened = tokio::task::spawn_blocking(move || {
+        data::check(&opening, Scope::Start).and_then(|()| data::open(&opening))
+    })
+    .await;
     let db = opened.map_err(Error::step("opening datastore"))?.map_err(Error::step("opening datastore"))?;
     info!(target: "service", "Datastore backend: lmdb");
     if let Some(found) = found

@@ -9,7 +9,16 @@ use std::path::{Path, PathBuf};
 use cluster_compat::config::{Config, Consensus};
 
 use crate::consensus::raft::offline::Folder;
+use crate::store::pages::{self, Scope};
 use crate::store::{self, Db, backups};
+
+/// Checks the pages of a peer's database. The caller holds the lock of the peer's folder.
+pub(super) fn check(config: &Config, scope: Scope) -> Result<(), store::Error> {
+    match config.consensus() {
+        Some(Consensus::Raft) => pages::check(&config.raft.data_path(&config.folder), scope),
+        _ => pages::check(&config.datastore.lmdb.path(&config.folder), scope),
+    }
+}
 
 /// Opens the database of a peer: under raft it is the data folder of the log. One of an original peer stays as it is.
 pub(super) fn open(config: &Config) -> Result<Db, store::Error> {

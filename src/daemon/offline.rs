@@ -13,6 +13,7 @@ use crate::consensus::crdt::offline::{self, Info};
 use crate::consensus::{self, Overrides, raft};
 use crate::ipfs;
 use crate::state::{self, Pinset};
+use crate::store::pages::Scope;
 use crate::store::{self, Db, Table, former};
 
 /// The pinset of a stopped peer. The caller holds the lock of its folder.
@@ -26,6 +27,12 @@ impl Offline {
     pub fn open(config: &config::Config) -> Result<Self, store::Error> {
         let consensus = config.consensus().unwrap_or(Consensus::Crdt);
         Ok(Self { db: data::open(config)?, consensus })
+    }
+
+    /// The same, after a check of all pages that hold pins. No peer may be running.
+    pub fn open_checked(config: &config::Config) -> Result<Self, store::Error> {
+        data::check(config, Scope::Pins)?;
+        Self::open(config)
     }
 
     /// The pinset.
@@ -89,6 +96,7 @@ fn rebuild<R>(
     config: &config::Config,
     job: impl FnOnce(&Db, &Path) -> Result<R, consensus::Error>,
 ) -> Result<R, consensus::Error> {
+    data::check(config, Scope::Pins)?;
     let db = data::open(config)?;
     let rows = ipfs::keeper_rows(&db)?;
     db.rebuild(|old, next, scratch| {

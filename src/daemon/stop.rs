@@ -47,6 +47,9 @@ impl Running {
             node.stop().await;
         }
         drop((self.cluster, self.consensus, self.known_peers));
+        // a task may hold the database until the process ends; a runtime that is shut down leaves it to the next start
+        let db = self.db.clone();
+        let _ = tokio::task::spawn_blocking(move || db.checkpoint()).await;
         if leaves || was_removed {
             let (config, db) = (self.config, self.db);
             if let Err(cause) = tokio::task::spawn_blocking(move || agreement::wipe(&config, db)).await {

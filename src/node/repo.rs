@@ -149,7 +149,7 @@ enum Outcome {
 impl Repo {
     /// Opens or makes the repository in `folder`. A process opens a folder once.
     pub(super) fn open(folder: &Path, max_bytes: u64) -> Result<Self, Error> {
-        let db = Db::open(&folder.join("blocks"), MAP_SIZE_BYTES.max(max_bytes.saturating_mul(2)))
+        let db = Db::open_direct(&folder.join("blocks"), MAP_SIZE_BYTES.max(max_bytes.saturating_mul(2)))
             .map_err(|cause| cause.set_by("ipfs_connector.embedded.folder", "CLUSTER_EMBEDDED_FOLDER"))?;
         let number = |key: &'static [u8]| {
             read(&db, |view| {

@@ -1,28 +1,33 @@
-//! The tables in LMDB.
+//! The tables in LMDB: opening, rebuilding, closing. [`view`] reads them, [`transaction`] and [`commit`] write them.
 
+mod commit;
 mod numbers;
+mod overlay;
 mod place;
 mod space;
+mod transaction;
+mod view;
 
-use std::ops::{Bound, ControlFlow};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use heed::types::Bytes;
-use heed::{
-    CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, MdbError, PutFlags, RoTxn, RwTxn, WithoutTls,
-};
-use parking_lot::Mutex;
+use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, WithoutTls};
+use parking_lot::{Condvar, Mutex};
 use tracing::warn;
 
+use self::commit::Writer;
 use self::space::Readers;
-use super::kv::{is_long, physical, physical_prefix, unwrap_long, wrap_long};
-use super::{Error, Kv, KvRead, KvWrite, Outcome, Reads, Table, Visit, pending};
+use self::view::Published;
+use super::{Error, Table, kv, pending};
 
 /// Version of the layout of all tables, checked when a database is opened.
 pub const FORMAT: &str = "1";
+
+/// In its place while the write-ahead log has writes that LMDB lacks. Builds without a log print it when they refuse.
+const FORMAT_LOGGING: &str = "1 with a write-ahead log: start and stop the newer program once";
 
 /// Where [`FORMAT`] is kept, in [`Table::Meta`].
 const FORMAT_KEY: &[u8] = b"format";
@@ -43,7 +48,7 @@ const MAP_UNIT_BYTES: u64 = 64 * 1024;
 const NEXT: &str = "next";
 
 /// LMDB's name for the file of a database.
-const DATA_FILE: &str = "data.mdb";
+pub(super) const DATA_FILE: &str = "data.mdb";
 
 type Rows = Database<'static, Bytes, Bytes>;
 
@@ -51,47 +56,102 @@ type Rows = Database<'static, Bytes, Bytes>;
 #[derive(Clone)]
 pub struct Db {
     inner: Arc<Inner>,
+    checkpointer: Arc<Checkpointer>,
+}
+
+/// How transactions become durable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// During bursts in the write-ahead log.
+    Logged,
+    /// Each by a commit of LMDB.
+    Direct,
+    /// All at the end: [`Db::rebuild`] fills it, mostly in the order of the keys.
+    Filling,
+}
+
+/// The thread that ends bursts. Dropping this ends the last one and waits for the thread.
+struct Checkpointer {
+    inner: Arc<Inner>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Checkpointer {
+    fn start(inner: &Arc<Inner>) -> std::io::Result<Self> {
+        let (watched, thread) = (Arc::clone(inner), std::thread::Builder::new().name("checkpoints".into()));
+        let thread = (inner.mode == Mode::Logged).then(|| thread.spawn(move || watched.watch_bursts()));
+        Ok(Self { inner: Arc::clone(inner), thread: thread.transpose()? })
+    }
+}
+
+impl Drop for Checkpointer {
+    fn drop(&mut self) {
+        self.inner.stop_watching();
+        // after a panic there the next start reads the log
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
 }
 
 struct Inner {
+    /// Taken for the whole of a write transaction. Dropped before `env`, after which the folder may be opened again.
+    writer: Mutex<Writer>,
+    /// A burst has begun, or the database closes.
+    writer_changed: Condvar,
+    /// Taken by readers for a clone, by the writer for a swap.
+    published: Mutex<Published>,
     env: Env<WithoutTls>,
     tables: [Rows; Table::ALL.len()],
     folder: PathBuf,
     map_size_bytes: u64,
-    /// Whether this is being filled by [`Db::rebuild`], mostly in the order of the keys.
-    is_filling: bool,
+    mode: Mode,
     readers: Readers,
     /// Up to where the file has its place on disk. Taken for the moment of a reservation.
     reserved_bytes: Mutex<u64>,
-    /// Whether transactions note their number, see [`numbers`].
-    is_numbered: AtomicBool,
 }
 
 impl Db {
     /// Opens or makes the database in `folder`. `map_size_bytes` is address space, not disk: where the system
     /// grants less it is halved until it does. A process opens a folder once.
     pub fn open(folder: &Path, map_size_bytes: u64) -> Result<Self, Error> {
-        let db = Self::open_for(folder, map_size_bytes, false)?;
-        place::warn_of_network(folder);
-        Ok(db)
+        Self::open_for(folder, map_size_bytes, Mode::Logged)
     }
 
-    fn open_for(folder: &Path, map_size_bytes: u64, is_filling: bool) -> Result<Self, Error> {
+    /// As [`Db::open`], without a write-ahead log: for a writer that gathers large transactions itself.
+    pub fn open_direct(folder: &Path, map_size_bytes: u64) -> Result<Self, Error> {
+        Self::open_for(folder, map_size_bytes, Mode::Direct)
+    }
+
+    fn open_for(folder: &Path, map_size_bytes: u64, mode: Mode) -> Result<Self, Error> {
         let failed = |message: String| Error::Open { folder: folder.to_owned(), message };
         make_folder(folder).map_err(|e| failed(e.to_string()))?;
         space::place_locks(folder);
-        let opened = open_env(folder, map_size_bytes, is_filling);
+        let opened = open_env(folder, map_size_bytes, mode == Mode::Filling);
         let (env, map_size_bytes) = opened.map_err(|e| place::failed(folder, &e))?;
         let last = env.read_txn().map_err(|e| place::failed(folder, &e))?.id();
         let tables = open_tables(&env).map_err(|e| place::failed(folder, &e))?;
-        let folder = folder.to_owned();
-        let (readers, reserved_bytes) = (Readers::default(), Mutex::new(0));
-        let is_numbered = AtomicBool::new(false);
-        let inner =
-            Inner { env, tables, folder, map_size_bytes, is_filling, readers, reserved_bytes, is_numbered };
-        let db = Self { inner: Arc::new(inner) };
+        let inner = Arc::new(Inner {
+            writer: Mutex::new(Writer::new()),
+            writer_changed: Condvar::new(),
+            published: Mutex::default(),
+            env,
+            tables,
+            folder: folder.to_owned(),
+            map_size_bytes,
+            mode,
+            readers: Readers::default(),
+            reserved_bytes: Mutex::new(0),
+        });
+        let checkpointer = Arc::new(Checkpointer::start(&inner).map_err(|e| failed(e.to_string()))?);
+        let db = Self { inner, checkpointer };
         db.check_format()?;
+        db.inner.recover()?;
         db.check_number(last as u64)?;
+        db.checkpoint();
+        // where that has failed, the thread tries again
+        db.inner.writer_changed.notify_one();
+        if mode != Mode::Filling {
+            place::warn_of_network(folder);
+        }
         Ok(db)
     }
 
@@ -104,16 +164,15 @@ impl Db {
         job: impl FnOnce(&Self, &Self, &Path) -> Result<R, E>,
     ) -> Result<R, E> {
         let (folder, map_size_bytes) = (self.inner.folder.clone(), self.inner.map_size_bytes);
-        let in_use = || Error::Database("it is still in use".into());
-        let old = Self { inner: Arc::new(Arc::into_inner(self.inner).ok_or_else(in_use)?) };
+        let old = self.into_last()?;
         let failed = |e: std::io::Error| Error::Open { folder: folder.clone(), message: e.to_string() };
         let next = folder.join(NEXT);
         remove_folder(&next).map_err(failed)?;
-        let built = Self::open_for(&next, map_size_bytes, true).map_err(E::from).and_then(|db| {
+        let built = Self::open_for(&next, map_size_bytes, Mode::Filling).map_err(E::from).and_then(|db| {
             let answer = job(&old, &db, &next)?;
             pending::note_unpins(&db, &pending::unpins(&old)?)?;
             db.inner.env.force_sync().map_err(|e| db.inner.error(e))?;
-            drop(Arc::into_inner(db.inner).ok_or_else(in_use)?);
+            drop(db.into_last()?);
             Ok(answer)
         });
         drop(old);
@@ -123,6 +182,12 @@ impl Db {
         // what is left behind is removed by the next rebuild
         let _ = remove_folder(&next);
         built
+    }
+
+    /// This handle, if there is no other.
+    fn into_last(self) -> Result<Self, Error> {
+        let is_last = Arc::strong_count(&self.checkpointer) == 1;
+        if is_last { Ok(self) } else { Err(Error::Database("it is still in use".into())) }
     }
 
     /// Gives this handle up and waits until all others are dropped, so that the folder can be opened again or moved. False
@@ -153,8 +218,7 @@ impl Db {
 
     /// Rows of a table.
     pub fn len(&self, table: Table) -> Result<u64, Error> {
-        let transaction = self.inner.env.read_txn().map_err(|e| self.inner.error(e))?;
-        self.inner.rows(table).len(&transaction).map_err(|e| self.inner.error(e))
+        kv::read(self, |view| view.len(table))
     }
 
     /// Reads the format version, or writes it into a new database.
@@ -164,17 +228,12 @@ impl Db {
             folder: inner.folder.clone(),
             found: String::from_utf8_lossy(found).into_owned(),
         };
-        super::kv::write(self, |transaction| match transaction.get(Table::Meta, FORMAT_KEY)? {
-            Some(found) if found == FORMAT.as_bytes() => Ok(()),
+        kv::write(self, |transaction| match transaction.get(Table::Meta, FORMAT_KEY)? {
+            Some(found) if found == FORMAT.as_bytes() || found == FORMAT_LOGGING.as_bytes() => Ok(()),
             Some(found) => Err(refused(found)),
             None => {
                 for table in Table::ALL {
-                    let mut is_used = false;
-                    transaction.scan(table, b"", None, &mut |_, _| {
-                        is_used = true;
-                        ControlFlow::Break(())
-                    })?;
-                    if is_used {
+                    if transaction.len(table)? > 0 {
                         return Err(refused(b""));
                     }
                 }
@@ -302,235 +361,8 @@ impl Inner {
         }
     }
 
-    fn get<'t>(&self, transaction: &'t RoTxn, table: Table, key: &[u8]) -> Result<Option<&'t [u8]>, Error> {
-        let stored = physical(key);
-        let row = self.rows(table).get(transaction, &stored).map_err(|e| self.error(e))?;
-        match row {
-            Some(row) if is_long(&stored) => Ok(Some(unwrap_long(table, row)?.1)),
-            row => Ok(row),
-        }
-    }
-
-    fn scan(
-        &self,
-        transaction: &RoTxn,
-        table: Table,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), Error> {
-        let stored_prefix = physical_prefix(prefix);
-        let after = after.map(physical);
-        let from = match &after {
-            Some(after) if after.as_ref() >= stored_prefix => Bound::Excluded(after.as_ref()),
-            // LMDB has no empty keys, and will not look for one
-            _ if stored_prefix.is_empty() => Bound::Unbounded,
-            _ => Bound::Included(stored_prefix),
-        };
-        let range =
-            self.rows(table).range(transaction, &(from, Bound::Unbounded)).map_err(|e| self.error(e))?;
-        for row in range {
-            let (stored, row) = row.map_err(|e| self.error(e))?;
-            if !stored.starts_with(stored_prefix) {
-                break;
-            }
-            let (key, value) = if is_long(stored) { unwrap_long(table, row)? } else { (stored, row) };
-            if key.starts_with(prefix) && visit(key, value).is_break() {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    fn scan_back(
-        &self,
-        transaction: &RoTxn,
-        table: Table,
-        prefix: &[u8],
-        before: Option<&[u8]>,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), Error> {
-        let stored_prefix = physical_prefix(prefix);
-        let end = end_of(stored_prefix);
-        let before = before.map(physical);
-        let until = match (&before, &end) {
-            (Some(before), Some(end)) if before.as_ref() > end.as_slice() => Bound::Excluded(end.as_slice()),
-            (Some(before), _) => Bound::Excluded(before.as_ref()),
-            (None, Some(end)) => Bound::Excluded(end.as_slice()),
-            (None, None) => Bound::Unbounded,
-        };
-        let range = self.rows(table).rev_range(transaction, &(Bound::Unbounded, until));
-        for row in range.map_err(|e| self.error(e))? {
-            let (stored, row) = row.map_err(|e| self.error(e))?;
-            if !stored.starts_with(stored_prefix) {
-                break;
-            }
-            let (key, value) = if is_long(stored) { unwrap_long(table, row)? } else { (stored, row) };
-            if key.starts_with(prefix) && visit(key, value).is_break() {
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// The first key behind all that begin with a prefix; `None` where there is none.
-fn end_of(prefix: &[u8]) -> Option<Vec<u8>> {
-    let length = prefix.iter().rposition(|byte| *byte < u8::MAX)? + 1;
-    let mut end = prefix[..length].to_vec();
-    end[length - 1] += 1;
-    Some(end)
-}
-
-struct Snapshot<'a> {
-    inner: &'a Inner,
-    transaction: RoTxn<'a, WithoutTls>,
-    /// Goes last.
-    _reading: Reading<'a>,
-}
-
-/// The entry of a snapshot among those that are read.
-struct Reading<'a> {
-    readers: &'a Readers,
-    id: usize,
-}
-
-impl Drop for Reading<'_> {
-    fn drop(&mut self) {
-        self.readers.leave(self.id);
-    }
-}
-
-struct Transaction<'a> {
-    inner: &'a Inner,
-    transaction: RwTxn<'a>,
-    /// Whether it has written anything.
-    is_changed: bool,
-}
-
-/// A transaction of LMDB, whatever else it can do.
-trait View {
-    fn parts(&self) -> (&Inner, &RoTxn<'_>);
-}
-
-impl View for Snapshot<'_> {
-    fn parts(&self) -> (&Inner, &RoTxn<'_>) {
-        (self.inner, &self.transaction)
-    }
-}
-
-impl View for Transaction<'_> {
-    fn parts(&self) -> (&Inner, &RoTxn<'_>) {
-        (self.inner, &self.transaction)
-    }
-}
-
-impl<T: View> KvRead for T {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<&[u8]>, Error> {
-        let (inner, transaction) = self.parts();
-        inner.get(transaction, table, key)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), Error> {
-        let (inner, transaction) = self.parts();
-        inner.scan(transaction, table, prefix, after, visit)
-    }
-
-    fn scan_back(
-        &self,
-        table: Table,
-        prefix: &[u8],
-        before: Option<&[u8]>,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), Error> {
-        let (inner, transaction) = self.parts();
-        inner.scan_back(transaction, table, prefix, before, visit)
-    }
-
-    fn len(&self, table: Table) -> Result<u64, Error> {
-        let (inner, transaction) = self.parts();
-        inner.rows(table).len(transaction).map_err(|e| inner.error(e))
-    }
-}
-
-impl KvWrite for Transaction<'_> {
-    fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), Error> {
-        self.is_changed = true;
-        let stored = physical(key);
-        let rows = self.inner.rows(table);
-        if is_long(&stored) {
-            return rows
-                .put(&mut self.transaction, &stored, &wrap_long(key, value))
-                .map_err(|e| self.inner.error(e));
-        }
-        // keys that come in order fill their pages; one that does not is put in its place
-        if self.inner.is_filling && table == Table::Values {
-            match rows.put_with_flags(&mut self.transaction, PutFlags::APPEND, &stored, value) {
-                Err(heed::Error::Mdb(MdbError::KeyExist)) => {}
-                put => return put.map_err(|e| self.inner.error(e)),
-            }
-        }
-        rows.put(&mut self.transaction, &stored, value).map_err(|e| self.inner.error(e))
-    }
-
-    fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, Error> {
-        let rows = self.inner.rows(table);
-        let was_there =
-            rows.delete(&mut self.transaction, &physical(key)).map_err(|e| self.inner.error(e))?;
-        self.is_changed |= was_there;
-        Ok(was_there)
-    }
-
-    fn clear(&mut self, table: Table) -> Result<(), Error> {
-        self.is_changed = true;
-        self.inner.rows(table).clear(&mut self.transaction).map_err(|e| self.inner.error(e))
-    }
-
-    fn as_read(&self) -> &dyn KvRead {
-        self
-    }
-
-    fn number(&self) -> u64 {
-        self.transaction.id() as u64
-    }
-}
-
-impl Reads for Db {
-    fn with_snapshot(&self, job: &mut dyn FnMut(&dyn KvRead)) -> Result<(), Error> {
-        let inner = &*self.inner;
-        let (transaction, id) = inner.readers.enter(|| {
-            let transaction = inner.env.read_txn().map_err(|e| inner.error(e))?;
-            let id = transaction.id();
-            Ok((transaction, id))
-        })?;
-        job(&Snapshot { inner, transaction, _reading: Reading { readers: &inner.readers, id } });
-        Ok(())
-    }
-}
-
-impl Kv for Db {
-    fn with_transaction(&self, job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome) -> Result<(), Error> {
-        let inner = &*self.inner;
-        let transaction = inner.env.write_txn().map_err(|e| inner.error(e))?;
-        let mut transaction = Transaction { inner, transaction, is_changed: false };
-        match job(&mut transaction) {
-            Outcome::Commit => {
-                transaction.note_number()?;
-                transaction.transaction.commit().map_err(|e| inner.error(e))?;
-                inner.reserve();
-                Ok(())
-            }
-            Outcome::Abort => {
-                transaction.transaction.abort();
-                Ok(())
-            }
-        }
+    fn is_filling(&self) -> bool {
+        self.mode == Mode::Filling
     }
 }
 

@@ -1,17 +1,8 @@
 //! Tables of keys and values, and what any implementation of them must do.
 
-use std::borrow::Cow;
 use std::ops::ControlFlow;
 
-use sha2::{Digest, Sha256};
-
 use super::Error;
-
-/// Longest key LMDB takes.
-const MAX_KEY_BYTES: usize = 511;
-
-/// What is left of a long key before its hash, so that scans by prefix still find it.
-const LONG_KEY_PREFIX_BYTES: usize = MAX_KEY_BYTES - 32;
 
 /// A named table. Each room knows the layout of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -57,7 +48,7 @@ pub enum Table {
 }
 
 impl Table {
-    /// All tables, in the order of their discriminants.
+    /// All tables, in the order of their discriminants. The write-ahead log names them by those: new ones go last.
     pub const ALL: [Self; 19] = [
         Self::Meta,
         Self::Blocks,
@@ -133,15 +124,8 @@ pub trait KvRead {
         visit: &mut Visit<'_>,
     ) -> Result<(), Error>;
 
-    /// Rows of a table; where nothing counts them, they are.
-    fn len(&self, table: Table) -> Result<u64, Error> {
-        let mut n = 0;
-        self.scan(table, b"", None, &mut |_, _| {
-            n += 1;
-            ControlFlow::Continue(())
-        })?;
-        Ok(n)
-    }
+    /// Rows of a table. On disk this takes the same time however many there are.
+    fn len(&self, table: Table) -> Result<u64, Error>;
 
     /// Whether a key is there.
     fn has(&self, table: Table, key: &[u8]) -> Result<bool, Error> {
@@ -212,43 +196,4 @@ pub fn write<R, E: From<Error>>(
 
 fn not_run() -> Error {
     Error::Database("the transaction was not run".into())
-}
-
-/// The key as it is stored. LMDB takes up to 511 bytes: a longer key is cut and gets a hash of the whole as its
-/// end, so stored keys of exactly 511 bytes are those, and their rows begin with the whole key ([`wrap_long`]).
-pub fn physical(key: &[u8]) -> Cow<'_, [u8]> {
-    if key.len() < MAX_KEY_BYTES {
-        return Cow::Borrowed(key);
-    }
-    let mut short = key[..LONG_KEY_PREFIX_BYTES].to_vec();
-    short.extend_from_slice(&Sha256::digest(key));
-    Cow::Owned(short)
-}
-
-/// Whether a stored key stands for a long one.
-pub(super) fn is_long(stored: &[u8]) -> bool {
-    stored.len() == MAX_KEY_BYTES
-}
-
-/// The part of a prefix that stored keys are sure to begin with.
-pub(super) fn physical_prefix(prefix: &[u8]) -> &[u8] {
-    &prefix[..prefix.len().min(LONG_KEY_PREFIX_BYTES)]
-}
-
-/// The row of a long key: its length, itself, the value.
-pub(super) fn wrap_long(key: &[u8], value: &[u8]) -> Vec<u8> {
-    let mut row = Vec::with_capacity(4 + key.len() + value.len());
-    row.extend_from_slice(&u32::try_from(key.len()).unwrap_or(u32::MAX).to_be_bytes());
-    row.extend_from_slice(key);
-    row.extend_from_slice(value);
-    row
-}
-
-/// Key and value of a row written by [`wrap_long`].
-pub(super) fn unwrap_long(table: Table, row: &[u8]) -> Result<(&[u8], &[u8]), Error> {
-    let damaged =
-        || Error::Damaged { table: table.name(), message: "the row of a long key is cut short".into() };
-    let (length, rest) = row.split_first_chunk::<4>().ok_or_else(damaged)?;
-    let length = usize::try_from(u32::from_be_bytes(*length)).map_err(|_| damaged())?;
-    rest.split_at_checked(length).ok_or_else(damaged)
 }

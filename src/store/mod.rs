@@ -2,14 +2,15 @@
 //!
 //! One LMDB environment per peer, opened as a [`Db`], holds all tables ([`Table`]). Rooms above see it through
 //! three small traits: [`Reads`] gives a snapshot ([`KvRead`]), [`Kv`] adds one atomic, durable write
-//! transaction ([`KvWrite`]). [`Mem`] is the same in memory, for tests and simulations.
+//! transaction ([`KvWrite`]). [`Mem`] is the same in memory, for tests and simulations. While small transactions come in
+//! quick succession they are synced to a write-ahead log ([`wal`]), and reach LMDB together.
 //!
 //! Invariants:
 //! - A write transaction is durable when [`Kv::write`] returns, or has left no trace.
 //! - All calls block; an actor that writes has its own thread, point reads take a few microseconds.
 //! - No snapshot outlives its closure: a reader that stays open would keep every freed page from being reused,
 //!   so long scans go page by page.
-//! - No key is refused for its length ([`kv::physical`]).
+//! - No key is refused for its length ([`rows`]).
 
 pub mod backups;
 pub mod blocks;
@@ -20,15 +21,22 @@ pub mod kv;
 mod mem;
 pub mod members;
 pub mod orders;
+pub mod pages;
 pub mod pending;
+mod rows;
 #[cfg(test)]
 pub(crate) mod suite;
+pub mod wal;
 
 use std::path::PathBuf;
 
 pub use self::disk::{Db, FORMAT};
 pub use self::kv::{Kv, KvRead, KvWrite, Outcome, Reads, Table, Visit};
 pub use self::mem::Mem;
+
+/// What to do about a damaged file.
+const AFTER_DAMAGE: &str =
+    "move its folder away, then get the pins from another peer (--bootstrap) or from a backup (state import)";
 
 /// Why the store failed.
 #[derive(Debug, thiserror::Error)]
@@ -73,6 +81,24 @@ pub enum Error {
     Original {
         /// The folder.
         folder: PathBuf,
+    },
+    /// The write-ahead log of a peer that was killed cannot be read.
+    #[error("reading the write-ahead log {}: {message}; {AFTER_DAMAGE}", path.display())]
+    Log {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        message: String,
+    },
+    /// A page of LMDB's file is not what LMDB has written.
+    #[error("{} is damaged at page {page} ({table}): {AFTER_DAMAGE}", path.display())]
+    Page {
+        /// The file.
+        path: PathBuf,
+        /// What the page belongs to.
+        table: String,
+        /// Its number.
+        page: u64,
     },
     /// The map is used up: a configured limit.
     #[error(

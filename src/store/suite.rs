@@ -159,6 +159,7 @@ fn clearing_empties_one_table(kv: &dyn Kv) {
     .unwrap();
     write(kv, |t| t.clear(Table::Journal)).unwrap();
     assert_eq!(get(kv, Table::Journal, b"a"), None);
+    assert_eq!([Table::Journal, Table::Heads].map(|table| read(kv, |view| view.len(table)).unwrap()), [0, 1]);
     assert_eq!(get(kv, Table::Heads, b"a").as_deref(), Some(&b""[..]));
 }
 

@@ -143,35 +143,33 @@ async fn a_peer_with_another_secret_does_not_join() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_database_is_reported_in_one_line() {
-    let daemon = FakeKubo::start().await.unwrap();
-    let mut peer = Peer::init_raft(&daemon, SECRET, |_| {});
-    peer.start().await;
-    for n in 0..200 {
-        assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
+    let mut three = three().await;
+    let hit = (three.settled().await + 1) % 3;
+    let other = three.peers[(hit + 1) % 3].addr();
+    let peer = &mut three.peers[hit];
+    for n in 0..100 {
+        assert_eq!(peer.rest("POST", &format!("/pins/{}?name=marked", cid(n))).await.status, 200);
     }
     assert!(peer.stop().await.success());
     let path = peer.path("raft/data.mdb");
-    let whole = std::fs::read(&path).unwrap();
-    // pages of the tables, one after the other; the first two describe the file
-    for page in (2..whole.len() / 4096).step_by(7) {
-        let mut damaged = whole.clone();
-        damaged[page * 4096..(page + 1) * 4096].fill(0xa5);
-        std::fs::write(&path, &damaged).unwrap();
-        let _ = std::fs::remove_file(peer.path("log"));
-        peer.spawn(&[]);
-        let pid = peer.pid();
-        let client = peer.client("rest");
-        let ended = async || {
-            client.get("http://peer/id").send().await.is_ok()
-                || !std::path::Path::new(&format!("/proc/{pid}/stat")).exists()
-                || std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap().contains(") Z ")
-        };
-        eventually("it runs or has ended", ended).await.unwrap();
-        peer.kill();
-        let log = peer.log();
-        assert!(!log.contains("panicked"), "page {page}: {log}");
-        println!("page {page}: {:?}", errors(&peer));
-    }
+    let mut file = std::fs::read(&path).unwrap();
+    let pages = file.chunks_mut(4096).filter(|page| memchr::memmem::find(page, b"marked").is_some());
+    pages.for_each(|page| page.fill(0));
+    std::fs::write(&path, &file).unwrap();
+
+    peer.spawn(&[]);
+    assert_eq!(peer.ended().await.code(), Some(1), "{}", peer.log());
+    let lines = peer.logged("raft/data.mdb is damaged at page");
+    assert!(lines.len() == 1 && lines[0].contains("(raft log)"), "{}", peer.log());
+    let backup = peer.path("pins.json");
+    std::fs::write(&backup, "an earlier export").unwrap();
+    let export = peer.service(&["state", "export", "-f", backup.to_str().unwrap()]);
+    assert!(String::from_utf8_lossy(&export.stderr).contains("(values)") && !export.status.success());
+    assert_eq!(std::fs::read_to_string(backup).unwrap(), "an earlier export");
+
+    peer.start_with(&["--bootstrap", &other]).await;
+    eventually("it has all pins again", async || listed(peer).await.len() == 100).await.unwrap();
+    assert!(std::fs::read(peer.path("raft.old.0/data.mdb")).unwrap() == file, "the damaged state is kept");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,8 +23,9 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
         let (config, _) = load(context).await?;
         check_datastore(&config, doing)?;
         refuse_foreign_pins(&config)?;
-        let out = output(run.flags.string("file"))?;
-        let n_pins = open(&config)?.export(out).map_err(failed(doing))?;
+        // first, so that a database that cannot be read does not empty an earlier export
+        let peer = open(&config)?;
+        let n_pins = peer.export(output(run.flags.string("file"))?).map_err(failed(doing))?;
         tracing::info!(target: "service", n_pins, "state successfully exported");
         Ok(())
     };
@@ -168,7 +169,7 @@ fn refuse_foreign_pins(config: &Config) -> Result<(), Failure> {
 }
 
 fn open(config: &Config) -> Result<Offline, Failure> {
-    Offline::open(config).map_err(failed("opening datastore"))
+    Offline::open_checked(config).map_err(failed("opening datastore"))
 }
 
 fn open_import(path: &Path) -> Result<File, Failure> {

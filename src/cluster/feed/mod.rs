@@ -29,7 +29,7 @@ use tracing::{error, warn};
 
 use self::ring::{Found, Ring};
 use super::Cluster;
-use crate::store::events::{self, Chunk, Extent};
+use crate::store::events::{self, Extent};
 use crate::store::{Error, Kv, kv};
 use crate::task::Tasks;
 
@@ -230,23 +230,28 @@ impl Inner {
     /// Writes what there is; false where the store refused it.
     async fn write(self: Arc<Self>) -> bool {
         let written = tokio::task::spawn_blocking(move || {
-            loop {
-                let Some(chunk) = self.ring().unsaved() else { return true };
-                if let Err(cause) = self.append(&chunk) {
-                    error!(target: "cluster", "writing the log of events: {cause}");
-                    return false;
-                }
-                self.ring().set_saved(chunk.last);
-            }
+            let appended = self.append();
+            appended
+                .inspect_err(|cause| error!(target: "cluster", "writing the log of events: {cause}"))
+                .is_ok()
         });
         // a runtime that is shut down writes no more
         written.await.unwrap_or(false)
     }
 
-    fn append(&self, chunk: &Chunk) -> Result<(), Error> {
-        let mut n_bytes = self.n_disk_bytes.lock();
-        let (before, max_bytes) = (*n_bytes, self.limits.disk);
-        *n_bytes = kv::write(&*self.kv, |t| events::append(t, chunk, before, max_bytes))?;
+    /// Writes the events that readers can see, in one transaction. Blocks.
+    fn append(&self) -> Result<(), Error> {
+        let mut n_disk_bytes = self.n_disk_bytes.lock();
+        let (mut n_bytes, mut last, until) = (*n_disk_bytes, 0, self.ring().sealed());
+        kv::write(&*self.kv, |t| {
+            while last < until {
+                let Some(chunk) = self.ring().unsaved(last) else { break };
+                (n_bytes, last) = (events::append(t, &chunk, n_bytes, self.limits.disk)?, chunk.last);
+            }
+            Ok::<_, Error>(())
+        })?;
+        *n_disk_bytes = n_bytes;
+        self.ring().set_saved(last);
         Ok(())
     }
 }

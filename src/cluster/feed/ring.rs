@@ -121,9 +121,9 @@ impl Ring {
         }
     }
 
-    /// Some events that are to be written to disk.
-    pub(super) fn unsaved(&self) -> Option<Chunk> {
-        let mut parts = self.parts.iter().skip_while(|part| part.last <= self.saved);
+    /// Some events after an id that are to be written to disk.
+    pub(super) fn unsaved(&self, after: u64) -> Option<Chunk> {
+        let mut parts = self.parts.iter().skip_while(|part| part.last <= self.saved.max(after));
         let first = parts.next()?;
         let mut chunk = Chunk { after: first.after, last: first.last, lines: first.batch.lines().to_vec() };
         for part in parts {
@@ -138,7 +138,7 @@ impl Ring {
 
     /// Events up to this one are on disk.
     pub(super) fn set_saved(&mut self, last: u64) {
-        self.saved = last;
+        self.saved = self.saved.max(last);
         self.trim();
     }
 }
@@ -183,16 +183,16 @@ mod tests {
         let mut ring = ring(70, 100);
         add(&mut ring, 1, 100);
         add(&mut ring, 2, 100);
-        let chunk = ring.unsaved().unwrap();
+        let chunk = ring.unsaved(0).unwrap();
         assert_eq!((chunk.after, chunk.last), (70, 102));
         assert_eq!(EventBatch::from_lines(chunk.lines.into()).unwrap().events().len(), 3);
         ring.set_saved(102);
-        assert!(ring.unsaved().is_none());
+        assert!(ring.unsaved(0).is_none());
         add(&mut ring, 40, 100);
         assert!(matches!(ring.find(70), Found::NotHere));
         // the last one stays, however large
         assert!(matches!(ring.find(102), Found::Part(_)));
-        assert_eq!(ring.unsaved().unwrap().after, 102);
+        assert_eq!(ring.unsaved(0).unwrap().after, 102);
         // what no disk takes is kept for longer, and not for ever
         add(&mut ring, 40, 100);
         assert!(matches!(ring.find(102), Found::Part(_)));

@@ -49,6 +49,10 @@ impl KvRead for SetView<'_> {
     ) -> Result<(), Error> {
         values(table, visit, &mut |visit| self.0.scan_back(table, prefix, before, visit))
     }
+
+    fn len(&self, table: Table) -> Result<u64, Error> {
+        if table == Table::Values || is_index(table) { self.0.len(table) } else { Ok(0) }
+    }
 }
 
 const fn is_index(table: Table) -> bool {

@@ -11,6 +11,7 @@ use super::super::import::{self, MAX_WRITE_BYTES, message};
 use super::super::{Error, Overrides};
 use super::rows;
 use crate::state::Sorted;
+use crate::store::pages::{self, Scope};
 use crate::store::{self, Db, KvWrite, Table, backups, former, kv, pending};
 use crate::wire::raft::{LogId, Member, Membership, StoredMembership};
 
@@ -40,9 +41,23 @@ impl Folder {
         opened.map_err(|cause| cause.set_by("consensus.raft.data_folder", "CLUSTER_RAFT_DATAFOLDER"))
     }
 
-    /// The members that the state names; none where there is no state.
-    fn members(&self) -> Result<Option<StoredMembership>, Error> {
+    /// Whether it holds a state that this program does not read: an original's, or a damaged one.
+    fn is_unreadable(&self) -> bool {
+        backups::is_original(&self.path) || self.damage().is_some()
+    }
+
+    fn damage(&self) -> Option<store::Error> {
         if !self.path.exists() || backups::is_original(&self.path) {
+            return None;
+        }
+        let opened =
+            pages::check(&self.path, Scope::Start).and_then(|()| Self::open(&self.path, self.map_size_bytes));
+        opened.err().filter(|cause| matches!(cause, store::Error::Page { .. } | store::Error::Log { .. }))
+    }
+
+    /// The members that the state names; none where there is no state that can be read.
+    fn members(&self) -> Result<Option<StoredMembership>, Error> {
+        if !self.path.exists() || self.is_unreadable() {
             return Ok(None);
         }
         let db = Self::open(&self.path, self.map_size_bytes)?;
@@ -52,7 +67,7 @@ impl Folder {
 
     /// Takes over what the daemon is still to unpin, and which pins it had.
     fn carry(&self, next: &Db) -> Result<(), Error> {
-        if !self.path.exists() || backups::is_original(&self.path) {
+        if !self.path.exists() || self.is_unreadable() {
             return Ok(());
         }
         let old = Self::open(&self.path, self.map_size_bytes)?;
@@ -88,7 +103,9 @@ pub fn fellows(folder: &Folder, peer: PeerId) -> Vec<PeerId> {
 /// Removes a member's state: as its newest backup, where there is anything worth it.
 pub fn clean(folder: &Folder) -> Result<(), Error> {
     let path = &folder.path;
-    if folder.members()?.is_some() || backups::is_original(path) {
+    let damage = folder.damage().inspect(|cause| tracing::warn!(target: "raft", "{cause}"));
+    // one that cannot be read is kept too
+    if damage.is_some() || folder.members()?.is_some() || folder.is_unreadable() {
         tracing::info!(target: "raft", "cleaning and backing up Raft data folder ({})", path.display());
         backups::set_aside(path, folder.n_backups).map_err(folder.failed())?;
     } else if path.exists() {

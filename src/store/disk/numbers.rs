@@ -4,12 +4,11 @@
 //! alone, so the number of the last transaction, which each of ours notes there, falls behind that of the database. A
 //! database that is opened in this state has its index removed, and it is built again.
 
-use std::sync::atomic::Ordering;
-
 use tracing::info;
 
-use super::{Db, Transaction};
-use crate::store::{Error, KvWrite as _, Table, kv};
+use super::Db;
+use super::transaction::Transaction;
+use crate::store::{Error, KvRead as _, KvWrite as _, Table};
 
 /// The row of [`Table::IndexState`] with the number.
 const NUMBER: &[u8] = b"number";
@@ -17,37 +16,29 @@ const NUMBER: &[u8] = b"number";
 impl Db {
     /// Removes the index if transaction `last`, the last one before the database was opened, did not note its number.
     pub(super) fn check_number(&self, last: u64) -> Result<(), Error> {
-        let is_indexed = kv::write(self, |t| {
-            let Some(noted) = t.get(Table::IndexState, NUMBER)? else { return Ok(false) };
-            if noted == last.to_be_bytes() {
-                // opening may have made tables
-                let number = t.number();
-                t.put(Table::IndexState, NUMBER, &number.to_be_bytes())?;
-                return Ok(true);
-            }
+        let mut writer = self.inner.writer.lock();
+        let mut t = self.inner.begin(&writer)?;
+        let Some(noted) = t.get(Table::IndexState, NUMBER)? else { return Ok(()) };
+        if noted == (t.lmdb.id() as u64 - 1).to_be_bytes() {
+            return Ok(());
+        }
+        // where it is `last`, opening has made tables, and the commit notes that
+        if noted != last.to_be_bytes() {
             info!(target: "dsstate", "another build has written pins since the index of the pinset was: it is built again");
             t.clear(Table::Index)?;
             t.clear(Table::IndexState)?;
-            Ok::<_, Error>(false)
-        })?;
-        self.inner.is_numbered.store(is_indexed, Ordering::Relaxed);
-        Ok(())
+        }
+        self.inner.checkpoint(&mut writer, t, false)
     }
 }
 
 impl Transaction<'_> {
-    /// Notes the number of a transaction that has written, where there is an index.
+    /// Notes LMDB's number of a transaction that it is about to commit, where there is an index.
     pub(super) fn note_number(&mut self) -> Result<(), Error> {
-        let is_numbered = &self.inner.is_numbered;
-        if !self.is_changed || !is_numbered.load(Ordering::Relaxed) && !self.begins_index()? {
+        if self.len(Table::IndexState)? == 0 {
             return Ok(());
         }
-        is_numbered.store(true, Ordering::Relaxed);
-        let number = self.number();
+        let number = self.lmdb.id() as u64;
         self.put(Table::IndexState, NUMBER, &number.to_be_bytes())
-    }
-
-    fn begins_index(&self) -> Result<bool, Error> {
-        Ok(self.inner.rows(Table::IndexState).len(&self.transaction).map_err(|e| self.inner.error(e))? > 0)
     }
 }

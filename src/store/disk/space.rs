@@ -16,12 +16,14 @@ use std::path::Path;
 use std::ptr;
 use std::time::{Duration, Instant};
 
+use heed::{RoTxn, WithoutTls};
 use lmdb_master_sys as ffi;
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
 use super::{Db, Error, Inner, Table};
+use crate::store::KvWrite as _;
 
 /// Free pages that keep their place on disk, in bytes, for removals on a full one.
 const KEPT_BYTES: u64 = 8 << 20;
@@ -43,17 +45,32 @@ pub(super) struct Readers {
     by_snapshot: Mutex<BTreeMap<usize, usize>>,
 }
 
+/// The entry of a snapshot among those that are read.
+pub(super) struct Reading<'a> {
+    readers: &'a Readers,
+    id: usize,
+}
+
+impl Drop for Reading<'_> {
+    fn drop(&mut self) {
+        self.readers.leave(self.id);
+    }
+}
+
 impl Readers {
-    /// Begins a snapshot; `begin` gives it with its number.
-    pub(super) fn enter<T, E>(&self, begin: impl FnOnce() -> Result<(T, usize), E>) -> Result<(T, usize), E> {
+    /// Begins a snapshot, which counts as being read until the first of the two is dropped.
+    pub(super) fn enter<'e>(
+        &self,
+        begin: impl FnOnce() -> heed::Result<RoTxn<'e, WithoutTls>>,
+    ) -> heed::Result<(Reading<'_>, RoTxn<'e, WithoutTls>)> {
         let mut readers = self.by_snapshot.lock();
-        let (snapshot, id) = begin()?;
-        *readers.entry(id).or_insert(0) += 1;
-        Ok((snapshot, id))
+        let snapshot = begin()?;
+        *readers.entry(snapshot.id()).or_insert(0) += 1;
+        Ok((Reading { readers: self, id: snapshot.id() }, snapshot))
     }
 
     /// A snapshot has ended.
-    pub(super) fn leave(&self, id: usize) {
+    fn leave(&self, id: usize) {
         let mut readers = self.by_snapshot.lock();
         if let Some(n) = readers.get_mut(&id) {
             *n -= 1;
@@ -95,9 +112,11 @@ impl Db {
     pub fn give_back(&self) -> Result<u64, Error> {
         let inner = &*self.inner;
         // what the last transaction freed may be given back after the next one
-        super::super::kv::write(self, |transaction| {
-            transaction.put(Table::Meta, super::FORMAT_KEY, super::FORMAT.as_bytes())
-        })?;
+        let mut writer = inner.writer.lock();
+        let mut transaction = inner.begin(&writer)?;
+        transaction.put(Table::Meta, super::FORMAT_KEY, super::FORMAT.as_bytes())?;
+        inner.checkpoint(&mut writer, transaction, false)?;
+        drop(writer);
         let file = inner.file()?;
         let page_bytes = inner.env.unnamed_database_stat().page_size.into();
         let mut holes = Holes { file: &file, page_bytes, kept: KEPT_BYTES / page_bytes, n_bytes: 0 };
@@ -127,16 +146,21 @@ impl Inner {
     /// Takes room behind the end of the file, so that on a full disk there is some for what frees more. Where there is
     /// none, it is taken after another transaction.
     pub(super) fn reserve(&self) {
-        let page_bytes = u64::from(self.env.unnamed_database_stat().page_size);
-        let n_bytes = (self.env.info().last_page_number as u64 + 1) * page_bytes;
+        let n_bytes = self.used_bytes();
         let mut reserved = self.reserved_bytes.lock();
-        if !self.is_filling
+        if !self.is_filling()
             && *reserved < n_bytes + KEPT_BYTES / 2
             && let Ok(file) = self.file()
             && fallocate(&file, FallocateFlags::KEEP_SIZE, n_bytes, KEPT_BYTES).is_ok()
         {
             *reserved = n_bytes + KEPT_BYTES;
         }
+    }
+
+    /// Bytes of the map up to the last page that was ever used.
+    pub(super) fn used_bytes(&self) -> u64 {
+        let page_bytes = u64::from(self.env.unnamed_database_stat().page_size);
+        (self.env.info().last_page_number as u64 + 1) * page_bytes
     }
 
     fn file(&self) -> Result<File, Error> {

@@ -1,5 +1,9 @@
 //! The tables in LMDB: durability, rebuilding, limits, and what older builds leave.
 
+mod bursts;
+
+use std::ops::ControlFlow;
+
 use super::*;
 use crate::store::kv::{read, write};
 use crate::store::suite;

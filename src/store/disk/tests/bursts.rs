@@ -1,0 +1,235 @@
+//! The write-ahead log under the tables: what readers see, and what a kill leaves.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cluster_compat::testing::chance::{Chance, histories};
+use cluster_compat::testing::wait::eventually;
+use tempfile::TempDir;
+
+use super::*;
+use crate::store::{KvRead, KvWrite, Mem, wal};
+
+const TABLES: [Table; 2] = [Table::Values, Table::Heads];
+
+fn open(folder: &TempDir) -> Result<Db, Error> {
+    Db::open(folder.path(), 1 << 30)
+}
+
+fn format(db: &Db) -> String {
+    let found = read(db, |view| Ok::<_, Error>(view.get(Table::Meta, FORMAT_KEY)?.unwrap().to_vec()));
+    String::from_utf8(found.unwrap()).unwrap()
+}
+
+/// A new database in a burst that does not end by itself.
+fn in_burst() -> (Db, TempDir) {
+    let folder = tempfile::tempdir().unwrap();
+    let db = open(&folder).unwrap();
+    begin_burst(&db);
+    (db, folder)
+}
+
+fn begin_burst(db: &Db) {
+    db.inner.writer.lock().hold_burst();
+    write(db, |t| t.put(Table::Former, b"first", b"")).unwrap();
+    assert_eq!(format(db), FORMAT_LOGGING);
+}
+
+/// The files as a kill would leave them now.
+fn killed(db: &Db) -> TempDir {
+    let (copy, _writer) = (tempfile::tempdir().unwrap(), db.inner.writer.lock());
+    for name in [DATA_FILE, wal::FILE] {
+        std::fs::copy(db.folder().join(name), copy.path().join(name)).unwrap();
+    }
+    copy
+}
+
+fn put_three(db: &Db) {
+    for key in [b"a", b"b", b"c"] {
+        write(db, |t| t.put(Table::Values, key, b"1")).unwrap();
+    }
+}
+
+#[test]
+fn passes_the_suite_during_a_burst() {
+    suite::run(|| {
+        let (db, folder) = in_burst();
+        (Box::new(db), Box::new(folder))
+    });
+}
+
+fn any_key(chance: &mut Chance) -> Vec<u8> {
+    let mut key = vec![b'a'; if chance.one_in(20) { 510 } else { 0 }];
+    key.extend((0..=chance.below(3)).map(|_| [0, b'a', b'b', 0xff][chance.below(4)]));
+    key
+}
+
+/// Answers to random questions and all rows, in short.
+fn answers(view: &dyn KvRead, mut chance: Chance) -> Result<Vec<(Vec<u8>, u64)>, Error> {
+    let mut found = Vec::new();
+    let short = |row: &[u8]| row.len() as u64 * 256 + u64::from(row.first().copied().unwrap_or(0));
+    for table in TABLES {
+        let (key, from) = (any_key(&mut chance), any_key(&mut chance));
+        found.push((Vec::new(), view.len(table)?));
+        found.extend(view.get(table, &key)?.map(|row| (key.clone(), short(row))));
+        let mut visit = |key: &[u8], row: &[u8]| {
+            found.push((key.to_vec(), short(row)));
+            ControlFlow::Continue(())
+        };
+        view.scan(table, b"", None, &mut visit)?;
+        view.scan(table, &key[..chance.below(2)], Some(&from), &mut visit)?;
+        view.scan_back(table, &key[..chance.below(2)], Some(&from), &mut visit)?;
+        view.scan_back(table, &key, None, &mut visit)?;
+    }
+    Ok(found)
+}
+
+/// Random changes, of which some fill the log and some do not fit into it; returns what the removals returned.
+fn change(t: &mut dyn KvWrite, mut chance: Chance) -> Result<Vec<bool>, Error> {
+    let mut removed = Vec::new();
+    for _ in 0..chance.below(6) {
+        let (table, key) = (TABLES[chance.below(2)], any_key(&mut chance));
+        let n_bytes = if chance.one_in(6) { chance.below(200_000) } else { chance.below(4) };
+        match chance.below(300) {
+            0 => t.clear(table)?,
+            1..120 => removed.push(t.delete(table, &key)?),
+            n => t.put(table, &key, &vec![n as u8; n_bytes])?,
+        }
+    }
+    if chance.one_in(8) { Err(Error::Database("aborted".into())) } else { Ok(removed) }
+}
+
+#[test]
+fn log_and_lmdb_together_are_the_tables_in_memory_whenever_the_peer_is_killed() {
+    histories("STORE", 12, |seed| {
+        let ((mut db, mut _folder), model) = (in_burst(), Mem::new());
+        let (mut chance, mut last_number) = (Chance::new(seed), 0);
+        for step in 0..300 {
+            let same = Chance::new(chance.below(usize::MAX) as u64);
+            let mut number = 0;
+            let mut job = |t: &mut dyn KvWrite| {
+                number = t.number();
+                t.put(Table::Former, b"first", b"")?;
+                Ok::<_, Error>((change(t, same.clone())?, answers(t.as_read(), same.clone())?))
+            };
+            let expected = write(&model, &mut job).ok();
+            assert_eq!(write(&db, &mut job).ok(), expected, "STORE_SEED={seed}, step {step}");
+            assert!(number > last_number, "STORE_SEED={seed}, step {step}");
+            last_number = if expected.is_some() { number } else { last_number };
+            if chance.one_in(80) {
+                let folder = killed(&db);
+                db = open(&folder).unwrap();
+                assert_eq!(format(&db), FORMAT);
+                begin_burst(&db);
+                _folder = folder;
+            }
+            let ask = |view: &dyn KvRead| answers(view, same.clone());
+            assert_eq!(read(&db, ask).unwrap(), read(&model, ask).unwrap(), "STORE_SEED={seed}, step {step}");
+        }
+    });
+}
+
+#[test]
+fn readers_see_whole_transactions_and_all_that_were_acknowledged_while_checkpoints_pass() {
+    const LAST: u64 = 1500;
+    let ((db, _folder), acknowledged) = (in_burst(), AtomicU64::new(0));
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for n in 1..=LAST {
+                write(&db, |t| {
+                    if n % 7 == 0 {
+                        t.clear(Table::Former)?;
+                    }
+                    t.put(Table::Values, &n.to_be_bytes(), b"")?;
+                    t.put(Table::Heads, b"last", &n.to_be_bytes())
+                })
+                .unwrap();
+                acknowledged.store(n, Ordering::SeqCst);
+            }
+        });
+        while !writer.is_finished() {
+            let least = acknowledged.load(Ordering::SeqCst);
+            read(&db, |view| {
+                let last = view.get(Table::Heads, b"last")?;
+                let last = last.map_or(0, |row| u64::from_be_bytes(row.try_into().unwrap()));
+                assert!(last >= least, "{last} after {least} was acknowledged");
+                assert_eq!(view.len(Table::Values)?, last);
+                Ok::<_, Error>(())
+            })
+            .unwrap();
+        }
+    });
+}
+
+#[tokio::test]
+async fn a_burst_begins_and_ends_by_itself_and_leaves_lmdb_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let db = open(&folder).unwrap();
+    put_three(&db);
+    assert!(!folder.path().join(wal::FILE).exists(), "a few writes need no log");
+    let has_begun = async || {
+        (0..6).for_each(|_| put_three(&db));
+        format(&db) == FORMAT_LOGGING
+    };
+    eventually("a burst begins", has_begun).await.unwrap();
+    write(&db, |t| t.put(Table::Values, b"d", b"1")).unwrap();
+    eventually("the burst ends", async || format(&db) == FORMAT).await.unwrap();
+    let copy = killed(&db);
+    std::fs::remove_file(copy.path().join(wal::FILE)).unwrap();
+    assert_eq!(values(&open(&copy).unwrap()).len(), 4);
+}
+
+#[test]
+fn a_database_that_is_closed_during_a_burst_needs_no_log() {
+    let (db, folder) = in_burst();
+    put_three(&db);
+    drop(db);
+    std::fs::remove_file(folder.path().join(wal::FILE)).unwrap();
+    assert_eq!(values(&open(&folder).unwrap()).len(), 3);
+}
+
+#[test]
+fn a_damaged_log_is_refused_and_without_it_the_last_checkpoint_opens() {
+    let (db, _folder) = in_burst();
+    put_three(&db);
+    let copy = killed(&db);
+    let path = copy.path().join(wal::FILE);
+    let mut log = std::fs::read(&path).unwrap();
+    log[30] ^= 1;
+    for (bytes, message) in
+        [(&log[..], "the record at byte 25 is damaged"), (&log[..25], "it is shorter than")]
+    {
+        std::fs::write(&path, bytes).unwrap();
+        let refused = open(&copy).err().unwrap().to_string();
+        assert!(refused.contains(message) && refused.contains(path.to_str().unwrap()), "{refused}");
+    }
+    std::fs::remove_file(path).unwrap();
+    let db = open(&copy).unwrap();
+    assert_eq!((format(&db).as_str(), db.len(Table::Former).unwrap(), values(&db).len()), (FORMAT, 1, 0));
+}
+
+#[test]
+fn a_log_that_lmdb_has_no_room_for_is_read_and_kept() {
+    let (db, _folder) = in_burst();
+    write(&db, |t| t.put(Table::Blocks, b"large", &vec![1; MIN_MAP_SIZE_BYTES as usize])).unwrap();
+    write(&db, |t| t.put(Table::Values, b"logged", &vec![2; 200_000])).unwrap();
+    let copy = killed(&db);
+    let full = Db::open(copy.path(), MIN_MAP_SIZE_BYTES).unwrap();
+    assert!(matches!(write(&full, |t| t.put(Table::Values, b"more", b"")), Err(Error::Full { .. })));
+    assert_eq!(values(&full), values(&db));
+    drop(full);
+    assert_eq!(values(&open(&copy).unwrap()), values(&db));
+}
+
+#[test]
+fn the_index_stays_after_a_kill_and_the_log_of_a_replaced_database_does_not_count() {
+    let (db, _folder) = in_burst();
+    write(&db, |t| t.put(Table::IndexState, b"phase", b"ready")).unwrap();
+    db.checkpoint();
+    begin_burst(&db);
+    write(&db, |t| t.put(Table::Index, b"row", b"")).unwrap();
+    let copy = killed(&db);
+    let db = open(&copy).unwrap();
+    assert_eq!(db.len(Table::Index).unwrap(), 1);
+    db.rebuild(|_, _, _| Ok::<_, Error>(())).unwrap();
+    assert_eq!(open(&copy).unwrap().len(Table::Index).unwrap(), 0);
+}

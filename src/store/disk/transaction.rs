@@ -1,0 +1,127 @@
+//! A write transaction. It gathers its changes for the write-ahead log as long as they fit; otherwise they go to LMDB, behind
+//! all that the log has.
+
+use heed::{MdbError, PutFlags, RwTxn};
+
+use super::Inner;
+use super::overlay::Overlay;
+use super::view::View;
+use crate::store::rows::{Order, Range, Rows, stored_key, stored_row};
+use crate::store::wal::Change;
+use crate::store::{Error, KvRead, KvWrite, Table, Visit};
+
+/// What a change takes in a record beside its key and its row.
+const CHANGE_BYTES: usize = 7;
+
+pub(super) struct Transaction<'a> {
+    pub(super) inner: &'a Inner,
+    /// Open from the beginning, since it keeps other processes from writing.
+    pub(super) lmdb: RwTxn<'a>,
+    /// What `lmdb` lacks, of this transaction and of earlier ones.
+    pub(super) overlay: Overlay,
+    /// The changes for the log; `None` once they go to LMDB.
+    pub(super) record: Option<Vec<u8>>,
+    /// Most bytes of the record.
+    pub(super) room: usize,
+    /// Bytes of all its changes.
+    pub(super) n_bytes: usize,
+    pub(super) number: u64,
+}
+
+impl Transaction<'_> {
+    pub(super) fn view(&self) -> View<'_> {
+        View { inner: self.inner, lmdb: &self.lmdb, overlay: &self.overlay }
+    }
+
+    /// Moves the overlay into LMDB's transaction, where all further changes go.
+    pub(super) fn bypass_log(&mut self) -> Result<(), Error> {
+        if self.record.take().is_some() {
+            // after a failure here LMDB refuses the commit
+            let overlay = std::mem::take(&mut self.overlay);
+            overlay.changes().try_for_each(|change| self.apply_below(change).map(drop))?;
+        }
+        Ok(())
+    }
+
+    /// Changes the overlay; returns whether the row was there.
+    pub(super) fn apply_above(&mut self, change: Change<'_>) -> Result<bool, Error> {
+        let is_in_lmdb = self.view().row_below(change.table, change.key)?.is_some();
+        Ok(self.overlay.apply(change, is_in_lmdb))
+    }
+
+    /// Changes LMDB; false for the removal of a row that was not there.
+    fn apply_below(&mut self, change: Change<'_>) -> Result<bool, Error> {
+        let (inner, Change { table, key, row }) = (self.inner, change);
+        let rows = inner.rows(table);
+        let Some(row) = row else { return rows.delete(&mut self.lmdb, key).map_err(|e| inner.error(e)) };
+        // keys that come in order fill their pages; one that does not is put in its place
+        if inner.is_filling() && table == Table::Values {
+            match rows.put_with_flags(&mut self.lmdb, PutFlags::APPEND, key, row) {
+                Err(heed::Error::Mdb(MdbError::KeyExist)) => {}
+                put => return put.map(|()| true).map_err(|e| inner.error(e)),
+            }
+        }
+        rows.put(&mut self.lmdb, key, row).map(|()| true).map_err(|e| inner.error(e))
+    }
+
+    /// False for the removal of a row that was not there.
+    fn apply(&mut self, change: Change<'_>) -> Result<bool, Error> {
+        let n_bytes = self.n_bytes + CHANGE_BYTES + change.key.len() + change.row.map_or(0, <[u8]>::len);
+        if n_bytes > self.room {
+            self.bypass_log()?;
+        }
+        let is_change = match self.record {
+            Some(_) => self.apply_above(change)? || change.row.is_some(),
+            None => self.apply_below(change)?,
+        };
+        if is_change {
+            self.n_bytes = n_bytes;
+            self.record.iter_mut().for_each(|record| change.encode(record));
+        }
+        Ok(is_change)
+    }
+}
+
+impl Rows for Transaction<'_> {
+    fn row(&self, table: Table, stored: &[u8]) -> Result<Option<&[u8]>, Error> {
+        self.view().into_row(table, stored)
+    }
+
+    fn visit(
+        &self,
+        table: Table,
+        range: Range<'_>,
+        order: Order,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        self.view().visit(table, range, order, visit)
+    }
+
+    fn count(&self, table: Table) -> Result<u64, Error> {
+        self.view().count(table)
+    }
+}
+
+impl KvWrite for Transaction<'_> {
+    fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), Error> {
+        self.apply(Change { table, key: &stored_key(key), row: Some(&stored_row(key, value)) }).map(drop)
+    }
+
+    fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, Error> {
+        self.apply(Change { table, key: &stored_key(key), row: None })
+    }
+
+    fn clear(&mut self, table: Table) -> Result<(), Error> {
+        self.bypass_log()?;
+        self.n_bytes += CHANGE_BYTES;
+        self.inner.rows(table).clear(&mut self.lmdb).map_err(|e| self.inner.error(e))
+    }
+
+    fn as_read(&self) -> &dyn KvRead {
+        self
+    }
+
+    fn number(&self) -> u64 {
+        self.number
+    }
+}

@@ -1,0 +1,288 @@
+//! The structure of LMDB's file, checked before it is mapped: LMDB trusts its pages, and on a damaged one the process crashes or
+//! misses rows. What a row holds is not checked here. (LMDB: `MDB_page`, `MDB_node`, `MDB_db` and `MDB_meta` of `mdb.c`)
+
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use super::disk::DATA_FILE;
+use super::{Error, Table};
+
+/// Pages that a start checks, and for how long at most: all of some 200,000 pins.
+const START_PAGES: u64 = 32_768;
+const START_LIMIT: Duration = Duration::from_secs(2);
+
+/// Magic number and version of the file, as a 64-bit little-endian machine writes them behind the head of a page.
+const SIGNATURE: [u8; 8] = [0xde, 0xc0, 0xef, 0xbe, 1, 0, 0, 0];
+
+const PAGE_HEAD_BYTES: usize = 16;
+const NODE_HEAD_BYTES: usize = 8;
+
+/// Kinds of pages.
+const BRANCH: u64 = 1;
+const LEAF: u64 = 2;
+const OVERFLOW: u64 = 4;
+
+/// Flags of a row: its value has pages of its own; it is a table.
+const BIG: u64 = 1;
+const TABLE: u64 = 2;
+
+/// Levels of a tree that LMDB can follow.
+const MAX_DEPTH: u64 = 32;
+
+/// What is checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// The raft log, then the other tables from the smallest on, as far as that does not delay a start.
+    Start,
+    /// What opening and an export read, however large: pins can be rescued where something else is damaged.
+    Pins,
+    /// Every table.
+    All,
+}
+
+/// Checks the database in a folder that no process writes to. A file that is missing, or whose layout is not known here, is left to
+/// LMDB. Blocks.
+pub fn check(folder: &Path, scope: Scope) -> Result<(), Error> {
+    let path = folder.join(DATA_FILE);
+    let Some((mut walk, free, main)) = Walk::open(&path, scope) else { return Ok(()) };
+    let damaged = |tree: &Tree, page| Error::Page { path: path.clone(), table: tree.name.clone(), page };
+    walk.tree(&main).map_err(|page| damaged(&main, page))?;
+    let mut trees = std::mem::take(&mut walk.tables);
+    trees.push(free);
+    trees.sort_by_key(|tree| (tree.name != Table::RaftLog.name(), tree.n_pages));
+    let mut n_left = START_PAGES;
+    for tree in trees {
+        let is_wanted = match scope {
+            Scope::Start => n_left.checked_sub(tree.n_pages).inspect(|n| n_left = *n).is_some(),
+            Scope::Pins => {
+                [Table::Meta, Table::IndexState, Table::Values].map(Table::name).contains(&&*tree.name)
+            }
+            Scope::All => true,
+        };
+        if is_wanted {
+            walk.tree(&tree).map_err(|page| damaged(&tree, page))?;
+        }
+    }
+    Ok(())
+}
+
+/// A little-endian number of `N` bytes.
+fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<u64> {
+    Some(bytes.get(at..)?.first_chunk::<N>()?.iter().rev().fold(0, |n, byte| n << 8 | u64::from(*byte)))
+}
+
+struct Tree {
+    name: String,
+    /// Whether its keys are in the order of their bytes.
+    is_sorted: bool,
+    /// Whether its rows are the other tables.
+    is_main: bool,
+    depth: u64,
+    n_pages: u64,
+    root: u64,
+}
+
+impl Tree {
+    fn parse(name: &[u8], bytes: &[u8]) -> Option<Self> {
+        Some(Self {
+            name: String::from_utf8_lossy(name).into_owned(),
+            is_sorted: number::<2>(bytes, 4)? == 0,
+            is_main: false,
+            depth: number::<2>(bytes, 6)?,
+            n_pages: number::<8>(bytes, 8)?.saturating_add(number::<8>(bytes, 16)?),
+            root: number::<8>(bytes, 40)?,
+        })
+    }
+}
+
+struct Walk {
+    file: File,
+    page_bytes: u64,
+    /// Pages of the file, and how many were read: more means that pages are linked twice.
+    n_pages: u64,
+    n_read: u64,
+    until: Option<Instant>,
+    tables: Vec<Tree>,
+}
+
+impl Walk {
+    /// With the trees of free pages and of tables, as the later of the first two pages has them.
+    fn open(path: &Path, scope: Scope) -> Option<(Self, Tree, Tree)> {
+        let file = File::open(path).ok()?;
+        let meta = |at: u64| {
+            let mut meta = [0; 136];
+            file.read_exact_at(&mut meta, at + PAGE_HEAD_BYTES as u64).ok()?;
+            meta.starts_with(&SIGNATURE).then_some(meta)
+        };
+        let page_bytes = number::<4>(&meta(0)?, 24).filter(|bytes| (512..=1 << 16).contains(bytes))?;
+        let meta = [meta(0)?, meta(page_bytes)?].into_iter().max_by_key(|meta| number::<8>(meta, 128))?;
+        let free = Tree::parse(b"free pages", &meta[24..])?;
+        let main = Tree { is_main: true, ..Tree::parse(b"tables", &meta[72..])? };
+        let n_pages = file.metadata().ok()?.len() / page_bytes;
+        let until = (scope == Scope::Start).then(|| Instant::now() + START_LIMIT);
+        Some((Self { file, page_bytes, n_pages, n_read: 0, until, tables: Vec::new() }, free, main))
+    }
+
+    /// The error is the first damaged page.
+    fn tree(&mut self, tree: &Tree) -> Result<(), u64> {
+        match (tree.root, tree.depth) {
+            (u64::MAX, _) => Ok(()),
+            (root, depth @ 1..=MAX_DEPTH) => self.subtree(tree, root, depth),
+            (root, _) => Err(root),
+        }
+    }
+
+    fn subtree(&mut self, tree: &Tree, at: u64, depth: u64) -> Result<(), u64> {
+        if self.until.is_some_and(|until| Instant::now() > until) {
+            return Ok(());
+        }
+        let page = self.page(at, if depth == 1 { LEAF } else { BRANCH }).ok_or(at)?;
+        let nodes = nodes(&page).ok_or(at)?;
+        // the first key of a branch does not count
+        let keys = nodes.iter().skip(usize::from(depth > 1)).map(|node| node.key);
+        if tree.is_sorted && !keys.is_sorted_by(|a, b| a < b) {
+            return Err(at);
+        }
+        for Node { size, flags, key, rest } in nodes {
+            match flags {
+                high if depth > 1 => self.subtree(tree, high << 32 | size, depth - 1)?,
+                TABLE if tree.is_main => self.tables.push(Tree::parse(key, rest).ok_or(at)?),
+                BIG => self.overflow(number::<8>(rest, 0).ok_or(at)?, size)?,
+                0 if !key.is_empty() && size <= rest.len() as u64 => {}
+                _ => return Err(at),
+            }
+        }
+        Ok(())
+    }
+
+    fn overflow(&mut self, at: u64, size: u64) -> Result<(), u64> {
+        let n_pages = self.page(at, OVERFLOW).and_then(|page| number::<4>(&page, 12)).ok_or(at)?;
+        let fits = PAGE_HEAD_BYTES as u64 + size <= n_pages * self.page_bytes && at + n_pages <= self.n_pages;
+        if fits { Ok(()) } else { Err(at) }
+    }
+
+    /// A page, if it can be read, has its own number and is of this kind.
+    fn page(&mut self, at: u64, kind: u64) -> Option<Vec<u8>> {
+        self.n_read += 1;
+        let mut page = vec![0; self.page_bytes as usize];
+        self.file.read_exact_at(&mut page, at.checked_mul(self.page_bytes)?).ok()?;
+        let is_right = number::<8>(&page, 0)? == at && number::<1>(&page, 10)? == kind;
+        (is_right && self.n_read <= self.n_pages).then_some(page)
+    }
+}
+
+/// A row of a leaf, or a link of a branch, where `flags` and `size` are the number of a page.
+struct Node<'p> {
+    size: u64,
+    flags: u64,
+    key: &'p [u8],
+    /// From behind the key to the end of the page.
+    rest: &'p [u8],
+}
+
+/// The nodes of a page, if it has any and all lie within it.
+fn nodes(page: &[u8]) -> Option<Vec<Node<'_>>> {
+    let (lower, upper) = (number::<2>(page, 12)? as usize, number::<2>(page, 14)? as usize);
+    let places = page.get(PAGE_HEAD_BYTES..lower).filter(|places| !places.is_empty() && lower <= upper)?;
+    let node = |place: &[u8]| {
+        let node = page.get(number::<2>(place, 0).filter(|at| *at >= upper as u64)? as usize..)?;
+        let (key, rest) = node.get(NODE_HEAD_BYTES..)?.split_at_checked(number::<2>(node, 6)? as usize)?;
+        Some(Node { size: number::<4>(node, 0)?, flags: number::<2>(node, 4)?, key, rest })
+    };
+    places.chunks(2).map(node).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::ControlFlow;
+
+    use cluster_compat::testing::chance::Chance;
+
+    use super::*;
+    use crate::store::{Db, kv};
+
+    const MAP: u64 = 1 << 30;
+    const TABLES: [Table; 2] = [Table::Values, Table::RaftLog];
+
+    /// Writes and removes rows of all sizes; the file is whole after each transaction.
+    fn filled(n_rounds: usize, chance: &mut Chance) -> tempfile::TempDir {
+        let folder = tempfile::tempdir().unwrap();
+        let db = Db::open_direct(folder.path(), MAP).unwrap();
+        for round in 0..n_rounds {
+            kv::write(&db, |t| {
+                (0..200).try_for_each(|_| {
+                    let (table, n) = (TABLES[chance.below(2)], chance.below(400));
+                    let key = format!("{n:0width$}", width = n * 7 % 600).into_bytes();
+                    if round % 40 > 15 || chance.one_in(5) {
+                        return t.delete(table, &key).map(drop);
+                    }
+                    t.put(table, &key, &vec![7; if chance.one_in(40) { 9000 } else { chance.below(99) }])
+                })
+            })
+            .unwrap();
+            check(folder.path(), Scope::All).unwrap();
+        }
+        db.give_back().unwrap();
+        folder
+    }
+
+    fn keys(folder: &Path) -> Vec<Vec<u8>> {
+        let (db, mut keys) = (Db::open_direct(folder, MAP).unwrap(), Vec::new());
+        let mut visit = |key: &[u8], _: &[u8]| {
+            keys.push(key.to_vec());
+            ControlFlow::Continue(())
+        };
+        kv::read(&db, |view| TABLES.iter().try_for_each(|table| view.scan(*table, b"", None, &mut visit)))
+            .unwrap();
+        keys
+    }
+
+    #[test]
+    fn what_lmdb_writes_is_whole() {
+        check(filled(120, &mut Chance::new(1)).path(), Scope::Start).unwrap();
+    }
+
+    #[test]
+    fn a_damaged_page_is_named_or_no_row_depends_on_it() {
+        let mut chance = Chance::new(2);
+        let folder = filled(3, &mut chance);
+        let (all, path) = (keys(folder.path()), folder.path().join(DATA_FILE));
+        let (whole, mut tables) = (std::fs::read(&path).unwrap(), Vec::new());
+        let page_bytes = Walk::open(&path, Scope::All).unwrap().0.page_bytes as usize;
+        let file = File::options().write(true).open(&path).unwrap();
+        for (at, before) in (0..).zip(whole.chunks(page_bytes)).skip(2) {
+            let write = |page: &[u8]| file.write_all_at(page, at * page_bytes as u64).unwrap();
+            let noise: Vec<u8> = before.iter().map(|_| chance.below(256) as u8).collect();
+            for damaged in [&noise, &vec![0; page_bytes]] {
+                write(damaged);
+                match check(folder.path(), Scope::Start) {
+                    Err(Error::Page { table, page, .. }) => {
+                        assert_eq!(page, at);
+                        assert!(table != "raft log" || check(folder.path(), Scope::Pins).is_ok());
+                        tables.push(table);
+                    }
+                    other => assert!(other.is_ok() && keys(folder.path()) == all, "page {at}"),
+                }
+            }
+            // whatever a page holds, the check itself ends
+            write(
+                &before
+                    .iter()
+                    .zip(&noise)
+                    .map(|(byte, n)| if chance.one_in(50) { *n } else { *byte })
+                    .collect::<Vec<_>>(),
+            );
+            let _ = check(folder.path(), Scope::All);
+            write(before);
+        }
+        assert!(
+            ["values", "raft log", "tables", "free pages"]
+                .iter()
+                .all(|name| tables.iter().any(|t| t == name))
+        );
+        file.set_len(whole.len() as u64 / 2).unwrap();
+        assert!(check(folder.path(), Scope::Start).is_err(), "a file that is cut short");
+    }
+}
