@@ -7,10 +7,12 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
+use futures::stream::{self, BoxStream, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
@@ -78,9 +80,8 @@ impl Tasks {
             let _leave = Leave { inner: &inner, id, name: &task_name };
             future.await;
         });
+        // a task that has ended already waits for the lock, and then removes this
         running.tasks.insert(id, (name, handle));
-        // a task that ended before its handle was stored has no one left to remove it
-        running.tasks.retain(|_, (_, handle)| !handle.is_finished());
     }
 
     /// As [`Tasks::spawn`], for a future that may end wherever it is when the tasks stop.
@@ -93,6 +94,32 @@ impl Tasks {
         self.spawn(name, async move {
             stop.run_until_cancelled(future).await;
         });
+    }
+
+    /// Reads a stream in a task of its own, up to `n_ahead` items before they are wanted, until the returned one is dropped.
+    /// When the tasks stop, that one stalls: it ends only where the stream has.
+    pub fn read_ahead<T: Send + 'static>(
+        &self,
+        name: &str,
+        mut items: BoxStream<'static, T>,
+        n_ahead: usize,
+    ) -> BoxStream<'static, T> {
+        let (tx, mut rx) = mpsc::channel(n_ahead);
+        self.spawn_until_stopped(name, async move {
+            let forward = async {
+                while let Some(item) = items.next().await {
+                    tx.send(Some(item)).await?;
+                    // or the reader that was just woken would wait for this very thread
+                    tokio::task::yield_now().await;
+                }
+                tx.send(None).await
+            };
+            tokio::select! {
+                _ = forward => {}
+                () = tx.closed() => {}
+            }
+        });
+        stream::poll_fn(move |cx| ready!(rx.poll_recv(cx)).map_or(Poll::Pending, Poll::Ready)).boxed()
     }
 
     /// Runs `job` every `every`, first at once when `at_once`, until stopped. The pause counts from the end of a run.
@@ -173,5 +200,23 @@ impl Drop for Leave<'_> {
             let _ = self.inner.panicked.send_replace(Some(self.name.to_owned()));
         }
         self.inner.running.lock().tasks.remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stream_that_is_read_ahead_is_whole_or_has_no_end() {
+        let tasks = Tasks::new();
+        let whole = tasks.read_ahead("whole", stream::iter(0..100).boxed(), 4);
+        assert!(whole.collect::<Vec<_>>().await.into_iter().eq(0..100));
+        let cut = tasks.read_ahead("cut", stream::iter(0..100).boxed(), 4);
+        tasks.stop();
+        tasks.join(GRACE).await;
+        assert_eq!(cut.count().now_or_never(), None);
     }
 }

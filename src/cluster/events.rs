@@ -1,6 +1,6 @@
 //! Changes of the pinset, passed to the tracker and to the log of events in the order they were applied.
 
-use cluster_compat::types::Event;
+use cluster_compat::types::{Event, EventKind};
 use tokio::sync::mpsc;
 
 use super::Cluster;
@@ -20,6 +20,12 @@ impl Cluster {
                             cluster.inner.moves.on_pinned(&pin);
                             cluster.inner.feed.record(Event::pinned(&pin));
                             tracker.sync_written(*pin);
+                        }
+                        Some(PinsetEvent::ManyPinned { is_over: false }) => tracker.expect_pending(),
+                        Some(PinsetEvent::ManyPinned { is_over: true }) => {
+                            cluster.inner.moves.on_many_pinned();
+                            cluster.inner.feed.record(Event::new(EventKind::Missed));
+                            tracker.sync_pending();
                         }
                         Some(PinsetEvent::Unpinned(cid)) => {
                             cluster.inner.feed.record(Event::unpinned(cid));

@@ -1,7 +1,7 @@
 //! Members that go for good: their pins move first, where the consensus removes members.
 
 use cluster_compat::api::Result;
-use cluster_compat::types::{PeerId, Pin};
+use cluster_compat::types::{PeerId, Pin, PinQuery};
 use futures::{StreamExt as _, stream};
 use tracing::{debug, info, warn};
 
@@ -61,13 +61,15 @@ impl Cluster {
 
     /// Allocates all pins of a peer anew that is about to leave.
     async fn vacate(&self, leaving: &PeerId) {
-        let mut pins = self.inner.consensus.pinset().stream();
-        while let Some(item) = pins.next().await {
-            match item {
-                Ok(pin) if pin.allocations.iter().flatten().any(|peer| peer == leaving) => {
-                    self.move_out(&pin, leaving).await;
+        let query = PinQuery { peer: Some(*leaving), ..PinQuery::default() };
+        let mut pages = self.inner.consensus.pinset().pages_of(query);
+        while let Some(page) = pages.next().await {
+            match page {
+                Ok(pins) => {
+                    for pin in &pins {
+                        self.move_out(pin, leaving).await;
+                    }
                 }
-                Ok(_) => {}
                 Err(cause) => return warn!(target: "cluster", "repinning: {cause}"),
             }
         }

@@ -1,5 +1,6 @@
 //! The agreed pinset.
 
+mod bulk;
 pub mod crdt;
 mod import;
 pub mod raft;
@@ -26,6 +27,11 @@ pub enum PinsetEvent {
         before: Vec<PeerId>,
         /// The peers it is for.
         now: Vec<PeerId>,
+    },
+    /// New pins were written without an event for each; their rows in [`crate::store::pending`] name them.
+    ManyPinned {
+        /// Whether these were the last ones.
+        is_over: bool,
     },
     /// A CID left the pinset (or one of its adds did: look at the pinset).
     Unpinned(Cid),

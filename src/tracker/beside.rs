@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use cluster_compat::types::{Cid, Pin, TrackerStatus};
 use futures::StreamExt as _;
-use futures::stream::{BoxStream, ReadyChunks};
+use futures::stream::BoxStream;
 use tokio::time::Instant;
 
 use super::Shared;
@@ -33,6 +33,9 @@ const BESIDE_AFTER: Duration = Duration::from_millis(20);
 /// Pins worked on in one go.
 const N_PER_PAGE: usize = 256;
 
+/// Pages of a long list of the daemon that are parsed ahead, on another core.
+const PAGES_AHEAD: usize = 16;
+
 /// Pins that the daemon's list is ahead of the pinset, so that most are known when the pinset comes to them.
 const N_AHEAD: usize = if cfg!(test) { 64 } else { 32_768 };
 
@@ -45,7 +48,7 @@ type Item = Result<(Cid, ipfs::IpfsPinStatus), ipfs::Error>;
 /// Both lists, as far as they are.
 pub(super) struct Beside {
     /// `None` after its end.
-    listed: Option<ReadyChunks<BoxStream<'static, Item>>>,
+    listed: Option<BoxStream<'static, Vec<Item>>>,
     /// `None` after its end.
     pages: Option<BoxStream<'static, Result<Vec<Pin>, state::Error>>>,
     held: Fingerprints,
@@ -81,7 +84,7 @@ impl Beside {
     /// `n_held` is how many pins the last list had to remember.
     pub(super) fn new(shared: &Shared, n_held: usize) -> Self {
         Self {
-            listed: Some(shared.ipfs.pin_ls(LISTED_TYPES).ready_chunks(N_PER_PAGE)),
+            listed: Some(shared.ipfs.pin_ls(LISTED_TYPES).ready_chunks(N_PER_PAGE).boxed()),
             pages: Some(shared.pinset.pages()),
             held: Fingerprints::with_room(n_held),
             n_held_max: 0,
@@ -159,6 +162,8 @@ impl Beside {
     /// From now on the pinset is read too.
     fn begin_beside(&mut self, shared: &Shared) -> Next {
         self.is_beside = true;
+        self.listed =
+            self.listed.take().map(|listed| shared.tasks.read_ahead("tracker list", listed, PAGES_AHEAD));
         let next = read(shared, std::mem::take(&mut self.first));
         if let Next::Pins(pins) = &next {
             self.shown = pins.iter().map(|pin| pin.cid).collect();

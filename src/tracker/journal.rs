@@ -64,9 +64,14 @@ impl Journal {
         Ok((rows.into_iter().map(|(_, cid, _)| cid).collect(), last))
     }
 
-    /// Whether the row of a CID is about to change, or to go.
-    pub(super) fn has_news(&self, cid: &Cid) -> bool {
-        self.lock().contains_key(&key::of_cid(cid))
+    /// Whether the row of a CID, as it was noted then, is about to change or to go.
+    pub(super) fn has_news(&self, cid: &Cid, noted_by: u64) -> bool {
+        self.lock().get(&key::of_cid(cid)).is_some_and(|news| match news {
+            News::Settled(by) | News::Gone(Some(by)) | News::Failed(Row { noted_by: by, .. }) => {
+                *by == noted_by
+            }
+            News::Gone(None) => false,
+        })
     }
 
     /// How many rows there are.

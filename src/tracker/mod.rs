@@ -17,8 +17,8 @@
 //! table lies behind one lock that is held for microseconds and never over an await; tracking therefore never waits
 //! for the daemon. Dropping a request to the daemon aborts it, and that is how an unpin stops the pin it overtakes.
 //!
-//! Pins for other peers stay on disk where they come in great number ([`remotes`]), and all pins where memory is limited
-//! ([`put_off`]).
+//! Pins for other peers stay on disk where they come in great number ([`remotes`]), and so do this peer's own, then and
+//! where memory is limited ([`put_off`]).
 //!
 //! What failed is tried again by itself ([`retry`]), and pins without a provider leave their worker to others ([`queue`]).
 //!
@@ -159,6 +159,8 @@ struct Shared {
     remote_left: Notify,
     /// Pins that may wait in the table; more wait on disk alone.
     n_waiting_max: usize,
+    /// `max_pin_queue_size`.
+    n_queued_max: usize,
     pins_put_off: Notify,
     /// Workers have taken half of those in the table.
     pins_left: Notify,
@@ -173,6 +175,7 @@ struct Shared {
     /// Between two questions whether it does.
     daemon_pause: Duration,
     reports: OnceLock<Reports>,
+    tasks: Tasks,
 }
 
 struct State {
@@ -216,6 +219,7 @@ impl Tracker {
             retry: Retry { max_pause: args.max_retry_pause, pin_timeout: Duration(pin_timeout) },
         };
         let shared = Arc::new(Shared {
+            n_queued_max: limits.n_queued_max,
             peer: args.peer,
             peername: args.peername,
             ipfs: args.ipfs,
@@ -244,6 +248,7 @@ impl Tracker {
             is_daemon_away: AtomicBool::new(false),
             daemon_pause: Duration(args.max_retry_pause.0.min(PAUSE_UNTRIED.0)),
             reports: OnceLock::new(),
+            tasks: args.tasks.clone(),
         });
         worker::start(&shared, &args.tasks, n_pin_workers);
         args.tasks.spawn("tracker journal", Arc::clone(&shared.journal).run(args.tasks.token()));
@@ -330,7 +335,7 @@ impl Shared {
                 Ok(page) => page,
                 Err(cause) => return error!(target: "pintracker", "reading what was left to do: {cause}"),
             };
-            cids.iter().for_each(|cid| self.sync(cid, None));
+            cids.iter().for_each(|cid| self.sync_within(cid, None, self.n_from_disk()));
             n_left += cids.len();
             after = last;
             if after.is_none() {
@@ -345,6 +350,11 @@ impl Shared {
     /// Does what is pending on disk about a CID, if anything is. A pin `written` lately stands for that of the
     /// pinset where both are the same.
     fn sync(&self, cid: &Cid, written: Option<Pin>) {
+        self.sync_within(cid, written, self.n_waiting_max);
+    }
+
+    /// The same; a pin stays on disk where so many wait in the table.
+    fn sync_within(&self, cid: &Cid, written: Option<Pin>, n_waiting_max: usize) {
         let _turn = self.looking();
         let row = match self.journal.get(cid) {
             Ok(Some(row)) => row,
@@ -360,7 +370,7 @@ impl Shared {
                 }
                 (Kind::Remote, pin)
             }
-            Ok(Some(_)) if row.failure.is_none() && self.puts_off_pin(cid) => return,
+            Ok(Some(_)) if row.failure.is_none() && self.puts_off_pin(cid, n_waiting_max) => return,
             Ok(Some(pin)) => {
                 let written = written.filter(|written| pin_pb::encode(written) == pin_pb::encode(&pin));
                 (Kind::Pin, written.unwrap_or(pin))

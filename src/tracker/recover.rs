@@ -8,8 +8,8 @@ use tracing::{error, info, warn};
 use super::operation::{Kind, OpId};
 use super::{Error, Tracker};
 
-/// Failed unpins looked at in one go.
-const N_UNPINS_PER_PAGE: usize = 64;
+/// Failed operations looked at in one go.
+const N_FAILED_PER_PAGE: usize = 64;
 
 /// Pins that failed, and pins that the daemon lost.
 const RECOVERABLE: TrackerStatus =
@@ -36,19 +36,14 @@ impl Tracker {
     /// that finds no place. When the daemon cannot list its pins only failed unpins are tried, and that is no error.
     pub fn recover_all(&self) -> BoxStream<'static, Result<PinInfo, Error>> {
         // unpins first: they need no daemon to be found
-        let unpins = stream::unfold((self.clone(), Some(None)), |(tracker, next)| async move {
-            let (cids, next) = tracker.failed_unpins(next?);
-            let retried = stream::iter(cids).then({
-                let tracker = tracker.clone();
-                move |cid| {
-                    let tracker = tracker.clone();
-                    async move { tracker.retry(&cid, TrackerStatus::UNPIN_ERROR).await.transpose() }
-                }
-            });
-            Some((retried, (tracker, next)))
-        })
-        .flatten();
-        Self::until_error(unpins.chain(self.retry_listed(RECOVERABLE)))
+        let unpins = self.retry_failed(TrackerStatus::UNPIN_ERROR);
+        if !self.is_compared_by_parts() {
+            return Self::until_error(unpins.chain(self.retry_listed(RECOVERABLE)));
+        }
+        // what has failed is in the table, and does not wait until a large pinset has been compared with the daemon
+        let tracker = self.clone();
+        let lost = stream::once(async move { tracker.retry_listed(TrackerStatus::UNEXPECTEDLY_UNPINNED) });
+        Self::until_error(unpins.chain(self.retry_failed(TrackerStatus::PIN_ERROR)).chain(lost.flatten()))
     }
 
     /// Pins again what the daemon lost; what failed has its own time. Otherwise as [`Tracker::recover_all`]. Of a large
@@ -59,6 +54,22 @@ impl Tracker {
             return stream::empty().boxed();
         }
         Self::until_error(self.retry_listed(TrackerStatus::UNEXPECTEDLY_UNPINNED))
+    }
+
+    /// Tries again the operations of the table with such a status, each once however soon it fails again.
+    fn retry_failed(
+        &self,
+        status: TrackerStatus,
+    ) -> impl Stream<Item = Option<Result<PinInfo, Error>>> + use<> {
+        let (tracker, until) = (self.clone(), self.shared.lock().ops.newest());
+        let pages = stream::unfold((self.clone(), Some(None)), move |(tracker, after)| async move {
+            let (cids, next) = tracker.failed(status, after?, until);
+            Some((stream::iter(cids), (tracker, next.map(Some))))
+        });
+        pages.flatten().then(move |cid| {
+            let tracker = tracker.clone();
+            async move { tracker.retry(&cid, status).await.transpose() }
+        })
     }
 
     /// Tries again all pins with such a status.
@@ -129,12 +140,11 @@ impl Tracker {
         Ok(queued.map_or(Retried::Outdated, |info| Retried::Queued(Box::new(info))))
     }
 
-    fn failed_unpins(&self, after: Option<OpId>) -> (Vec<Cid>, Option<Option<OpId>>) {
-        let state = self.shared.lock();
-        let (cids, next) =
-            state
-                .ops
-                .page(after, N_UNPINS_PER_PAGE, TrackerStatus::UNPIN_ERROR, |operation| operation.pin.cid);
-        (cids, next.map(Some))
+    /// Some CIDs whose operations have a status, and the operation to go on after.
+    fn failed(&self, status: TrackerStatus, after: Option<OpId>, until: OpId) -> (Vec<Cid>, Option<OpId>) {
+        let ops = &self.shared.lock().ops;
+        let (mut cids, next) = ops.page(after, N_FAILED_PER_PAGE, status, |operation| operation.pin.cid);
+        cids.retain(|cid| ops.id(cid) <= Some(until));
+        (cids, next.filter(|next| *next < until))
     }
 }

@@ -33,15 +33,25 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 }
 
 impl Shared {
+    /// Pins for other peers that the table takes without refusing one.
+    fn n_remotes_max(&self) -> usize {
+        N_IN_TABLE.min(self.n_queued_max)
+    }
+
     /// Whether a pin for others has to wait on disk. One that stands in the table is aborted or replaced there.
     pub(super) fn puts_off_remote(&self, cid: &Cid) -> bool {
         let state = self.lock();
-        let puts_off = state.ops.n_remotes() >= N_IN_TABLE && state.ops.get(cid).is_none();
+        let puts_off = state.ops.n_remotes() >= self.n_remotes_max() && state.ops.get(cid).is_none();
         drop(state);
         if puts_off {
             self.remotes_put_off.notify_one();
         }
         puts_off
+    }
+
+    /// Whether the pinset has a CID, and allocates it to other peers.
+    pub(super) fn is_for_others(&self, cid: &Cid) -> bool {
+        matches!(self.pinset.get(cid), Ok(Some(pin)) if pin.is_remote(&self.peer))
     }
 
     async fn work_off_remotes(self: &Arc<Self>) {
@@ -57,7 +67,7 @@ impl Shared {
         };
         let mut after = None;
         loop {
-            while self.lock().ops.n_remotes() >= N_IN_TABLE {
+            while self.lock().ops.n_remotes() >= self.n_remotes_max() {
                 self.remote_left.notified().await;
             }
             let (shared, held) = (Arc::clone(self), Arc::clone(&held));
@@ -96,11 +106,10 @@ impl Shared {
         let (rows, last) = self.journal.rows(after, ROWS_PER_PAGE)?;
         let (mut settled, mut stopped_at, mut before) = (Vec::new(), None, after.map(<[u8]>::to_vec));
         for (key, cid, row) in rows {
-            let is_remote = || matches!(self.pinset.get(&cid), Ok(Some(pin)) if pin.is_remote(&self.peer));
-            if row.failure.is_none() && is_remote() {
+            if row.failure.is_none() && self.is_for_others(&cid) {
                 let state = self.lock();
                 let is_known = state.ops.get(&cid).is_some();
-                let has_room = state.ops.n_remotes() < N_IN_TABLE;
+                let has_room = state.ops.n_remotes() < self.n_remotes_max();
                 let may_be_held = held.get(&cid).is_some() || state.ops.may_have_finished(&cid);
                 drop(state);
                 match (is_known, may_be_held) {

@@ -127,7 +127,7 @@ impl Worker {
                     if state.ops.has_jobs(self.lane) {
                         waiters.notify_one();
                     }
-                    if state.put_off.is_any && state.ops.n_queued_pins() == self.shared.n_waiting_max / 2 {
+                    if state.put_off.is_any && state.ops.n_queued_pins() == self.shared.n_from_disk() / 2 {
                         self.shared.pins_left.notify_one();
                     }
                     if let Some(operation) = state.ops.get(&job.pin.cid) {

@@ -20,6 +20,7 @@ mod events;
 mod files;
 mod follow;
 mod frames;
+mod fresh_member;
 mod interop;
 mod interop_go;
 mod interop_net;

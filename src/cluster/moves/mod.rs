@@ -162,6 +162,11 @@ impl Moves {
         }
     }
 
+    /// Many pins were written, of which any may be for a drained peer.
+    pub(super) fn on_many_pinned(&self) {
+        self.drains_changed.notify_one();
+    }
+
     /// A member has left for good: nothing is to move away from it any more.
     pub(super) async fn forget(&self, peer: &PeerId) {
         lock(&self.reports).forget(peer);

@@ -30,10 +30,12 @@ const MAX_FOUND: usize = 50_000;
 const MAX_TOGETHER: u64 = 64;
 
 /// Pages of the pinset that are read at once where pins are only counted.
-const PAGES_AT_ONCE: usize = 40;
+const PAGES_AT_ONCE: u32 = 40;
 
-/// Pause before each further page then: ten million pins take seven minutes.
-const PAGE_PAUSE: Duration = Duration::from_millis(20);
+/// The pause before each further page grows by this much, up to the longest: 100,000 pins take 20 seconds, a million six
+/// minutes, ten million an hour.
+const PAGE_PAUSE: Duration = Duration::from_millis(1);
+const MAX_PAGE_PAUSE: Duration = Duration::from_millis(200);
 
 /// What a pass has found.
 #[derive(Default)]
@@ -185,7 +187,7 @@ impl Cluster {
             let page = page?;
             n_pages += 1;
             if n_pages > PAGES_AT_ONCE && self.is_passive() {
-                tokio::time::sleep(PAGE_PAUSE).await;
+                tokio::time::sleep((PAGE_PAUSE * n_pages).min(MAX_PAGE_PAUSE)).await;
             }
             let watch = inner.repair.watch();
             for pin in page {

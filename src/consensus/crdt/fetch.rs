@@ -397,7 +397,9 @@ impl<'a> Streaming<'a> {
         arrivals: &mpsc::Sender<Arrival>,
     ) -> Result<bool, String> {
         let patience = self.fetcher.limits.stream;
-        let max_bytes = self.fetcher.lock().stream_bytes;
+        // beneath a node that was merged without its block all are known too, and would be dropped
+        let is_alone = known.is_processed(&want.cid);
+        let max_bytes = if is_alone { 0 } else { self.fetcher.lock().stream_bytes };
         let request = Request { want: want.cid, have: known.have(), max_bytes };
         let late = |_| format!("silent for {patience:?}");
         let mut nodes = timeout(patience, exchange.stream(peer, request)).await.map_err(late)??;

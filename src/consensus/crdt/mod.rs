@@ -171,6 +171,7 @@ impl Crdt {
             unfetched: Arc::clone(&unfetched),
             digests: Arc::clone(&digests),
             on_stored: on_stored(network.clone()),
+            indexer: index::Indexer::start(&tasks, &db, |row| Ok(core::Row::parse(row)?.value)),
         })?;
         let (heads, n_made, due) = (worker.heads(), worker.n_made(), worker.due());
         let walking = worker.walking();
@@ -187,7 +188,6 @@ impl Crdt {
         if config.trust_all {
             info!(target: "crdt", "'trust all' mode enabled. Any peer in the cluster can modify the pinset.");
         }
-        index::start(&tasks, &db, |row| Ok(core::Row::parse(row)?.value));
         let (stopped_tx, stopped) = watch::channel(false);
         spawn_worker(&tasks, worker, stopped_tx);
         spawn_stopper(&tasks, commands.clone());

@@ -25,6 +25,9 @@ const MAX_ROUND: Duration = Duration::from_millis(100);
 /// Most nodes merged in a round.
 const MAX_ROUND_NODES: usize = 2048;
 
+/// Changes after which a round merges no further node: they are in memory until it is committed.
+const MAX_ROUND_CHANGES: usize = 4096;
+
 /// Heads whose holders are remembered; the walks of older ones ask everyone.
 const MAX_HOLDERS: usize = 4096;
 
@@ -47,6 +50,8 @@ pub(super) const STORE_PAUSE: Duration = Duration::from_secs(5);
 pub(super) struct Replication {
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) recent: Arc<Recent>,
+    /// What has arrived and did not fit into a round. No more is taken in until this is merged.
+    pub(super) backlog: VecDeque<Arrival>,
     /// Who may have what lies beneath an announced head.
     holders: HashMap<Cid, Vec<PeerId>>,
     holders_order: VecDeque<Cid>,
@@ -59,7 +64,15 @@ pub(super) struct Replication {
 impl Replication {
     pub(super) fn new(fetcher: Arc<Fetcher>, recent: Arc<Recent>) -> Self {
         let (holders, holders_order) = (HashMap::new(), VecDeque::new());
-        Self { fetcher, recent, holders, holders_order, logged: HashMap::new(), sync: None }
+        Self {
+            fetcher,
+            recent,
+            backlog: VecDeque::new(),
+            holders,
+            holders_order,
+            logged: HashMap::new(),
+            sync: None,
+        }
     }
 
     fn forget_holders(&mut self) {
@@ -172,7 +185,8 @@ impl Worker {
             let head = node_id(&announced.head);
             self.replication.remember(Announced { head, ..announced });
         }
-        match self.merge(&tips, news.arrivals, news.repair) {
+        self.replication.backlog.extend(news.arrivals);
+        match self.merge(&tips, news.repair) {
             Ok(done) => {
                 self.log_sync(&done);
                 self.publish(done);
@@ -186,18 +200,12 @@ impl Worker {
         }
     }
 
-    fn merge(&mut self, tips: &[Cid], arrivals: Vec<Arrival>, repair: bool) -> Result<Done, core::Error> {
+    fn merge(&mut self, tips: &[Cid], repair: bool) -> Result<Done, core::Error> {
         let started = Instant::now();
         let (state, replication) = (&mut self.state, &mut self.replication);
         kv::write(&*self.kv, |transaction| {
             let mut done = Done::default();
-            let mut events: VecDeque<Event<'_>> = arrivals
-                .into_iter()
-                .map(|arrival| match arrival {
-                    Arrival::Block { cid, data } => Event::Block { cid, data },
-                    Arrival::Unavailable(cid) => Event::Unavailable(cid),
-                })
-                .collect();
+            let (mut events, mut is_full) = (VecDeque::new(), false);
             if !tips.is_empty() {
                 events.push_back(Event::Announced(tips));
             }
@@ -205,12 +213,17 @@ impl Worker {
                 events.push_back(Event::Repair);
             }
             loop {
-                let Some(event) = events.pop_front().or_else(|| state.has_more().then_some(Event::Continue))
-                else {
-                    return Ok(done);
+                let arrival = replication.backlog.pop_front_if(|_| !is_full && !state.is_taking());
+                let event = match arrival {
+                    Some(Arrival::Block { cid, data }) => Event::Block { cid, data },
+                    Some(Arrival::Unavailable(cid)) => Event::Unavailable(cid),
+                    None => match events.pop_front() {
+                        Some(event) => event,
+                        None if !is_full && state.has_more() => Event::Continue,
+                        None => return Ok(done),
+                    },
                 };
                 let was_fetched = !matches!(event, Event::Unavailable(_));
-                let is_rest = matches!(event, Event::Continue);
                 let effects = done.handle(state, event, transaction)?;
                 for (cid, cause) in effects.skipped {
                     warn!(target: "crdt", "error processing new head: {cid}: {cause}");
@@ -220,14 +233,13 @@ impl Worker {
                 }
                 for fetch in effects.fetch {
                     match replication.fetcher.take_ahead(&fetch.cid) {
-                        Some(data) => events.push_front(Event::Block { cid: fetch.cid, data }),
+                        Some(data) => replication.backlog.push_front(Arrival::Block { cid: fetch.cid, data }),
                         None => replication.want(fetch),
                     }
                 }
-                let is_long = started.elapsed() > MAX_ROUND || done.stored.len() >= MAX_ROUND_NODES;
-                if is_rest && is_long && events.is_empty() {
-                    return Ok(done);
-                }
+                is_full = started.elapsed() > MAX_ROUND
+                    || done.stored.len() >= MAX_ROUND_NODES
+                    || done.changes.len() >= MAX_ROUND_CHANGES;
             }
         })
     }

@@ -4,8 +4,10 @@ use std::time::Instant;
 
 use tracing::{error, info};
 
+use super::super::PinsetEvent;
+use super::super::bulk::Bulk;
 use super::core::take::Step;
-use super::core::{self, Event};
+use super::core::{self, Change, Event};
 use super::taker::{FIRST_PAUSE, Part, PartOf};
 use super::worker::{Done, Worker, perform};
 use crate::store::kv;
@@ -15,7 +17,7 @@ pub(super) struct Progress {
     since: Instant,
     /// No node of others had been merged for a while when it began: perhaps no peer serves them.
     was_stuck: bool,
-    n_changed: usize,
+    bulk: Bulk,
 }
 
 impl PartOf {
@@ -53,7 +55,17 @@ impl Worker {
                     false
                 }
             };
+        if let Some(mut ended) = self.taking.take_if(|_| !self.state.is_taking()) {
+            self.send(ended.bulk.end());
+        }
         let _ = part.respond_to.send(goes_on);
+    }
+
+    fn send(&self, event: Option<PinsetEvent>) {
+        if let Some(event) = event {
+            // a receiver that is gone is stopping
+            let _ = self.events.blocking_send(event);
+        }
     }
 
     fn take(&mut self, part: &PartOf) -> Result<bool, core::Error> {
@@ -64,35 +76,29 @@ impl Worker {
         let was_stuck = self.merged_at.is_none_or(|at| at.elapsed() >= FIRST_PAUSE);
         let mut joined: Option<String> = None;
         while let Some(step) = part.step(joined.as_deref()) {
-            let state = &mut self.state;
+            let begun =
+                || Progress { since: Instant::now(), was_stuck, bulk: Bulk::new(self.indexer.clone()) };
+            let (state, bulk) = (&mut self.state, &mut self.taking.get_or_insert_with(begun).bulk);
             let effects = kv::write(&*self.kv, |transaction| {
+                bulk.prepare(transaction)?;
                 let effects = state.handle(Event::Take(step), transaction.as_read())?;
                 perform(&effects, transaction)?;
                 Ok::<_, core::Error>(effects)
             })?;
             self.digests.on_changed(effects.touched());
             joined = effects.joined;
-            let progress = self.taking.get_or_insert_with(|| Progress {
-                since: Instant::now(),
-                was_stuck,
-                n_changed: 0,
-            });
-            progress.n_changed += effects.changes.len();
-            let (changes, unsettled) = (effects.changes, effects.unsettled);
+            let (mut changes, unsettled) = (effects.changes, effects.unsettled);
+            changes.retain(|change| bulk.count(matches!(change, Change::Put { before: None, .. })));
+            let others = bulk.progress();
             self.publish(Done { changes, unsettled, is_taken: true, ..Done::default() });
+            self.send(others);
             if joined.is_none() {
                 break;
             }
         }
-        match part {
-            PartOf::End { from, .. } => {
-                if let Some(Progress { since, n_changed, .. }) = self.taking.take() {
-                    let took = since.elapsed();
-                    info!(target: "crdt", "took the pinset of {from} as a whole: {n_changed} pins changed in {took:.1?}");
-                }
-            }
-            PartOf::Abort => self.taking = None,
-            _ => {}
+        if let (PartOf::End { from, .. }, Some(progress)) = (part, &self.taking) {
+            let (n_changed, took) = (progress.bulk.n_changed(), progress.since.elapsed());
+            info!(target: "crdt", "took the pinset of {from} as a whole: {n_changed} pins changed in {took:.1?}");
         }
         Ok(true)
     }

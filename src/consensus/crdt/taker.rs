@@ -38,6 +38,9 @@ const LATE: Duration = Duration::from_secs(60);
 /// With fewer keys here the whole set of the other peer is requested at once.
 const MIN_KEYS: u64 = 1000;
 
+/// A set is taken where one of so many of its keys is lacking here; without comparing ranges where no more than that is here.
+const LACKING_PART: u64 = 4;
+
 /// Ranges that are requested at once.
 pub(super) const MAX_RANGES: usize = 4096;
 
@@ -165,9 +168,12 @@ impl Taker {
                     other => return Err(Failure::Peer(format!("sent {other:?} in place of names"))),
                 }
             }
+            // the few nodes that are left may hold most of the pins, as those of an import do
+            let n_lacking = extent.n_keys.saturating_sub(self.n_keys()?);
+            let is_late = is_late || n_lacking >= MIN_KEYS.max(extent.n_keys / LACKING_PART);
             self.hand(PartOf::Weigh { is_late }).await?;
             info!(target: "crdt", "taking the pinset of {peer} as a whole: {} pins", extent.n_keys);
-            self.take_rows(peer).await?;
+            self.take_rows(peer, extent.n_keys).await?;
             self.hand(PartOf::End { extent, from: peer }).await
         };
         let taken = taken.await;
@@ -177,10 +183,13 @@ impl Taker {
         taken
     }
 
-    /// The ranges in which the other peer's keys differ from those here. All are one where nothing is here.
-    async fn differing(&self, peer: PeerId) -> Result<Vec<String>, Failure> {
-        let n_keys = self.db.len(Table::Values).map_err(|cause| Failure::Peer(cause.to_string()))?;
-        if n_keys < MIN_KEYS {
+    fn n_keys(&self) -> Result<u64, String> {
+        self.db.len(Table::Values).map_err(|cause| cause.to_string())
+    }
+
+    /// The ranges in which the other peer's keys differ from those here. All are one where little is here.
+    async fn differing(&self, peer: PeerId, n_there: u64) -> Result<Vec<String>, Failure> {
+        if self.n_keys()? < MIN_KEYS.max(n_there / LACKING_PART) {
             return Ok(vec![String::new()]);
         }
         let theirs = digests_of(&self.network, peer).await?;
@@ -191,8 +200,8 @@ impl Taker {
     }
 
     /// All rows that differ, over as many connections as it takes.
-    async fn take_rows(&self, peer: PeerId) -> Result<(), Failure> {
-        let mut rest = Rest { ranges: self.differing(peer).await?.into(), after: String::new() };
+    async fn take_rows(&self, peer: PeerId, n_there: u64) -> Result<(), Failure> {
+        let mut rest = Rest { ranges: self.differing(peer, n_there).await?.into(), after: String::new() };
         let mut n_failures = 0;
         loop {
             let before = rest.clone();
@@ -213,13 +222,16 @@ impl Taker {
             let ranges = rest.ranges.iter().take(MAX_RANGES).cloned().collect();
             let request = Request::Rows { ranges, after: rest.after.clone() };
             let mut answer = Answer::of(&self.network, peer, &request).await?;
+            let mut frame = answer.next().await;
             loop {
-                let rows = match answer.next().await? {
+                let rows = match frame? {
                     Frame::Rows(rows) => rows,
                     Frame::End => break,
                     other => return Err(Failure::Peer(format!("sent {other:?} in place of rows"))),
                 };
-                self.take_page(rows, rest).await?;
+                // the next rows travel while these are written
+                let next = async { Ok(answer.next().await) };
+                ((), frame) = tokio::try_join!(self.take_page(rows, rest), next)?;
             }
         }
         Ok(())

@@ -125,8 +125,8 @@ fn rewrite(db: &Db, n_pins: u64, round: u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fresh_peer_holds_a_large_pinset_in_time_that_follows_its_size() {
     let number = |name| std::env::var(name).ok().and_then(|text: String| text.parse().ok());
-    let n_pins = number("CRDT_PINS").unwrap_or(5_000_u64);
-    let n_rewrites = number("CRDT_REWRITES").unwrap_or(2_u64);
+    let n_pins = number("CRDT_PINS").unwrap_or(12_000_u64);
+    let n_rewrites = number("CRDT_REWRITES").unwrap_or(1_u64);
     let folder = tempfile::TempDir::new().unwrap();
     {
         let db = Db::open(folder.path(), 1 << 40).unwrap();
@@ -150,7 +150,11 @@ async fn a_fresh_peer_holds_a_large_pinset_in_time_that_follows_its_size() {
     let mut n_pinned = 0;
     while n_pinned < n_pins {
         let event = tokio::time::timeout(LIMIT, second.peer.events.recv()).await;
-        n_pinned += u64::from(matches!(event.expect("all pins arrive"), Some(PinsetEvent::Pinned(_))));
+        match event.expect("all pins arrive") {
+            Some(PinsetEvent::Pinned(_)) => n_pinned += 1,
+            Some(PinsetEvent::ManyPinned { is_over: true }) => break,
+            _ => {}
+        }
     }
     second.comes_to(&first.peer.crdt.heads()).await;
     let (took, per_pin) = (begun.elapsed(), second.peer.db.size_bytes().unwrap() / n_pins);

@@ -96,6 +96,7 @@ pub(super) struct WorkerArgs {
     pub(super) digests: Arc<Digests>,
     /// A request may wait for a node.
     pub(super) on_stored: OnStored,
+    pub(super) indexer: index::Indexer,
 }
 
 pub(super) struct Worker {
@@ -115,9 +116,10 @@ pub(super) struct Worker {
     unfetched: Arc<Unfetched>,
     pub(super) digests: Arc<Digests>,
     on_stored: OnStored,
+    pub(super) indexer: index::Indexer,
     /// Where the store refused what others wrote: when to go on.
     paused_until: Option<Instant>,
-    events: mpsc::Sender<PinsetEvent>,
+    pub(super) events: mpsc::Sender<PinsetEvent>,
     heads: watch::Sender<Vec<Cid>>,
     /// Nodes made here since the start, which others are to get.
     n_made: watch::Sender<usize>,
@@ -182,6 +184,7 @@ impl Worker {
             unfetched,
             digests,
             on_stored,
+            indexer,
         } = args;
         let state = kv::read(&*kv, State::load).map_err(from_core)?;
         let heads = watch::Sender::new(state.heads().list());
@@ -202,6 +205,7 @@ impl Worker {
             unfetched,
             digests,
             on_stored,
+            indexer,
             paused_until: None,
             events,
             heads,
@@ -269,7 +273,8 @@ impl Worker {
     }
 
     fn has_more(&self) -> bool {
-        self.state.has_more() && self.paused_until.is_none()
+        let has_backlog = !self.replication.backlog.is_empty() && !self.state.is_taking();
+        (has_backlog || self.state.has_more()) && self.paused_until.is_none()
     }
 
     /// Waits until there is something to do: commands first, then all there is of the rest.
@@ -278,16 +283,17 @@ impl Worker {
         let is_paused = self.paused_until.is_some();
         // nodes of others wait for the set that is being taken
         let can_merge = !is_paused && !self.state.is_taking();
+        let takes_arrivals = can_merge && self.replication.backlog.is_empty();
         let has_more = self.has_more();
         let repair = Arc::clone(&self.repair);
         let inbox = Arc::clone(&self.inbox);
         tokio::select! {
             biased;
             _ = self.commands.recv_many(&mut group, GROUP_COMMANDS) => {}
-            Some(arrival) = self.arrivals.recv(), if can_merge => news.arrivals.push(arrival),
+            Some(part) = self.parts.recv(), if !is_paused => news.part = Some(part),
+            Some(arrival) = self.arrivals.recv(), if takes_arrivals => news.arrivals.push(arrival),
             () = inbox.filled(), if can_merge => {}
             () = repair.notified(), if can_merge => news.repair = true,
-            Some(part) = self.parts.recv(), if !is_paused => news.part = Some(part),
             () = tokio::time::sleep_until(self.paused_until.unwrap_or_else(Instant::now)), if is_paused => {
                 self.paused_until = None;
             }
@@ -295,6 +301,8 @@ impl Worker {
         }
         if can_merge {
             news.announced = self.inbox.take();
+        }
+        if takes_arrivals {
             news.arrivals.extend(std::iter::from_fn(|| self.arrivals.try_recv().ok()));
         }
         (group, news)

@@ -13,11 +13,12 @@ use std::sync::{Arc, mpsc};
 
 use tokio::sync::oneshot;
 
+use super::super::bulk::Bulk;
 use super::super::{Error, PinsetEvent};
 use super::chance;
 use super::disk::Disk;
 use super::rows;
-use crate::state::index;
+use crate::state::index::{self, Indexer};
 use crate::store::{self, KvRead, KvWrite, Table, kv, pending};
 use crate::wire::msgpack::Scanner;
 use crate::wire::raft::{BatchId, LogId, StoredMembership, decode_row, encode_row};
@@ -30,7 +31,7 @@ const INSTALLING: &str = "installing";
 const PASSING: &str = "snapshot-";
 
 /// Bytes of rows changed in one transaction: LMDB keeps them in memory.
-const MAX_WRITE_BYTES: usize = 8 << 20;
+const MAX_WRITE_BYTES: usize = 1 << 20;
 
 /// Pins changed in one transaction: they are in memory until the tracker has their events.
 const MAX_CHANGES: usize = 4096;
@@ -181,12 +182,19 @@ fn copy(view: &dyn KvRead, folder: &Path) -> Result<PassingFile, Error> {
     let failed =
         |cause: std::io::Error| Error::Message(format!("writing {}: {cause}", file.path().display()));
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, File::create(file.path()).map_err(failed)?);
-    let mut outcome = Ok(());
+    let (mut outcome, mut n_rows) = (Ok(()), 0);
     view.scan(Table::Values, b"", None, &mut |key, value| {
+        n_rows += 1;
         outcome = out.write_all(&encode_row(key, value));
         if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     outcome.and_then(|()| out.flush()).map_err(failed)?;
+    // or the receiver would unpin what a damaged page hides
+    let n_pins = view.len(Table::Values)?;
+    if n_rows != n_pins {
+        let message = format!("{n_rows} rows were read where there are {n_pins}");
+        return Err(store::Error::Damaged { table: Table::Values.name(), message }.into());
+    }
     Ok(file)
 }
 
@@ -222,23 +230,34 @@ pub(super) struct Merge {
     cursor: Option<Vec<u8>>,
     is_old_over: bool,
     /// What has changed since they were taken.
-    pub(super) events: Vec<PinsetEvent>,
+    events: Vec<PinsetEvent>,
+    pub(super) bulk: Bulk,
+    pub(super) is_done: bool,
 }
 
 impl Merge {
     /// Of the file that [`settle`] named.
-    pub(super) fn open(folder: &Path) -> Result<Self, Error> {
+    pub(super) fn open(folder: &Path, indexer: Indexer) -> Result<Self, Error> {
         Ok(Self {
             new: Rows::open(folder.join(INSTALLING))?,
             old: Default::default(),
             cursor: None,
             is_old_over: false,
             events: Vec::new(),
+            bulk: Bulk::new(indexer),
+            is_done: false,
         })
     }
 
-    /// Changes what fits into a transaction; returns whether that was all.
-    pub(super) fn step(&mut self, t: &mut dyn KvWrite) -> Result<bool, store::Error> {
+    /// The events of the last step.
+    pub(super) fn take_events(&mut self) -> Vec<PinsetEvent> {
+        self.events.extend(self.bulk.progress());
+        std::mem::take(&mut self.events)
+    }
+
+    /// Changes what fits into a transaction.
+    pub(super) fn step(&mut self, t: &mut dyn KvWrite) -> Result<(), store::Error> {
+        self.bulk.prepare(t)?;
         let mut n_bytes = 0;
         while n_bytes < MAX_WRITE_BYTES && self.events.len() < MAX_CHANGES {
             if self.old.is_empty() && !self.is_old_over {
@@ -246,13 +265,16 @@ impl Merge {
             }
             let new = self.new.peek()?;
             let order = match (self.old.front(), new) {
-                (None, None) => return Ok(true),
+                (None, None) => {
+                    self.is_done = true;
+                    break;
+                }
                 (Some(_), None) => std::cmp::Ordering::Less,
                 (None, Some(_)) => std::cmp::Ordering::Greater,
                 (Some((old, _)), Some((new, _))) => old.cmp(new),
             };
             if order.is_gt() {
-                n_bytes += self.put(t)?;
+                n_bytes += self.put(t, None)?;
                 continue;
             }
             let Some((old, value)) = self.old.pop_front() else { continue };
@@ -261,27 +283,29 @@ impl Merge {
                 t.delete(Table::Values, &old)?;
                 pending::note(t, &old)?;
                 n_bytes += old.len();
+                self.bulk.count(false);
                 self.events.extend(key::to_cid(&old).map(PinsetEvent::Unpinned));
             } else if new.is_some_and(|(_, new)| *new == value) {
                 self.new.next = None;
                 n_bytes += old.len();
             } else {
-                n_bytes += self.put(t)?;
+                n_bytes += self.put(t, Some(&value))?;
             }
         }
-        Ok(false)
+        Ok(())
     }
 
-    /// Writes the next row of the file.
-    fn put(&mut self, t: &mut dyn KvWrite) -> Result<usize, store::Error> {
+    /// Writes the next row of the file, in place of the pin `before`.
+    fn put(&mut self, t: &mut dyn KvWrite, before: Option<&[u8]>) -> Result<usize, store::Error> {
         let Some((key, value)) = self.new.next.take() else { return Ok(0) };
-        let before = t.get(Table::Values, &key)?.map(<[u8]>::to_vec);
-        index::changed(t, &key, before.as_deref(), Some(&value))?;
+        index::changed(t, &key, before, Some(&value))?;
         t.put(Table::Values, &key, &value)?;
         pending::note(t, &key)?;
         let read = |value: &[u8]| key::to_cid(&key).and_then(|cid| pin_pb::decode_as(cid, value).ok());
-        if let Some(pin) = read(&value) {
-            let before = before.as_deref().and_then(read);
+        if self.bulk.count(before.is_none())
+            && let Some(pin) = read(&value)
+        {
+            let before = before.and_then(read);
             let reallocated = before.and_then(|before| PinsetEvent::of_peers(&before, &pin));
             self.events.push(PinsetEvent::Pinned(Box::new(pin)));
             self.events.extend(reallocated);

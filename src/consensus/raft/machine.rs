@@ -20,7 +20,7 @@ use super::image::{self, Extent, Image, Merge};
 use super::log::{unreadable, unwritable};
 use super::rows;
 use super::types::{Applied, Types};
-use crate::state::index;
+use crate::state::index::{self, Indexer};
 use crate::store::{self, Table, kv, pending};
 use crate::wire::raft::{
     BatchId, Change, LogId, Member, Payload, SnapshotHead, StoredMembership, Vote, decode_head, encode_head,
@@ -33,6 +33,7 @@ pub(super) struct Machine {
     writes: Writes,
     recent: Recent,
     events: mpsc::Sender<PinsetEvent>,
+    indexer: Indexer,
     /// The last entry that readers see.
     applied: Arc<watch::Sender<u64>>,
     /// See [`super::log::Log`].
@@ -105,6 +106,7 @@ impl Machine {
         disk: Arc<dyn Disk>,
         writes: Writes,
         events: mpsc::Sender<PinsetEvent>,
+        indexer: Indexer,
         applied: Arc<watch::Sender<u64>>,
         progress: Arc<watch::Sender<()>>,
         gate: Arc<Gate>,
@@ -112,7 +114,7 @@ impl Machine {
         let head = kv::read(disk.kv(), rows::installing)?;
         image::sweep(&disk.folder(), head.is_some());
         let (recent, covered) = (Recent::default(), watch::Sender::new(0));
-        let mut machine = Self { disk, writes, recent, events, applied, covered, progress, gate };
+        let mut machine = Self { disk, writes, recent, events, indexer, applied, covered, progress, gate };
         if let Some(head) = head {
             let head = decode_head(&head).map_err(|cause| Error::Message(cause.to_string()))?;
             machine.put_in_place(&head).await?;
@@ -137,35 +139,33 @@ impl Machine {
         }
     }
 
-    async fn send(&self, events: Vec<PinsetEvent>) {
+    async fn send(&self, events: impl IntoIterator<Item = PinsetEvent>) {
         for event in events {
             // a receiver that is gone is stopping
             let _ = self.events.send(event).await;
         }
     }
 
+    /// Runs a merge to its end.
+    async fn merge(&self, merge: &Arc<Mutex<Merge>>) -> Result<(), Error> {
+        while !merge.lock().is_done {
+            let step = Arc::clone(merge);
+            self.writes.commit(move |t| step.lock().step(t)).await?;
+            let events = merge.lock().take_events();
+            self.send(events).await;
+            self.progress.send_replace(());
+        }
+        Ok(())
+    }
+
     /// Merges the settled file into the pinset.
     async fn put_in_place(&mut self, head: &SnapshotHead) -> Result<(), Error> {
         let folder = self.disk.folder();
-        let merge = Arc::new(Mutex::new((Merge::open(&folder)?, false)));
-        loop {
-            let step = Arc::clone(&merge);
-            let stepped = self.writes.commit(move |t| {
-                let (merge, is_done) = &mut *step.lock();
-                *is_done = merge.step(t)?;
-                Ok(())
-            });
-            stepped.await?;
-            let (events, is_done) = {
-                let (merge, is_done) = &mut *merge.lock();
-                (std::mem::take(&mut merge.events), *is_done)
-            };
-            self.send(events).await;
-            self.progress.send_replace(());
-            if is_done {
-                break;
-            }
-        }
+        let merge = Arc::new(Mutex::new(Merge::open(&folder, self.indexer.clone())?));
+        let merged = self.merge(&merge).await;
+        let last_event = merge.lock().bulk.end();
+        self.send(last_event).await;
+        merged?;
         let (last, members, recent) = (head.last, head.membership.clone(), head.recent.clone());
         let first = head.first;
         let finished = self.writes.commit(move |t| {

@@ -63,7 +63,8 @@ use self::tail::Tail;
 use self::types::Metrics;
 use super::{Consensus, Error, PinsetEvent, Replacement};
 use crate::net::Network;
-use crate::state::{Pinset, index};
+use crate::state::Pinset;
+use crate::state::index::Indexer;
 use crate::store::{Db, kv};
 use crate::task::Tasks;
 use crate::wire::raft::{EncodedChange, Entry, LogId, Member, Membership, Payload, Reply, Request};
@@ -115,7 +116,7 @@ impl Raft {
     pub async fn start(args: RaftArgs) -> Result<Arc<Self>, Error> {
         let RaftArgs { config, peer, db, network, is_staging, events, tasks } = args;
         let pinset = Pinset::new(Arc::new(db.clone()));
-        index::start(&tasks, &db, |row| Ok(row));
+        let indexer = Indexer::start(&tasks, &db, |row| Ok(row));
         let folder = db.folder().to_owned();
         let disk: Arc<dyn Disk> = Arc::new(Lmdb(db));
         let writes = Writes::start(&disk, &tasks);
@@ -133,6 +134,7 @@ impl Raft {
             events,
             tasks: tasks.clone(),
             pinset,
+            indexer,
         });
         let raft = raft.await?;
         let departures = contacts::run(Arc::clone(&raft.local), network.clone());
@@ -147,7 +149,19 @@ impl Raft {
     }
 
     async fn run(args: RunArgs) -> Result<Arc<Self>, Error> {
-        let RunArgs { config, peer, disk, writes, gate, transport, is_staging, events, tasks, pinset } = args;
+        let RunArgs {
+            config,
+            peer,
+            disk,
+            writes,
+            gate,
+            transport,
+            is_staging,
+            events,
+            tasks,
+            pinset,
+            indexer,
+        } = args;
         begin_log(&config, peer, &disk, &writes, is_staging).await?;
         let (applied_tx, applied) = watch::channel(0);
         let tail = Arc::new(Tail::new());
@@ -158,6 +172,7 @@ impl Raft {
             writes: writes.clone(),
             tail: Arc::clone(&tail),
             events,
+            indexer,
             applied: Arc::new(applied_tx),
             progress: Arc::default(),
             gate: Arc::clone(&gate),
@@ -262,6 +277,7 @@ struct RunArgs {
     events: mpsc::Sender<PinsetEvent>,
     tasks: Tasks,
     pinset: Pinset,
+    indexer: Indexer,
 }
 
 /// Waits for `work` as long as there is progress; false after a standstill of `patience`.

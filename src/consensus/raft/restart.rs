@@ -17,6 +17,7 @@ use super::rows;
 use super::tail::Tail;
 use super::types::Engine;
 use crate::consensus::{Error, PinsetEvent};
+use crate::state::index::Indexer;
 use crate::store::kv;
 use crate::wire::raft::{Member, Vote};
 
@@ -31,6 +32,7 @@ pub(super) struct Parts {
     pub(super) writes: Writes,
     pub(super) tail: Arc<Tail>,
     pub(super) events: mpsc::Sender<PinsetEvent>,
+    pub(super) indexer: Indexer,
     pub(super) applied: Arc<watch::Sender<u64>>,
     pub(super) progress: Arc<watch::Sender<()>>,
     pub(super) gate: Arc<Gate>,
@@ -47,6 +49,7 @@ impl Parts {
             Arc::clone(&self.disk),
             self.writes.clone(),
             self.events.clone(),
+            self.indexer.clone(),
             Arc::clone(&self.applied),
             Arc::clone(&self.progress),
             Arc::clone(&self.gate),

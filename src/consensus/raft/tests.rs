@@ -57,6 +57,7 @@ impl Alone {
         };
         let (events_tx, events) = mpsc::channel(100_000);
         let raft = Raft::run(RunArgs {
+            indexer: Indexer::default(),
             config,
             peer,
             disk,

@@ -14,12 +14,11 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info};
+use tracing::info;
 
 use super::super::{Error, Sorted, Sorter};
 use super::{LOGGED, PHASE, Phase, apply, clear, decode_logged, phase, put_count, rows, set_phase};
-use crate::store::{self, Db, Kv, KvRead, KvWrite, Table, kv};
-use crate::task::Tasks;
+use crate::store::{self, Kv, KvRead, KvWrite, Table, kv};
 
 /// The row of [`Table::IndexState`] that records which row was written last; [`ALL`] after the last one.
 const WRITTEN: &[u8] = b"written";
@@ -56,36 +55,6 @@ pub struct Build {
 
 /// Bytes behind a row that is sorted: by them pins that share it are distinguished.
 const HASH_BYTES: usize = 8;
-
-/// Pause before a build that has failed begins again.
-const FAILURE_PAUSE: Duration = Duration::from_secs(600);
-
-/// Builds the index of a peer's pinset in the background, if it is not there.
-pub fn start(tasks: &Tasks, db: &Db, value_of: ValueOf) {
-    let stop = tasks.token();
-    let build = Arc::new(Build {
-        kv: Arc::new(db.clone()),
-        value_of,
-        scratch: db.folder().to_owned(),
-        stop: stop.clone(),
-    });
-    tasks.spawn("pinset index", async move {
-        loop {
-            let building = Arc::clone(&build);
-            match tokio::task::spawn_blocking(move || building.run()).await {
-                Ok(Err(cause)) => {
-                    let meanwhile = "queries read the whole pinset meanwhile";
-                    error!(target: "dsstate", "building the index of the pinset: {cause}; {meanwhile}");
-                }
-                // built or stopped; a runtime that is shut down builds no more
-                Ok(Ok(_)) | Err(_) => return,
-            }
-            if stop.run_until_cancelled(tokio::time::sleep(FAILURE_PAUSE)).await.is_none() {
-                return;
-            }
-        }
-    });
-}
 
 impl Build {
     /// Builds the index, if it is not there. Returns whether it is there now: a build that was stopped is not. Blocks.

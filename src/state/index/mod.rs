@@ -14,13 +14,15 @@
 
 mod build;
 mod find;
+mod indexer;
 mod rows;
 mod text;
 
 use std::collections::BTreeSet;
 
-pub use self::build::{Build, ValueOf, start};
+pub use self::build::{Build, ValueOf};
 pub(super) use self::find::find;
+pub use self::indexer::{Indexer, Suspension};
 use crate::store::{Error, KvRead, KvWrite, Table};
 
 /// The row of [`Table::IndexState`] that records how far the index is.

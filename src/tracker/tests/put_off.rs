@@ -1,4 +1,4 @@
-//! Pins that wait on disk, since memory is limited.
+//! Pins that wait on disk, since memory is limited or they came in great number.
 
 use super::*;
 
@@ -31,4 +31,25 @@ async fn pins_beyond_the_memory_wait_on_disk_and_are_pinned_in_the_end() {
     assert!((0..N_PINS - 1).all(|n| lab.daemon.holds(&cid(n))) && !lab.daemon.holds(&cid(N_PINS - 1)));
     // one may be done twice where its row was read before it went
     wait_for("an empty queue", async || lab.tracker.pin_queue_size() == 0).await;
+}
+
+#[tokio::test]
+async fn a_whole_pinset_is_pinned_through_a_queue_that_is_shorter() {
+    let mut lab = lab_with(Settings { max_pin_queue_size: Some(20), ..Settings::default() }).await;
+    // the tracker gets no call for any of them; nor for those that a start finds
+    for (pins, restarts) in [(0..200, false), (200..400, true)] {
+        lab.stall(pins.clone());
+        pins.clone().for_each(|n| lab.pinset.change(&if n % 4 == 0 { remote_pin(n) } else { pin(n) }));
+        lab.tracker.expect_pending();
+        assert_eq!(lab.status(pins.end - 1).await, TrackerStatus::PIN_QUEUED);
+        if restarts {
+            lab.restart().await;
+        } else {
+            lab.tracker.sync_pending();
+        }
+        lab.daemon.release();
+        wait_for("all pins", async || lab.n_pending() == 0).await;
+        assert!(pins.into_iter().all(|n| lab.daemon.holds(&cid(n)) == (n % 4 != 0)));
+        assert_eq!(lab.tracker.shared.lock().ops.n_failures(), 0);
+    }
 }

@@ -1,8 +1,8 @@
 //! Fetching the blocks of nodes that are merged without them: a set that was taken as a whole has names alone, and originals
 //! ask for nodes.
 //!
-//! Blocks are stored, not merged again. Each names its parents, which come next, so that a chain of them comes in one
-//! stream. What no peer serves is left out until the next repair, and a root has to make up for it ([`super::root`]).
+//! Blocks are stored, not merged again. Each is fetched by itself, and names its parents, which come next.
+//! What no peer serves is left out until the next repair, and a root has to make up for it ([`super::root`]).
 
 use std::collections::{HashSet, VecDeque};
 use std::ops::ControlFlow;

@@ -19,6 +19,7 @@ use super::super::network::{Answer, Transport};
 use super::super::{Raft, RunArgs, chance};
 use super::Bug;
 use crate::state::Pinset;
+use crate::state::index::Indexer;
 use crate::store::{self, Kv, KvRead, Mem, Reads};
 use crate::task::Tasks;
 use crate::wire::raft::{Request, SnapshotHead};
@@ -347,6 +348,7 @@ impl World {
         let (events, mut received) = mpsc::channel(1024);
         tasks.spawn("tracker", async move { while received.recv().await.is_some() {} });
         let raft = Raft::run(RunArgs {
+            indexer: Indexer::default(),
             config: self.config.clone(),
             peer: node.peer,
             disk,

@@ -1,0 +1,41 @@
+//! A member with nothing joins one whose pinset is too large to be handled pin by pin.
+
+use cluster_compat::testing::kubo::FakeKubo;
+use serde_json::json;
+
+use crate::support::{Peer, SECRET, cid, eventually};
+
+/// More than get an event each.
+const N_PINS: usize = 25_000;
+
+/// One in so many is for the new member; the others are for a peer that is none.
+const EVERY: usize = 100;
+const ELSEWHERE: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fresh_member_pins_its_share_of_a_snapshot_and_builds_the_index() {
+    let (daemon, fresh_daemon) = (FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap());
+    let mut holder = Peer::init_raft(&daemon, SECRET, |_| {});
+    let mut fresh = Peer::init_raft(&fresh_daemon, SECRET, |_| {});
+    let (id, path) = (fresh.id(), holder.path("pins.json"));
+    let pin = |n: usize| {
+        let (name, peer) = if n.is_multiple_of(EVERY) { ("own", id.as_str()) } else { ("other", ELSEWHERE) };
+        json!({"cid": cid(n).to_string(), "type": "pin", "name": name, "allocations": [peer], "max_depth": -1,
+               "replication_factor_min": 1, "replication_factor_max": 1})
+    };
+    std::fs::write(&path, (0..N_PINS).map(|n| format!("{}\n", pin(n))).collect::<String>()).unwrap();
+    assert!(holder.service(&["state", "import", "-f", path.to_str().unwrap()]).status.success());
+    holder.start().await;
+    fresh.start_with(&["--bootstrap", &holder.addr()]).await;
+
+    let is_indexed = async || !fresh.logged(&format!("index of {N_PINS} pins built")).is_empty();
+    eventually("the index is built", is_indexed)
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}\n{}", fresh.log()));
+    assert_eq!(fresh.rest("GET", "/allocations?name=own").await.documents().len(), N_PINS / EVERY);
+    eventually("its daemon has its share", async || fresh_daemon.pins().len() == N_PINS / EVERY)
+        .await
+        .unwrap();
+    let pinned = fresh_daemon.pins();
+    assert!((0..N_PINS).step_by(EVERY).all(|n| pinned.contains_key(&cid(n).to_string())));
+}
