@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The peer holds `PINS` pins (100000) that its daemon has too, in the order in which the embedded node lists them. A
-//! million takes two minutes and 2 GB of the folder for temporary files, ten million a quarter of an hour and 12 GB. On a busy
+//! million takes two minutes and 2 GB of the folder for temporary files, ten million a quarter of an hour and 20 GB. On a busy
 //! machine pins may expire before all are written.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
@@ -30,12 +30,15 @@ use cluster_compat::types::Cid;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-use self::daemon::Daemon;
-use self::measured::{Client, anonymous, cpu, is_ready};
-use self::support::{Peer, cid};
+use self::daemon::{Daemon, REFUSED_CODEC};
+use self::measured::{Client, anonymous, cpu, is_ready, until_idle};
+use self::support::{Peer, SECRET, cid};
 
 /// Pins that are written one after another.
-const N_NEW: usize = 1500;
+const N_NEW: usize = 10_000;
+
+/// Pins that fail.
+const N_FAILING: usize = 100;
 
 /// Pins that expire together.
 const N_EXPIRING: usize = 1000;
@@ -45,9 +48,6 @@ const PINS_PER_NAME: usize = 100;
 
 /// Requests of which the median counts.
 const N_REQUESTS: usize = 21;
-
-/// A peer is idle when it has used less than a twentieth of a processor for so long.
-const IDLE_FOR: Duration = Duration::from_secs(2);
 
 /// Pause between two looks at something that does not announce itself.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -70,7 +70,6 @@ fn main() {
 }
 
 async fn measure(n_pins: usize) -> Measurements {
-    let folder = tempfile::tempdir().unwrap();
     let mut digests: Vec<[u8; 32]> =
         (0..n_pins).map(|n| cid(n).hash().digest().try_into().unwrap()).collect();
     digests.sort_unstable();
@@ -78,10 +77,10 @@ async fn measure(n_pins: usize) -> Measurements {
         let hash = multihash::Multihash::wrap(cid(0).hash().code(), &digest).unwrap();
         Cid::new_v1(cid(0).codec(), hash)
     });
-    let daemon = Daemon::start(folder.path(), held).await;
+    let daemon = Daemon::start(held).await;
     let unused = FakeKubo::start().await.unwrap();
-    let mut peer = Peer::init(&unused, |config| {
-        config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = daemon.multiaddr.clone().into();
+    let mut peer = Peer::init_member(&unused, SECRET, |config| {
+        daemon.serve(config);
         config["cluster"]["state_sync_interval"] = "1s".into();
     });
     let mut figures = Measurements::new();
@@ -106,6 +105,10 @@ async fn measure(n_pins: usize) -> Measurements {
         pages(&peer, n_pins, &mut figures).await;
     }
     writes(&peer, n_pins, &mut figures).await;
+    failures(&peer, &mut figures).await;
+    if n_pins > 0 {
+        fresh_member(&peer, &unused, &mut figures).await;
+    }
     assert!(peer.stop().await.success());
     figures
 }
@@ -143,17 +146,6 @@ fn disk_bytes(peer: &Peer) -> f64 {
         metadata.blocks() * 512 + inside
     }
     of(&peer.path("")) as f64
-}
-
-/// The processor time of a peer when it begins to be idle.
-async fn until_idle(peer: &Peer) -> Duration {
-    loop {
-        let before = cpu(peer);
-        tokio::time::sleep(IDLE_FOR).await;
-        if (cpu(peer) - before) * 20 < IDLE_FOR {
-            return before;
-        }
-    }
 }
 
 /// What a list has been like.
@@ -262,7 +254,8 @@ async fn writes(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     until_idle(peer).await;
     figures.push(("a new pin: CPU, µs", (cpu(peer) - spent_before).as_secs_f64() * 1e6 / N_NEW as f64));
     figures.push(("a new pin: acknowledged after, µs", took.as_secs_f64() * 1e6 / N_NEW as f64));
-    let expires_in = Duration::from_secs(15);
+    // times are stored in whole seconds
+    let expires_in = Duration::from_secs(14);
     let (expires_at, began) = (Time::now().add(time::Duration::from_secs(15)), Instant::now());
     for n in 0..N_EXPIRING {
         let options = format!("?expire-at={}", expires_at.to_string().replace(':', "%3A"));
@@ -277,4 +270,46 @@ async fn writes(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     }
     until_idle(peer).await;
     figures.push(("1000 pins expire: CPU, s", (cpu(peer) - spent_before).as_secs_f64()));
+}
+
+/// A number in a peer's summary.
+async fn summary(peer: &Peer, key: &str) -> u64 {
+    peer.rest("GET", "/health/summary").await.documents()[0][key].as_u64().unwrap()
+}
+
+/// Pins that have failed are listed, and recovered one by one.
+async fn failures(peer: &Peer, figures: &mut Measurements) {
+    let failing: Vec<Cid> = (0..N_FAILING).map(|n| Cid::new_v1(REFUSED_CODEC, *cid(n).hash())).collect();
+    let mut client = Client::to(peer).await;
+    for cid in &failing {
+        client.pin(cid, "").await;
+    }
+    while summary(peer, "errors").await < N_FAILING as u64 {
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    let listed = median(peer, N_FAILING, |_, _| "/pins?filter=pin_error,pin_queued,pinning".into()).await;
+    figures.push(("100 pins in error are listed, ms", listed));
+    let began = Instant::now();
+    for cid in &failing {
+        client.pin(cid, "/recover").await;
+    }
+    figures.push(("100 pins in error are recovered, ms", began.elapsed().as_secs_f64() * 1e3));
+}
+
+/// A peer with nothing joins.
+async fn fresh_member(holder: &Peer, unused: &FakeKubo, figures: &mut Measurements) {
+    let daemon = Daemon::start(std::iter::empty()).await;
+    let mut fresh = Peer::init_member(unused, SECRET, |config| daemon.serve(config));
+    let (n_pins, (_, addr)) = (summary(holder, "pins").await, holder.id_and_addr().await);
+    let (began, mut memory) = (Instant::now(), 0.0_f64);
+    fresh.start_with(&["--bootstrap", &addr]).await;
+    while summary(&fresh, "pins").await < n_pins {
+        tokio::time::sleep(LOOK_EVERY * 4).await;
+        memory = memory.max(anonymous(&fresh));
+    }
+    figures.push(("a fresh member has all pins, s", began.elapsed().as_secs_f64()));
+    figures.push(("its anonymous memory meanwhile, MiB", memory));
+    until_idle(&fresh).await;
+    figures.push(("it has index and history, and is idle, s", began.elapsed().as_secs_f64()));
+    figures.push(("its disk a pin, bytes", disk_bytes(&fresh) / n_pins as f64));
 }

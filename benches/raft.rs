@@ -10,6 +10,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
 #![allow(dead_code, unused_imports, reason = "the tests use the rest of their support")]
 
+#[path = "support/daemon.rs"]
+mod daemon;
 #[path = "support/measured.rs"]
 mod measured;
 #[path = "../tests/it/support.rs"]
@@ -23,7 +25,8 @@ use std::time::{Duration, Instant};
 use cluster_compat::testing::kubo::FakeKubo;
 use futures::future::join_all;
 
-use self::measured::{Client, ELSEWHERE, anonymous, cpu, is_ready, n_listed};
+use self::daemon::Daemon;
+use self::measured::{Client, ELSEWHERE, anonymous, cpu, is_ready, n_listed, until_idle};
 use self::support::{Peer, SECRET, cid};
 
 /// Pins by one connection, and by 64.
@@ -38,7 +41,7 @@ fn main() {
     if held.is_empty() {
         held.push(100_000);
     }
-    let ours: OsString = env!("CARGO_BIN_EXE_ipfs-cluster-service").into();
+    let ours = support::program();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let measure = |program: &OsString| {
         runtime.block_on(async {
@@ -62,8 +65,8 @@ fn main() {
 }
 
 async fn commits(program: &OsString) -> Measurements {
-    let daemon = FakeKubo::start().await.unwrap();
-    let init = || Peer::init_raft_program(program.clone(), &daemon, SECRET, |_| {});
+    let (daemon, unused) = (Daemon::start(std::iter::empty()).await, FakeKubo::start().await.unwrap());
+    let init = || Peer::init_raft_program(program.clone(), &unused, SECRET, |config| daemon.serve(config));
     let mut peers = [init(), init(), init()];
     let (ids, addrs) = (peers.each_ref().map(Peer::id), peers.each_ref().map(Peer::addr));
     for peer in &mut peers {
@@ -99,7 +102,8 @@ async fn commits(program: &OsString) -> Measurements {
         });
         join_all(writers).await;
         let took = began.elapsed();
-        let spent = peers.iter().map(cpu).sum::<Duration>() - spent_before;
+        // with what the daemon is asked after the last commit
+        let spent = join_all(peers.iter().map(until_idle)).await.into_iter().sum::<Duration>() - spent_before;
         next.store(until, Ordering::Relaxed);
         figures.push((format!("commits/s, {n_writers} writers"), n_pins as f64 / took.as_secs_f64()));
         let each = spent.as_secs_f64() * 1e6 / n_pins as f64;
@@ -125,8 +129,8 @@ fn write_pins(peer: &Peer, n_held: usize) -> String {
 }
 
 async fn fresh_member(program: &OsString, n_held: usize) -> Measurements {
-    let daemon = FakeKubo::start().await.unwrap();
-    let init = || Peer::init_raft_program(program.clone(), &daemon, SECRET, |_| {});
+    let (daemon, unused) = (Daemon::start(std::iter::empty()).await, FakeKubo::start().await.unwrap());
+    let init = || Peer::init_raft_program(program.clone(), &unused, SECRET, |config| daemon.serve(config));
     let (mut holder, mut fresh) = (init(), init());
     let file = write_pins(&holder, n_held);
     let imported = holder.service(&["state", "import", "-f", &file]);

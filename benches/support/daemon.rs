@@ -13,19 +13,29 @@ use tokio::task::JoinSet;
 /// Pins of one chunk of a list, as the embedded node sends them.
 const PINS_PER_CHUNK: usize = 256;
 
+/// dag-cbor: it fails to pin such CIDs, which begin with `bafyr`.
+pub(crate) const REFUSED_CODEC: u64 = 0x71;
+
 /// Who it is.
 const ID: &str = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
 
 /// A daemon on a port of its own, until it is dropped.
 pub(crate) struct Daemon {
-    pub(crate) multiaddr: String,
+    multiaddr: String,
+    _folder: tempfile::TempDir,
     _tasks: JoinSet<()>,
 }
 
 impl Daemon {
-    /// It holds these pins, and all that are added.
-    pub(crate) async fn start(folder: &Path, pins: impl Iterator<Item = Cid>) -> Self {
-        let list = folder.join("pin-ls");
+    /// Makes it the daemon of a peer's configuration.
+    pub(crate) fn serve(&self, config: &mut serde_json::Value) {
+        config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = self.multiaddr.clone().into();
+    }
+
+    /// It holds these pins, and all that are added but for those of [`REFUSED_CODEC`].
+    pub(crate) async fn start(pins: impl Iterator<Item = Cid>) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let list = folder.path().join("pin-ls");
         write_list(&list, pins);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let multiaddr = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
@@ -39,7 +49,7 @@ impl Daemon {
                 connections.spawn(async move { serve(socket, &list).await.ok() });
             }
         });
-        Self { multiaddr, _tasks: tasks }
+        Self { multiaddr, _folder: folder, _tasks: tasks }
     }
 }
 
@@ -88,9 +98,11 @@ async fn serve(socket: TcpStream, list: &Path) -> std::io::Result<()> {
             }
             // one alone is looked up before it is pinned, many are compared
             "pin/ls" if cids.len() == 1 => {
-                let message = format!("path '{}' is not pinned", cids[0]);
-                let body = format!("{{\"Message\":\"{message}\",\"Code\":0,\"Type\":\"error\"}}\n");
-                reply(&mut socket, "500 Internal Server Error", &body).await?;
+                refuse(&mut socket, &format!("path '{}' is not pinned", cids[0])).await?;
+                continue;
+            }
+            "pin/add" if cids[0].starts_with("bafyr") => {
+                refuse(&mut socket, "no such block").await?;
                 continue;
             }
             "pin/ls" => cids.into_iter().map(line).collect(),
@@ -101,6 +113,11 @@ async fn serve(socket: TcpStream, list: &Path) -> std::io::Result<()> {
         };
         reply(&mut socket, "200 OK", &body).await?;
     }
+}
+
+async fn refuse(socket: &mut BufReader<TcpStream>, message: &str) -> std::io::Result<()> {
+    let body = format!("{{\"Message\":\"{message}\",\"Code\":0,\"Type\":\"error\"}}\n");
+    reply(socket, "500 Internal Server Error", &body).await
 }
 
 async fn reply(socket: &mut BufReader<TcpStream>, status: &str, body: &str) -> std::io::Result<()> {

@@ -11,12 +11,26 @@ use super::support::{Peer, eventually};
 /// A peer that is no member: no peer does what is allocated to it.
 pub(crate) const ELSEWHERE: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 
+/// A peer is idle when it has used less than a twentieth of a processor for so long.
+const IDLE_FOR: Duration = Duration::from_secs(2);
+
 /// Processor time of a process so far.
 pub(crate) fn cpu(peer: &Peer) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", peer.pid())).unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
     let ticks: u64 = fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap();
     Duration::from_millis(ticks * 10)
+}
+
+/// The processor time of a peer when it begins to be idle.
+pub(crate) async fn until_idle(peer: &Peer) -> Duration {
+    loop {
+        let before = cpu(peer);
+        tokio::time::sleep(IDLE_FOR).await;
+        if (cpu(peer) - before) * 20 < IDLE_FOR {
+            return before;
+        }
+    }
 }
 
 /// Its anonymous memory, in MiB.
