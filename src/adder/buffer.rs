@@ -63,12 +63,12 @@ impl Pool {
     }
 }
 
-impl Buffer {
+impl From<Buffer> for Bytes {
     /// The content, without a copy; the room goes back to its pool when the last part of it is dropped.
-    pub(super) fn into_bytes(mut self) -> Bytes {
-        match self.pool {
-            Some(_) => Bytes::from_owner(self),
-            None => std::mem::take(&mut self.bytes).into(),
+    fn from(mut buffer: Buffer) -> Self {
+        match buffer.pool {
+            Some(_) => Self::from_owner(buffer),
+            None => std::mem::take(&mut buffer.bytes).into(),
         }
     }
 }
@@ -84,6 +84,12 @@ impl Drop for Buffer {
 impl AsRef<[u8]> for Buffer {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
+    }
+}
+
+impl AsMut<Vec<u8>> for Buffer {
+    fn as_mut(&mut self) -> &mut Vec<u8> {
+        &mut self.bytes
     }
 }
 
@@ -111,7 +117,7 @@ mod tests {
         let mut buffer = pool.take(KEPT_FROM_BYTES);
         buffer.resize(KEPT_FROM_BYTES, 7);
         let place = buffer.as_ptr();
-        let bytes = buffer.into_bytes();
+        let bytes = Bytes::from(buffer);
         let part = bytes.slice(10..20);
         drop(bytes);
         assert_ne!(pool.take(KEPT_FROM_BYTES).as_ptr(), place, "a part of it is still in use");

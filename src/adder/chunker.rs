@@ -6,7 +6,7 @@ use cluster_compat::api::Upload;
 use super::Error;
 use super::buffer::{Buffer, Pool};
 use super::rolling::{BUZ_MAX, Rabin, buzhash_cut};
-use super::unixfs::{LEAF_HEAD, LEAF_TAIL};
+use crate::ipld::build::{LEAF_HEAD, LEAF_TAIL};
 
 /// Chunk size when none is requested.
 const DEFAULT_SIZE: usize = 262_144;

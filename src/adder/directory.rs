@@ -5,10 +5,11 @@ use std::ops::Range;
 
 use cluster_compat::types::{Block, Cid};
 
-use super::hash::CidBuilder;
+use super::Error;
 use super::tree::{Dir, Kind, Tree};
-use super::unixfs::{Link, Node, directory};
-use super::{Error, hamt};
+use crate::ipld::build::{Link, Node, directory};
+use crate::ipld::cids::CidBuilder;
+use crate::ipld::hamt;
 
 /// Bytes of names and CIDs above which a directory is sharded. (Go: `boxo/ipld/unixfs/io`)
 const HAMT_ABOVE: usize = 262_144;

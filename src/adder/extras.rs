@@ -11,9 +11,9 @@
 use cluster_compat::types::Block;
 
 use super::Error;
-use super::hash::{self, CidBuilder};
 use super::sink::Sink;
-use super::unixfs::{Link, directory};
+use crate::ipld::build::{Link, directory};
+use crate::ipld::cids::{CidBuilder, is_named};
 
 /// How often the reference writes all directories.
 const N_PASSES: usize = 3;
@@ -65,7 +65,7 @@ impl Extras {
     pub(super) async fn lone(&mut self, root: Block, tsize: u64, sink: &mut Sink) -> Result<(), Error> {
         let link = Link { name: root.cid.to_string().into_bytes(), cid: root.cid, tsize };
         let around = spare(directory(self.cids, &[link]).block);
-        if hash::is_named(&around.cid, &around.data) {
+        if is_named(&around.cid, &around.data) {
             sink.put(around).await?;
         }
         sink.put(spare(root)).await

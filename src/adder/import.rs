@@ -17,13 +17,13 @@ use super::chunker::{Chunker, Chunks, Next};
 use super::directory::{Nodes, Step as DirectoryStep};
 use super::extras::{self, Extras};
 use super::files::{self, Step, Walk};
-use super::hash::CidBuilder;
 use super::layout::{Balanced, Finished, Layout, MAX_LINKS, Trickle};
 use super::placement::Unfinished;
 use super::sink::Sink;
 use super::tree::{Dir, Tree};
-use super::unixfs::{LEAF_HEAD, LeafKind, Node, leaf, symlink};
 use super::{BATCH_BYTES, Error, Host, MAX_QUEUED_BATCHES, MAX_QUEUED_OUTPUTS, car, transfer};
+use crate::ipld::build::{LEAF_HEAD, LeafKind, Node, leaf, symlink};
+use crate::ipld::cids::CidBuilder;
 
 /// Chunks from this size on are hashed on a blocking thread: below, handing over costs more than it frees.
 const HASH_ELSEWHERE_FROM: usize = 128 * 1024;

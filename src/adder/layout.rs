@@ -5,8 +5,8 @@
 
 use cluster_compat::types::Cid;
 
-use super::hash::CidBuilder;
-use super::unixfs::{LeafKind, Node, file_node};
+use crate::ipld::build::{LeafKind, Node, file_node};
+use crate::ipld::cids::CidBuilder;
 
 /// Most children of a node. (Go: `boxo/ipld/unixfs/importer/helpers`)
 pub(super) const MAX_LINKS: usize = 174;
@@ -238,8 +238,8 @@ fn child(node: &Node) -> Child {
 mod tests {
     use super::super::buffer::Buffer;
 
-    use super::super::unixfs::{LEAF_HEAD, leaf};
     use super::*;
+    use crate::ipld::build::{LEAF_HEAD, leaf};
 
     fn cids() -> CidBuilder {
         CidBuilder::new(0, "sha2-256").unwrap()

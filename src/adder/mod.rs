@@ -27,8 +27,6 @@ mod decode;
 mod directory;
 mod extras;
 mod files;
-mod hamt;
-mod hash;
 mod host;
 mod import;
 mod keeper;
@@ -44,7 +42,6 @@ mod tests;
 mod tops;
 mod transfer;
 mod tree;
-mod unixfs;
 
 use cluster_compat::api::{self, NO_DESTINATION};
 
@@ -55,6 +52,7 @@ pub use self::keeper::Keeper;
 pub use self::shard_dag::shard_links;
 pub use self::tops::Tops;
 pub use crate::ipld::hash::digest;
+use crate::ipld::{self, cids, hamt};
 
 /// Batches between the importer and the slowest destination; at the default chunk size 2 MiB of blocks, at the largest
 /// 16 MiB.
@@ -84,15 +82,9 @@ pub enum Error {
     /// The `chunker` parameter; the text is the reference's.
     #[error("{0}")]
     Chunker(String),
-    /// The `cid-version` parameter. (Go: `adder/adder.go`)
-    #[error("bad CID Version: unknown CID version: {0}")]
-    CidVersion(i64),
-    /// The `hash` parameter. (Go: `adder/adder.go`)
-    #[error("hash function name not known")]
-    UnknownHash,
-    /// A `hash` that has a name and no function. (Go: `go-multihash`, `go-cid`)
-    #[error("invalid cid: unknown multihash code {0} ({0:#x}): no such hash registered")]
-    UnregisteredHash(u64),
+    /// The `cid-version` or `hash` parameter.
+    #[error(transparent)]
+    Cids(#[from] cids::Error),
     /// A valid parameter that this release does not implement.
     #[error("{0} is not supported yet")]
     NotSupported(String),
@@ -120,9 +112,9 @@ pub enum Error {
     /// More names than can be counted, or a name as long.
     #[error("more than 4294967294 entries, or a name as long")]
     TooManyEntries,
-    /// Two names of one large directory with the same 64-bit hash. (Go: `boxo/ipld/unixfs/hamt`)
-    #[error("sharded directory too deep")]
-    HamtTooDeep,
+    /// A large directory cannot be sharded.
+    #[error(transparent)]
+    Hamt(#[from] hamt::TooDeep),
     /// A block as large as a shard may be, or larger. (Go: `adder/sharding/dag_service.go`)
     #[error("block doesn't fit in empty shard: shard size too small?")]
     BlockTooLarge,
@@ -143,6 +135,16 @@ impl Error {
     }
 }
 
+impl From<ipld::car::Error> for Error {
+    fn from(error: ipld::car::Error) -> Self {
+        match error {
+            ipld::car::Error::Upload(error) => Self::Api(error),
+            ipld::car::Error::Invalid(text) => Self::Car(text),
+            ipld::car::Error::NotSupported(what) => Self::NotSupported(what),
+        }
+    }
+}
+
 impl From<Error> for api::Error {
     fn from(error: Error) -> Self {
         match error {
@@ -156,13 +158,11 @@ impl From<Error> for api::Error {
             | Error::NotADirectory(_) => Self::bad_request(error.to_string()),
             Error::AllDestinationsFailed(_)
             | Error::Chunker(_)
-            | Error::CidVersion(_)
-            | Error::UnknownHash
-            | Error::UnregisteredHash(_)
+            | Error::Cids(_)
             | Error::MissingPath
             | Error::Car(_)
             | Error::EntryExists
-            | Error::HamtTooDeep
+            | Error::Hamt(_)
             | Error::BlockTooLarge
             | Error::NoShard
             | Error::Interrupted => Self::internal(error.to_string()),

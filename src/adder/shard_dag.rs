@@ -109,8 +109,8 @@ mod tests {
 
     use super::*;
     use crate::adder::buffer::Buffer;
-    use crate::adder::hash::CidBuilder;
-    use crate::adder::unixfs::{LEAF_HEAD, LeafKind, leaf};
+    use crate::ipld::build::{LEAF_HEAD, LeafKind, leaf};
+    use crate::ipld::cids::CidBuilder;
 
     /// Files `"0\n"`, `"1\n"`, …
     fn files(version: i64, n: usize) -> Vec<Cid> {

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use cluster_compat::types::{AddParams, AddedOutput, Block, Cid, Format, PeerId, PinMode, PinOptions};
 use tokio::sync::mpsc;
 
+use super::Error;
 use super::placement::{SinkArgs, Unfinished};
 use super::shard::Sharded;
 use super::single::Single;
 use super::transfer::Starts;
-use super::{Error, hash};
+use crate::ipld::cids::is_named;
 
 /// What an import writes to.
 pub(super) enum Sink {
@@ -53,7 +54,7 @@ impl Sink {
 
     /// Sends a block; waits for room.
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
-        if !hash::is_named(&block.cid, &block.data) {
+        if !is_named(&block.cid, &block.data) {
             return Err(Error::NotSupported("hash identity for blocks of more than 64 bytes".into()));
         }
         match self {

@@ -203,8 +203,8 @@ impl Tree {
 
 #[cfg(test)]
 mod tests {
-    use super::super::hash::CidBuilder;
     use super::*;
+    use crate::ipld::cids::CidBuilder;
 
     fn leaf(data: &str) -> Cid {
         CidBuilder::new(1, "sha2-256").unwrap().raw(data.as_bytes())

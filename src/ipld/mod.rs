@@ -1,16 +1,20 @@
-//! IPLD: values, the codecs they are written in, and the hashes and names of blocks.
+//! IPLD: values and their codecs, hashes and CIDs, UnixFS with its sharded directories, CAR files.
 //!
 //! Blocks come from others: lengths and depths are bounded, and what is no valid block is an error.
 
+pub(crate) mod build;
 pub(crate) mod car;
 pub(crate) mod cbor;
+pub(crate) mod cids;
 mod git;
+pub(crate) mod hamt;
 pub(crate) mod hash;
 mod inline;
 mod jose;
 mod json;
 pub(crate) mod names;
 pub(crate) mod pb;
+pub(crate) mod unixfs;
 
 use std::collections::BTreeMap;
 

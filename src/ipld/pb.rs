@@ -1,9 +1,11 @@
-//! dag-pb, and the UnixFS message inside.
+//! dag-pb nodes, read and written.
 
 use cluster_compat::types::Cid;
 
 use super::{Value, inline};
-use crate::protobuf::{Fields, Value as Field, put_bytes, put_number};
+use crate::protobuf::{
+    Fields, Value as Field, bytes_field_len, put_bytes, put_bytes_head, put_number, varint_len,
+};
 
 /// A link of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,8 +29,24 @@ pub(crate) struct Node {
 /// A link as its node has it.
 pub(crate) struct RawLink<'a> {
     pub(crate) hash: &'a [u8],
-    name: Option<&'a [u8]>,
-    tsize: Option<u64>,
+    pub(super) name: Option<&'a [u8]>,
+    pub(super) tsize: Option<u64>,
+}
+
+impl RawLink<'_> {
+    /// Appends it to a node. Links come before the data.
+    pub(super) fn put(&self, node: &mut Vec<u8>) {
+        let name_len = self.name.map_or(0, |name| bytes_field_len(name.len()));
+        let tsize_len = self.tsize.map_or(0, |tsize| 1 + varint_len(tsize));
+        put_bytes_head(node, 2, bytes_field_len(self.hash.len()) + name_len + tsize_len);
+        put_bytes(node, 1, self.hash);
+        if let Some(name) = self.name {
+            put_bytes(node, 2, name);
+        }
+        if let Some(tsize) = self.tsize {
+            put_number(node, 3, tsize);
+        }
+    }
 }
 
 /// Reads a node as strictly as go-codec-dagpb, and copies nothing: its links in order, and its data.
@@ -52,6 +70,12 @@ pub(crate) fn read<'a>(
         }
     }
     Ok(data)
+}
+
+/// Whether a block is a dag-pb node.
+pub(super) fn check(node: &[u8]) -> Result<(), String> {
+    read(node, |link| Cid::try_from(link.hash).map(drop).map_err(|error| format!("invalid cid: {error}")))
+        .map(drop)
 }
 
 fn read_link(link: &[u8]) -> Result<RawLink<'_>, String> {
@@ -100,18 +124,10 @@ impl Node {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for link in &self.links {
-            let mut inner = Vec::new();
-            match &link.long_cid {
-                Some(bytes) => put_bytes(&mut inner, 1, bytes),
-                None => put_bytes(&mut inner, 1, &link.cid.to_bytes()),
-            }
-            if link.has_name {
-                put_bytes(&mut inner, 2, &link.name);
-            }
-            if link.has_tsize {
-                put_number(&mut inner, 3, link.tsize);
-            }
-            put_bytes(&mut out, 2, &inner);
+            let hash = link.long_cid.as_deref().map_or_else(|| link.cid.to_bytes(), <[u8]>::to_vec);
+            let (name, tsize) =
+                (link.has_name.then_some(&link.name[..]), link.has_tsize.then_some(link.tsize));
+            RawLink { hash: &hash, name, tsize }.put(&mut out);
         }
         if let Some(data) = &self.data {
             put_bytes(&mut out, 1, data);
@@ -191,136 +207,4 @@ fn link_of(value: &Value) -> Result<PbLink, String> {
         tsize: tsize.unwrap_or_default(),
         long_cid,
     })
-}
-
-/// What a UnixFS node is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Raw,
-    Directory,
-    File,
-    Metadata,
-    Symlink,
-    Hamt,
-}
-
-/// The UnixFS message of a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct UnixFs {
-    pub(crate) kind: Kind,
-    pub(crate) data: Vec<u8>,
-    pub(crate) file_size: Option<u64>,
-    pub(crate) block_sizes: Vec<u64>,
-    pub(crate) fanout: u64,
-    pub(crate) mode: Option<u32>,
-    pub(crate) mtime: Option<(i64, u32)>,
-}
-
-impl UnixFs {
-    /// Reads the message.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let mut kind = None;
-        let mut message = Self {
-            kind: Kind::File,
-            data: Vec::new(),
-            file_size: None,
-            block_sizes: Vec::new(),
-            fanout: 0,
-            mode: None,
-            mtime: None,
-        };
-        let mut fields = Fields::new(bytes);
-        while let Some(field) = fields.next()? {
-            match field {
-                (1, Field::Varint(number)) => {
-                    kind = Some(match number {
-                        0 => Kind::Raw,
-                        1 => Kind::Directory,
-                        2 => Kind::File,
-                        3 => Kind::Metadata,
-                        4 => Kind::Symlink,
-                        5 => Kind::Hamt,
-                        other => return Err(format!("unrecognized type of node: {other}")),
-                    });
-                }
-                (2, Field::Bytes(data)) => message.data = data.to_vec(),
-                (3, Field::Varint(size)) => message.file_size = Some(size),
-                (4, Field::Varint(size)) => message.block_sizes.push(size),
-                (4, Field::Bytes(packed)) => {
-                    let mut packed = Fields::new(packed);
-                    while !packed.rest().is_empty() {
-                        message.block_sizes.push(packed.varint()?);
-                    }
-                }
-                (6, Field::Varint(fanout)) => message.fanout = fanout,
-                (7, Field::Varint(mode)) => message.mode = u32::try_from(mode).ok(),
-                (8, Field::Bytes(time)) => {
-                    let (mut seconds, mut nanos) = (0, 0);
-                    let mut time = Fields::new(time);
-                    while let Some(field) = time.next()? {
-                        match field {
-                            (1, Field::Varint(number)) => seconds = number as i64,
-                            (2, Field::Fixed(four)) => {
-                                nanos = four.first_chunk::<4>().map_or(0, |four| u32::from_le_bytes(*four));
-                            }
-                            _ => {}
-                        }
-                    }
-                    message.mtime = Some((seconds, nanos));
-                }
-                _ => {}
-            }
-        }
-        message.kind = kind.ok_or("proto: required field \"Type\" not set")?;
-        Ok(message)
-    }
-
-    /// The message `bytes` with mode and time as given, and all else as it was.
-    pub(crate) fn with_meta(
-        bytes: &[u8],
-        mode: Option<u32>,
-        mtime: Option<(i64, u32)>,
-    ) -> Result<Vec<u8>, String> {
-        let mut out = Vec::with_capacity(bytes.len() + 24);
-        let mut fields = Fields::new(bytes);
-        loop {
-            let whole = fields.rest();
-            let Some((number, _)) = fields.next()? else { break };
-            if number != 7 && number != 8 {
-                out.extend_from_slice(&whole[..whole.len() - fields.rest().len()]);
-            }
-        }
-        if let Some(mode) = mode {
-            put_number(&mut out, 7, u64::from(mode));
-        }
-        if let Some((seconds, nanos)) = mtime {
-            let mut time = Vec::new();
-            put_number(&mut time, 1, seconds as u64);
-            if nanos > 0 {
-                time.push(0x15);
-                time.extend(nanos.to_le_bytes());
-            }
-            put_bytes(&mut out, 8, &time);
-        }
-        Ok(out)
-    }
-
-    /// The message of a file whose content is in it. (Go: boxo `FilePBData`)
-    pub(crate) fn file(data: &[u8]) -> Vec<u8> {
-        let mut out = vec![0x08, 2];
-        if !data.is_empty() {
-            put_bytes(&mut out, 2, data);
-        }
-        put_number(&mut out, 3, data.len() as u64);
-        out
-    }
-
-    /// Bytes of content beneath the node.
-    pub(crate) fn size(&self) -> u64 {
-        match self.kind {
-            Kind::File | Kind::Raw => self.file_size.unwrap_or(self.data.len() as u64),
-            Kind::Symlink => self.data.len() as u64,
-            Kind::Directory | Kind::Hamt | Kind::Metadata => 0,
-        }
-    }
 }

@@ -10,7 +10,8 @@ use super::lease::key;
 use super::repo::{PinKind, Repo};
 use super::{Error, gc};
 use crate::ipld;
-use crate::ipld::pb::{Kind, Node, UnixFs};
+use crate::ipld::pb::Node;
+use crate::ipld::unixfs::{Kind, UnixFs};
 
 /// CIDs of one page.
 const PAGE: usize = 1024;

@@ -12,7 +12,8 @@ use super::source::Source;
 use super::{Error, repo};
 use crate::ipld;
 use crate::ipld::car::{MAX_LENGTH_BYTES, header, put_section};
-use crate::ipld::pb::{Kind, Node, UnixFs};
+use crate::ipld::pb::Node;
+use crate::ipld::unixfs::{Kind, UnixFs};
 
 /// How much is wanted of what a block leads to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -151,7 +152,7 @@ fn entity(cid: Cid, block: &Bytes, range: &Range<u64>) -> Result<Vec<(Cid, Reach
     match unixfs.kind {
         // what has no name but its place in the tree is a part of the directory
         Kind::Hamt => {
-            let width = super::hamt::prefix_len(unixfs.fanout);
+            let width = ipld::hamt::prefix_len(unixfs.fanout);
             let parts = node.links.iter().filter(|link| link.name.len() == width);
             next.extend(parts.map(|link| (link.cid, Reach::Entity(0..u64::MAX))));
         }

@@ -14,10 +14,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::blocking;
 use super::lease::Lease;
 use super::source::Source;
-use super::{EMPTY_DIRECTORY, Error, gc, hamt};
+use super::{EMPTY_DIRECTORY, Error, gc, sharded_directory};
 use crate::adder::{self, DirectoryEntry};
 use crate::ipld::names::hash_label;
-use crate::ipld::pb::{Kind, Node, PbLink, UnixFs};
+use crate::ipld::pb::{Node, PbLink};
+use crate::ipld::unixfs::{Kind, UnixFs};
 use crate::ipld::{self, DAG_PB, RAW};
 
 const MISSING: &str = "file does not exist";
@@ -134,7 +135,7 @@ pub(super) async fn is_directory(source: &Source, cid: Cid) -> Result<bool, Erro
 pub(super) async fn child(source: &Source, cid: Cid, name: &str) -> Result<Option<Cid>, Error> {
     let (node, unixfs) = read(source, cid).await?;
     match unixfs.kind {
-        Kind::Hamt => hamt::find(source, &node, &unixfs, name).await,
+        Kind::Hamt => sharded_directory::find(source, &node, &unixfs, name).await,
         _ => Ok(node.link(name).map(|link| link.cid)),
     }
 }
@@ -167,7 +168,7 @@ impl Directory {
         let entries = match unixfs.kind {
             Kind::Hamt => {
                 let mut entries = Vec::new();
-                hamt::entries(source, node, unixfs.fanout, 0, usize::MAX, &mut entries).await?;
+                sharded_directory::entries(source, node, unixfs.fanout, 0, usize::MAX, &mut entries).await?;
                 entries
             }
             _ => node.links,

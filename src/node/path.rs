@@ -10,8 +10,9 @@ use cluster_compat::types::Cid;
 
 pub(super) use self::text::{Namespace, Path, parse};
 use super::source::Source;
-use super::{Error, hamt};
-use crate::ipld::pb::{Kind, Node, UnixFs};
+use super::{Error, sharded_directory};
+use crate::ipld::pb::Node;
+use crate::ipld::unixfs::{Kind, UnixFs};
 use crate::ipld::{self, LongCid, Value};
 
 /// What a path leads to.
@@ -163,7 +164,7 @@ async fn link(source: &Source, cid: Cid, block: Bytes, name: &str) -> Result<(Ci
     let unixfs = node.data.as_deref().and_then(|data| UnixFs::decode(data).ok());
     let found = match unixfs {
         Some(unixfs) if unixfs.kind == Kind::Hamt => {
-            hamt::find(source, &node, &unixfs, name).await?.map(|found| (found, None))
+            sharded_directory::find(source, &node, &unixfs, name).await?.map(|found| (found, None))
         }
         Some(unixfs) if matches!(unixfs.kind, Kind::File | Kind::Raw) => {
             return Err(wrong_kind("data.Bytes", "bytes"));

@@ -6,9 +6,9 @@ use futures::stream::{BoxStream, Stream};
 use futures::{StreamExt as _, stream};
 
 use super::Error;
-use super::hamt::Listed;
 use super::source::Source;
 use super::unixfs::{self, Entry, EntryKind};
+use crate::ipld::hamt::Listed;
 
 /// Archives are made of blocks of this size.
 const BLOCK: usize = 512;

@@ -8,9 +8,11 @@ use futures::stream::{BoxStream, Stream};
 use futures::{StreamExt as _, stream};
 
 use super::Error;
-use super::hamt::{self, Listed};
+use super::sharded_directory;
 use super::source::Source;
-use crate::ipld::pb::{Kind, Node, PbLink, UnixFs};
+use crate::ipld::hamt::{self, Listed};
+use crate::ipld::pb::{Node, PbLink};
+use crate::ipld::unixfs::{Kind, UnixFs};
 use crate::ipld::{DAG_PB, RAW};
 
 /// Blocks of one node of a file that are got ahead.
@@ -92,7 +94,7 @@ pub(super) async fn list_first(
         Kind::Directory => node.links,
         Kind::Hamt => {
             let (mut links, one_more) = (Vec::new(), n_entries.saturating_add(1));
-            hamt::entries(source, node, unixfs.fanout, 0, one_more, &mut links).await?;
+            sharded_directory::entries(source, node, unixfs.fanout, 0, one_more, &mut links).await?;
             links
         }
         _ => return Ok(None),
@@ -107,7 +109,11 @@ pub(super) async fn list_node(source: &Source, cid: Cid) -> Result<Vec<Listed>, 
     let (node, unixfs) = node(source, cid).await?;
     match unixfs.kind {
         Kind::Directory => Ok(node.links.into_iter().map(Listed::Entry).collect()),
-        Kind::Hamt => node.links.into_iter().map(|link| hamt::listed(link, unixfs.fanout)).collect(),
+        Kind::Hamt => node
+            .links
+            .into_iter()
+            .map(|link| hamt::listed(link, unixfs.fanout).map_err(Error::message))
+            .collect(),
         _ => Err(Error::message(format!("{cid} is no directory"))),
     }
 }

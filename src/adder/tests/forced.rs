@@ -8,9 +8,9 @@ use cluster_compat::types::AddParams;
 
 use super::recipes::{entry, names};
 use super::{Collector, Memory, add, params};
-use crate::adder::hamt;
-use crate::adder::hash::CidBuilder;
-use crate::adder::unixfs::Link;
+use crate::ipld::build::Link;
+use crate::ipld::cids::CidBuilder;
+use crate::ipld::hamt;
 
 /// The link to a file of one short chunk.
 fn link(cids: CidBuilder, is_raw: bool, name: String, content: &[u8]) -> Link {

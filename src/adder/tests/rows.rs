@@ -36,8 +36,8 @@ T10: tests/it/add.rs one_destination_of_three_that_fails_is_made_up_for_later
 T12: compat/src/types/add.rs the_first_bad_parameter_is_named_with_the_references_message
 T13: src/adder/chunker.rs bad_chunkers_get_the_text_of_the_reference
 T14 T43: compat/src/types/add.rs parameters_are_read_with_the_references_defaults
-T15: src/adder/hash.rs unknown_versions_and_hashes_are_named_in_this_order
-T16: src/adder/hash.rs version_zero_is_raised_for_other_hashes
+T15: src/ipld/cids.rs unknown_versions_and_hashes_are_named_in_this_order
+T16: src/ipld/cids.rs version_zero_is_raised_for_other_hashes
 T17 T18: src/adder/tests/behaviour.rs events_name_files_as_they_come_and_directories_at_the_end
 T19: src/adder/tests/behaviour.rs progress_counts_bytes_as_the_reference_does
 T21 T24 T25: tests/it/add_pins.rs attributes_of_files_change_no_cid

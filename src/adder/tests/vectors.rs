@@ -11,10 +11,10 @@ use super::{Collector, Memory, add, entry, pinned};
 use crate::adder::buffer::Pool;
 use crate::adder::collector::{self, Kept};
 use crate::adder::decode;
-use crate::adder::hash::CidBuilder;
 use crate::adder::layout::{Balanced, Layout};
-use crate::adder::unixfs::{LEAF_HEAD, LeafKind, leaf};
 use crate::ipld::DAG_PB;
+use crate::ipld::build::{LEAF_HEAD, LeafKind, leaf};
+use crate::ipld::cids::CidBuilder;
 
 /// Parameters and upload of a line of a fixture; `None` if it needs a file that is not here.
 pub(super) fn case(line: &Value, data: &mut Data) -> Option<(AddParams, Memory)> {

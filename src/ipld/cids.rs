@@ -4,19 +4,32 @@ use cluster_compat::types::Cid;
 use multihash::Multihash;
 use multihash_codetable::Code;
 
-use super::Error;
-use crate::ipld::hash::Function;
-use crate::ipld::names::IDENTITY;
-use crate::ipld::{DAG_PB, RAW};
+use super::hash::Function;
+use super::names::IDENTITY;
+use super::{DAG_PB, RAW};
+
+/// Why a version or hash function is refused, in the words of ipfs-cluster 1.1.6 (`adder/adder.go`) and go-multihash.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// Neither 0 nor 1.
+    #[error("bad CID Version: unknown CID version: {0}")]
+    CidVersion(i64),
+    /// No multihash has this name.
+    #[error("hash function name not known")]
+    UnknownHash,
+    /// A multihash that has a name and no function.
+    #[error("invalid cid: unknown multihash code {0} ({0:#x}): no such hash registered")]
+    UnregisteredHash(u64),
+}
 
 /// Whether a CID that this module made names its block; not if the block is too long to be its own name.
-pub(super) fn is_named(cid: &Cid, block: &[u8]) -> bool {
+pub(crate) fn is_named(cid: &Cid, block: &[u8]) -> bool {
     cid.hash().code() != IDENTITY || cid.hash().digest() == block
 }
 
 /// How blocks of one import are named.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct CidBuilder {
+pub(crate) struct CidBuilder {
     version: i64,
     function: Function,
     /// Blocks up to this size stand in their CIDs. (Go: `cidutil.InlineBuilder`)
@@ -26,7 +39,7 @@ pub(super) struct CidBuilder {
 impl CidBuilder {
     /// From the parameters `cid-version` and `hash`. A hash other than SHA-256 needs version 1, to which
     /// version 0 is raised, as Kubo does.
-    pub(super) fn new(version: i64, hash: &str) -> Result<Self, Error> {
+    pub(crate) fn new(version: i64, hash: &str) -> Result<Self, Error> {
         if !(0..=1).contains(&version) {
             return Err(Error::CidVersion(version));
         }
@@ -38,12 +51,12 @@ impl CidBuilder {
 
     /// The version after [`CidBuilder::new`] looked at the hash.
     #[cfg(test)]
-    pub(super) fn version(self) -> i64 {
+    pub(crate) fn version(self) -> i64 {
         self.version
     }
 
     /// The same, with small blocks in their CIDs.
-    pub(super) fn with_inline(self, inline_limit: Option<usize>) -> Self {
+    pub(crate) fn with_inline(self, inline_limit: Option<usize>) -> Self {
         Self { inline_limit, ..self }
     }
 
@@ -54,7 +67,7 @@ impl CidBuilder {
     }
 
     /// The CID of a dag-pb node.
-    pub(super) fn dag_pb(self, block: &[u8]) -> Cid {
+    pub(crate) fn dag_pb(self, block: &[u8]) -> Cid {
         if let Some(cid) = self.inlined(DAG_PB, block) {
             return cid;
         }
@@ -68,7 +81,7 @@ impl CidBuilder {
     }
 
     /// The CID of a raw block; version 1 always.
-    pub(super) fn raw(self, block: &[u8]) -> Cid {
+    pub(crate) fn raw(self, block: &[u8]) -> Cid {
         if let Some(cid) = self.inlined(RAW, block) {
             return cid;
         }

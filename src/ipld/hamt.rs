@@ -1,21 +1,29 @@
 //! Sharded directories: a trie of 256-way nodes over the hash of each name. (Go: boxo `ipld/unixfs/hamt`)
 
-use super::Error;
-use super::hash::CidBuilder;
-use super::unixfs::{Link, Node, hamt_node};
+use cluster_compat::types::Cid;
 
-/// Children of a node.
+use super::build::{Link, Node, with_links};
+use super::cids::CidBuilder;
+use super::pb::PbLink;
+use super::unixfs;
+
+/// Two names of one directory have the same 64-bit hash.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("sharded directory too deep")]
+pub struct TooDeep;
+
+/// Children of the nodes that are written.
 const FANOUT: usize = 256;
 /// Bytes of a hash, and so levels of a trie.
 const LEVELS: usize = 8;
 
 /// The hash of a name; compared as a number it gives the order of the trie.
-pub(super) use crate::ipld::hash::murmur3 as hash;
+pub(crate) use crate::ipld::hash::murmur3 as hash;
 
 /// A sharded directory that is built from entries in the order of their hashes: a node is complete when an entry
 /// beside it comes, so only the nodes on the way to the last entry are held.
 #[derive(Debug)]
-pub(super) struct Trie {
+pub(crate) struct Trie {
     cids: CidBuilder,
     /// The open nodes, the root first.
     open: Vec<Shard>,
@@ -40,28 +48,28 @@ impl Shard {
 
     fn into_node(self, cids: CidBuilder) -> Node {
         let zeros = self.bits.iter().take_while(|&&byte| byte == 0).count();
-        hamt_node(cids, FANOUT as u64, &self.bits[zeros..], &self.links)
+        with_links(cids, &self.links, &unixfs::hamt(FANOUT as u64, &self.bits[zeros..]))
     }
 }
 
 impl Trie {
     /// Without entries.
-    pub(super) fn new(cids: CidBuilder) -> Self {
+    pub(crate) fn new(cids: CidBuilder) -> Self {
         Self { cids, open: vec![Shard::default()] }
     }
 
     /// Takes the entry of a hash; `next` is the hash of the one after it. Nodes that are complete with it go to `out`.
-    pub(super) fn push(
+    pub(crate) fn push(
         &mut self,
         hash: u64,
         next: Option<u64>,
         link: Link,
         mut out: impl FnMut(Node),
-    ) -> Result<(), Error> {
+    ) -> Result<(), TooDeep> {
         // The open nodes are those that this entry shares with the one before; the next one may need deeper ones.
         let n_shared = next.map_or(0, |next| ((hash ^ next).leading_zeros() / 8) as usize);
         if n_shared == LEVELS {
-            return Err(Error::HamtTooDeep);
+            return Err(TooDeep);
         }
         while self.open.len() <= n_shared {
             self.open.push(Shard::default());
@@ -81,13 +89,13 @@ impl Trie {
     }
 
     /// The root; the entry pushed last had no next one.
-    pub(super) fn finish(mut self) -> Node {
+    pub(crate) fn finish(mut self) -> Node {
         self.open.pop().unwrap_or_default().into_node(self.cids)
     }
 }
 
 /// The nodes of a sharded directory, children before parents, the root last.
-pub(super) fn build(links: Vec<Link>, cids: CidBuilder) -> Result<Vec<Node>, Error> {
+pub(crate) fn build(links: Vec<Link>, cids: CidBuilder) -> Result<Vec<Node>, TooDeep> {
     let mut hashed: Vec<(u64, Link)> = links.into_iter().map(|link| (hash(&link.name), link)).collect();
     hashed.sort_by_key(|entry| entry.0);
     let next: Vec<u64> = hashed.iter().skip(1).map(|entry| entry.0).collect();
@@ -99,6 +107,65 @@ pub(super) fn build(links: Vec<Link>, cids: CidBuilder) -> Result<Vec<Node>, Err
     Ok(nodes)
 }
 
+/// Hexadecimal digits in front of each name.
+pub(crate) fn prefix_len(fanout: u64) -> usize {
+    format!("{:X}", fanout.saturating_sub(1)).len()
+}
+
+/// Bits of the hash that one level uses.
+fn bits(fanout: u64) -> Option<u32> {
+    (fanout.is_power_of_two() && (8..=1 << 16).contains(&fanout)).then(|| fanout.trailing_zeros())
+}
+
+/// What one node of a directory has.
+pub(crate) enum Listed {
+    Entry(PbLink),
+    /// Another node of the same directory.
+    Node(Cid),
+}
+
+/// A link of a node: an entry without its prefix, or the node that the prefix alone leads to.
+pub(crate) fn listed(mut link: PbLink, fanout: u64) -> Result<Listed, &'static str> {
+    let width = prefix_len(fanout);
+    match link.name.len() {
+        len if len < width => Err("invalid link name in a sharded directory"),
+        len if len == width => Ok(Listed::Node(link.cid)),
+        _ => {
+            link.name.drain(..width);
+            Ok(Listed::Entry(link))
+        }
+    }
+}
+
+/// The search for one name, from the root down.
+pub(crate) struct Lookup<'a> {
+    name: &'a [u8],
+    hash: u64,
+    n_bits_used: u32,
+}
+
+impl<'a> Lookup<'a> {
+    pub(crate) fn new(name: &'a [u8]) -> Self {
+        Self { name, hash: hash(name), n_bits_used: 0 }
+    }
+
+    /// The entry among the links of the next node, or the node to go on with; `None` if the directory lacks the name.
+    pub(crate) fn step(&mut self, links: &[PbLink], fanout: u64) -> Result<Option<Listed>, &'static str> {
+        let n_bits = bits(fanout).ok_or("hamt size should be a power of two")?;
+        if self.n_bits_used + n_bits > 64 {
+            return Ok(None);
+        }
+        let slot = self.hash << self.n_bits_used >> (64 - n_bits);
+        self.n_bits_used += n_bits;
+        let prefix = format!("{slot:0width$X}", width = prefix_len(fanout)).into_bytes();
+        let Some(link) = links.iter().find(|link| link.name.starts_with(&prefix)) else { return Ok(None) };
+        Ok(match listed(link.clone(), fanout)? {
+            Listed::Entry(other) if other.name != self.name => None,
+            found => Some(found),
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -107,7 +174,7 @@ mod tests {
     fn names_with_one_hash_are_an_error_not_a_loop() {
         let cids = CidBuilder::new(0, "sha2-256").unwrap();
         let link = Link { name: b"a".to_vec(), cid: cids.dag_pb(b""), tsize: 0 };
-        assert_eq!(Trie::new(cids).push(7, Some(7), link, |_| ()), Err(Error::HamtTooDeep));
+        assert_eq!(Trie::new(cids).push(7, Some(7), link, |_| ()), Err(TooDeep));
     }
 
     /// The nodes by their definition: entries that share a slot share a node.

@@ -1,0 +1,175 @@
+//! The UnixFS message inside a dag-pb node, read and written. (<https://specs.ipfs.tech/unixfs/>)
+
+use crate::protobuf::{Fields, Value as Field, put_bytes, put_bytes_head, put_number};
+
+/// Multicodec of murmur3-x64-64, the hash of sharded directories.
+const HAMT_HASH: u64 = 0x22;
+
+/// What a UnixFS node is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Raw = 0,
+    Directory = 1,
+    File = 2,
+    Metadata = 3,
+    Symlink = 4,
+    Hamt = 5,
+}
+
+/// The UnixFS message of a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct UnixFs {
+    pub(crate) kind: Kind,
+    pub(crate) data: Vec<u8>,
+    pub(crate) file_size: Option<u64>,
+    pub(crate) block_sizes: Vec<u64>,
+    pub(crate) fanout: u64,
+    pub(crate) mode: Option<u32>,
+    pub(crate) mtime: Option<(i64, u32)>,
+}
+
+impl UnixFs {
+    /// Reads the message.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let mut kind = None;
+        let mut message = Self {
+            kind: Kind::File,
+            data: Vec::new(),
+            file_size: None,
+            block_sizes: Vec::new(),
+            fanout: 0,
+            mode: None,
+            mtime: None,
+        };
+        let mut fields = Fields::new(bytes);
+        while let Some(field) = fields.next()? {
+            match field {
+                (1, Field::Varint(number)) => {
+                    kind = Some(match number {
+                        0 => Kind::Raw,
+                        1 => Kind::Directory,
+                        2 => Kind::File,
+                        3 => Kind::Metadata,
+                        4 => Kind::Symlink,
+                        5 => Kind::Hamt,
+                        other => return Err(format!("unrecognized type of node: {other}")),
+                    });
+                }
+                (2, Field::Bytes(data)) => message.data = data.to_vec(),
+                (3, Field::Varint(size)) => message.file_size = Some(size),
+                (4, Field::Varint(size)) => message.block_sizes.push(size),
+                (4, Field::Bytes(packed)) => {
+                    let mut packed = Fields::new(packed);
+                    while !packed.rest().is_empty() {
+                        message.block_sizes.push(packed.varint()?);
+                    }
+                }
+                (6, Field::Varint(fanout)) => message.fanout = fanout,
+                (7, Field::Varint(mode)) => message.mode = u32::try_from(mode).ok(),
+                (8, Field::Bytes(time)) => {
+                    let (mut seconds, mut nanos) = (0, 0);
+                    let mut time = Fields::new(time);
+                    while let Some(field) = time.next()? {
+                        match field {
+                            (1, Field::Varint(number)) => seconds = number as i64,
+                            (2, Field::Fixed(four)) => {
+                                nanos = four.first_chunk::<4>().map_or(0, |four| u32::from_le_bytes(*four));
+                            }
+                            _ => {}
+                        }
+                    }
+                    message.mtime = Some((seconds, nanos));
+                }
+                _ => {}
+            }
+        }
+        message.kind = kind.ok_or("proto: required field \"Type\" not set")?;
+        Ok(message)
+    }
+
+    /// The message `bytes` with mode and time as given, and all else as it was.
+    pub(crate) fn with_meta(
+        bytes: &[u8],
+        mode: Option<u32>,
+        mtime: Option<(i64, u32)>,
+    ) -> Result<Vec<u8>, String> {
+        let mut out = Vec::with_capacity(bytes.len() + 24);
+        let mut fields = Fields::new(bytes);
+        loop {
+            let whole = fields.rest();
+            let Some((number, _)) = fields.next()? else { break };
+            if number != 7 && number != 8 {
+                out.extend_from_slice(&whole[..whole.len() - fields.rest().len()]);
+            }
+        }
+        if let Some(mode) = mode {
+            put_number(&mut out, 7, u64::from(mode));
+        }
+        if let Some((seconds, nanos)) = mtime {
+            let mut time = Vec::new();
+            put_number(&mut time, 1, seconds as u64);
+            if nanos > 0 {
+                time.push(0x15);
+                time.extend(nanos.to_le_bytes());
+            }
+            put_bytes(&mut out, 8, &time);
+        }
+        Ok(out)
+    }
+
+    /// The message of a file whose content is in it. (Go: boxo `FilePBData`)
+    pub(crate) fn file(data: &[u8]) -> Vec<u8> {
+        let (before, behind) = around_content(Kind::File, data.len());
+        [&before, data, &behind].concat()
+    }
+
+    /// Bytes of content beneath the node.
+    pub(crate) fn size(&self) -> u64 {
+        match self.kind {
+            Kind::File | Kind::Raw => self.file_size.unwrap_or(self.data.len() as u64),
+            Kind::Symlink => self.data.len() as u64,
+            Kind::Directory | Kind::Hamt | Kind::Metadata => 0,
+        }
+    }
+}
+
+/// A message with nothing but its type, which is all that a directory has.
+pub(super) fn begin(kind: Kind) -> Vec<u8> {
+    let mut message = Vec::with_capacity(16);
+    put_number(&mut message, 1, kind as u64);
+    message
+}
+
+/// What stands before and behind `len` bytes of content in their message.
+pub(super) fn around_content(kind: Kind, len: usize) -> (Vec<u8>, Vec<u8>) {
+    let (mut before, mut behind) = (begin(kind), Vec::new());
+    if len > 0 {
+        put_bytes_head(&mut before, 2, len);
+    }
+    put_number(&mut behind, 3, len as u64);
+    (before, behind)
+}
+
+/// The message of a file whose content is in children of these sizes.
+pub(super) fn file_of_parts(sizes: impl Iterator<Item = u64> + Clone) -> Vec<u8> {
+    let mut message = begin(Kind::File);
+    put_number(&mut message, 3, sizes.clone().sum());
+    sizes.for_each(|size| put_number(&mut message, 4, size));
+    message
+}
+
+/// The message of a symbolic link.
+pub(super) fn symlink(target: &[u8]) -> Vec<u8> {
+    let mut message = begin(Kind::Symlink);
+    put_bytes(&mut message, 2, target);
+    message
+}
+
+/// The message of a node of a sharded directory. `bitfield` is big-endian without leading zeros.
+pub(super) fn hamt(fanout: u64, bitfield: &[u8]) -> Vec<u8> {
+    let mut message = begin(Kind::Hamt);
+    put_bytes(&mut message, 2, bitfield);
+    put_number(&mut message, 5, HAMT_HASH);
+    put_number(&mut message, 6, fanout);
+    message
+}
