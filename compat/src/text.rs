@@ -3,6 +3,7 @@
 //! A byte-order mark shows the encoding and is no part of the text. Without one, a text whose first character has a
 //! zero byte beside it is UTF-16. Everything else is taken as it is: UTF-8, or the bytes of a binary file.
 
+use std::borrow::Cow;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -28,6 +29,21 @@ pub fn to_utf8(mut bytes: Vec<u8>) -> Vec<u8> {
     utf16.push(&bytes[mark..], &mut text);
     utf16.finish(&mut text);
     text
+}
+
+/// A text for a terminal, with the harmful characters written as `\u{1b}` or `\n`.
+pub fn escaped(text: &str, is_harmful: fn(char) -> bool) -> Cow<'_, str> {
+    if !text.contains(is_harmful) {
+        return Cow::Borrowed(text);
+    }
+    Cow::Owned(text.chars().fold(String::with_capacity(text.len() + 8), |mut out, c| {
+        if is_harmful(c) {
+            out.extend(c.escape_default())
+        } else {
+            out.push(c)
+        }
+        out
+    }))
 }
 
 /// The text of a file. Bytes that are no UTF-8 become U+FFFD, as they do in Go's JSON, and the log names `file` and the

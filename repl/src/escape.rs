@@ -2,19 +2,11 @@
 
 use std::borrow::Cow;
 
+use cluster_compat::text::escaped;
+
 /// A text that does nothing but stand there: what could do more is written as `\u{1b}`, line ends and tabs as `\n`, `\t`.
 pub(crate) fn clean(text: &str) -> Cow<'_, str> {
-    if !text.contains(is_harmful) {
-        return Cow::Borrowed(text);
-    }
-    Cow::Owned(text.chars().fold(String::with_capacity(text.len() + 8), |mut out, c| {
-        if is_harmful(c) {
-            out.extend(c.escape_default())
-        } else {
-            out.push(c)
-        }
-        out
-    }))
+    escaped(text, is_harmful)
 }
 
 /// Whether a character may do more on a terminal than stand there.

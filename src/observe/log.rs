@@ -532,18 +532,7 @@ fn json_text(out: &mut String, text: &str) -> fmt::Result {
 
 /// A message may quote what peers sent: no control character but tab and line feed reaches a terminal.
 fn harmless(message: &str) -> Cow<'_, str> {
-    let is_harmful = |c: char| c.is_control() && c != '\n' && c != '\t';
-    if !message.contains(is_harmful) {
-        return Cow::Borrowed(message);
-    }
-    Cow::Owned(message.chars().fold(String::with_capacity(message.len() + 8), |mut text, c| {
-        if is_harmful(c) {
-            text.extend(c.escape_default())
-        } else {
-            text.push(c)
-        }
-        text
-    }))
+    cluster_compat::text::escaped(message, |c| c.is_control() && c != '\n' && c != '\t')
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use super::declare::{Kept, KeptAs, Options, section};
 use super::engines::{Badger3Options, BadgerOptions, LeveldbOptions, PebbleOptions};
 use super::section::{Component, Section, require};
-use super::value::Nested;
 use crate::go::time::Duration;
 
 const MIN_MAP_SIZE_BYTES: u64 = 16_777_216;
@@ -125,17 +124,13 @@ macro_rules! badger {
                 gc_discard_ratio: f64 = 0.2 => "GCDiscardRatio" Kept;
                 gc_interval: Duration = Duration::from_mins(15) => "GCInterval" KeptAs("badger.gc_interval");
                 gc_sleep: Duration = Duration::from_secs(10) => "GCSleep" KeptAs("badger.gc_sleep");
-                badger_options: $options = $options::engine_defaults() => "BadgerOptions" Options;
+                badger_options: $options = $options::default() => "BadgerOptions" Options;
             }
         }
 
         impl Component for $name {
             fn key(&self) -> &'static str {
                 $key
-            }
-
-            fn blank_table(&self) -> $table {
-                $table { badger_options: Nested($options::engine_defaults()), ..$table::default() }
             }
 
             fn validate(&self) -> Result<(), String> {
@@ -179,17 +174,13 @@ section! {
     Pebble, PebbleTable = "pebble.jsonConfig" {
         /// Where the reference keeps its data, relative to the configuration folder.
         pub folder: String = "pebble".to_owned() => "Folder" Kept unless_default;
-        pebble_options: PebbleOptions = PebbleOptions::engine_defaults() => "PebbleOptions" Options;
+        pebble_options: PebbleOptions = PebbleOptions::default() => "PebbleOptions" Options;
     }
 }
 
 impl Component for Pebble {
     fn key(&self) -> &'static str {
         "pebble"
-    }
-
-    fn blank_table(&self) -> PebbleTable {
-        PebbleTable { pebble_options: Nested(PebbleOptions::engine_defaults()), ..PebbleTable::default() }
     }
 
     /// Zeros that the engine itself replaces by its defaults are left to it; so it is with the reference.

@@ -1,5 +1,8 @@
 //! The options of the reference's database engines: read, checked, written back, without effect here.
 //!
+//! Each key stands once, with the end of its variable and, unless that is zero, what the reference writes for a new file. The types
+//! stay because variables set these keys too, and because a file that is accepted here has to start an original peer.
+//!
 //! The reference drops zeros and `false` from a file where its default is something else; here a value that is
 //! in the file counts.
 
@@ -15,24 +18,24 @@ table! {
     BadgerOptions = "badger.badgerOptions" {
         dir: String = "Dir",
         value_dir: String = "ValueDir",
-        sync_writes: bool = "SyncWrites",
-        table_loading_mode: i64 = "TableLoadingMode",
+        sync_writes: bool = "SyncWrites" => true,
+        table_loading_mode: i64 = "TableLoadingMode" => 2,
         value_log_loading_mode: i64 = "ValueLogLoadingMode",
-        num_versions_to_keep: i64 = "NumVersionsToKeep",
-        max_table_size: i64 = "MaxTableSize",
-        level_size_multiplier: i64 = "LevelSizeMultiplier",
-        max_levels: i64 = "MaxLevels",
-        value_threshold: i64 = "ValueThreshold",
-        num_memtables: i64 = "NumMemtables",
-        num_level_zero_tables: i64 = "NumLevelZeroTables",
-        num_level_zero_tables_stall: i64 = "NumLevelZeroTablesStall",
-        level_one_size: i64 = "LevelOneSize",
-        value_log_file_size: i64 = "ValueLogFileSize",
-        value_log_max_entries: u32 = "ValueLogMaxEntries",
-        num_compactors: i64 = "NumCompactors",
+        num_versions_to_keep: i64 = "NumVersionsToKeep" => 1,
+        max_table_size: i64 = "MaxTableSize" => 16_777_216,
+        level_size_multiplier: i64 = "LevelSizeMultiplier" => 10,
+        max_levels: i64 = "MaxLevels" => 7,
+        value_threshold: i64 = "ValueThreshold" => 32,
+        num_memtables: i64 = "NumMemtables" => 5,
+        num_level_zero_tables: i64 = "NumLevelZeroTables" => 5,
+        num_level_zero_tables_stall: i64 = "NumLevelZeroTablesStall" => 10,
+        level_one_size: i64 = "LevelOneSize" => 268_435_456,
+        value_log_file_size: i64 = "ValueLogFileSize" => 1_073_741_823,
+        value_log_max_entries: u32 = "ValueLogMaxEntries" => 1_000_000,
+        num_compactors: i64 = "NumCompactors" => 2,
         compact_l_0_on_close: bool = "CompactL0OnClose",
         read_only: bool = "ReadOnly",
-        truncate: bool = "Truncate",
+        truncate: bool = "Truncate" => true,
     }
 }
 
@@ -42,37 +45,37 @@ table! {
         dir: String = "Dir",
         value_dir: String = "ValueDir",
         sync_writes: bool = "SyncWrites",
-        num_versions_to_keep: i64 = "NumVersionsToKeep",
+        num_versions_to_keep: i64 = "NumVersionsToKeep" => 1,
         read_only: bool = "ReadOnly",
         compression: u32 = "Compression",
         in_memory: bool = "InMemory",
-        metrics_enabled: bool = "MetricsEnabled",
-        num_goroutines: i64 = "NumGoroutines",
-        mem_table_size: i64 = "MemTableSize",
-        base_table_size: i64 = "BaseTableSize",
-        base_level_size: i64 = "BaseLevelSize",
-        level_size_multiplier: i64 = "LevelSizeMultiplier",
-        table_size_multiplier: i64 = "TableSizeMultiplier",
-        max_levels: i64 = "MaxLevels",
+        metrics_enabled: bool = "MetricsEnabled" => true,
+        num_goroutines: i64 = "NumGoroutines" => 8,
+        mem_table_size: i64 = "MemTableSize" => 67_108_864,
+        base_table_size: i64 = "BaseTableSize" => 2_097_152,
+        base_level_size: i64 = "BaseLevelSize" => 10_485_760,
+        level_size_multiplier: i64 = "LevelSizeMultiplier" => 10,
+        table_size_multiplier: i64 = "TableSizeMultiplier" => 2,
+        max_levels: i64 = "MaxLevels" => 7,
         v_log_percentile: f64 = "VLogPercentile",
-        value_threshold: i64 = "ValueThreshold",
-        num_memtables: i64 = "NumMemtables",
-        block_size: i64 = "BlockSize",
-        bloom_false_positive: f64 = "BloomFalsePositive",
+        value_threshold: i64 = "ValueThreshold" => 100,
+        num_memtables: i64 = "NumMemtables" => 5,
+        block_size: i64 = "BlockSize" => 4096,
+        bloom_false_positive: f64 = "BloomFalsePositive" => 0.01,
         block_cache_size: i64 = "BlockCacheSize",
         index_cache_size: i64 = "IndexCacheSize",
-        num_level_zero_tables: i64 = "NumLevelZeroTables",
-        num_level_zero_tables_stall: i64 = "NumLevelZeroTablesStall",
-        value_log_file_size: i64 = "ValueLogFileSize",
-        value_log_max_entries: u32 = "ValueLogMaxEntries",
-        num_compactors: i64 = "NumCompactors",
+        num_level_zero_tables: i64 = "NumLevelZeroTables" => 5,
+        num_level_zero_tables_stall: i64 = "NumLevelZeroTablesStall" => 15,
+        value_log_file_size: i64 = "ValueLogFileSize" => 1_073_741_823,
+        value_log_max_entries: u32 = "ValueLogMaxEntries" => 1_000_000,
+        num_compactors: i64 = "NumCompactors" => 4,
         compact_l_0_on_close: bool = "CompactL0OnClose",
         lmax_compaction: bool = "LmaxCompaction",
-        zstd_compression_level: i64 = "ZSTDCompressionLevel",
+        zstd_compression_level: i64 = "ZSTDCompressionLevel" => 1,
         verify_value_checksum: bool = "VerifyValueChecksum",
         checksum_verification_mode: i64 = "ChecksumVerificationMode",
         detect_conflicts: bool = "DetectConflicts",
-        namespace_offset: i64 = "NamespaceOffset",
+        namespace_offset: i64 = "NamespaceOffset" => -1,
     }
 }
 
@@ -113,23 +116,23 @@ table! {
 table! {
     /// Options of pebble.
     PebbleOptions = "pebble.pebbleOptions" {
-        cache_size_bytes: i64 = "CacheSizeBytes",
-        bytes_per_sync: i64 = "BytesPerSync",
+        cache_size_bytes: i64 = "CacheSizeBytes" => 1_073_741_824,
+        bytes_per_sync: i64 = "BytesPerSync" => 1_048_576,
         disable_wal: bool = "DisableWAL",
         flush_delay_delete_range: Nanos = "FlushDelayDeleteRange",
         flush_delay_range_key: Nanos = "FlushDelayRangeKey",
-        flush_split_bytes: i64 = "FlushSplitBytes",
-        format_major_version: i64 = "FormatMajorVersion",
-        l0_compaction_file_threshold: i64 = "L0CompactionFileThreshold",
-        l0_compaction_threshold: i64 = "L0CompactionThreshold",
-        l0_stop_writes_threshold: i64 = "L0StopWritesThreshold",
-        l_base_max_bytes: i64 = "LBaseMaxBytes",
-        max_open_files: i64 = "MaxOpenFiles",
-        mem_table_size: u64 = "MemTableSize",
-        mem_table_stop_writes_threshold: i64 = "MemTableStopWritesThreshold",
+        flush_split_bytes: i64 = "FlushSplitBytes" => 4_194_304,
+        format_major_version: i64 = "FormatMajorVersion" => 24,
+        l0_compaction_file_threshold: i64 = "L0CompactionFileThreshold" => 750,
+        l0_compaction_threshold: i64 = "L0CompactionThreshold" => 4,
+        l0_stop_writes_threshold: i64 = "L0StopWritesThreshold" => 12,
+        l_base_max_bytes: i64 = "LBaseMaxBytes" => 134_217_728,
+        max_open_files: i64 = "MaxOpenFiles" => 1000,
+        mem_table_size: u64 = "MemTableSize" => 67_108_864,
+        mem_table_stop_writes_threshold: i64 = "MemTableStopWritesThreshold" => 20,
         read_only: bool = "ReadOnly",
         wal_bytes_per_sync: i64 = "WALBytesPerSync",
-        levels: Vec<Nested<LevelOptions>> = "Levels",
+        levels: Vec<Nested<LevelOptions>> = "Levels" => (0..7).map(|level| Nested(LevelOptions::engine_defaults(level))).collect(),
     }
 }
 
@@ -144,80 +147,6 @@ table! {
         filter_policy: i64 = "FilterPolicy",
         index_block_size: i64 = "IndexBlockSize",
         target_file_size: i64 = "TargetFileSize",
-    }
-}
-
-impl BadgerOptions {
-    /// What the reference writes for a new file.
-    pub(super) fn engine_defaults() -> Self {
-        Self {
-            sync_writes: true,
-            table_loading_mode: 2,
-            num_versions_to_keep: 1,
-            max_table_size: 16_777_216,
-            level_size_multiplier: 10,
-            max_levels: 7,
-            value_threshold: 32,
-            num_memtables: 5,
-            num_level_zero_tables: 5,
-            num_level_zero_tables_stall: 10,
-            level_one_size: 268_435_456,
-            value_log_file_size: 1_073_741_823,
-            value_log_max_entries: 1_000_000,
-            num_compactors: 2,
-            truncate: true,
-            ..Self::default()
-        }
-    }
-}
-
-impl Badger3Options {
-    /// What the reference writes for a new file.
-    pub(super) fn engine_defaults() -> Self {
-        Self {
-            num_versions_to_keep: 1,
-            metrics_enabled: true,
-            num_goroutines: 8,
-            mem_table_size: 67_108_864,
-            base_table_size: 2_097_152,
-            base_level_size: 10_485_760,
-            level_size_multiplier: 10,
-            table_size_multiplier: 2,
-            max_levels: 7,
-            value_threshold: 100,
-            num_memtables: 5,
-            block_size: 4096,
-            bloom_false_positive: 0.01,
-            num_level_zero_tables: 5,
-            num_level_zero_tables_stall: 15,
-            value_log_file_size: 1_073_741_823,
-            value_log_max_entries: 1_000_000,
-            num_compactors: 4,
-            zstd_compression_level: 1,
-            namespace_offset: -1,
-            ..Self::default()
-        }
-    }
-}
-
-impl PebbleOptions {
-    /// What the reference writes for a new file.
-    pub(super) fn engine_defaults() -> Self {
-        Self {
-            cache_size_bytes: 1_073_741_824,
-            bytes_per_sync: 1_048_576,
-            flush_split_bytes: 4_194_304,
-            format_major_version: 24,
-            l0_compaction_file_threshold: 750,
-            l0_compaction_threshold: 4,
-            l0_stop_writes_threshold: 12,
-            l_base_max_bytes: 134_217_728,
-            max_open_files: 1000,
-            mem_table_size: 67_108_864,
-            mem_table_stop_writes_threshold: 20,
-            levels: (0..7).map(|level| Nested(LevelOptions::engine_defaults(level))).collect(),
-            ..Self::default()
-        }
     }
 }
 

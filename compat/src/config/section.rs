@@ -205,15 +205,24 @@ pub(super) trait Table {
     fn keys(&mut self) -> Vec<(Key, &mut dyn Value)>;
 }
 
-/// Declares a [`Table`]: `Name = "go.type" { key: Type = "InternalName" flags…, … }`.
+/// Declares a [`Table`]: `Name = "go.type" { key: Type = "InternalName" flags… => default, … }`; flags and
+/// default are optional.
 macro_rules! table {
+    (@default) => { Default::default() };
+    (@default $default:expr) => { $default };
     ($(#[$meta:meta])* $name:ident = $go_type:literal {
-        $($field:ident: $type:ty = $go:literal $($flag:ident)*),* $(,)?
+        $($field:ident: $type:ty = $go:literal $($flag:ident)* $(=> $default:expr)?),* $(,)?
     }) => {
         $(#[$meta])*
-        #[derive(Debug, Clone, Default, PartialEq)]
+        #[derive(Debug, Clone, PartialEq)]
         pub(super) struct $name {
             $(pub(super) $field: $type,)*
+        }
+
+        impl Default for $name {
+            fn default() -> Self {
+                Self { $($field: $crate::config::section::table!(@default $($default)?),)* }
+            }
         }
 
         impl $crate::config::section::Table for $name {
