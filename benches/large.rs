@@ -105,8 +105,8 @@ async fn measure(n_pins: usize) -> Measurements {
         pages(&peer, n_pins, &mut figures).await;
     }
     writes(&peer, n_pins, &mut figures).await;
-    failures(&peer, &mut figures).await;
     if n_pins > 0 {
+        failures(&peer, &mut figures).await;
         fresh_member(&peer, &unused, &mut figures).await;
     }
     assert!(peer.stop().await.success());
@@ -234,12 +234,22 @@ async fn pages(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
         let by_name = |n, _: &str| format!("{path}name=batch%20{}", name_of(n));
         figures.push((name, median(peer, PINS_PER_NAME, by_name).await));
     }
+    // no other name begins like the last one
+    let last = n_pins / PINS_PER_NAME - 1;
+    for (name, matching) in
+        [("beginning of a name, newest first, ms", "prefix"), ("part of a name, newest first, ms", "partial")]
+    {
+        let path = |_, _: &str| format!("/allocations?name=batch%20{last}&match={matching}&sort=-created");
+        figures.push((name, median(peer, PINS_PER_NAME, path).await));
+    }
     for (name, sort) in
         [("page of 1000 by CID, ms", "cid"), ("page of 1000 by name, the last first, ms", "-name")]
     {
         let next = |_, cursor: &str| format!("/allocations?sort={sort}&limit=1000&cursor={cursor}");
         figures.push((name, median(peer, 1000, next).await));
     }
+    let next = |_, cursor: &str| format!("/pins?local=true&limit=1000&cursor={cursor}");
+    figures.push(("page of 1000 statuses, ms", median(peer, 1000, next).await));
 }
 
 /// Pins one by one, and pins that expire together.
@@ -277,7 +287,7 @@ async fn summary(peer: &Peer, key: &str) -> u64 {
     peer.rest("GET", "/health/summary").await.documents()[0][key].as_u64().unwrap()
 }
 
-/// Pins that have failed are listed, and recovered one by one.
+/// Pins that have failed are listed, and recovered.
 async fn failures(peer: &Peer, figures: &mut Measurements) {
     let failing: Vec<Cid> = (0..N_FAILING).map(|n| Cid::new_v1(REFUSED_CODEC, *cid(n).hash())).collect();
     let mut client = Client::to(peer).await;
@@ -289,10 +299,10 @@ async fn failures(peer: &Peer, figures: &mut Measurements) {
     }
     let listed = median(peer, N_FAILING, |_, _| "/pins?filter=pin_error,pin_queued,pinning".into()).await;
     figures.push(("100 pins in error are listed, ms", listed));
+    let newest = |_, _: &str| "/pins?filter=pin_error,pin_queued,pinning&sort=-created&limit=50".into();
+    figures.push(("the newest 50 of them, ms", median(peer, 50, newest).await));
     let began = Instant::now();
-    for cid in &failing {
-        client.pin(cid, "/recover").await;
-    }
+    assert_eq!(peer.rest("POST", "/pins/recover").await.documents().len(), N_FAILING);
     figures.push(("100 pins in error are recovered, ms", began.elapsed().as_secs_f64() * 1e3));
 }
 

@@ -93,7 +93,8 @@ async fn serve(socket: TcpStream, list: &Path) -> std::io::Result<()> {
                 let head =
                     "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n";
                 socket.write_all(head.as_bytes()).await?;
-                tokio::io::copy(&mut tokio::fs::File::open(list).await?, &mut socket).await?;
+                let mut list = BufReader::with_capacity(1 << 18, tokio::fs::File::open(list).await?);
+                tokio::io::copy_buf(&mut list, &mut socket).await?;
                 continue;
             }
             // one alone is looked up before it is pinned, many are compared

@@ -733,7 +733,7 @@ components:
       example: { meta-key: value }
     find-name: { name: name, in: query, description: "The name, or a part of it: see `match`", schema: { type: string } }
     find-text: { name: text, in: query, description: "A part of the name or of the metadata, whatever the case, or the beginning of the CID", schema: { type: string } }
-    find-match: { name: match, in: query, description: How names are compared, schema: { type: string, enum: [exact, iexact, partial, ipartial] } }
+    find-match: { name: match, in: query, description: How names are compared, schema: { type: string, enum: [exact, iexact, partial, ipartial, prefix, iprefix] } }
     find-meta:
       name: meta
       in: query

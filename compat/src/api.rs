@@ -240,6 +240,10 @@ pub trait ClusterApi: Send + Sync + 'static {
 
     /// Status of one CID on every peer, or on this one (`local`). An unknown CID is no error.
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo>;
+    /// The same for some dozens of CIDs at a time, in their order.
+    async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
+        future::join_all(cids.iter().map(|cid| self.status(*cid, local))).await
+    }
     /// Status of all CIDs whose status matches `filter` (0 matches all).
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo>;
     /// Pins whose status on another peer differs from that on this one, with both.

@@ -51,7 +51,10 @@ async fn a_bad_value_of_a_query_is_refused_by_name() {
     };
     let of_another_query = format!("cursor={cursor}&name=x");
     for (query, expected) in [
-        ("match=fuzzy", "invalid match \\\"fuzzy\\\": it is one of exact, iexact, partial, ipartial"),
+        (
+            "match=fuzzy",
+            "invalid match \\\"fuzzy\\\": it is one of exact, iexact, partial, ipartial, prefix, iprefix",
+        ),
         ("peer=alpha", "invalid peer \\\"alpha\\\": "),
         ("everywhere=yes", "invalid everywhere \\\"yes\\\": it is true or false"),
         ("after=yesterday", "invalid after \\\"yesterday\\\": it is 2026-01-31 or 2026-01-31T10:00:00Z"),
@@ -109,6 +112,8 @@ async fn pages_meet_and_conditions_leave_what_they_name() {
         (PinQuery { name: "Photos 4".into(), ..PinQuery::default() }, 1),
         (PinQuery { name: "photos 4".into(), ..PinQuery::default() }, 0),
         (PinQuery { name: "photos 4".into(), matching: NameMatch::Iexact, ..PinQuery::default() }, 1),
+        (PinQuery { name: "PHOT".into(), matching: NameMatch::Iprefix, ..PinQuery::default() }, 13),
+        (PinQuery { name: "hotos".into(), matching: NameMatch::Prefix, ..PinQuery::default() }, 0),
         (PinQuery { name: "hotos".into(), matching: NameMatch::Partial, ..PinQuery::default() }, 13),
         (PinQuery { name: "FILM".into(), matching: NameMatch::Ipartial, ..PinQuery::default() }, 12),
         (PinQuery { metadata: ops, ..PinQuery::default() }, 3),
@@ -148,4 +153,30 @@ async fn lists_without_a_query_are_those_of_old_requests() {
         assert_eq!(answer.status, 200, "{target}");
         assert_eq!(server.fake.calls().last().map(String::as_str), Some(call), "{target}");
     }
+}
+
+#[tokio::test]
+async fn pages_of_a_rare_status_ask_for_no_other_pin() {
+    let server = serve().await;
+    for n in 0..1200_u16 {
+        let mut pin = Pin::new(Cid::new_v1(0x55, multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap()));
+        pin.options.name = "healthy".into();
+        server.fake.insert_pin(pin);
+    }
+    for n in [3, 4, 7] {
+        let mut info = server.fake.status(cid(n), false).await.unwrap();
+        let mut row = info.peer_map.values().next().unwrap().clone();
+        row.status = TrackerStatus::PIN_ERROR;
+        info.peer_map.insert(PEER.into(), row);
+        server.fake.insert_info(info);
+    }
+    let n_asked = || server.fake.calls().iter().filter(|call| *call == "status").count();
+    let (client, n_before) = (server.client().await, n_asked());
+    let query = PinQuery { sort: Some(PinSort::Name), limit: Some(2), ..PinQuery::default() };
+    let first = client.find_statuses(&query, "error", false).await.unwrap();
+    let query = PinQuery { cursor: first.next.unwrap(), ..query };
+    let second = client.find_statuses(&query, "error", false).await.unwrap();
+    let found: Vec<&str> = first.items.iter().chain(&second.items).map(|info| info.name.as_str()).collect();
+    assert_eq!((found, second.next), (vec!["films 3", "films 7", "Photos 4"], None));
+    assert_eq!(n_asked() - n_before, 3);
 }

@@ -7,7 +7,7 @@ use cluster_compat::types::{
     GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Metric, MissingPeer, Multiaddr, Orphan, Page, PeerId, Pin,
     PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Summary, TrackerStatus, Version, Why,
 };
-use futures::{StreamExt as _, future};
+use futures::StreamExt as _;
 
 use super::{Cluster, VERSION, failed, within};
 use crate::wire::orphan::Wanted;
@@ -63,13 +63,7 @@ impl ClusterApi for Cluster {
     fn allocations(&self, types: PinTypes) -> Items<Pin> {
         let pinset = self.inner.consensus.pinset();
         within(&self.inner.memory, LIST_BYTES, move || {
-            let pins = pinset.stream().map(|item| item.map_err(failed));
-            if types == PinTypes::ALL {
-                return pins.boxed();
-            }
-            let is_wanted =
-                move |item: &Result<Pin>| item.as_ref().map_or(true, |pin| types.matches(pin.pin_type));
-            pins.filter(move |item| future::ready(is_wanted(item))).boxed()
+            pinset.of_types(types).map(|item| item.map_err(failed)).boxed()
         })
     }
 
@@ -83,6 +77,10 @@ impl ClusterApi for Cluster {
 
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
         Cluster::status(self, cid, local).await
+    }
+
+    async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
+        Cluster::statuses(self, cids, local).await
     }
 
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use cluster_compat::api::{Error, PIN_NOT_FOUND, Result};
-use cluster_compat::types::{Cid, Pin, PinInfo, PinType};
+use cluster_compat::types::{Cid, Pin, PinInfo, PinType, PinTypes};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tracing::{info, warn};
 
@@ -108,10 +108,10 @@ impl Cluster {
     /// Shards of all sharded adds but `meta`, and those of the cluster DAG that takes the place of its own.
     async fn shards_of_others(&self, meta: &Pin, replaced_by: Option<Cid>) -> Result<HashSet<Cid>> {
         let mut indexes: HashSet<Cid> = replaced_by.into_iter().collect();
-        let mut pins = self.inner.consensus.pinset().stream();
+        let mut pins = self.inner.consensus.pinset().of_types(PinTypes(PinType::Meta.bit()));
         while let Some(pin) = pins.next().await {
             let pin = pin.map_err(failed)?;
-            if pin.pin_type == PinType::Meta && pin.cid != meta.cid {
+            if pin.cid != meta.cid {
                 indexes.extend(pin.reference);
             }
         }

@@ -4,7 +4,7 @@ use cluster_compat::api::{Items, Result};
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinInfo, PinInfoShort, TrackerStatus};
 use futures::stream::BoxStream;
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, future, stream};
 use tracing::{debug, error};
 
 use super::members::{ANSWER_LIMIT, MAX_ASKED};
@@ -16,14 +16,28 @@ use crate::{tracker, wire};
 
 impl Cluster {
     pub(super) async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
+        self.status_with(cid, local, self.inner.tracker.status(&cid)).await
+    }
+
+    pub(super) async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
+        let own = self.inner.tracker.statuses(cids).await;
+        let statuses = own.into_iter().map(|own| self.status_with(own.cid, local, future::ready(own)));
+        future::join_all(statuses).await
+    }
+
+    /// The status of a CID, with this peer's row from `own`.
+    async fn status_with(
+        &self,
+        cid: Cid,
+        local: bool,
+        own: impl Future<Output = PinInfo>,
+    ) -> Result<GlobalPinInfo> {
         if local {
-            return Ok(self.inner.tracker.status(&cid).await.into_global());
+            return Ok(own.await.into_global());
         }
         match self.stored(&cid)? {
             None => self.unknown(cid).await,
-            Some(pin) => {
-                self.gathered(&pin, Call::Status, async { Ok(self.inner.tracker.status(&cid).await) }).await
-            }
+            Some(pin) => self.gathered(&pin, Call::Status, async { Ok(own.await) }).await,
         }
     }
 

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use cluster_compat::types::{Cid, MAX_PAGE_PINS, Page, Pin, PinQuery};
+use cluster_compat::types::{Cid, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use tokio::task::JoinHandle;
 use tracing::{error, warn};
@@ -112,12 +112,17 @@ impl Pinset {
     pub fn find(&self, query: &PinQuery) -> Result<Option<Page<Pin>>, Error> {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
         let (mut query, mut items) = (query.clone(), Vec::new());
-        for n_left in (0..MAX_WALKS).rev() {
+        for n_walks in 1..=MAX_WALKS {
             query.limit = Some(limit - items.len());
-            let Some(page) = read(&*self.source, |view| index::find(view, &query))? else { return Ok(None) };
+            let found = read(&*self.source, |view| {
+                // the first walk has not filled the page, so matches are rare
+                let rare = if n_walks == 2 { index::by_part_of_name(view, &query)? } else { None };
+                if rare.is_some() { Ok(rare) } else { index::find(view, &query) }
+            });
+            let Some(page) = found? else { return Ok(None) };
             items.extend(page.items);
             match page.next {
-                Some(next) if items.len() < limit && n_left > 0 => query.cursor = next,
+                Some(next) if items.len() < limit && n_walks < MAX_WALKS => query.cursor = next,
                 next => return Ok(Some(Page { items, next })),
             }
         }
@@ -126,7 +131,14 @@ impl Pinset {
 
     /// All pins in the order of the store.
     pub fn stream(&self) -> BoxStream<'static, Result<Pin, Error>> {
-        let pages = self.pages().flat_map(|page| match page {
+        self.of_types(PinTypes::ALL)
+    }
+
+    /// The pins of some types, in the order of the store. Those of sharded adds alone come from the index.
+    pub fn of_types(&self, types: PinTypes) -> BoxStream<'static, Result<Pin, Error>> {
+        let query = PinQuery { types, ..PinQuery::default() };
+        let pages = if types.matches(PinType::Data) { self.scan_for(query) } else { self.pages_of(query) };
+        let pages = pages.flat_map(|page| match page {
             Ok(pins) => stream::iter(pins).map(Ok).left_stream(),
             Err(cause) => stream::iter([Err(cause)]).right_stream(),
         });
@@ -164,17 +176,22 @@ impl Pinset {
                 let (asked, finder) = (query.clone(), pinset.clone());
                 let found = tokio::task::spawn_blocking(move || finder.find(&asked)).await;
                 let Some(page) = found.map_err(|cause| Error::Aborted(cause.to_string()))?? else {
-                    let matching = move |mut pins: Vec<Pin>| {
-                        pins.retain(|pin| query.matches(pin));
-                        pins
-                    };
-                    return Ok(Some((pinset.pages().map_ok(matching).boxed(), None)));
+                    return Ok(Some((pinset.scan_for(query), None)));
                 };
                 let next = page.next.map(|cursor| PinQuery { cursor, ..query });
                 Ok::<_, Error>(Some((stream::iter([Ok(page.items)]).boxed(), next)))
             }
         });
         pages.try_flatten().boxed()
+    }
+
+    /// The pins that match a query, of the whole pinset.
+    fn scan_for(&self, query: PinQuery) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
+        let matching = move |mut pins: Vec<Pin>| {
+            pins.retain(|pin| query.matches(pin));
+            pins
+        };
+        self.pages().map_ok(matching).boxed()
     }
 
     fn read_ahead(&self, after: Option<Cursor>) -> JoinHandle<PageRead> {

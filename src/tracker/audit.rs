@@ -5,6 +5,7 @@
 //! disk, so that a peer that restarts often gets to the last pin too.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_compat::types::{Cid, Pin, TrackerStatus};
@@ -17,7 +18,7 @@ use crate::state::Cursor;
 use crate::store::{self, Table, kv};
 
 /// Pins that are compared at once.
-const N_AT_ONCE: u64 = 20_000;
+pub(super) const N_AT_ONCE: u64 = 20_000;
 
 /// Pins of one question.
 const N_PER_PAGE: usize = 64;
@@ -98,8 +99,22 @@ impl Tracker {
 
     /// Pins again what the daemon has lost of these; returns how many those were.
     pub(super) async fn compare(&self, pins: &[Pin]) -> Result<usize, Error> {
+        let lost = self.lost_among(pins).await?;
+        for cid in &lost {
+            self.retry(cid, TrackerStatus::UNEXPECTEDLY_UNPINNED).await?;
+        }
+        Ok(lost.len())
+    }
+
+    /// Whether a pin was found lost lately, or a sample is not known to be held, as after the loss of the daemon's repository.
+    pub(super) async fn suspects_losses(&self) -> bool {
+        let sample = async { self.lost_among(&verify::page(&self.shared, None, N_PER_PAGE).await?.0).await };
+        self.shared.has_seen_loss.load(Ordering::Relaxed) || !sample.await.is_ok_and(|lost| lost.is_empty())
+    }
+
+    async fn lost_among(&self, pins: &[Pin]) -> Result<Vec<Cid>, Error> {
         let shared = &self.shared;
-        let mut n_lost = 0;
+        let mut lost = Vec::new();
         let is_asked =
             |pin: &&Pin| shared.status_by_pin(pin).is_none() && shared.lock().ops.get(&pin.cid).is_none();
         let (direct, recursive): (Vec<&Pin>, Vec<&Pin>) =
@@ -112,11 +127,11 @@ impl Tracker {
             for cid in cids {
                 let (held, _) = shared.ipfs.pin_state(&cid, depth).await.map_err(Error::Listing)?;
                 if held.to_tracker_status() == TrackerStatus::UNPINNED {
-                    n_lost += 1;
-                    self.retry(&cid, TrackerStatus::UNEXPECTEDLY_UNPINNED).await?;
+                    shared.has_seen_loss.store(true, Ordering::Relaxed);
+                    lost.push(cid);
                 }
             }
         }
-        Ok(n_lost)
+        Ok(lost)
     }
 }

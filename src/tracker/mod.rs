@@ -166,6 +166,8 @@ struct Shared {
     pins_left: Notify,
     /// The daemon is to be compared with the pinset.
     audit_wanted: Notify,
+    /// A pin was found lost since the last `recover` that compared all pins.
+    has_seen_loss: AtomicBool,
     /// Something failed: its next attempt may come before all others.
     next_retry_changed: Notify,
     /// Failures of this run, for those who wait for the next one.
@@ -243,6 +245,7 @@ impl Tracker {
             pins_put_off: Notify::new(),
             pins_left: Notify::new(),
             audit_wanted: Notify::new(),
+            has_seen_loss: AtomicBool::new(false),
             next_retry_changed: Notify::new(),
             n_failures: watch::Sender::new(0),
             is_daemon_away: AtomicBool::new(false),

@@ -1,5 +1,7 @@
 //! Trying again what failed or got lost.
 
+use std::sync::atomic::Ordering;
+
 use cluster_compat::types::{Cid, Pin, PinInfo, TrackerStatus};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
@@ -34,6 +36,8 @@ impl Tracker {
 
     /// Tries again all that failed or that the daemon lost; yields what was queued. Ends after the first operation
     /// that finds no place. When the daemon cannot list its pins only failed unpins are tried, and that is no error.
+    ///
+    /// In a large pinset with failed pins and no sign of lost ones, the search for those is left to the [`audit`](super::audit).
     pub fn recover_all(&self) -> BoxStream<'static, Result<PinInfo, Error>> {
         // unpins first: they need no daemon to be found
         let unpins = self.retry_failed(TrackerStatus::UNPIN_ERROR);
@@ -41,8 +45,15 @@ impl Tracker {
             return Self::until_error(unpins.chain(self.retry_listed(RECOVERABLE)));
         }
         // what has failed is in the table, and does not wait until a large pinset has been compared with the daemon
-        let tracker = self.clone();
-        let lost = stream::once(async move { tracker.retry_listed(TrackerStatus::UNEXPECTEDLY_UNPINNED) });
+        let (tracker, has_failures) = (self.clone(), self.counts().errors > 0);
+        let lost = stream::once(async move {
+            if has_failures && !tracker.suspects_losses().await {
+                tracker.shared.audit_wanted.notify_one();
+                return stream::empty().boxed();
+            }
+            tracker.shared.has_seen_loss.store(false, Ordering::Relaxed);
+            tracker.retry_listed(TrackerStatus::UNEXPECTEDLY_UNPINNED).boxed()
+        });
         Self::until_error(unpins.chain(self.retry_failed(TrackerStatus::PIN_ERROR)).chain(lost.flatten()))
     }
 

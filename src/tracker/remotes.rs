@@ -5,6 +5,7 @@
 //! others are done without a request.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_compat::types::Cid;
 use futures::StreamExt as _;
@@ -22,6 +23,9 @@ pub(super) const N_IN_TABLE: usize = 1024;
 
 /// Rows looked at in one go, and settled in one transaction.
 const ROWS_PER_PAGE: usize = 8192;
+
+/// Longest wait for more room, where there is some.
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// Works through what was put off, each time that something was.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
@@ -67,9 +71,7 @@ impl Shared {
         };
         let mut after = None;
         loop {
-            while self.lock().ops.n_remotes() >= self.n_remotes_max() {
-                self.remote_left.notified().await;
-            }
+            self.wait_for_remotes().await;
             let (shared, held) = (Arc::clone(self), Arc::clone(&held));
             let page = tokio::task::spawn_blocking(move || shared.work_off_page(after.as_deref(), &held));
             match page.await {
@@ -84,6 +86,19 @@ impl Shared {
             }
         }
         drop(listing);
+    }
+
+    /// Waits until the table is half empty, so that a page is not read again for each free place. Pins that keep failing
+    /// may fill more than half of it: after a pause one place is enough.
+    async fn wait_for_remotes(&self) {
+        let fewer_than = |n_remotes| async move {
+            while self.lock().ops.n_remotes() >= n_remotes {
+                self.remote_left.notified().await;
+            }
+        };
+        if tokio::time::timeout(LONGEST_PAUSE, fewer_than(self.n_remotes_max().div_ceil(2))).await.is_err() {
+            fewer_than(self.n_remotes_max()).await;
+        }
     }
 
     async fn list_held(&self) -> Result<Fingerprints, ipfs::Error> {

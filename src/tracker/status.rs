@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use cluster_compat::types::{Cid, Pin, PinInfo, PinType, TrackerStatus};
-use futures::StreamExt;
+use cluster_compat::types::{Cid, Pin, PinInfo, PinQuery, PinType, PinTypes, TrackerStatus};
 use futures::stream::{self, BoxStream};
+use futures::{FutureExt as _, StreamExt, future};
 use tracing::error;
 
 use super::beside::{Beside, Next};
@@ -45,37 +45,33 @@ impl Tracker {
     /// Where a CID stands on this peer.
     pub async fn status(&self, cid: &Cid) -> PinInfo {
         let me = self.shared.me();
-        let are_all_in_table = {
-            let state = self.shared.lock();
-            if let Some(operation) = state.ops.get(cid) {
-                return me.about_operation(operation);
-            }
-            !state.put_off.is_any
-        };
-        let pin = match self.shared.pinset.get(cid) {
-            Ok(Some(pin)) => pin,
-            Ok(None) => return me.about_cid(*cid, TrackerStatus::UNPINNED),
-            Err(e) => {
-                error!(target: "pintracker", %cid, "{e}");
-                return with_error(me.about_cid(*cid, TrackerStatus::CLUSTER_ERROR), e.to_string());
-            }
-        };
-        if let Some(status) = self.shared.status_by_pin(&pin) {
-            return me.about_pin(pin, status);
+        match self.shared.look_up(&me, cid) {
+            Known::Status(info) => info,
+            Known::Pin(pin) => self.shared.ask_daemon(&me, pin).await,
         }
-        if !are_all_in_table && self.shared.waits_on_disk(cid) {
-            return me.about_pin(pin, TrackerStatus::PIN_QUEUED);
-        }
-        match self.shared.ipfs.pin_state(cid, pin.max_depth).await {
-            Ok((held, reason)) => match held.to_tracker_status() {
-                TrackerStatus::UNPINNED => me.about_lost(pin),
-                status => with_error(me.about_pin(pin, status), reason),
-            },
-            Err(e) => {
-                error!(target: "pintracker", %cid, "{e}");
-                with_error(me.about_pin(pin, TrackerStatus::CLUSTER_ERROR), e.to_string())
+    }
+
+    /// The same for some dozens of CIDs, in their order. Where the daemon holds all that it should, that takes one request.
+    pub async fn statuses(&self, cids: &[Cid]) -> Vec<PinInfo> {
+        let (shared, me) = (&self.shared, &self.shared.me());
+        let known: Vec<Known> = cids.iter().map(|cid| shared.look_up(me, cid)).collect();
+        let recursive = known.iter().filter_map(|known| match known {
+            Known::Pin(pin) if pin.max_depth != 0 => Some(pin.cid),
+            _ => None,
+        });
+        let recursive: Vec<Cid> = recursive.collect();
+        // a cluster in place of the daemon has a status for each pin, and is recognised by its first answer
+        let are_held = !shared.ipfs.is_cluster()
+            && matches!(shared.ipfs.holds_all(&recursive, -1).await, Ok(true))
+            && !shared.ipfs.is_cluster();
+        let statuses = known.into_iter().map(|known| match known {
+            Known::Status(info) => future::ready(info).left_future(),
+            Known::Pin(pin) if are_held && pin.max_depth != 0 => {
+                future::ready(me.about_pin(pin, TrackerStatus::PINNED)).left_future()
             }
-        }
+            Known::Pin(pin) => Box::pin(shared.ask_daemon(me, pin)).right_future(),
+        });
+        future::join_all(statuses).await
     }
 
     /// Where all CIDs stand whose status matches `filter` (0 matches all), a few at a time. After an error there is
@@ -93,7 +89,52 @@ impl Tracker {
     }
 }
 
+/// What table and pinset have about a CID.
+enum Known {
+    Status(PinInfo),
+    /// The daemon should hold it.
+    Pin(Pin),
+}
+
 impl Shared {
+    fn look_up(&self, me: &Me, cid: &Cid) -> Known {
+        let are_all_in_table = {
+            let state = self.lock();
+            if let Some(operation) = state.ops.get(cid) {
+                return Known::Status(me.about_operation(operation));
+            }
+            !state.put_off.is_any
+        };
+        Known::Status(match self.pinset.get(cid) {
+            Ok(Some(pin)) => match self.status_by_pin(&pin) {
+                Some(status) => me.about_pin(pin, status),
+                None if !are_all_in_table && self.waits_on_disk(cid) => {
+                    me.about_pin(pin, TrackerStatus::PIN_QUEUED)
+                }
+                None => return Known::Pin(pin),
+            },
+            Ok(None) => me.about_cid(*cid, TrackerStatus::UNPINNED),
+            Err(e) => {
+                error!(target: "pintracker", %cid, "{e}");
+                with_error(me.about_cid(*cid, TrackerStatus::CLUSTER_ERROR), e.to_string())
+            }
+        })
+    }
+
+    async fn ask_daemon(&self, me: &Me, pin: Pin) -> PinInfo {
+        let cid = pin.cid;
+        match self.ipfs.pin_state(&cid, pin.max_depth).await {
+            Ok((held, reason)) => match held.to_tracker_status() {
+                TrackerStatus::UNPINNED => self.about_lost(me, pin),
+                status => with_error(me.about_pin(pin, status), reason),
+            },
+            Err(e) => {
+                error!(target: "pintracker", %cid, "{e}");
+                with_error(me.about_pin(pin, TrackerStatus::CLUSTER_ERROR), e.to_string())
+            }
+        }
+    }
+
     /// The status of a pin that the daemon need not be asked for.
     pub(super) fn status_by_pin(&self, pin: &Pin) -> Option<TrackerStatus> {
         if pin.pin_type == PinType::Meta {
@@ -104,15 +145,11 @@ impl Shared {
             None
         }
     }
-}
 
-impl Me {
     /// A pin that the daemon should hold and does not.
-    fn about_lost(&self, pin: Pin) -> PinInfo {
-        with_error(
-            self.about_pin(pin, TrackerStatus::UNEXPECTEDLY_UNPINNED),
-            UNEXPECTEDLY_UNPINNED.to_owned(),
-        )
+    fn about_lost(&self, me: &Me, pin: Pin) -> PinInfo {
+        self.has_seen_loss.store(true, Ordering::Relaxed);
+        with_error(me.about_pin(pin, TrackerStatus::UNEXPECTEDLY_UNPINNED), UNEXPECTEDLY_UNPINNED.to_owned())
     }
 }
 
@@ -180,6 +217,9 @@ impl List {
             Stage::Operations(None)
         } else if filter.matches(OF_THE_DAEMON) {
             Stage::beside(&shared)
+        } else if filter == TrackerStatus::SHARDED {
+            let types = PinTypes(PinType::Meta.bit());
+            Stage::Pinset(shared.pinset.pages_of(PinQuery { types, ..PinQuery::default() }))
         } else {
             Stage::Pinset(shared.pinset.pages())
         };
@@ -311,7 +351,7 @@ impl Shared {
                 continue;
             }
             items.push(Ok(match status {
-                TrackerStatus::UNEXPECTEDLY_UNPINNED => me.about_lost(pin),
+                TrackerStatus::UNEXPECTEDLY_UNPINNED => self.about_lost(me, pin),
                 TrackerStatus::PIN_ERROR => with_error(me.about_pin(pin, status), FAILED_BELOW.to_owned()),
                 status => me.about_pin(pin, status),
             }));

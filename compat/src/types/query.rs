@@ -46,14 +46,20 @@ pub enum NameMatch {
     Partial,
     /// A part of the name, whatever the case.
     Ipartial,
+    /// The beginning of the name.
+    Prefix,
+    /// The beginning of the name, whatever the case.
+    Iprefix,
 }
 
 impl NameMatch {
-    const NAMES: [(Self, &str); 4] = [
+    const NAMES: [(Self, &str); 6] = [
         (Self::Exact, "exact"),
         (Self::Iexact, "iexact"),
         (Self::Partial, "partial"),
         (Self::Ipartial, "ipartial"),
+        (Self::Prefix, "prefix"),
+        (Self::Iprefix, "iprefix"),
     ];
 
     /// Whether a name is what was requested.
@@ -63,12 +69,19 @@ impl NameMatch {
             Self::Iexact => name.chars().map(folded).eq(wanted.chars().map(folded)),
             Self::Partial => name.contains(wanted),
             Self::Ipartial => fold(name).contains(&fold(wanted)),
+            Self::Prefix => name.starts_with(wanted),
+            Self::Iprefix => fold(name).starts_with(&fold(wanted)),
         }
     }
 
     /// Whether a part of the name suffices.
     pub const fn is_partial(self) -> bool {
-        matches!(self, Self::Partial | Self::Ipartial)
+        !matches!(self, Self::Exact | Self::Iexact)
+    }
+
+    /// Whether that part has to be the beginning.
+    pub const fn is_prefix(self) -> bool {
+        matches!(self, Self::Prefix | Self::Iprefix)
     }
 }
 

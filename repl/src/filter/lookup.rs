@@ -18,8 +18,8 @@ impl Filter {
                     (query.name, query.matching) = (name.clone(), NameMatch::Exact);
                 }
                 (Field::Name, Op::Matches, Value::Expression(part)) if query.name.is_empty() => {
-                    if let Some(part) = literal(part.as_str()) {
-                        (query.name, query.matching) = (part.to_owned(), NameMatch::Ipartial);
+                    if let Some((part, matching)) = literal(part.as_str()) {
+                        (query.name, query.matching) = (part.to_owned(), matching);
                     }
                 }
                 (Field::Meta(key), Op::Is, Value::Text(value)) if !value.is_empty() => {
@@ -68,14 +68,32 @@ impl Filter {
     }
 }
 
-/// The text that an expression is, where it is no more than that.
-fn literal(expression: &str) -> Option<&str> {
+/// The text of an expression that is no more than a text and anchors, and where names have it.
+fn literal(expression: &str) -> Option<(&str, NameMatch)> {
     let text = expression.strip_prefix("(?i)").unwrap_or(expression);
+    let text = text.strip_suffix('$').unwrap_or(text);
+    let (text, matching) =
+        text.strip_prefix('^').map_or((text, NameMatch::Ipartial), |text| (text, NameMatch::Iprefix));
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, ' ' | '-' | '_' | '/' | ':');
-    (!text.is_empty() && text.chars().all(is_plain)).then_some(text)
+    (!text.is_empty() && text.chars().all(is_plain)).then_some((text, matching))
 }
 
 /// The first whole second after a time.
 fn just_after(nanos: i64) -> Time {
     Time::from_unix_nanos(nanos.saturating_add(1_000_000_000)).truncate_to_secs()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn anchored_texts_are_looked_up_and_other_expressions_are_not() {
+        assert_eq!(literal("^backup-"), Some(("backup-", NameMatch::Iprefix)));
+        assert_eq!(literal("(?i)^backup$"), Some(("backup", NameMatch::Iprefix)));
+        assert_eq!(literal("2026$"), Some(("2026", NameMatch::Ipartial)));
+        for expression in ["^$", "^a|b", "^ab?", r"a\$"] {
+            assert_eq!(literal(expression), None, "{expression}");
+        }
+    }
 }

@@ -86,7 +86,7 @@ impl Cluster {
     /// One pass: moves the pins of a peer to others.
     async fn drain_pass(&self, drain: &Drain) -> Pass {
         let (moves, begun) = (&self.inner.moves, Instant::now());
-        // those that are everywhere are in no index
+        // those that are everywhere may be all pins: they are not counted for each pass
         let counted = moves.everywhere(&drain.peer).filter(|(at, _)| at.elapsed() < PASS_EVERY);
         let count = match counted {
             Some((_, n_everywhere)) => {

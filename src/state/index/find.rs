@@ -2,8 +2,8 @@
 //!
 //! A query walks one range of rows, or the pinset itself, and reads the pins that the rows lead to. Which range:
 //!
-//! 1. in the order of the CIDs, the rows of the rarest value that is asked for (a name, a pair of metadata, a peer);
-//! 2. in another order, all pins of that value if they are few, sorted in memory;
+//! 1. in the order of the CIDs, the rows of the rarest value that is asked for (a name, a pair of metadata, a peer, a type);
+//! 2. in another order, all pins of that value, or of a range of names or times, if they are [`few`];
 //! 3. otherwise the rows of the order.
 //!
 //! A text that may stand anywhere has a walk of its own ([`text`]).
@@ -13,25 +13,22 @@
 use std::ops::ControlFlow;
 
 use cluster_compat::types::{
-    MAX_PAGE_PINS, NameMatch, Page, Pin, PinQuery, PinSort, Shortlist, is_cut, place, sorted_text,
-    sorted_time,
+    MAX_PAGE_PINS, Page, Pin, PinQuery, PinSort, PinType, is_cut, place, sorted_text, sorted_time,
 };
 use memchr::memmem;
 
 use super::super::Error;
 use super::super::pinset::read_pin;
-use super::rows::{self, Reference};
+use super::few::{self, FEW};
+use super::rows::{self, Reference, pins_of};
 use super::{Phase, phase, text};
 use crate::store::{KvRead, Table};
-
-/// Rows of a value that are counted, and pins that are sorted in memory.
-const FEW: usize = 4096;
 
 /// Rows of the index, or of the pinset, that one walk passes: some 50 ms.
 pub(super) const MAX_ROWS: usize = 500_000;
 
 /// Pins that one walk reads and does not answer with: some 100 ms.
-pub(super) const MAX_MISSES: usize = 20_000;
+pub(super) const MAX_MISSES: usize = if cfg!(test) { 50 } else { 20_000 };
 
 /// What a walk gives; `None` where the query needs an index, and there is none.
 pub(in crate::state) type Found = Option<Page<Pin>>;
@@ -55,15 +52,21 @@ pub(in crate::state) fn find(view: &dyn KvRead, query: &PinQuery) -> Result<Foun
             ));
         }
     }
-    let rarest = rarest(view, query)?;
     let walk = Walk::new(query, order, position.as_deref());
-    let page = match (rarest, rows::tag(order)) {
-        (Some(value), None) => walk.through(view, &value.prefix),
-        (Some(value), Some(_)) if value.n_rows < FEW => few(view, query, &value.prefix),
-        (_, Some(tag)) => walk.through(view, &[tag]),
-        (None, None) => walk.through_pinset(view),
-    };
-    page.map(Some)
+    if !is_ready {
+        return walk.through_pinset(view).map(Some);
+    }
+    let rarest = rarest(view, query)?;
+    let is_rare = rarest.as_ref().is_some_and(|value| value.n_rows < FEW);
+    if !is_rare && let Some(page) = few::by_range(view, query)? {
+        return Ok(Some(page));
+    }
+    match (rarest, rows::tag(order)) {
+        (Some(value), None) => walk.through(view, &value.prefix).map(Some),
+        (Some(value), Some(_)) if is_rare => few::by_prefix(view, query, &value.prefix),
+        (_, Some(tag)) => walk.through(view, &[tag]).map(Some),
+        (None, None) => walk.through_pinset(view).map(Some),
+    }
 }
 
 /// The rows of a value that is asked for.
@@ -81,6 +84,7 @@ fn rarest(view: &dyn KvRead, query: &PinQuery) -> Result<Option<Value>, Error> {
     prefixes.extend(query.metadata.iter().map(|(key, value)| rows::metadata(key, value)));
     prefixes.extend(query.peer.iter().map(rows::peer));
     prefixes.extend(query.is_everywhere.then(rows::all_peers));
+    prefixes.extend((!query.types.matches(PinType::Data)).then(|| vec![rows::SHARDED]));
     let mut rarest: Option<Value> = None;
     for prefix in prefixes {
         let mut n_rows = 0;
@@ -93,32 +97,6 @@ fn rarest(view: &dyn KvRead, query: &PinQuery) -> Result<Option<Value>, Error> {
         }
     }
     Ok(rarest)
-}
-
-/// The page among the pins of few rows.
-fn few(view: &dyn KvRead, query: &PinQuery, prefix: &[u8]) -> Result<Page<Pin>, Error> {
-    let mut shortlist = Shortlist::new(query).map_err(Error::Query)?;
-    let mut references = Vec::new();
-    view.scan(Table::Index, prefix, None, &mut |row, _| {
-        references.push(rows::reference_of(row));
-        ControlFlow::Continue(())
-    })?;
-    for reference in references {
-        pins_of(view, &reference)?.into_iter().for_each(|pin| shortlist.push(pin));
-    }
-    Ok(shortlist.finish())
-}
-
-/// The pins of a reference: one, but for rare cases.
-pub(super) fn pins_of(view: &dyn KvRead, reference: &Reference) -> Result<Vec<Pin>, Error> {
-    let mut pins = Vec::new();
-    view.scan(Table::Values, &rows::prefix(reference), None, &mut |key, value| {
-        if rows::reference(key) == *reference {
-            pins.extend(read_pin(key, value));
-        }
-        ControlFlow::Continue(())
-    })?;
-    Ok(pins)
 }
 
 /// A page that is being filled by rows in its order.
@@ -167,11 +145,13 @@ impl<'q> Walk<'q> {
     /// Whether the walk has gone on for long enough; `place` is where the next one begins behind.
     fn is_long(&mut self, place: impl FnOnce() -> Vec<u8>) -> bool {
         self.n_rows += 1;
-        let is_long = self.n_rows >= MAX_ROWS || self.n_misses >= MAX_MISSES;
-        if is_long {
-            self.page.next = Some(self.query.cursor_at(&place()));
+        if self.n_rows < MAX_ROWS && self.n_misses < MAX_MISSES {
+            return false;
         }
-        is_long
+        // the row of the cursor is read again, and may have so many pins that a walk would end where it began
+        let place = Some(place()).filter(|place| self.is_behind(place));
+        self.page.next = place.map(|place| self.query.cursor_at(&place));
+        self.page.next.is_some()
     }
 
     /// All pins in the order of their keys.
@@ -198,6 +178,8 @@ impl<'q> Walk<'q> {
     fn through(mut self, view: &dyn KvRead, prefix: &[u8]) -> Result<Page<Pin>, Error> {
         let is_descending = self.query.is_descending;
         let start = self.start(prefix);
+        let is_narrower = self.order == PinSort::Name && self.query.matching.is_prefix();
+        let prefix = if is_narrower { &rows::names_from(&self.query.name) } else { prefix };
         let end = self.end();
         let needle = self.needle();
         let mut failure = None;
@@ -287,7 +269,7 @@ impl<'q> Walk<'q> {
     /// What names have that match, where the walk goes by names.
     fn needle(&self) -> Option<memmem::Finder<'static>> {
         let goes_by_name = self.order == PinSort::Name && !self.query.name.is_empty();
-        let is_partial = matches!(self.query.matching, NameMatch::Partial | NameMatch::Ipartial);
+        let is_partial = self.query.matching.is_partial();
         (goes_by_name && is_partial).then(|| memmem::Finder::new(&sorted_text(&self.query.name)).into_owned())
     }
 }

@@ -1,4 +1,4 @@
-//! The index of the pinset: from names, metadata, peers and times to the pins that have them.
+//! The index of the pinset: from names, metadata, peers, types and times to the pins that have them.
 //!
 //! ```text
 //!   a pin is written ─► changed ─┬─ there is an index ──► rows of the old pin go, those of the new one come
@@ -13,6 +13,7 @@
 //!   ([`Table::IndexState`] notes the transaction it is valid for).
 
 mod build;
+mod few;
 mod find;
 mod indexer;
 mod rows;
@@ -21,6 +22,7 @@ mod text;
 use std::collections::BTreeSet;
 
 pub use self::build::{Build, ValueOf};
+pub(super) use self::few::by_part_of_name;
 pub(super) use self::find::find;
 pub use self::indexer::{Indexer, Suspension};
 use crate::store::{Error, KvRead, KvWrite, Table};
@@ -31,9 +33,9 @@ const PHASE: &[u8] = b"phase";
 /// Before the key of a pin that has changed while the index is built; the row is the pin as the build has seen it.
 const LOGGED: &[u8] = b"logged";
 
-/// That row's value for a whole index. An earlier `ready` lacks rows of pins for all peers: it counts as none.
-const READY: &[u8] = b"ready 2";
-const READY_BEFORE: &[u8] = b"ready";
+/// That row's values, with the version of the rows. An index of another version counts as none.
+const READY: &[u8] = b"ready 3";
+const BUILDING: &[u8] = b"building 3";
 
 /// How far the index is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,16 +50,16 @@ enum Phase {
 
 fn phase(view: &dyn KvRead) -> Result<Phase, Error> {
     Ok(match view.get(Table::IndexState, PHASE)? {
-        None | Some(READY_BEFORE) => Phase::Absent,
         Some(READY) => Phase::Ready,
-        Some(_) => Phase::Building,
+        Some(BUILDING) => Phase::Building,
+        _ => Phase::Absent,
     })
 }
 
 fn set_phase(t: &mut dyn KvWrite, phase: Phase) -> Result<(), Error> {
     match phase {
         Phase::Absent => t.delete(Table::IndexState, PHASE).map(drop),
-        Phase::Building => t.put(Table::IndexState, PHASE, b"building"),
+        Phase::Building => t.put(Table::IndexState, PHASE, BUILDING),
         Phase::Ready => t.put(Table::IndexState, PHASE, READY),
     }
 }

@@ -7,11 +7,17 @@
 //! | 3 | when the pin expires, in 5 bytes |
 //! | 4 | when it was written, in 5 bytes |
 //! | 5 | 8 bytes of the id of a peer it is allocated to; zeros where it is for all peers |
+//! | 6 | nothing: the pin is no ordinary one, but a meta pin, a cluster DAG or a shard |
 //!
 //! and ends with a [`Reference`]. All are in the order of their bytes, which is that of [`PinSort::place`].
 
-use cluster_compat::types::{PeerId, Pin, PinSort, expires, sorted_text, sorted_time};
+use std::ops::ControlFlow;
 
+use cluster_compat::types::{PeerId, Pin, PinSort, PinType, expires, sorted_text, sorted_time};
+
+use crate::state::Error;
+use crate::state::pinset::read_pin;
+use crate::store::{KvRead, Table};
 use crate::wire::{key, pin_pb};
 
 pub(super) const NAME: u8 = 1;
@@ -19,6 +25,7 @@ pub(super) const METADATA: u8 = 2;
 pub(super) const EXPIRES: u8 = 3;
 pub(super) const CREATED: u8 = 4;
 pub(super) const PEER: u8 = 5;
+pub(super) const SHARDED: u8 = 6;
 
 /// Digits of a key that its rows have.
 const REFERENCE_DIGITS: usize = 16;
@@ -53,16 +60,23 @@ fn of_pin(pin: &Pin, reference: &Reference) -> Vec<Vec<u8>> {
         None | Some([]) => rows.push(all_peers()),
         Some(peers) => rows.extend(peers.iter().map(peer)),
     }
+    if pin.pin_type != PinType::Data {
+        rows.push(vec![SHARDED]);
+    }
     rows.iter_mut().for_each(|row| row.extend_from_slice(reference));
     rows
 }
 
 /// What the rows of a name begin with.
 pub(super) fn name(name: &str) -> Vec<u8> {
-    let mut row = vec![NAME];
-    row.extend(sorted_text(name));
+    let mut row = names_from(name);
     row.push(0);
     row
+}
+
+/// What the rows of all names with a beginning begin with.
+pub(super) fn names_from(beginning: &str) -> Vec<u8> {
+    [&[NAME], &sorted_text(beginning)[..]].concat()
 }
 
 /// What the rows of a pair of metadata begin with.
@@ -159,6 +173,18 @@ pub(super) fn prefix(reference: &Reference) -> Vec<u8> {
         key.pop();
     }
     key
+}
+
+/// The pins of a reference: one, but for rare cases.
+pub(super) fn pins_of(view: &dyn KvRead, reference: &Reference) -> Result<Vec<Pin>, Error> {
+    let mut pins = Vec::new();
+    view.scan(Table::Values, &prefix(reference), None, &mut |key, value| {
+        if self::reference(key) == *reference {
+            pins.extend(read_pin(key, value));
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(pins)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{NameMatch, PeerId, Pin, PinQuery, PinSort, Shortlist};
+use cluster_compat::types::{NameMatch, PeerId, Pin, PinQuery, PinSort, PinType, PinTypes, Shortlist};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio_util::sync::CancellationToken;
@@ -54,6 +54,9 @@ fn random_pin(random: &mut StdRng, n: u64) -> Pin {
         pin.options.metadata = Some(BTreeMap::from([("team".to_owned(), value)]));
     }
     pin.allocations = Some((0..3).filter(|_| random.random_bool(0.4)).map(peer).collect());
+    if random.random_bool(0.3) {
+        pin.pin_type = [PinType::Meta, PinType::ClusterDag, PinType::Shard][random.random_range(0..3)];
+    }
     pin
 }
 
@@ -61,8 +64,18 @@ fn random_query(random: &mut StdRng) -> PinQuery {
     let mut query = PinQuery { limit: Some(random.random_range(1..40)), ..PinQuery::default() };
     if random.random_bool(0.5) {
         query.name = ["backup", "Back", "bär", "o", "zoo", "long"][random.random_range(0..6)].to_owned();
-        let all = [NameMatch::Exact, NameMatch::Iexact, NameMatch::Partial, NameMatch::Ipartial];
-        query.matching = all[random.random_range(0..4)];
+        let all = [
+            NameMatch::Exact,
+            NameMatch::Iexact,
+            NameMatch::Partial,
+            NameMatch::Ipartial,
+            NameMatch::Prefix,
+            NameMatch::Iprefix,
+        ];
+        query.matching = all[random.random_range(0..all.len())];
+    }
+    if random.random_bool(0.2) {
+        query.types = PinTypes(random.random_range(1..16) * 2);
     }
     if random.random_bool(0.3) {
         query.metadata.insert("team".to_owned(), ["a", "B"][random.random_range(0..2)].to_owned());
@@ -123,6 +136,7 @@ fn indexed(pinset: &Pinset, query: &PinQuery) -> Vec<String> {
     let (mut query, mut found) = (query.clone(), Vec::new());
     loop {
         let page = pinset.find(&query).unwrap().expect("an index");
+        assert_ne!(page.next.as_ref(), Some(&query.cursor), "no progress: {query:?}");
         assert!(page.items.len() <= query.limit.unwrap());
         found.extend(page.items.iter().map(|pin| pin.cid.to_string()));
         match page.next {
@@ -220,13 +234,13 @@ fn an_index_that_lacks_rows_of_today_is_built_anew() {
     // as an earlier build has left it
     kv::write(&db, |t| {
         let mut rows = Vec::new();
-        t.scan(Table::Index, &rows::all_peers(), None, &mut |row, _| {
+        t.scan(Table::Index, &[rows::SHARDED], None, &mut |row, _| {
             rows.push(row.to_vec());
             std::ops::ControlFlow::Continue(())
         })?;
         assert!(!rows.is_empty());
         rows.iter().try_for_each(|row| t.delete(Table::Index, row).map(drop))?;
-        t.put(Table::IndexState, PHASE, READY_BEFORE)
+        t.put(Table::IndexState, PHASE, b"ready 2")
     })
     .unwrap();
     let everywhere = PinQuery { is_everywhere: true, ..PinQuery::default() };
@@ -350,5 +364,38 @@ fn rows_stay_small_however_often_pins_are_written() {
         let began = std::time::Instant::now();
         assert_eq!(pinset.find(&query).unwrap().unwrap().items.len(), n_found, "{what}");
         println!("{what}: {:.1?}", began.elapsed());
+    }
+}
+
+/// A walk through pins that do not match would end with a cursor long before it has passed all.
+#[test]
+fn rare_pins_are_found_in_any_order_without_reading_the_others() {
+    let folder = tempfile::tempdir().unwrap();
+    let db = Db::open(folder.path(), MAP).unwrap();
+    let late = Time::from_unix(1_800_000_000, 0);
+    kv::write(&db, |t| {
+        (0..3000_u64).try_for_each(|n| {
+            let mut pin = Pin::new(crdt_pb::node_cid(&n.to_be_bytes()));
+            (pin.options.name, pin.timestamp) = (format!("common {n}"), Time::from_unix(1_700_000_000, 0));
+            if n < 5 {
+                (pin.options.name, pin.timestamp, pin.pin_type) = (format!("rare {n}"), late, PinType::Meta);
+            }
+            t.put(Table::Values, key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(&pin))
+        })
+    })
+    .unwrap();
+    assert!(build(&db, &CancellationToken::new()).run().unwrap());
+    let pinset = Pinset::new(Arc::new(db));
+    for query in [
+        PinQuery { name: "RA".into(), matching: NameMatch::Iprefix, ..PinQuery::default() },
+        PinQuery { name: "are".into(), matching: NameMatch::Partial, ..PinQuery::default() },
+        PinQuery { types: PinTypes(PinType::Meta.bit()), ..PinQuery::default() },
+        PinQuery { after: late, ..PinQuery::default() },
+    ] {
+        for sort in [PinSort::Cid, PinSort::Name, PinSort::Created] {
+            let query = PinQuery { sort: Some(sort), ..query.clone() };
+            let page = pinset.find(&query).unwrap().unwrap();
+            assert_eq!((page.items.len(), page.next), (5, None), "{query:?}");
+        }
     }
 }

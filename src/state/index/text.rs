@@ -10,7 +10,7 @@ use memchr::memmem;
 
 use super::super::Error;
 use super::super::pinset::read_pin;
-use super::find::{MAX_MISSES, MAX_ROWS, pins_of};
+use super::find::{MAX_MISSES, MAX_ROWS};
 use super::rows;
 use crate::store::{KvRead, Table};
 use crate::wire::key;
@@ -169,7 +169,7 @@ impl Search<'_> {
         if !is_cut && self.needle.find(value).is_none() {
             return Ok(Vec::new());
         }
-        let mut pins = pins_of(self.view, &rows::reference_of(row))?;
+        let mut pins = rows::pins_of(self.view, &rows::reference_of(row))?;
         pins.sort_by_cached_key(|pin| key::of_cid(&pin.cid));
         Ok(pins)
     }

@@ -116,3 +116,48 @@ async fn a_pin_under_way_is_shown_as_it_was_submitted_unless_another_took_its_pl
     assert_eq!(lab.tracker.status(&cid(2)).await.name, "new");
     lab.daemon.release();
 }
+
+#[tokio::test]
+async fn recovering_failed_pins_of_a_large_pinset_lists_the_daemon_only_on_a_sign_of_loss() {
+    let lab = lab().await;
+    let failing = u16::try_from(audit::N_AT_ONCE).unwrap();
+    // the audit does not come to it during the test
+    let lost = (0..failing).max_by_key(|n| key::of_cid(&cid(*n))).unwrap();
+    lab.pinset.put_all((0..failing).map(pin));
+    lab.daemon.hold((0..failing).filter(|n| *n != lost).map(cid), "recursive");
+    lab.fail(failing, "no");
+    lab.add(pin(failing)).await;
+    let recovered = async || {
+        lab.reaches(failing, TrackerStatus::PIN_ERROR).await;
+        lab.tracker.recover_all().map(|info| info.unwrap().cid).collect::<Vec<_>>().await
+    };
+    assert_eq!(recovered().await, [cid(failing)]);
+    let is_list = |request: &String| request.starts_with("pin/ls") && !request.contains("arg=");
+    assert!(!lab.daemon.lock().requests.iter().any(is_list));
+
+    assert_eq!(lab.status(lost).await, TrackerStatus::UNEXPECTEDLY_UNPINNED);
+    assert_eq!(recovered().await, [cid(failing), cid(lost)]);
+}
+
+#[tokio::test]
+async fn a_daemon_that_has_lost_everything_is_noticed_by_a_sample() {
+    let lab = lab().await;
+    lab.pinset.put_all((0..100).map(pin));
+    assert!(lab.tracker.suspects_losses().await);
+}
+
+#[tokio::test]
+async fn statuses_of_held_pins_take_one_request_and_a_lost_one_is_still_found() {
+    let lab = lab().await;
+    lab.pinset.put_all([pin(1), pin(2), remote_pin(3), pin(5), direct_pin(6)]);
+    lab.daemon.hold([1, 2].map(cid), "recursive");
+    let statuses = async |all: &[u16]| {
+        let cids: Vec<Cid> = all.iter().copied().map(cid).collect();
+        lab.tracker.statuses(&cids).await.iter().map(|info| info.short.status.to_string()).collect::<Vec<_>>()
+    };
+    assert_eq!(statuses(&[1, 3, 2, 4]).await, ["pinned", "remote", "pinned", "unpinned"]);
+    assert_eq!(lab.daemon.lock().requests.iter().filter(|request| request.starts_with("pin/ls")).count(), 1);
+    for lost in [5, 6] {
+        assert_eq!(statuses(&[1, lost, 2]).await, ["pinned", "unexpectedly_unpinned", "pinned"]);
+    }
+}

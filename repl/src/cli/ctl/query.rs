@@ -17,7 +17,11 @@ const TEXTS: [&str; 8] = ["name", "match", "text", "peer", "after", "before", "s
 pub(super) fn flags() -> Vec<Flag> {
     let flags = [
         Flag::string("name, n", "only pins with this name", ""),
-        Flag::string("match", "how --name is compared: exact, iexact, partial, ipartial", ""),
+        Flag::string(
+            "match",
+            "how --name is compared: exact, iexact, partial, ipartial, prefix, iprefix",
+            "",
+        ),
         Flag::string(
             "text",
             "only pins with this text in their name or metadata, or whose CID begins with it",
@@ -40,8 +44,8 @@ macro_rules! query_help {
     () => {
         "
 Options that show a part of the list, in an order or page by page:
-  --name TEXT      with this name; --match iexact, partial or ipartial: without its
-                   case, a part of it, both
+  --name TEXT      with this name; --match prefix: its beginning, partial: a part
+                   of it; iexact, iprefix, ipartial: whatever the case
   --metadata K=V   with this pair of metadata
   --text TEXT      with this text in the name or the metadata, whatever its case, or
                    with a CID that begins with it
