@@ -105,10 +105,15 @@ impl Client {
         let kind = if depth == 0 { "direct" } else { "recursive" };
         let args: String = cids.iter().map(|cid| format!("&arg={cid}")).collect();
         let path = format!("pin/ls?stream=true&type={kind}{args}");
-        let mut reply = match self.inner.list(&path, self.request_limit()).await {
-            Err(Error::Daemon { message, .. }) if message.ends_with(NOT_PINNED) => return Ok(false),
-            reply => reply?,
-        };
+        // Kubo ends at the first CID that it lacks: by its status, or behind the lines of the others in the trailer
+        match self.count_lines(&path).await {
+            Err(Error::Daemon { message, .. }) if message.ends_with(NOT_PINNED) => Ok(false),
+            n_held => Ok(n_held? == cids.len()),
+        }
+    }
+
+    async fn count_lines(&self, path: &str) -> Result<usize, Error> {
+        let mut reply = self.inner.list(path, self.request_limit()).await?;
         let (mut documents, mut n_held, mut failure) = (Documents::default(), 0, None);
         while let Some(piece) = reply.piece().await? {
             let read = documents.feed(&piece, |lines| {
@@ -122,11 +127,7 @@ impl Client {
             });
             read.map_err(Error::Reply)?;
         }
-        match failure {
-            Some(message) if message.ends_with(NOT_PINNED) => Ok(false),
-            Some(message) => Err(reply.failure(message)),
-            None => Ok(n_held == cids.len()),
-        }
+        failure.map_or(Ok(n_held), |message| Err(reply.failure(message)))
     }
 
     /// Everything the daemon holds as one of `types`, type after type, as it arrives. The request timeout is for

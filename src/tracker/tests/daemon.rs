@@ -134,7 +134,16 @@ impl Daemon {
             ("pin/ls", None) => return self.list(stream, query, released).await,
             ("pin/ls", Some(_)) => {
                 let cids = query.split('&').filter_map(|pair| pair.strip_prefix("arg="));
-                cids.map(|cid| self.look(cid, query)).collect::<Result<String, _>>()
+                let mut lines = String::new();
+                match cids
+                    .map(|cid| self.look(cid, query))
+                    .try_for_each(|line| line.map(|line| lines += &line))
+                {
+                    Err(message) if !lines.is_empty() => {
+                        return self.fail_late(stream, &lines, &message).await;
+                    }
+                    looked => looked.map(|()| lines),
+                }
             }
             ("dag/stat", Some(cid)) if self.lock().damaged.contains(&cid) => {
                 Err("block was not found locally (offline): ipld: could not find QmX".into())
@@ -223,6 +232,17 @@ impl Daemon {
         if stalls_after.is_none() || self.stall(&mut stream, "pin/ls", kind, released).await {
             let _ = stream.write_all(lines[n_first..].concat().as_bytes()).await;
         }
+    }
+
+    /// As Kubo 0.42.0 reports a failure after the first line.
+    async fn fail_late(&self, mut stream: TcpStream, lines: &str, message: &str) {
+        let head = format!(
+            "HTTP/1.1 200 OK\r\n{}Connection: close\r\nTransfer-Encoding: chunked",
+            self.lock().server()
+        );
+        let text =
+            format!("{head}\r\n\r\n{:x}\r\n{lines}\r\n0\r\nX-Stream-Error: {message}\r\n\r\n", lines.len());
+        let _ = stream.write_all(text.as_bytes()).await;
     }
 
     async fn answer(&self, stream: &mut TcpStream, result: Result<String, String>) {
