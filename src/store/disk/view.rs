@@ -70,11 +70,19 @@ impl Rows for View<'_> {
 impl Reads for Db {
     fn with_snapshot(&self, job: &mut dyn FnMut(&dyn KvRead)) -> Result<(), Error> {
         let inner = &*self.inner;
-        // in this order: where a checkpoint comes between the two, LMDB has all that the overlay had
-        let Published { base, overlay } = inner.published.lock().clone();
-        let (_reading, lmdb) = inner.readers.enter(|| inner.env.read_txn()).map_err(|e| inner.error(e))?;
-        let overlay = if lmdb.id() == base { overlay } else { Arc::default() };
-        job(&View { inner, lmdb: &lmdb, overlay: &overlay });
-        Ok(())
+        loop {
+            // in this order: where a checkpoint comes between the two, LMDB has all that the overlay had
+            let Published { base, overlay } = inner.published.lock().clone();
+            let (_reading, lmdb) =
+                inner.readers.enter(|| inner.env.read_txn()).map_err(|e| inner.error(e))?;
+            // LMDB takes a reader's id first, then its root from one of two pages: after two commits in between the root is
+            // newer than the id. The first of those commits is published before the second begins.
+            if lmdb.id() == base && inner.published.lock().base != base {
+                continue;
+            }
+            let overlay = if lmdb.id() == base { overlay } else { Arc::default() };
+            job(&View { inner, lmdb: &lmdb, overlay: &overlay });
+            return Ok(());
+        }
     }
 }
