@@ -16,6 +16,7 @@ use cluster_compat::rest::Rest;
 use cluster_compat::testing::cluster::FakeCluster;
 use cluster_compat::types::{Cid, Multiaddr, Pin, parse_cid};
 use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system};
+use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Makes this test the shell, for this address.
@@ -140,13 +141,13 @@ impl Drop for Terminal {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the guard ends it")]
-async fn serve(cluster: &FakeCluster, at: &Multiaddr) -> (Multiaddr, DropGuard) {
+async fn serve(cluster: &FakeCluster, at: &Multiaddr) -> (Multiaddr, (DropGuard, JoinHandle<()>)) {
     let listener = Listener::bind(at).await.unwrap();
     let address = listener.local_addr();
     let rest = Rest::new(&HttpApi::rest(), Path::new("/"), Arc::new(cluster.clone())).unwrap();
     let stop = CancellationToken::new();
-    tokio::spawn(rest.serve(vec![listener], stop.clone()));
-    (address, stop.drop_guard())
+    let serving = tokio::spawn(rest.serve(vec![listener], stop.clone()));
+    (address, (stop.drop_guard(), serving))
 }
 
 fn any_port() -> Multiaddr {
@@ -228,7 +229,7 @@ async fn a_long_list_stops_at_ctrl_c_and_tables_follow_the_size() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pastes_ask_once_and_a_daemon_may_go_away_and_come_back() {
     let cluster = with_a_pin();
-    let (host, guard) = serve(&cluster, &any_port()).await;
+    let (host, (guard, serving)) = serve(&cluster, &any_port()).await;
     let mut terminal = Terminal::start(&host, "xterm-256color");
     terminal.prompts("cluster>");
     // a terminal without brackets around a paste sends lines as fast as it can
@@ -245,6 +246,7 @@ async fn pastes_ask_once_and_a_daemon_may_go_away_and_come_back() {
     terminal.shows("there is no command");
 
     drop(guard);
+    serving.await.unwrap();
     terminal.press("version\r");
     terminal.shows("cannot be reached");
     terminal.prompts("cluster(offline)>");
