@@ -6,7 +6,7 @@
 //!
 //! A member that was away when another one left and came back does not know of it, and the one that came back may lead by
 //! now. So a folder also names its log and the members it knows: only a leader that has let it in can have sent
-//! it later ones.
+//! it later ones than the old folder was seen with.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -50,6 +50,8 @@ struct Known {
     folder: Vec<u8>,
     /// The entry that named the members last, when this folder took the place of another one.
     since: Option<LogId>,
+    /// The last entry of members under which this folder was seen. A successor is named by a later one.
+    seen_at: Option<LogId>,
     is_kept: bool,
     /// Another folder that has spoken under this name, which has been logged.
     other_folder: Option<Vec<u8>>,
@@ -125,19 +127,32 @@ impl Gate {
             let kept = kept.map_err(|cause: crate::store::Error| cause.to_string())?;
             let is_kept = kept.is_some();
             let folder = kept.unwrap_or_else(|| greeting.to_vec());
-            known.insert(*peer, Known { folder, since: None, is_kept, other_folder: None });
+            let seen_at = kv::read(self.disk.kv(), |view| rows::seen_at(view, &folder));
+            let seen_at = seen_at.map_err(|cause| cause.to_string())?;
+            known.insert(*peer, Known { folder, since: None, seen_at, is_kept, other_folder: None });
         }
         let Some(member) = known.get_mut(peer) else { return Ok(()) };
-        if member.folder == *greeting {
-            return Ok(());
-        }
         // a member that was away since before the first batch has nothing to lose
         let is_of_this_log = |first: &BatchId| first_here.is_none_or(|here| here == *first);
         let named_at = membership.filter(|(first, _)| is_of_this_log(first)).map(|(_, at)| at);
-        if named_at.is_some() && named_at >= *named_here && named_at > member.since {
+        if member.folder == *greeting {
+            let seen_at = named_at.or(*named_here);
+            if seen_at > member.seen_at {
+                (member.seen_at, member.is_kept) = (seen_at, false);
+            }
+            return Ok(());
+        }
+        // the new folder may itself have missed the latest change of the members
+        let is_successor = member.seen_at.is_some() && named_at > member.seen_at;
+        if (is_successor || named_at >= *named_here) && named_at > member.since {
             info!(target: "raft", "{peer} has left the cluster and come back with a new folder");
-            *member =
-                Known { folder: greeting.to_vec(), since: named_at, is_kept: false, other_folder: None };
+            *member = Known {
+                folder: greeting.to_vec(),
+                since: named_at,
+                seen_at: named_at,
+                is_kept: false,
+                other_folder: None,
+            };
             return Ok(());
         }
         let refusal = format!(
@@ -178,15 +193,59 @@ impl Gate {
             let new = known.folders.iter_mut().filter(|(peer, known)| !known.is_kept && is_member(peer));
             new.map(|(peer, known)| {
                 known.is_kept = true;
-                (peer.to_bytes(), known.folder.clone())
+                known.seen_at = known.seen_at.or(*members.log_id());
+                (peer.to_bytes(), known.folder.clone(), known.seen_at)
             })
             .collect()
         };
         if new.is_empty() {
             return Ok(());
         }
-        writes
-            .commit(move |t| new.iter().try_for_each(|(peer, id)| rows::put_folder_of(t, peer, Some(id))))
-            .await
+        let written = writes.commit(move |t| {
+            new.iter().try_for_each(|(peer, id, seen_at)| {
+                rows::put_folder_of(t, peer, Some(id))?;
+                seen_at.iter().try_for_each(|at| rows::put_seen_at(t, id, at))
+            })
+        });
+        written.await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::{CommittedLeaderId, Membership};
+
+    use super::super::disk::Lmdb;
+    use super::*;
+    use crate::store::Db;
+    use crate::task::Tasks;
+
+    #[tokio::test]
+    async fn a_member_that_came_back_is_admitted_though_it_missed_a_later_change() {
+        let (folder, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
+        let disk: Arc<dyn Disk> = Arc::new(Lmdb(Db::open(folder.path(), 1 << 30).unwrap()));
+        let writes = Writes::start(&disk, &tasks);
+        let (me, other) = (PeerId::random(), PeerId::random());
+        let at = |index| LogId::new(CommittedLeaderId::new(1, Member(me)), index);
+        let both = Membership::new(vec![[Member(me), Member(other)].into()], ());
+        let members = |index| StoredMembership::new(Some(at(index)), both.clone());
+        let greeting = |folder: u8, index| {
+            Bytes::from([&[folder; ID_BYTES], &[0; ID_BYTES], &encode_log_id(&at(index))[..]].concat())
+        };
+        let started = async |index| {
+            let gate = Gate::open(&disk, &writes, me).await.unwrap();
+            gate.keep(&members(index), &writes).await.unwrap();
+            gate
+        };
+        let gate = started(10).await;
+        gate.admit(&other, &greeting(1, 10)).unwrap();
+        gate.keep(&members(10), &writes).await.unwrap();
+
+        // a snapshot has taken this member past the removal, the return at 35, and another change
+        let gate = started(45).await;
+        assert!(gate.admit(&other, &Bytes::from_static(&[3; ID_BYTES])).is_err(), "a lost folder");
+        gate.admit(&other, &greeting(2, 35)).unwrap();
+        gate.keep(&members(45), &writes).await.unwrap();
+        assert!(started(45).await.admit(&other, &greeting(1, 20)).is_err(), "the folder that was replaced");
     }
 }

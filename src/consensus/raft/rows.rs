@@ -30,6 +30,8 @@ const FIRST: &[u8] = b"first";
 const INSTALLING: &[u8] = b"installing";
 /// Before the peer id of a member: the id of the folder it keeps its state in.
 const FOLDER_OF: &[u8] = b"folder of ";
+/// Before the id of such a folder: the last entry of members under which it was seen.
+const SEEN_AT: &[u8] = b"seen at ";
 /// What shows that the disk takes writes.
 const TRIAL: &[u8] = b"trial";
 /// The id of this folder, and the peer it belongs to.
@@ -194,8 +196,19 @@ pub(super) fn folder_of(view: &dyn KvRead, peer: &[u8]) -> Result<Option<Vec<u8>
 }
 
 pub(super) fn put_folder_of(t: &mut dyn KvWrite, peer: &[u8], id: Option<&[u8]>) -> Result<(), Error> {
+    if let Some(before) = folder_of(t.as_read(), peer)? {
+        t.delete(Table::RaftState, &[SEEN_AT, &before].concat())?;
+    }
     match id {
         Some(id) => t.put(Table::RaftState, &folder_key(peer), id),
         None => t.delete(Table::RaftState, &folder_key(peer)).map(drop),
     }
+}
+
+pub(super) fn seen_at(view: &dyn KvRead, folder: &[u8]) -> Result<Option<LogId>, Error> {
+    read(view, &[SEEN_AT, folder].concat(), decode_log_id)
+}
+
+pub(super) fn put_seen_at(t: &mut dyn KvWrite, folder: &[u8], at: &LogId) -> Result<(), Error> {
+    t.put(Table::RaftState, &[SEEN_AT, folder].concat(), &encode_log_id(at))
 }

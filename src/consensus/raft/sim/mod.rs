@@ -4,7 +4,8 @@
 //! who die between a write and its sync, who leave the cluster and come back, while the clock jumps. Clients pin, unpin
 //! and read all the time. In the end the faults stop, and all members must agree.
 //!
-//! `RAFT_HISTORIES=n` runs so many, `RAFT_SEED=n` begins with that seed; a failure names its own.
+//! `RAFT_HISTORIES=n` runs so many, `RAFT_SEED=n` begins with that seed; a failure names its own. The order of tasks
+//! that wake together is not seeded, so a failure may take some hundred runs to come again. `RAFT_LOG=debug` prints the log.
 
 mod check;
 mod world;
@@ -278,6 +279,11 @@ fn watch_clock(seed: u64) -> std::sync::mpsc::Sender<()> {
 /// Runs the history of a seed, in a runtime of its own.
 fn run_seed(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     watch_panics();
+    let _log = std::env::var("RAFT_LOG").map(|filter| {
+        tracing::subscriber::set_default(
+            tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).without_time().finish(),
+        )
+    });
     let _is_over = watch_clock(seed);
     chance::seed(seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
