@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster_compat::types::{Block, Cid};
 use http::HeaderValue;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
 use super::json::{self, Documents, Text};
@@ -94,6 +94,21 @@ impl Client {
         Limit::after(span.saturating_add(Duration::from_secs(n_bytes / SLOWEST_WALK)))
     }
 
+    /// Stores `blocks` and pins `roots` with the commands that every daemon has.
+    async fn pin_without_import(&self, roots: &[Cid], blocks: &[Block], limit: Limit) -> Result<(), Error> {
+        if !blocks.is_empty() {
+            let (tx, rx) = mpsc::channel(1);
+            // the other end is here
+            let _ = tx.try_send(blocks.to_vec());
+            drop(tx);
+            self.block_stream(rx).await?;
+        }
+        for root in roots {
+            self.pin_what_is_there(root, limit).await?;
+        }
+        Ok(())
+    }
+
     async fn begin(&self, patience: Duration) -> Result<Import, Error> {
         let (roots, body) = oneshot::channel();
         let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={BOUNDARY}"))
@@ -111,11 +126,6 @@ impl Client {
 }
 
 impl Hold {
-    /// Whether the daemon could be held.
-    pub(super) fn is_held(&self) -> bool {
-        self.import.is_some()
-    }
-
     /// Pins `roots` in the daemon, which has `n_bytes` below them, and lets it go. An error if something is missing.
     pub async fn keep(self, roots: &[Cid], n_bytes: u64) -> Result<(), Error> {
         self.finish(roots, &[], n_bytes).await
@@ -125,16 +135,19 @@ impl Hold {
     pub(super) async fn finish(self, roots: &[Cid], blocks: &[Block], n_bytes: u64) -> Result<(), Error> {
         let limit = self.client.walk_limit(n_bytes);
         let Some(import) = self.import else {
-            for root in roots {
-                self.client.pin_what_is_there(root, limit).await?;
-            }
-            return Ok(());
+            return self.client.pin_without_import(roots, blocks, limit).await;
         };
         // a daemon that does not listen any more has answered
         let _ = import.roots.send(body(roots, blocks));
         let mut reply = match import.state {
             State::Answering(reply) => *reply,
-            State::Waiting(later) => limit.hold(later.reply()).await??.accepted().await?,
+            State::Waiting(later) => match limit.hold(later.reply()).await??.accepted().await {
+                Err(refusal) if is_not_offered(&refusal) => {
+                    debug!(target: "ipfshttp", "blocks were added without a lock: {refusal}");
+                    return self.client.pin_without_import(roots, blocks, limit).await;
+                }
+                reply => reply?,
+            },
         };
         reply.limit = limit;
         let mut documents = Documents::default();
@@ -164,6 +177,12 @@ impl Hold {
         metrics::IPFS_PINS.add(i64::try_from(n_pinned).unwrap_or_default());
         Ok(())
     }
+}
+
+/// Whether a command is unknown or forbidden. A proxy in front of the daemon may read the whole body before it answers so.
+fn is_not_offered(failure: &Error) -> bool {
+    let (Error::Daemon { status, .. } | Error::Refused { status, .. }) = failure else { return false };
+    matches!(status, 401 | 403..=405 | 501)
 }
 
 /// A form with one file: a CAR, mostly without blocks.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cluster_compat::types::{Block, Cid};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -237,13 +237,6 @@ impl Hold {
             Keeper { pins: pins.to_vec(), state: State::Used, submitted_at: None, may_come: true };
         keepers.lock().insert(root, keeper_of);
         let kept = Kept { client: client.clone(), root };
-        if !self.is_held() {
-            let (tx, rx) = mpsc::channel(1);
-            // the other end is here
-            let _ = tx.try_send(keeper.clone());
-            drop(tx);
-            client.block_stream(rx).await?;
-        }
         self.finish(&[root], &keeper, n_bytes).await?;
         if let Some(keeper) = keepers.lock().get_mut(&root) {
             keeper.may_come = false;

@@ -74,3 +74,16 @@ async fn a_keeper_that_may_still_come_is_dismissed_twice() {
     client.dismiss_keeper(&cid(ALPHA_RAW)).await;
     assert_eq!(roots(&client.take_due_keepers(true)), [ALPHA_RAW]);
 }
+
+#[tokio::test]
+async fn a_daemon_that_refuses_the_import_after_reading_it_gets_blocks_and_pins() {
+    for status in ["404 Not Found", "403 Forbidden"] {
+        let (kubo, client) = fake().await;
+        client.open_keepers(Arc::new(Mem::default())).unwrap();
+        kubo.set_rules(vec![Rule::reply("dag/import", status, "no")]);
+        client.hold(LIMIT).await.keep(&[cid(ALPHA)], 10).await.unwrap();
+        let _kept = client.hold(LIMIT).await.keep_until(nodes(), &[], 10).await.unwrap();
+        assert!(kubo.pins().contains_key(ALPHA) && kubo.pins().contains_key(ALPHA_RAW), "{status}");
+        assert_eq!(kubo.saw("block/put").len(), 1);
+    }
+}
