@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::lab::{Kind, Lab, original};
 use crate::raft::three;
 use crate::repair::start_connected;
-use crate::support::{Members, Peer, cid, eventually};
+use crate::support::{Members, Peer, SECRET, cid, eventually};
 
 /// Ids of the peers that a pin is allocated to.
 async fn allocations(peer: &Peer, n: usize) -> Vec<String> {
@@ -217,7 +217,13 @@ async fn a_pin_that_is_renamed_while_it_moves_loses_no_copy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_peers_give_to_empty_ones_until_all_are_equal() {
-    let members = start_connected(3).await;
+    // with the default intervals no metric expires on a busy machine, and the last member is newer than the last regular
+    // look at the pings
+    let seldom = |config: &mut Value| config["cluster"]["monitor_ping_interval"] = "15s".into();
+    let mut members = Members::init(3, |_, daemon| Peer::init_member(daemon, SECRET, seldom)).await;
+    members.introduce();
+    members.join(&[0, 1, 2]).await;
+    members.has_metrics(0, &[0, 1, 2]).await;
     let holders = format!("replication=2&user-allocations={},{}", members.ids[0], members.ids[1]);
     for n in 0..30 {
         pin(&members.peers[0], n, &holders).await;

@@ -17,6 +17,7 @@ impl Cluster {
     /// Drains a peer. It looks after its pins itself; where it cannot, this peer does.
     pub(in super::super) async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
         self.refuse_follower()?;
+        self.read_pings().await;
         let peer = self.member_named(peer).await?;
         let to = match to {
             Some(to) => Some(self.member_named(to).await?),
@@ -133,6 +134,7 @@ impl Cluster {
     /// Lets a copy of a pin change its peer.
     pub(in super::super) async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
         self.refuse_follower()?;
+        self.read_pings().await;
         let to = self.member_named(to).await?;
         let pin = self.found(&cid).await?;
         let refused = |why: String| Err(Error::bad_request(format!("{cid} cannot move: {why}")));

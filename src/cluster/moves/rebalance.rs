@@ -7,7 +7,7 @@ use cluster_compat::api::{Error, Items, Result};
 use cluster_compat::types::{Cid, IpfsRepoStat, PeerId, Pin, PinMove, PinType};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::super::members::MAX_ASKED;
 use super::super::{Cluster, failed};
@@ -55,6 +55,7 @@ impl Cluster {
         if n_moves > 0 && !is_dry_run {
             return Err(Error::internal(format!("{n_moves} pins are still moving: wait until they have")));
         }
+        self.read_pings().await;
         let loads = self.loads().await;
         debug!(target: "cluster", ?loads, "rebalancing");
         Ok(Planning {
@@ -76,7 +77,7 @@ impl Cluster {
         let peers: Vec<PeerId> = inner.repair.members().into_iter().filter(works).collect();
         let loads = stream::iter(peers).map(|peer| async move {
             let stat = self.stat_of(peer).await;
-            (peer, stat.inspect_err(|cause| debug!(target: "cluster", "the repository of {peer}: {cause}")))
+            (peer, stat.inspect_err(|cause| warn!(target: "cluster", "rebalancing without {peer}: {cause}")))
         });
         let stats: Vec<_> = loads.buffer_unordered(MAX_ASKED).collect().await;
         let load = |(peer, stat): (PeerId, Result<IpfsRepoStat, String>)| {

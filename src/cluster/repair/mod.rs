@@ -151,13 +151,14 @@ impl Cluster {
             let cluster = cluster.clone();
             async move {
                 cluster.read_reports();
-                cluster.tick().await;
+                cluster.read_pings().await;
                 cluster.settle_pins().await;
             }
         });
     }
 
-    async fn tick(&self) {
+    /// Notes who came and went. Commands that choose among the members do it first: one may have joined a moment ago.
+    pub(super) async fn read_pings(&self) {
         let inner = &self.inner;
         let is_member = |peer: &PeerId| *peer == inner.peer || inner.consensus.is_trusted(peer);
         let pings =

@@ -49,15 +49,27 @@ impl Members {
 
     /// Starts these, the first of which the others join, and waits until each can allocate to all of them.
     pub(crate) async fn bring(&mut self, which: &[usize]) {
+        self.join(which).await;
+        for n in which {
+            self.has_metrics(*n, which).await;
+        }
+    }
+
+    /// Starts some members; each joins the first of them.
+    pub(crate) async fn join(&mut self, which: &[usize]) {
         let addr = self.peers[which[0]].addr();
         for n in which {
             let args = if *n == which[0] { vec![] } else { vec!["--bootstrap", addr.as_str()] };
             self.peers[*n].start_with(&args).await;
         }
-        for n in which {
+    }
+
+    /// Waits until a member could give pins to others. Each of the metrics that this takes travels on its own.
+    pub(crate) async fn has_metrics(&self, at: usize, of: &[usize]) {
+        for name in ["ping", "freespace", "tag:group"] {
             eventually("all metrics of all are known", async || {
-                let metrics = self.peers[*n].rest("GET", "/monitor/metrics/freespace").await.text();
-                which.iter().all(|other| metrics.contains(&self.ids[*other]))
+                let metrics = self.peers[at].rest("GET", &format!("/monitor/metrics/{name}")).await.text();
+                of.iter().all(|other| metrics.contains(&self.ids[*other]))
             })
             .await
             .unwrap();
