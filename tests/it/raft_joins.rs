@@ -48,6 +48,8 @@ async fn a_cluster_starts_again_with_the_lines_it_was_joined_with() {
     assert_eq!(three.peers[1].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
     for peer in &mut three.peers {
         assert!(peer.stop().await.success());
+        let log = peer.log();
+        assert!(!log.contains("did not stop in time") && !log.contains("takes no part"), "{log}");
     }
     three.peers[0].spawn(&[]);
     start_others(&mut three);

@@ -89,12 +89,28 @@ pub(super) struct Writes {
     refusal: Refusal,
 }
 
+/// A way to the writer that does not keep it running, for what outlives the member's tasks.
+pub(super) struct WeakWrites {
+    queue: mpsc::WeakSender<Write>,
+    refusal: Refusal,
+}
+
+impl WeakWrites {
+    pub(super) fn upgrade(&self) -> Option<Writes> {
+        Some(Writes { queue: self.queue.upgrade()?, refusal: Arc::clone(&self.refusal) })
+    }
+}
+
 impl Writes {
     /// Starts the writer of a disk.
     pub(super) fn start(disk: &Arc<dyn Disk>, tasks: &Tasks) -> Self {
         let (queue, writes) = mpsc::channel(WAITING_WRITES);
         Arc::clone(disk).serve(writes, tasks);
         Self { queue, refusal: Refusal::default() }
+    }
+
+    pub(super) fn downgrade(&self) -> WeakWrites {
+        WeakWrites { queue: self.queue.downgrade(), refusal: Arc::clone(&self.refusal) }
     }
 
     /// Runs `job` in a transaction. It is durable when this returns, or has left no trace.

@@ -62,7 +62,8 @@ impl Elections {
             if was_member && !is_member {
                 self.removed.send_replace(true);
             }
-            was_member |= is_member;
+            // before that, the log may name and remove an earlier member of this name
+            was_member |= is_member && self.local.newcomer.is_reached_by(metrics.last_applied);
             // one that has ended knows of no leader; why it has ended is in the log
             if metrics.running_state.is_ok() {
                 self.log_leader(&metrics, voters.len());
@@ -78,7 +79,8 @@ impl Elections {
                 tokio::time::sleep(pause).await;
                 continue;
             }
-            if metrics.state.is_leader() || !voters.contains(&me) || (silence < patience && !is_alone) {
+            let may_stand = voters.contains(&me) && self.local.newcomer.is_reached_by(self.local.last());
+            if metrics.state.is_leader() || !may_stand || (silence < patience && !is_alone) {
                 tokio::time::sleep(pause.min(patience.saturating_sub(silence)).max(pause / LOOKS)).await;
                 continue;
             }

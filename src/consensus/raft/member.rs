@@ -18,6 +18,7 @@ use super::disk::Disk;
 use super::gate::Gate;
 use super::image::{Image, PassingFile};
 use super::network::{Transport, ask};
+use super::newcomer::Newcomer;
 use super::rows;
 use super::tail::Tail;
 use super::types::{Applied, Engine, Metrics};
@@ -29,6 +30,9 @@ use crate::wire::raft::{
 
 /// A member that is asked to decide what it no longer can.
 const TOO_OLD: &str = "the write is too old: whether it took effect is not known any more";
+
+/// See [`Newcomer`].
+const UNCONFIRMED: &str = "this peer is new, and no majority has confirmed that leader";
 
 /// consensus/raft/raft.go
 const ONLY_MEMBER: &str = "cannot remove ourselves from a 1-peer cluster";
@@ -87,6 +91,7 @@ pub(super) struct Local {
     tail: Arc<Tail>,
     pub(super) pinset: Pinset,
     pub(super) gate: Arc<Gate>,
+    pub(super) newcomer: Newcomer,
     transport: Arc<dyn Transport>,
     /// One change of the members at a time.
     changes: Semaphore,
@@ -107,6 +112,7 @@ pub(super) struct LocalArgs {
     pub(super) tail: Arc<Tail>,
     pub(super) pinset: Pinset,
     pub(super) gate: Arc<Gate>,
+    pub(super) newcomer: Newcomer,
     pub(super) transport: Arc<dyn Transport>,
 }
 
@@ -125,6 +131,7 @@ impl Local {
             tail: args.tail,
             pinset: args.pinset,
             gate: args.gate,
+            newcomer: args.newcomer,
             transport: args.transport,
             changes: Semaphore::new(1),
             proposals: Semaphore::new(MAX_PROPOSALS as usize),
@@ -222,6 +229,9 @@ impl Local {
             Request::Append { vote, previous, committed, entries } => {
                 self.on_append(vote, previous, committed, entries).await
             }
+            Request::Vote { last, .. } if !self.newcomer.may_support(from, last).await => {
+                Reply::Voted { vote: self.metrics().vote, is_granted: false, last: self.last() }
+            }
             Request::Vote { vote, last } => match self.engine().vote(VoteRequest::new(vote, last)).await {
                 Ok(answer) => Reply::Voted {
                     vote: answer.vote,
@@ -230,7 +240,7 @@ impl Local {
                 },
                 Err(cause) => Reply::Failed(cause.to_string()),
             },
-            Request::Probe { last } => self.on_probe(&from, last.as_ref()),
+            Request::Probe { last } => self.on_probe(from, last).await,
             Request::Propose(batch) => self.on_propose(batch).await,
             Request::Members { peer, is_removal } => self.on_members(peer, is_removal).await,
             Request::Lags => Reply::Lags(self.lags()),
@@ -250,6 +260,9 @@ impl Local {
         leader_commit: Option<LogId>,
         entries: Vec<crate::wire::raft::Entry>,
     ) -> Reply {
+        if !self.newcomer.may_follow(vote).await {
+            return Reply::Failed(UNCONFIRMED.into());
+        }
         let engine = self.engine();
         if vote >= engine.metrics().borrow().vote {
             self.contact.note(leader_commit.as_ref());
@@ -270,6 +283,9 @@ impl Local {
 
     /// Takes a pinset that has come whole.
     pub(super) async fn on_snapshot(&self, head: SnapshotHead, file: PassingFile) -> Reply {
+        if !self.newcomer.may_follow(head.vote).await {
+            return Reply::Failed(UNCONFIRMED.into());
+        }
         self.contact.note(Some(&head.last));
         let meta = SnapshotMeta {
             last_log_id: Some(head.last),
@@ -285,17 +301,18 @@ impl Local {
     }
 
     /// Whether an election of `from` would be welcome: this member has no contact with a leader, and knows no more than `from` does.
-    fn on_probe(&self, from: &PeerId, last: Option<&LogId>) -> Reply {
+    async fn on_probe(&self, from: PeerId, last: Option<LogId>) -> Reply {
+        let may_support = self.newcomer.may_support(from, last).await;
         let metrics = self.metrics();
         let is_led = match metrics.current_leader {
             Some(Member(leader)) if leader == self.peer => self.leader_of(&metrics).is_some(),
             _ => self.contact.silence() < self.heartbeat_timeout.mul_f32(0.8),
         };
-        let is_behind = self.last().as_ref() > last;
+        let is_behind = self.last() > last;
         let members = metrics.membership_config.membership();
         Reply::Probed {
-            is_welcome: !is_led && !is_behind,
-            is_member: members.get_node(&Member(*from)).is_some(),
+            is_welcome: may_support && !is_led && !is_behind,
+            is_member: members.get_node(&Member(from)).is_some(),
             known_by: metrics.membership_config.log_id().map_or(0, |at| at.index),
         }
     }
@@ -349,7 +366,9 @@ impl Local {
                     refused => refused,
                 }
             }
-            (true, false) | (false, true) => return Reply::Done,
+            // its folder may be thrown away on this answer, so an earlier leader's removal has to be agreed on
+            (true, false) => engine.ensure_linearizable().await.map(drop).map_err(|_| Reply::NotLeader(None)),
+            (false, true) => return Reply::Done,
             // one that tried before, and has lost its state since
             (false, false) if self.gate.knows(&peer) && self.has_lost_its_state(&member).await => {
                 let left = match is_known {

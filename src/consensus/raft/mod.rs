@@ -9,7 +9,7 @@
 //!
 //! The algorithm is openraft's. What is ours: the log and the pinset in LMDB ([`log`], [`machine`], one writer in [`disk`]),
 //! the way to the others ([`network`], [`link`], [`serve`]), when to stand for election ([`election`]), who may speak as a
-//! member ([`gate`]), and the way of a write to the leader ([`propose`]). Invariants:
+//! member ([`gate`], [`newcomer`]), and the way of a write to the leader ([`propose`]). Invariants:
 //! - What is acknowledged is on the disks of a majority.
 //! - A write takes effect once, however often it was sent.
 //! - The pinset is on disk: neither a start nor a snapshot needs the memory of all pins.
@@ -28,6 +28,7 @@ mod log;
 mod machine;
 mod member;
 mod network;
+mod newcomer;
 pub mod offline;
 mod propose;
 mod replace;
@@ -57,6 +58,7 @@ use self::gate::Gate;
 use self::link::Links;
 use self::member::{Local, LocalArgs};
 use self::network::Transport;
+use self::newcomer::Newcomer;
 use self::propose::{Courier, Proposals};
 use self::restart::Parts;
 use self::tail::Tail;
@@ -193,6 +195,7 @@ impl Raft {
             disk,
             tail,
             pinset: pinset.clone(),
+            newcomer: Newcomer::open(&parts, &config)?,
             gate: Arc::clone(&gate),
             transport: Arc::clone(&transport),
         }));
@@ -207,7 +210,7 @@ impl Raft {
             logged: Logged::default(),
         };
         tasks.spawn_until_stopped("raft elections", elections.run());
-        tasks.spawn_until_stopped("raft engine", parts.keep_running(engine_tx));
+        tasks.spawn_until_stopped("raft engine", parts.keep_running(engine_tx, tasks.token()));
         let trimming = trim(Arc::clone(&local), config.clone());
         tasks.spawn_until_stopped("raft snapshots", trimming);
         let courier = Courier {
@@ -346,6 +349,7 @@ async fn begin_log(
         Entry { log_id: LogId::default(), payload: Payload::Membership(Membership::new(vec![members], ())) };
     let begun = writes.commit(move |t| {
         rows::put_entry(t, &entry)?;
+        rows::put_floor(t, &entry.log_id)?;
         rows::put_last(t, Some(&entry.log_id))
     });
     begun.await
@@ -437,8 +441,11 @@ impl Consensus for Raft {
     }
 
     async fn ready(&self) -> bool {
-        while_it_goes_on(self.join(), self.local.progress.subscribe(), self.wait_for_leader + READY_MARGIN)
-            .await
+        let (mut removed, patience) = (self.removed.clone(), self.wait_for_leader + READY_MARGIN);
+        tokio::select! {
+            has_joined = while_it_goes_on(self.join(), self.local.progress.subscribe(), patience) => has_joined,
+            Ok(_) = removed.wait_for(|is_removed| *is_removed) => false,
+        }
     }
 
     async fn refresh(&self) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use cluster_compat::types::PeerId;
 use openraft::Config;
 use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use super::disk::{Disk, Writes};
@@ -85,10 +86,12 @@ impl Parts {
     }
 
     /// Starts the engine again whenever it has ended, and hands it to `engines`.
-    pub(super) async fn keep_running(self, engines: watch::Sender<Engine>) {
+    pub(super) async fn keep_running(self, engines: watch::Sender<Engine>, stop: CancellationToken) {
         loop {
             let mut logged = tokio::select! {
                 biased;
+                // the engine ends then too, which is no failure
+                () = stop.cancelled() => return,
                 cause = self.tail.failed() => {
                     // it may have nothing to write that would show it
                     let engine = engines.borrow().clone();

@@ -32,6 +32,8 @@ const INSTALLING: &[u8] = b"installing";
 const FOLDER_OF: &[u8] = b"folder of ";
 /// Before the id of such a folder: the last entry of members under which it was seen.
 const SEEN_AT: &[u8] = b"seen at ";
+/// The entry from which on this folder takes part; see [`super::newcomer`].
+const FLOOR: &[u8] = b"floor";
 /// What shows that the disk takes writes.
 const TRIAL: &[u8] = b"trial";
 /// The id of this folder, and the peer it belongs to.
@@ -95,6 +97,14 @@ pub(super) fn purged(view: &dyn KvRead) -> Result<Option<LogId>, Error> {
 
 pub(super) fn put_purged(t: &mut dyn KvWrite, purged: &LogId) -> Result<(), Error> {
     t.put(Table::RaftState, PURGED, &encode_log_id(purged))
+}
+
+pub(super) fn floor(view: &dyn KvRead) -> Result<Option<LogId>, Error> {
+    read(view, FLOOR, decode_log_id)
+}
+
+pub(super) fn put_floor(t: &mut dyn KvWrite, floor: &LogId) -> Result<(), Error> {
+    t.put(Table::RaftState, FLOOR, &encode_log_id(floor))
 }
 
 pub(super) fn applied(view: &dyn KvRead) -> Result<Option<LogId>, Error> {

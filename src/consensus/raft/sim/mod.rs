@@ -5,9 +5,11 @@
 //! and read all the time. In the end the faults stop, and all members must agree.
 //!
 //! `RAFT_HISTORIES=n` runs so many, `RAFT_SEED=n` begins with that seed; a failure names its own. The order of tasks
-//! that wake together is not seeded, so a failure may take some hundred runs to come again. `RAFT_LOG=debug` prints the log.
+//! that wake together is not seeded, so a failure may take some hundred runs to come again. `RAFT_LOG=raft=debug,sim=debug` prints the
+//! log with starts and crashes, `sim=trace` each message.
 
 mod check;
+mod newcomers;
 mod world;
 
 use std::cell::{Cell, RefCell};
@@ -196,9 +198,7 @@ async fn run(bug: Option<Bug>) -> Result<(), String> {
             return Err(format!("pin {key} has no history that makes sense: {calls:#?}"));
         }
     }
-    for n in 0..N_NODES {
-        world.crash(n).await;
-    }
+    world.end().await;
     Ok(())
 }
 
@@ -326,7 +326,7 @@ fn what_clients_see_makes_sense_whatever_fails() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_disk_hangs_is_replaced() {
     chance::seed(1);
-    let mut world = World::start(3, 3, None).await;
+    let world = World::start(3, 3, None).await;
     let leader = loop {
         sleep(Duration::from_millis(50)).await;
         if let Some(leader) = world.leader() {
@@ -339,9 +339,7 @@ async fn a_leader_whose_disk_hangs_is_replaced() {
     timeout(Duration::from_secs(20), other.log_pin(pin(1, "2"))).await.expect("writes go on").unwrap();
     assert_ne!(other.local.leader(), Some(world.nodes[leader].peer));
     world.nodes[leader].is_disk_stuck.store(false, Ordering::Relaxed);
-    for n in 0..3 {
-        world.crash(n).await;
-    }
+    world.end().await;
 }
 
 /// Histories until a mistake has to show.

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use cluster_compat::config;
 use cluster_compat::types::PeerId;
 use tokio::sync::{mpsc, oneshot};
+use tracing::{debug, trace};
 
 use super::super::disk::{Disk, Write, Writes, gather, write_group};
 use super::super::gate::Gate;
@@ -101,7 +102,9 @@ impl Transport for Link {
                 // arrives twice
                 local.answer(from, request.clone()).await;
             }
+            trace!(target: "sim", "{from} to {to}: {request:?}");
             let reply = local.answer(from, request).await;
+            trace!(target: "sim", "{to} answers {from}: {reply:?}");
             if net.pass().await && net.target(to, from).is_some() {
                 let _ = respond_to.send(Ok(reply));
             }
@@ -329,6 +332,7 @@ impl World {
         if node.running.is_some() {
             return;
         }
+        debug!(target: "sim", "{} starts", node.peer);
         let (is_alive, tasks) = (Arc::new(AtomicBool::new(true)), Tasks::new());
         let disk: Arc<dyn Disk> = Arc::new(SimDisk {
             kv: Arc::clone(&node.kv),
@@ -370,6 +374,7 @@ impl World {
     pub(super) async fn crash(&mut self, n: usize) {
         let node = &mut self.nodes[n];
         let Some(running) = node.running.take() else { return };
+        debug!(target: "sim", "{} crashes", node.peer);
         self.handles.lock().unwrap()[n] = None;
         running.is_alive.store(false, Ordering::Relaxed);
         self.net.locals.lock().unwrap().remove(&node.peer);
@@ -382,9 +387,17 @@ impl World {
         }
     }
 
+    /// Stops all nodes.
+    pub(super) async fn end(mut self) {
+        for n in 0..self.nodes.len() {
+            self.crash(n).await;
+        }
+    }
+
     /// Forgets everything a node had: it was taken out of the cluster.
     pub(super) async fn wipe(&mut self, n: usize) {
         self.crash(n).await;
+        debug!(target: "sim", "{} loses its folder", self.nodes[n].peer);
         self.nodes[n].kv = Arc::default();
         self.nodes[n].is_blank = true;
     }
