@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::types::PeerId;
-use futures::future::join_all;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -64,8 +65,8 @@ impl Elections {
             }
             // before that, the log may name and remove an earlier member of this name
             was_member |= is_member && self.local.newcomer.is_reached_by(metrics.last_applied);
-            // one that has ended knows of no leader; why it has ended is in the log
-            if metrics.running_state.is_ok() {
+            // one that has ended or was removed knows of no leader, and logs the reason elsewhere
+            if metrics.running_state.is_ok() && !*self.removed.borrow() {
                 self.log_leader(&metrics, voters.len());
             }
             if let Err(cause) = self.gate.keep(&metrics.membership_config, &self.writes).await {
@@ -125,7 +126,8 @@ impl Elections {
         });
         let known_here = metrics.membership_config.log_id().map_or(0, |at| at.index);
         let mut welcoming = BTreeSet::from([me]);
-        for (other, answer) in join_all(asked).await {
+        let mut asked: FuturesUnordered<_> = asked.collect();
+        while let Some((other, answer)) = asked.next().await {
             let Ok(Reply::Probed { is_welcome, is_member, known_by }) = answer else { continue };
             if !is_member && known_by > known_here {
                 self.removed.send_replace(true);
@@ -134,8 +136,13 @@ impl Elections {
             if is_welcome {
                 welcoming.insert(other);
             }
+            // a leader that hangs is not waited for; and one that was elected meanwhile is not deposed
+            if configs.iter().all(|config| config.intersection(&welcoming).count() * 2 > config.len()) {
+                let vote = self.local.engine().with_raft_state(|state| *state.vote_ref()).await;
+                return vote.is_ok_and(|vote| vote == metrics.vote);
+            }
         }
-        configs.iter().all(|config| config.intersection(&welcoming).count() * 2 > config.len())
+        false
     }
 
     /// One line whenever the leader changes, or is missing.

@@ -1,44 +1,34 @@
 //! This member: its engine, its leader, and what it answers the others.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster_compat::types::PeerId;
-use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::error::{ClientWriteError, RaftError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest};
-use openraft::{ChangeMembers, EmptyNode, ServerState, Snapshot, SnapshotMeta};
+use openraft::{Snapshot, SnapshotMeta};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-use super::chance;
 use super::disk::Disk;
 use super::gate::Gate;
 use super::image::{Image, PassingFile};
-use super::network::{Transport, ask};
+use super::network::Transport;
 use super::newcomer::Newcomer;
 use super::rows;
 use super::tail::Tail;
 use super::types::{Applied, Engine, Metrics};
 use crate::state::Pinset;
 use crate::store::kv;
-use crate::wire::raft::{
-    Batch, BatchWriter, EncodedChange, LogId, Member, Reply, Request, SnapshotHead, Vote,
-};
+use crate::wire::raft::{Batch, LogId, Member, Reply, Request, SnapshotHead, Vote};
 
 /// A member that is asked to decide what it no longer can.
 const TOO_OLD: &str = "the write is too old: whether it took effect is not known any more";
 
 /// See [`Newcomer`].
 const UNCONFIRMED: &str = "this peer is new, and no majority has confirmed that leader";
-
-/// consensus/raft/raft.go
-const ONLY_MEMBER: &str = "cannot remove ourselves from a 1-peer cluster";
-
-/// Entries that a new member may lack when it gets its vote.
-const MAX_LAG: u64 = 64;
 
 /// Batches that are being agreed on at the same time; more wait.
 pub(super) const MAX_PROPOSALS: u32 = 4096;
@@ -92,9 +82,9 @@ pub(super) struct Local {
     pub(super) pinset: Pinset,
     pub(super) gate: Arc<Gate>,
     pub(super) newcomer: Newcomer,
-    transport: Arc<dyn Transport>,
+    pub(super) transport: Arc<dyn Transport>,
     /// One change of the members at a time.
-    changes: Semaphore,
+    pub(super) changes: Semaphore,
     /// A place for each batch that is being agreed on; who needs all others to wait takes all places.
     pub(super) proposals: Semaphore,
 }
@@ -242,7 +232,9 @@ impl Local {
             },
             Request::Probe { last } => self.on_probe(from, last).await,
             Request::Propose(batch) => self.on_propose(batch).await,
-            Request::Members { peer, is_removal } => self.on_members(peer, is_removal).await,
+            Request::Members { peer, is_removal } => {
+                self.on_members(peer, is_removal).await.err().unwrap_or(Reply::Done)
+            }
             Request::Lags => Reply::Lags(self.lags()),
             Request::Replace { read, pins } => self.on_replace(read, &pins).await,
             Request::ReadIndex => match self.engine().get_read_log_id().await {
@@ -336,151 +328,5 @@ impl Local {
             }
             Err(cause) => Reply::Failed(cause.to_string()),
         }
-    }
-
-    async fn on_members(&self, peer: PeerId, is_removal: bool) -> Reply {
-        let Ok(_turn) = self.changes.acquire().await else { return Reply::Failed("stopping".into()) };
-        // one that has removed itself leads until the others know, but can change nothing any more; metrics may be older
-        let (engine, me) = (self.engine(), Member(self.peer));
-        let leads = engine.with_raft_state(move |state| {
-            let members = state.membership_state.effective().membership();
-            state.server_state == ServerState::Leader && members.get_node(&me).is_some()
-        });
-        let leads = matches!(leads.await, Ok(true));
-        let metrics = self.metrics();
-        if !leads || self.leader_of(&metrics) != Some(self.peer) {
-            return Reply::NotLeader(metrics.current_leader.map(|leader| leader.0));
-        }
-        let members = metrics.membership_config.membership();
-        let member = Member(peer);
-        let voters: BTreeSet<Member> = members.voter_ids().collect();
-        let (is_voter, is_known) = (voters.contains(&member), members.get_node(&member).is_some());
-        let changed = match (is_removal, is_voter) {
-            (true, true) if voters.len() == 1 => return Reply::Failed(ONLY_MEMBER.into()),
-            (true, true) => self.remove(member).await,
-            (true, false) if is_known => self.change(ChangeMembers::RemoveNodes([member].into())).await,
-            // it has lost its state, and asks to begin anew
-            (false, true) if voters.len() > 1 && self.has_lost_its_state(&member).await => {
-                match self.remove(member).await {
-                    Ok(()) => self.add(member).await,
-                    refused => refused,
-                }
-            }
-            // its folder may be thrown away on this answer, so an earlier leader's removal has to be agreed on
-            (true, false) => engine.ensure_linearizable().await.map(drop).map_err(|_| Reply::NotLeader(None)),
-            (false, true) => return Reply::Done,
-            // one that tried before, and has lost its state since
-            (false, false) if self.gate.knows(&peer) && self.has_lost_its_state(&member).await => {
-                let left = match is_known {
-                    true => self.change(ChangeMembers::RemoveNodes([member].into())).await,
-                    false => Ok(()),
-                };
-                match left {
-                    Ok(()) => {
-                        self.forget(&member).await;
-                        self.add(member).await
-                    }
-                    refused => refused,
-                }
-            }
-            (false, false) => self.add(member).await,
-        };
-        changed.map_or_else(|refusal| refusal, |()| Reply::Done)
-    }
-
-    /// Whether a member that asks to join speaks from a folder that is not the one it is known by. Its greeting on a stream
-    /// shows it, and one that was open before it started anew has to fail first.
-    async fn has_lost_its_state(&self, member: &Member) -> bool {
-        let asked = async {
-            while !self.gate.has_other_folder(&member.0) {
-                let probe = Request::Probe { last: None };
-                match ask(&*self.transport, member.0, probe, self.heartbeat_timeout).await {
-                    Ok(_) => return false,
-                    Err(_) => tokio::time::sleep(self.leader_lease / 4).await,
-                }
-            }
-            true
-        };
-        tokio::time::timeout(self.heartbeat_timeout * 4, asked).await.unwrap_or(false)
-    }
-
-    async fn remove(&self, member: Member) -> Result<(), Reply> {
-        self.change(ChangeMembers::RemoveVoters([member].into())).await?;
-        self.forget(&member).await;
-        Ok(())
-    }
-
-    /// The next peer of that name is welcome everywhere.
-    async fn forget(&self, member: &Member) {
-        let mut batch = BatchWriter::default();
-        batch.push(&EncodedChange::forget(&member.0));
-        let batch = batch.finish(&chance::bytes(), self.contact.committed().max(*self.applied.borrow()));
-        // where this member has removed itself, the next leader does without
-        let _ = self.engine().client_write(batch).await;
-    }
-
-    /// Makes a peer a member once it holds the log: until then the cluster decides without it.
-    async fn add(&self, member: Member) -> Result<(), Reply> {
-        self.find(&member).await?;
-        self.engine().add_learner(member, EmptyNode::new(), false).await.map_err(refusal)?;
-        // a large pinset takes its time
-        while tokio::time::timeout(self.network_timeout, self.has_learnt(&member)).await.is_err() {
-            if let Err(gone) = self.check_life(&member).await {
-                self.change(ChangeMembers::RemoveNodes([member].into())).await?;
-                return Err(gone);
-            }
-        }
-        self.change(ChangeMembers::AddVoterIds([member].into())).await
-    }
-
-    /// Waits until a new member lacks no more than what is being sent anyway; or until this one leads no more, which the
-    /// next step will find out.
-    async fn has_learnt(&self, member: &Member) {
-        let mut metrics = self.engine().metrics();
-        let learnt = metrics.wait_for(|metrics| {
-            let Some(replication) = &metrics.replication else { return true };
-            let matched = replication.get(member).copied().flatten();
-            matched.is_some_and(|at| at.index + MAX_LAG >= metrics.last_log_index.unwrap_or(0))
-        });
-        // an engine that has ended leads no more either
-        let _ = learnt.await;
-    }
-
-    /// Reaches a new member. It may have sent its address to another one a moment ago, from whom it comes here.
-    async fn find(&self, member: &Member) -> Result<(), Reply> {
-        let began = Instant::now();
-        loop {
-            match self.check_life(member).await {
-                Err(_) if began.elapsed() < self.heartbeat_timeout * 4 => {
-                    tokio::time::sleep(self.leader_lease / 4).await;
-                }
-                found => return found,
-            }
-        }
-    }
-
-    async fn check_life(&self, member: &Member) -> Result<(), Reply> {
-        if member.0 == self.peer {
-            return Ok(());
-        }
-        let asked =
-            ask(&*self.transport, member.0, Request::Probe { last: None }, self.network_timeout).await;
-        asked.map(drop).map_err(Reply::Failed)
-    }
-
-    async fn change(&self, change: ChangeMembers<Member, EmptyNode>) -> Result<(), Reply> {
-        self.engine().change_membership(change, false).await.map(drop).map_err(refusal)
-    }
-}
-
-fn refusal(cause: RaftError<Member, ClientWriteError<Member, EmptyNode>>) -> Reply {
-    match cause {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            Reply::NotLeader(forward.leader_id.map(|leader| leader.0))
-        }
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(
-            _,
-        ))) => Reply::Failed("another change of the members is under way".into()),
-        cause => Reply::Failed(cause.to_string()),
     }
 }

@@ -27,6 +27,7 @@ mod link;
 mod log;
 mod machine;
 mod member;
+mod membership;
 mod network;
 mod newcomer;
 pub mod offline;
@@ -211,6 +212,7 @@ impl Raft {
         };
         tasks.spawn_until_stopped("raft elections", elections.run());
         tasks.spawn_until_stopped("raft engine", parts.keep_running(engine_tx, tasks.token()));
+        tasks.spawn_until_stopped("raft members", membership::complete_changes(Arc::clone(&local)));
         let trimming = trim(Arc::clone(&local), config.clone());
         tasks.spawn_until_stopped("raft snapshots", trimming);
         let courier = Courier {

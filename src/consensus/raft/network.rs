@@ -5,7 +5,7 @@
 //! a slow disk on the other side only slows a member down.
 
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,13 +16,14 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, EmptyNode, Snapshot};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
+use tracing::warn;
 
 use super::disk::Disk;
 use super::image::PassingFile;
 use super::rows;
 use super::tail::Tail;
-use super::types::Types;
+use super::types::{Metrics, Types};
 use crate::store::kv;
 use crate::wire::raft::{LogId, Member, Reply, Request, SnapshotHead, Vote};
 
@@ -65,6 +66,8 @@ pub(super) struct Couriers {
     pub(super) disk_patience: Duration,
     /// Entries of one message.
     pub(super) max_entries: usize,
+    /// Those of the engine, once it runs.
+    pub(super) metrics: Arc<OnceLock<watch::Receiver<Metrics>>>,
 }
 
 impl RaftNetworkFactory<Types> for Couriers {
@@ -80,6 +83,7 @@ impl RaftNetworkFactory<Types> for Couriers {
             target,
             disk_patience: self.disk_patience,
             max_entries: self.max_entries,
+            metrics: Arc::clone(&self.metrics),
             committed: None,
             pending: None,
         }
@@ -94,6 +98,7 @@ pub(super) struct Courier {
     target: Member,
     disk_patience: Duration,
     max_entries: usize,
+    metrics: Arc<OnceLock<watch::Receiver<Metrics>>>,
     /// The last entry that is agreed on and on this member's disk, as far as was looked.
     committed: Option<LogId>,
     pending: Option<Pending>,
@@ -159,6 +164,26 @@ impl Courier {
             && rpc.entries.first().is_some_and(|entry| entry.log_id.index == next)
     }
 
+    /// The answer for the engine where the member lacks the entry `previous`.
+    ///
+    /// The engine cannot take back what a member has confirmed; with its feature `loosen-follower-log-revert` that member
+    /// keeps its place among those that are counted. So the term ends, and the next leader finds out what each member has.
+    fn on_conflict(&self, vote: Vote, previous: Option<LogId>) -> AppendEntriesResponse<Member> {
+        let confirmed = self.metrics.get().and_then(|metrics| {
+            let metrics = metrics.borrow();
+            *metrics.replication.as_ref().filter(|_| metrics.vote == vote)?.get(&self.target)?
+        });
+        if confirmed < previous {
+            return AppendEntriesResponse::Conflict;
+        }
+        warn!(
+            target: "raft",
+            "{} has lost entries that it had confirmed, as with a folder from a backup: it gets them again after an election",
+            self.target
+        );
+        AppendEntriesResponse::HigherVote(Vote::new(vote.leader_id.term + 1, Member::default()))
+    }
+
     /// Waits for all answers. The attempt may be given up at any time: answers that have come are kept.
     async fn finish(pending: &mut Pending) -> Result<AppendEntriesResponse<Member>, Failure> {
         while let Some((last, answer)) = pending.sent.first_mut() {
@@ -197,13 +222,13 @@ impl RaftNetwork<Types> for Courier {
             let _ = tokio::time::timeout(COMMIT_PATIENCE, self.tail.written(at.index)).await;
         }
         rpc.leader_commit = self.on_disk(rpc.leader_commit);
+        let (vote, previous, committed) = (rpc.vote, rpc.prev_log_id, rpc.leader_commit);
         if rpc.entries.is_empty() {
-            let (vote, previous, committed) = (rpc.vote, rpc.prev_log_id, rpc.leader_commit);
             let request = Request::Append { vote, previous, committed, entries: Vec::new() };
             let answer = self.transport.send(self.target.0, request).await;
             return match answer.unwrap_or_else(|_| Err(LOST.into())).map_err(unreachable)? {
                 Reply::Appended => Ok(AppendEntriesResponse::Success),
-                Reply::Conflict => Ok(AppendEntriesResponse::Conflict),
+                Reply::Conflict => Ok(self.on_conflict(vote, previous)),
                 Reply::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote)),
                 reply => Err(unexpected(&reply)),
             };
@@ -228,6 +253,7 @@ impl RaftNetwork<Types> for Courier {
             Ok(AppendEntriesResponse::PartialSuccess(confirmed)) if confirmed >= last => {
                 Ok(AppendEntriesResponse::Success)
             }
+            Ok(AppendEntriesResponse::Conflict) => Ok(self.on_conflict(vote, previous)),
             answered => answered,
         }
     }

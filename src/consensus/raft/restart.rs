@@ -62,7 +62,9 @@ impl Parts {
             tail: Arc::clone(&self.tail),
             covered: machine.covered(),
         };
+        let metrics = Arc::default();
         let couriers = Couriers {
+            metrics: Arc::clone(&metrics),
             transport: Arc::clone(&self.transport),
             disk: Arc::clone(&self.disk),
             tail: Arc::clone(&self.tail),
@@ -70,7 +72,9 @@ impl Parts {
             max_entries: self.max_entries,
         };
         let engine = Engine::new(Member(self.peer), Arc::clone(&self.config), couriers, log, machine).await;
-        engine.map_err(|cause| Error::Message(cause.to_string()))
+        let engine = engine.map_err(|cause| Error::Message(cause.to_string()))?;
+        metrics.get_or_init(|| engine.metrics());
+        Ok(engine)
     }
 
     /// A member that led does not go on with its term: others may have entries of it that this disk has lost, and would take new

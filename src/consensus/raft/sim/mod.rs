@@ -1,7 +1,7 @@
 //! Whole clusters in simulated time: a seed decides every fault, and what clients saw has to make sense.
 //!
 //! Each history has five members, whose messages are late, lost and doubled, whose lines are cut, whose disks are slow,
-//! who die between a write and its sync, who leave the cluster and come back, while the clock jumps. Clients pin, unpin
+//! who die between a write and its sync, alone or all at once, who leave the cluster and come back, while the clock jumps. Clients pin, unpin
 //! and read all the time. In the end the faults stop, and all members must agree.
 //!
 //! `RAFT_HISTORIES=n` runs so many, `RAFT_SEED=n` begins with that seed; a failure names its own. The order of tasks
@@ -9,10 +9,11 @@
 //! log with starts and crashes, `sim=trace` each message.
 
 mod check;
-mod newcomers;
+mod scenes;
 mod world;
 
 use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
@@ -114,7 +115,7 @@ async fn trouble(world: &mut World) {
         Some(leader) if happens(0.4) => leader,
         _ => below(N_NODES),
     };
-    match below(12) {
+    match below(13) {
         0 | 1 => world.crash(n).await,
         2..=4 if !world.nodes[n].is_blank => world.launch(n, !world.has_log(n)).await,
         5 | 6 => {
@@ -128,9 +129,29 @@ async fn trouble(world: &mut World) {
         }
         7 => world.net.heal(),
         8 => tokio::time::advance(up_to(Duration::from_secs(3))).await,
-        9 => world.net.is_rough.store(happens(0.7), Ordering::Relaxed),
+        9 => {
+            world.net.is_rough.store(happens(0.7), Ordering::Relaxed);
+            world.net.is_silent.store(happens(0.5), Ordering::Relaxed);
+        }
         10 => swing(world, n).await,
+        11 => lose_power(world).await,
         _ => change_members(world, n).await,
+    }
+}
+
+/// All die at once, and start again.
+async fn lose_power(world: &mut World) {
+    for n in 0..N_NODES {
+        world.crash(n).await;
+    }
+    start_all(world).await;
+}
+
+async fn start_all(world: &mut World) {
+    for n in 0..N_NODES {
+        if !world.nodes[n].is_blank {
+            world.launch(n, !world.has_log(n)).await;
+        }
     }
 }
 
@@ -189,10 +210,9 @@ async fn run(bug: Option<Bug>) -> Result<(), String> {
     world.net.heal();
     world.net.is_rough.store(false, Ordering::Relaxed);
     clients.join(PATIENCE).await;
-    for n in (0..N_NODES).filter(|n| !world.nodes[*n].is_blank).collect::<Vec<_>>() {
-        world.launch(n, !world.has_log(n)).await;
-    }
+    start_all(&mut world).await;
     settle(&world, &history).await?;
+    world.net.forgotten.get().cloned().map_or(Ok(()), Err)?;
     for (key, calls) in history.calls.lock().unwrap().iter().enumerate() {
         if !is_linearizable(calls) {
             return Err(format!("pin {key} has no history that makes sense: {calls:#?}"));
@@ -213,7 +233,8 @@ async fn settle(world: &World, history: &History) -> Result<(), String> {
             };
             let members = leader.members();
             let members = rafts.iter().filter(|raft| members.contains(&raft.local.peer));
-            let mut is_agreed = true;
+            let mut is_agreed =
+                leader.local.metrics().membership_config.membership().get_joint_config().len() == 1;
             for raft in members.clone() {
                 is_agreed &= raft.catch_up().await.is_ok();
             }
@@ -288,11 +309,11 @@ fn run_seed(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     chance::seed(seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     RUNS_HISTORIES.set(true);
-    let outcome = runtime.unwrap().block_on(run(bug));
+    let outcome = catch_unwind(AssertUnwindSafe(|| runtime.unwrap().block_on(run(bug))));
     RUNS_HISTORIES.set(false);
     match PANIC.take() {
         Some(panic) => Err(panic),
-        None => outcome,
+        None => outcome.unwrap(),
     }
 }
 
@@ -323,30 +344,11 @@ fn what_clients_see_makes_sense_whatever_fails() {
     });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_leader_whose_disk_hangs_is_replaced() {
-    chance::seed(1);
-    let world = World::start(3, 3, None).await;
-    let leader = loop {
-        sleep(Duration::from_millis(50)).await;
-        if let Some(leader) = world.leader() {
-            break leader;
-        }
-    };
-    let other = world.handles.lock().unwrap()[(leader + 1) % 3].clone().unwrap();
-    other.log_pin(pin(0, "1")).await.unwrap();
-    world.nodes[leader].is_disk_stuck.store(true, Ordering::Relaxed);
-    timeout(Duration::from_secs(20), other.log_pin(pin(1, "2"))).await.expect("writes go on").unwrap();
-    assert_ne!(other.local.leader(), Some(world.nodes[leader].peer));
-    world.nodes[leader].is_disk_stuck.store(false, Ordering::Relaxed);
-    world.end().await;
-}
-
 /// Histories until a mistake has to show.
-const MAX_UNNOTICED: u64 = 200;
+const MAX_UNNOTICED: u64 = 1000;
 
 fn is_noticed(bug: Bug) {
-    let noticed = (1..=MAX_UNNOTICED).find(|seed| run_seed(*seed, Some(bug)).is_err());
+    let noticed = (1..=MAX_UNNOTICED).find_map(|seed| Some((seed, run_seed(seed, Some(bug)).err()?)));
     eprintln!("{bug:?} was noticed in history {noticed:?}");
     assert!(noticed.is_some(), "{bug:?} was not noticed in {MAX_UNNOTICED} histories");
 }

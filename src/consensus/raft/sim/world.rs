@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster_compat::config;
 use cluster_compat::types::PeerId;
+use openraft::LeaderId;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, trace};
 
@@ -23,7 +24,9 @@ use crate::state::Pinset;
 use crate::state::index::Indexer;
 use crate::store::{self, Kv, KvRead, Mem, Reads};
 use crate::task::Tasks;
-use crate::wire::raft::{Request, SnapshotHead};
+use crate::wire::raft::{LogId, Member, Reply, Request, SnapshotHead};
+
+const NETWORK_TIMEOUT_MILLIS: u16 = 3000;
 
 /// Whether something of a probability happens.
 pub(super) fn happens(probability: f32) -> bool {
@@ -46,8 +49,14 @@ pub(super) struct Net {
     /// Directions in which nothing passes.
     cut: Mutex<BTreeSet<(PeerId, PeerId)>>,
     folders: BTreeMap<PeerId, PathBuf>,
+    /// The last entry that each member has confirmed to each leader, with its present folder.
+    confirmed: Mutex<BTreeMap<(PeerId, LeaderId<Member>), Option<LogId>>>,
+    /// The first of them that a member lacked later. The cluster copes with that, so clients seldom see it.
+    pub(super) forgotten: OnceLock<String>,
     /// Whether messages are lost, doubled and late.
     pub(super) is_rough: AtomicBool,
+    /// Whether a request that reaches no member fails only after [`NETWORK_TIMEOUT_MILLIS`], as with a host that hangs.
+    pub(super) is_silent: AtomicBool,
 }
 
 impl Net {
@@ -61,6 +70,24 @@ impl Net {
         let admits =
             |one: &Local, other: &Local| one.gate.admit(&other.peer, &other.gate.greeting().into()).is_ok();
         (admits(target, sender) && admits(sender, target)).then(|| Arc::clone(target))
+    }
+
+    /// Has a member answer, and holds that against what it has confirmed before.
+    async fn deliver(&self, from: PeerId, to: &Arc<Local>, request: Request) -> Reply {
+        let Request::Append { vote, previous, ref entries, .. } = request else {
+            return to.answer(from, request).await;
+        };
+        let (key, last) = ((to.peer, vote.leader_id), entries.last().map(|entry| entry.log_id));
+        let before = self.confirmed.lock().unwrap().get(&key).copied().flatten();
+        let reply = to.answer(from, request).await;
+        let is_running = self.locals.lock().unwrap().get(&to.peer).is_some_and(|now| Arc::ptr_eq(now, to));
+        if reply == Reply::Appended && is_running {
+            self.confirmed.lock().unwrap().insert(key, last.max(before));
+        } else if reply == Reply::Conflict && previous <= before {
+            self.forgotten
+                .get_or_init(|| format!("{} has confirmed {before:?} and lacks {previous:?}", to.peer));
+        }
+        reply
     }
 
     async fn pass(&self) -> bool {
@@ -97,13 +124,18 @@ impl Transport for Link {
             if !net.pass().await || !is_alive.load(Ordering::Relaxed) {
                 return;
             }
-            let Some(local) = net.target(from, to) else { return };
+            let Some(local) = net.target(from, to) else {
+                if net.is_silent.load(Ordering::Relaxed) {
+                    tokio::time::sleep(Duration::from_millis(NETWORK_TIMEOUT_MILLIS.into())).await;
+                }
+                return;
+            };
             if net.is_rough.load(Ordering::Relaxed) && happens(0.02) {
                 // arrives twice
                 local.answer(from, request.clone()).await;
             }
             trace!(target: "sim", "{from} to {to}: {request:?}");
-            let reply = local.answer(from, request).await;
+            let reply = net.deliver(from, &local, request).await;
             trace!(target: "sim", "{to} answers {from}: {reply:?}");
             if net.pass().await && net.target(to, from).is_some() {
                 let _ = respond_to.send(Ok(reply));
@@ -291,7 +323,7 @@ impl World {
         let config = config::Raft {
             init_peerset: peers[..n_members].to_vec(),
             wait_for_leader_timeout: millis(4000),
-            network_timeout: millis(3000),
+            network_timeout: millis(NETWORK_TIMEOUT_MILLIS.into()),
             snapshot_interval: millis(400),
             snapshot_threshold: 12,
             trailing_logs: 8,
@@ -302,7 +334,10 @@ impl World {
             locals: Mutex::default(),
             cut: Mutex::default(),
             folders,
+            confirmed: Mutex::default(),
+            forgotten: OnceLock::new(),
             is_rough: AtomicBool::new(false),
+            is_silent: AtomicBool::new(false),
         };
         let nodes = peers.iter().map(|peer| Node {
             peer: *peer,
@@ -387,6 +422,11 @@ impl World {
         }
     }
 
+    /// The next crash takes a node's disk back to what it holds now.
+    pub(super) fn back_up(&self, n: usize) {
+        self.nodes[n].kv.begin_unsynced();
+    }
+
     /// Stops all nodes.
     pub(super) async fn end(mut self) {
         for n in 0..self.nodes.len() {
@@ -398,6 +438,7 @@ impl World {
     pub(super) async fn wipe(&mut self, n: usize) {
         self.crash(n).await;
         debug!(target: "sim", "{} loses its folder", self.nodes[n].peer);
+        self.net.confirmed.lock().unwrap().retain(|(peer, _), _| *peer != self.nodes[n].peer);
         self.nodes[n].kv = Arc::default();
         self.nodes[n].is_blank = true;
     }
