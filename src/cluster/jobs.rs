@@ -98,13 +98,12 @@ impl Cluster {
         if self.inner.consensus.ready().await {
             return true;
         }
-        if self.was_removed().await {
-            error!(target: "cluster", "this peer was removed from its cluster while it was away: start it with --bootstrap to join again");
-            self.inner.end.send_replace(Some(End::NotReady));
-            return false;
+        if let Some(reason) = self.why_left_out().await {
+            error!(target: "cluster", "{reason}");
+        } else {
+            error!(target: "cluster", "***** ipfs-cluster consensus start timed out (tips below) *****");
+            error!(target: "cluster", "{TIPS}");
         }
-        error!(target: "cluster", "***** ipfs-cluster consensus start timed out (tips below) *****");
-        error!(target: "cluster", "{TIPS}");
         self.inner.end.send_replace(Some(End::NotReady));
         false
     }

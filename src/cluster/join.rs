@@ -2,6 +2,7 @@
 
 use cluster_compat::api::Result;
 use cluster_compat::types::{Id, Multiaddr, PeerId, multiaddr_peer};
+use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use tracing::{error, info};
 
@@ -122,18 +123,25 @@ impl Cluster {
         wire::id::decode(&reply).ok()
     }
 
-    /// Whether members that can be reached have this peer among them no more.
-    pub(super) async fn was_removed(&self) -> bool {
-        if !self.inner.consensus.can_remove() {
-            return false;
+    /// Why this peer does not become part of its raft cluster, where the members that it reaches show a reason.
+    pub(super) async fn why_left_out(&self) -> Option<String> {
+        let (inner, me) = (&self.inner, self.inner.peer);
+        let has_leader = inner.consensus.health(false).await?.leader.is_some();
+        let asked = inner.network.connected_peers().into_iter().take(MAX_ASKED).map(|peer| async move {
+            self.seen_by(peer).await?.cluster_peers.filter(|members| members.contains(&peer))
+        });
+        let views: Vec<Vec<PeerId>> = join_all(asked).await.into_iter().flatten().collect();
+        if views.iter().any(|members| !members.contains(&me)) {
+            let advice = "start it with --bootstrap to join again";
+            return Some(format!("this peer was removed from its cluster while it was away: {advice}"));
         }
-        for peer in self.inner.network.connected_peers().into_iter().take(MAX_GUIDES) {
-            let members = self.seen_by(peer).await.and_then(|seen| seen.cluster_peers).unwrap_or_default();
-            if members.contains(&peer) && !members.contains(&self.inner.peer) {
-                return true;
-            }
-        }
-        false
+        let n_members = views.first()?.len();
+        (!has_leader && (views.len() + 1) * 2 > n_members).then(|| {
+            format!(
+                "{me} is a member and enough others answer, but no leader reaches this peer: a second peer runs with \
+                 the same identity.json, or this raft folder is not the member's"
+            )
+        })
     }
 }
 

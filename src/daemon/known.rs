@@ -30,11 +30,14 @@ impl KnownPeers {
         let known =
             Self { cluster: cluster.clone(), network: network.clone(), file, written: Arc::default() };
         let saving = known.clone();
-        tasks.every("peerstore", SAVE_EVERY, false, move || {
-            let saving = saving.clone();
-            async move {
+        tasks.spawn_until_stopped("peerstore", async move {
+            // at once then: raft members that are all killed after their join have nothing else to find each other by
+            saving.cluster.ready().await;
+            loop {
+                let saving = saving.clone();
                 // a runtime that is shut down writes no more
                 let _ = tokio::task::spawn_blocking(move || saving.save()).await;
+                tokio::time::sleep(SAVE_EVERY).await;
             }
         });
         known

@@ -2,7 +2,7 @@
 
 use cluster_compat::testing::kubo::FakeKubo;
 
-use crate::raft::{health, listed};
+use crate::raft::{health, listed, three};
 use crate::support::{Members, Peer, SECRET, cid, eventually, send};
 
 /// One peer that leads, and two that join it at the same moment.
@@ -83,4 +83,21 @@ async fn a_member_that_was_removed_while_it_was_away_logs_it_and_joins_again() {
     three.settled().await;
     eventually("it has the pinset", async || listed(&three.peers[2]).await.len() == 1).await.unwrap();
     assert!(three.peers[2].path("raft.old.0").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_imported_pinset_is_joined_though_a_founder_is_gone() {
+    let mut three = three().await;
+    assert_eq!(three.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
+    for peer in &mut three.peers {
+        assert!(peer.stop().await.success());
+    }
+    let (file, addr) = (three.peers[0].path("pins.json").display().to_string(), three.peers[0].addr());
+    for command in ["export", "import"] {
+        assert!(three.peers[0].service(&["state", command, "-f", &file]).status.success());
+    }
+    assert!(three.peers[1].service(&["state", "cleanup", "-f"]).status.success());
+    three.peers[0].spawn(&[]);
+    three.peers[1].start_with(&["--bootstrap", &addr]).await;
+    eventually("it has the pinset", async || listed(&three.peers[1]).await.len() == 1).await.unwrap();
 }

@@ -153,7 +153,11 @@ async fn a_damaged_database_is_reported_in_one_line() {
     assert!(peer.stop().await.success());
     let path = peer.path("raft/data.mdb");
     let mut file = std::fs::read(&path).unwrap();
-    let pages = file.chunks_mut(4096).filter(|page| memchr::memmem::find(page, b"marked").is_some());
+    let pages = file.chunks_mut(4096).filter(|page| {
+        // the head of a page names where its rows begin; before that LMDB leaves bytes of other pages
+        let rows = page.get(usize::from(u16::from_ne_bytes([page[14], page[15]]))..).unwrap_or_default();
+        memchr::memmem::find(rows, b"marked").is_some()
+    });
     pages.for_each(|page| page.fill(0));
     std::fs::write(&path, &file).unwrap();
 
@@ -252,4 +256,21 @@ async fn a_leader_on_a_full_disk_is_replaced_and_takes_part_again_once_there_is_
     eventually("it has what the others have", has_all)
         .await
         .unwrap_or_else(|missing| panic!("{missing}\n{}", log()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_peer_with_the_identity_of_a_running_member_ends_with_the_reason() {
+    let three = three().await;
+    let leader = three.settled().await;
+    let member = &three.peers[(leader + 1) % 3];
+    assert_eq!(member.rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
+    let mut twin = Peer::init_raft(&three.daemons[0], SECRET, |config| {
+        config["consensus"]["raft"]["wait_for_leader_timeout"] = "1s".into();
+    });
+    std::fs::copy(member.path("identity.json"), twin.path("identity.json")).unwrap();
+    twin.spawn(&["--bootstrap", &three.peers[leader].addr()]);
+    assert_eq!(twin.ended().await.code(), Some(1), "{}", twin.log());
+    assert_eq!(twin.logged("the same identity.json").len(), 1, "{}", twin.log());
+    assert_eq!(member.rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
+    assert_eq!(listed(member).await.len(), 2);
 }

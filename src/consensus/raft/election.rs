@@ -12,6 +12,7 @@ use cluster_compat::types::PeerId;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::chance;
@@ -36,6 +37,8 @@ pub(super) struct Elections {
     pub(super) removed: watch::Sender<bool>,
     /// What was logged last.
     pub(super) logged: Logged,
+    /// When this member led last; its start, if never.
+    pub(super) led_at: Instant,
 }
 
 /// What has been logged of the leader.
@@ -147,10 +150,15 @@ impl Elections {
 
     /// One line whenever the leader changes, or is missing.
     fn log_leader(&mut self, metrics: &Metrics, n_voters: usize) {
-        let logged = match self.local.leader_of(metrics) {
+        let leader = self.local.leader_of(metrics);
+        if leader == Some(self.local.peer) {
+            self.led_at = Instant::now();
+        }
+        let silence = self.local.contact.silence().min(self.led_at.elapsed());
+        let logged = match leader {
             Some(leader) => Logged::Leader(leader),
             // an election takes its time
-            None if self.local.contact.silence() < self.local.heartbeat_timeout * 3 => return,
+            None if silence < self.local.heartbeat_timeout * 3 => return,
             None if n_voters == 0 => return,
             None => Logged::NoLeader,
         };

@@ -158,7 +158,7 @@ impl Link {
             let reason = match self.open().await {
                 Ok(stream) => match self.talk(stream, first).await {
                     Ok(()) => return,
-                    Err(cause) => cause.to_string(),
+                    Err(cause) => format!("the connection to {} was lost: {cause}", self.peer),
                 },
                 Err(reason) => {
                     let _ = first.respond_to.send(Err(reason.clone()));

@@ -209,6 +209,7 @@ impl Raft {
             election_timeout: config.election_timeout.to_std(),
             removed: removed_tx,
             logged: Logged::default(),
+            led_at: tokio::time::Instant::now(),
         };
         tasks.spawn_until_stopped("raft elections", elections.run());
         tasks.spawn_until_stopped("raft engine", parts.keep_running(engine_tx, tasks.token()));

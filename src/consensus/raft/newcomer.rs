@@ -3,8 +3,9 @@
 //! An earlier member may have had its name. A peer that missed that one's removal still counts it as a voter, and the
 //! [gate](super::gate) cannot refuse the new folder where it never met the old one. The two would make a majority that
 //! lacks what the cluster has agreed on since. So a newcomer takes part in nothing until it has a *floor*:
-//! - the entry up to which a leader is confirmed by a majority that the newcomer is no part of; or
-//! - the first entry, where all of `init_peerset` report that the members have never changed: it is a founder.
+//! - the entry up to which a leader is confirmed by a majority that the newcomer is no part of;
+//! - the first entry, where all of `init_peerset` report that the members have never changed: it is a founder; or
+//! - the entry of a pinset that a candidate has just imported, which begins the cluster anew.
 //!
 //! From then on it follows no leader, and supports no candidate, itself included, from before the floor.
 
@@ -20,6 +21,7 @@ use tracing::warn;
 
 use super::disk::WeakWrites;
 use super::network::{Answer, Transport, ask};
+use super::offline::imported_at;
 use super::restart::Parts;
 use super::rows;
 use crate::store::{self, kv};
@@ -27,6 +29,14 @@ use crate::wire::raft::{LogId, Reply, Request, Vote};
 
 /// Pause after a search that found no floor: a leader repeats a refused request at once.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// The peer that sends a request.
+#[derive(Clone, Copy)]
+enum Sender {
+    Leader(Vote),
+    /// With its last entry.
+    Candidate(LogId),
+}
 
 /// See the module.
 pub(super) struct Newcomer {
@@ -67,19 +77,19 @@ impl Newcomer {
 
     /// Whether entries and snapshots of a leader may be taken.
     pub(super) async fn may_follow(&self, leader: Vote) -> bool {
-        self.find_floor(leader.leader_id.node_id.0, Some(leader)).await;
+        self.find_floor(leader.leader_id.node_id.0, Sender::Leader(leader)).await;
         self.floor.get().is_some_and(|floor| leader.leader_id >= floor.leader_id)
     }
 
     /// Whether a candidate whose log ends with `last` may be voted for. A request without a log is a mere question.
     pub(super) async fn may_support(&self, candidate: PeerId, last: Option<LogId>) -> bool {
-        if last.is_some() {
-            self.find_floor(candidate, None).await;
+        if let Some(last) = last {
+            self.find_floor(candidate, Sender::Candidate(last)).await;
         }
         self.is_reached_by(last)
     }
 
-    async fn find_floor(&self, from: PeerId, leader: Option<Vote>) {
+    async fn find_floor(&self, from: PeerId, sender: Sender) {
         if self.floor.get().is_some() {
             return;
         }
@@ -88,9 +98,9 @@ impl Newcomer {
         if self.floor.get().is_some() {
             return;
         }
-        let confirmed = match leader {
-            Some(vote) => self.confirmed(from, vote).await,
-            None => None,
+        let confirmed = match sender {
+            Sender::Leader(vote) => self.confirmed(from, vote).await,
+            Sender::Candidate(last) => (last == imported_at()).then_some(last),
         };
         let floor = match confirmed {
             Some(floor) => floor,

@@ -16,8 +16,9 @@ use crate::store::{self, Db, KvWrite, Table, backups, former, kv, pending};
 use crate::wire::raft::{LogId, Member, Membership, StoredMembership};
 
 /// Where a log begins whose pinset was imported; as in the original, behind the first entry of a new one.
-const IMPORTED_TERM: u64 = 1;
-const IMPORTED_INDEX: u64 = 2;
+pub(super) fn imported_at() -> LogId {
+    LogId::new(CommittedLeaderId::new(1, Member::default()), 2)
+}
 
 /// The data folder of a member.
 #[derive(Debug, Clone)]
@@ -163,7 +164,7 @@ fn fill<E: std::fmt::Display>(
     while !kv::write(db, |t| write_some(&mut sorted, t))? {}
     kv::write(db, |t| {
         let begun = LogId::new(CommittedLeaderId::new(0, Member::default()), 0);
-        let applied = LogId::new(CommittedLeaderId::new(IMPORTED_TERM, Member::default()), IMPORTED_INDEX);
+        let applied = imported_at();
         rows::put_members(t, &StoredMembership::new(Some(begun), Membership::new(vec![voters], ())))?;
         rows::put_applied(t, &applied)?;
         rows::put_purged(t, &applied)?;
