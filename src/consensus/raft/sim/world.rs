@@ -42,6 +42,9 @@ pub(super) fn up_to(limit: Duration) -> Duration {
     limit.mul_f32(chance::fraction())
 }
 
+/// A member and its leader.
+type Following = (PeerId, LeaderId<Member>);
+
 /// What the members share.
 pub(super) struct Net {
     /// Running members. Taken for a look; never over an await.
@@ -50,7 +53,7 @@ pub(super) struct Net {
     cut: Mutex<BTreeSet<(PeerId, PeerId)>>,
     folders: BTreeMap<PeerId, PathBuf>,
     /// The last entry that each member has confirmed to each leader, with its present folder.
-    confirmed: Mutex<BTreeMap<(PeerId, LeaderId<Member>), Option<LogId>>>,
+    confirmed: Mutex<BTreeMap<Following, Option<LogId>>>,
     /// The first of them that a member lacked later. The cluster copes with that, so clients seldom see it.
     pub(super) forgotten: OnceLock<String>,
     /// Whether messages are lost, doubled and late.
