@@ -57,7 +57,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
                     self.scanner = Scanner::new();
                     return Ok(Some(self.buffer.split_to(len).freeze()));
                 }
-                None if self.buffer.len() <= max => {}
+                None if self.scanner.min_len(&self.buffer) <= max => {}
                 _ => return Err(Error::TooLong { max }),
             }
             self.buffer.reserve(READ_BYTES);

@@ -244,7 +244,7 @@ async fn a_writer_that_is_not_trusted_has_no_effect_and_one_line() {
     let Some(trusted) = Scripted::start(&[]).await else { return };
     let trusted_id = trusted.id.to_string();
     let change = |config: &mut Value| config["consensus"]["crdt"]["trusted_peers"] = json!([trusted_id]);
-    let Some(mut pair) = Pair::start(&[], change).await else { return };
+    let Some(mut pair) = Pair::start(&["--rebroadcast", "1s"], change).await else { return };
     let mut trusted = trusted;
     trusted.run(&format!("connect {}", pair.ours.id_and_addr().await.1)).await;
     trusted.grafted(&pair.our_id).await;
@@ -259,9 +259,11 @@ async fn a_writer_that_is_not_trusted_has_no_effect_and_one_line() {
     let theirs = (0..5).map(|n| (cid(n).to_string(), format!("go {n}")));
     pair.go_holds(&expected.clone().into_iter().chain(theirs).collect()).await;
     pair.ours_lists(&expected).await;
-    let logged = pair.ours.logged(&pair.go.id.to_string());
-    let logged: Vec<_> = logged.iter().filter(|line| line.contains("trust")).collect();
-    assert_eq!(logged.len(), 1, "lines about the untrusted writer:\n{}", pair.ours.log());
+    // A writer is named only once its update has not come from a trusted peer for a minute. Followers announce updates too.
+    let line = format!("ignoring the pinset updates of {}", pair.go.id);
+    eventually("the writer is named", async || !pair.ours.logged(&line).is_empty()).await.unwrap();
+    pair.ours_lists(&expected).await;
+    assert_eq!(pair.ours.logged(&line).len(), 1, "lines about the untrusted writer:\n{}", pair.ours.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,6 +15,8 @@ pub use self::write::{Record, Writer};
 use super::Error;
 
 const NIL: u8 = 0xc0;
+const BIN32: u8 = 0xc6;
+const STR32: u8 = 0xdb;
 
 /// Finds the end of the first value of bytes that arrive piece by piece: no byte is looked at twice.
 #[derive(Debug, Clone, Copy)]
@@ -43,6 +45,16 @@ impl Scanner {
             self.at = reader.at();
         }
         Ok(Some(self.at))
+    }
+
+    /// A lower bound for the length of the incomplete value in `data`, which includes the length that a long string
+    /// announces.
+    pub fn min_len(&self, data: &[u8]) -> usize {
+        let announced = match data.get(self.at..) {
+            Some([STR32 | BIN32, a, b, c, d, ..]) => u32::from_be_bytes([*a, *b, *c, *d]),
+            _ => 0,
+        };
+        data.len().max(self.at.saturating_add(usize::try_from(announced).unwrap_or(usize::MAX)))
     }
 }
 
