@@ -53,7 +53,8 @@ pub struct AllocateArgs<'a> {
     pub max: i64,
     /// Peers that hold it now; empty where the pin is new or was everywhere.
     pub current: &'a [PeerId],
-    /// Those of them that are known to have the whole content: of copies that are too many, these stay.
+    /// Those of them that are known to have the whole content. They count even without metrics, as a full peer has none,
+    /// and they stay if there are too many replicas.
     pub complete: &'a [PeerId],
     /// Peers that must not get it.
     pub blacklist: &'a [PeerId],
@@ -82,9 +83,11 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
 
     if wanted < 0 {
         let n_kept = usize::try_from(max).unwrap_or(0);
-        let mut kept = in_turn(&groups.current);
-        kept.sort_by_key(|peer| !args.complete.contains(peer));
-        kept.truncate(n_kept);
+        let zones = zones(args);
+        let (complete, others) =
+            in_turn(&groups.current).into_iter().partition(|peer| args.complete.contains(peer));
+        let mut kept = spread(complete, &[], n_kept, |peer| &zones[peer]);
+        kept.extend(spread(others, &kept, n_kept - kept.len(), |peer| &zones[peer]));
         return Ok(kept);
     }
     if needed <= 0 {
@@ -100,7 +103,59 @@ pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
         return Err(not_enough(args.cid, needed, wanted, &ordered));
     }
     let n_new = usize::try_from(wanted).unwrap_or(0).min(ordered.len());
-    Ok(groups.current.into_keys().chain(ordered.into_iter().take(n_new)).collect())
+    if groups.current.is_empty() {
+        ordered.truncate(n_new);
+        return Ok(ordered);
+    }
+    let (zones, mut chosen): (_, Vec<PeerId>) = (zones(args), groups.current.into_keys().collect());
+    let n_wanted = chosen.len() + n_new;
+    let (preferred, others) = ordered.into_iter().partition(|peer| groups.preferred.contains_key(peer));
+    for candidates in [preferred, others] {
+        chosen.extend(spread(candidates, &chosen, n_wanted - chosen.len(), |peer| &zones[peer]));
+    }
+    Ok(chosen)
+}
+
+/// The failure domain of a peer: the values of its partitionable metrics (its tags), from the widest to the narrowest.
+pub type Zone = Vec<String>;
+
+/// For each level of a zone, how many of the `others` share it down to that level. Less is better.
+pub fn crowding<'a>(zone: &Zone, others: impl Iterator<Item = &'a Zone>) -> Vec<usize> {
+    let mut counts = vec![0; zone.len()];
+    for other in others {
+        let n_shared = zone.iter().zip(other).take_while(|(a, b)| a == b).count();
+        counts[..n_shared].iter_mut().for_each(|count| *count += 1);
+    }
+    counts
+}
+
+/// Chooses up to `n` candidates, each in the zone that has the fewest of `staying` and of those chosen before. Among
+/// equals the earlier candidate wins.
+pub fn spread<'a>(
+    mut candidates: Vec<PeerId>,
+    staying: &[PeerId],
+    n: usize,
+    zone_of: impl Fn(&PeerId) -> &'a Zone,
+) -> Vec<PeerId> {
+    let mut chosen = Vec::new();
+    while chosen.len() < n {
+        let crowded =
+            |at: &usize| crowding(zone_of(&candidates[*at]), staying.iter().chain(&chosen).map(&zone_of));
+        let Some(best) = (0..candidates.len()).min_by_key(crowded) else { break };
+        chosen.push(candidates.remove(best));
+    }
+    chosen
+}
+
+/// The zones of the current peers and of all peers that have metrics.
+fn zones(args: &AllocateArgs<'_>) -> BTreeMap<PeerId, Zone> {
+    let mut zones: BTreeMap<PeerId, Zone> = args.current.iter().map(|peer| (*peer, Zone::new())).collect();
+    for metric in args.metrics.iter().flat_map(|(_, metrics)| metrics) {
+        if let Some(peer) = metric.peer {
+            zones.entry(peer).or_default().extend(metric.partitionable.then(|| metric.value.clone()));
+        }
+    }
+    zones
 }
 
 /// The peers that could take a CID beside those that have it, the best first.
@@ -154,6 +209,9 @@ impl Groups {
             if let Some(peer) = metric.peer {
                 *n_metrics.entry(peer).or_default() += 1;
             }
+        }
+        for holder in args.complete.iter().filter(|peer| args.current.contains(peer)) {
+            n_metrics.insert(*holder, args.metrics.len());
         }
         let mut groups = Self { current: Peers::new(), preferred: Peers::new(), candidates: Peers::new() };
         let cid = args.cid.to_bytes();

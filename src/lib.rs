@@ -37,6 +37,7 @@ pub mod monitor;
 pub mod net;
 pub mod node;
 pub mod observe;
+pub mod placement;
 mod protobuf;
 pub mod rpc;
 pub mod state;

@@ -31,9 +31,10 @@ const LEVELS: &[(&str, u32)] = &[
     ("node", 2),
     ("consensus", 3),
     ("informer", 3),
-    ("cluster", 4),
-    ("daemon", 5),
-    ("cli", 6),
+    ("placement", 4),
+    ("cluster", 5),
+    ("daemon", 6),
+    ("cli", 7),
 ];
 
 /// Rooms open to every other.

@@ -567,6 +567,83 @@ paths:
         "200": { description: The peers, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/Drain" } } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "500": { $ref: "#/components/responses/Failed" }
+  /peers/{peer}/maintenance:
+    parameters:
+      - { $ref: "#/components/parameters/member" }
+    post:
+      operationId: beginMaintenance
+      tags: [peers]
+      summary: Puts a peer into maintenance, so that no pin moves because of it
+      responses:
+        "200": { description: The new state, content: { application/json: { schema: { $ref: "#/components/schemas/Maintenance" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "500": { $ref: "#/components/responses/Failed" }
+    delete:
+      operationId: endMaintenance
+      tags: [peers]
+      summary: Ends the maintenance of a peer
+      responses:
+        "200": { description: The new state, content: { application/json: { schema: { $ref: "#/components/schemas/Maintenance" } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /peers/maintenance:
+    get:
+      operationId: maintenance
+      tags: [peers]
+      summary: The peers that are in maintenance
+      responses:
+        "200": { description: The peers, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/Maintenance" } } } } }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /peers/{peer}/safe-to-stop:
+    parameters:
+      - { $ref: "#/components/parameters/member" }
+    get:
+      operationId: safeToStop
+      tags: [peers]
+      summary: The pins that would fall below their minimum if a peer stopped now
+      responses:
+        "200":
+          description: One document for each pin. It is not safe to stop the peer.
+          headers: { X-Stream-Error: { $ref: "#/components/headers/StreamError" } }
+          x-newline-separated: true
+          content: { application/json: { schema: { $ref: "#/components/schemas/PinAtRisk" } } }
+        "204": { $ref: "#/components/responses/Nothing" }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /moves:
+    get:
+      operationId: moves
+      tags: [pins]
+      summary: The progress of pin moves and of a rebalance
+      responses:
+        "200": { description: The members that have had moves, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/MoveProgress" } } } } }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "500": { $ref: "#/components/responses/Failed" }
+    delete:
+      operationId: cancelMoves
+      tags: [pins]
+      summary: Cancels all pin moves and a rebalance
+      responses:
+        "200": { description: The members on which moves were cancelled, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/MoveProgress" } } } } }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /moves/{hash}:
+    parameters:
+      - { $ref: "#/components/parameters/hash" }
+    delete:
+      operationId: cancelMove
+      tags: [pins]
+      summary: Cancels the move of one pin
+      responses:
+        "200": { description: The member on which the move was cancelled, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/MoveProgress" } } } } }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "500": { $ref: "#/components/responses/Failed" }
   /peers/rebalance:
     post:
       operationId: rebalance
@@ -858,6 +935,7 @@ components:
         error: { type: string }
         attempt_count: { type: integer, minimum: 0 }
         priority_pin: { type: boolean }
+        retained: { $ref: "#/components/schemas/Retention" }
     AddedOutput:
       type: object
       additionalProperties: false
@@ -985,6 +1063,7 @@ components:
         held: { type: boolean, nullable: true, description: Whether the daemon pins it, where it was asked }
         next_try: { nullable: true, allOf: [ { $ref: "#/components/schemas/Time" } ] }
         last_seen: { nullable: true, allOf: [ { $ref: "#/components/schemas/Time" } ] }
+        retained: { $ref: "#/components/schemas/Retention" }
     Fetching:
       type: object
       additionalProperties: false
@@ -1065,6 +1144,45 @@ components:
         from: { $ref: "#/components/schemas/PeerId" }
         to: { $ref: "#/components/schemas/PeerId" }
         bytes: { type: integer, nullable: true }
+    MoveProgress:
+      type: object
+      additionalProperties: false
+      required: [peer, peername, left, done, failed, cancelled, reason, moves]
+      properties:
+        peer: { $ref: "#/components/schemas/PeerId" }
+        peername: { type: string }
+        left: { type: integer }
+        done: { type: integer }
+        failed: { type: integer }
+        cancelled: { type: integer }
+        reason: { type: string }
+        moves: { type: array, description: Up to 100 unfinished moves, items: { $ref: "#/components/schemas/PinMove" } }
+    Maintenance:
+      type: object
+      additionalProperties: false
+      required: [id, peername, "on", since]
+      properties:
+        id: { $ref: "#/components/schemas/PeerId" }
+        peername: { type: string }
+        "on": { type: boolean }
+        since: { $ref: "#/components/schemas/Time" }
+    PinAtRisk:
+      type: object
+      additionalProperties: false
+      required: [cid, name, min, remaining]
+      properties:
+        cid: { $ref: "#/components/schemas/Cid" }
+        name: { type: string }
+        min: { type: integer }
+        remaining: { type: integer }
+    Retention:
+      type: object
+      additionalProperties: false
+      required: [needed, confirmed, waiting_for]
+      properties:
+        needed: { type: integer }
+        confirmed: { type: integer }
+        waiting_for: { type: array, items: { $ref: "#/components/schemas/PeerId" } }
     AuditRow:
       type: object
       additionalProperties: false
@@ -1078,6 +1196,7 @@ components:
         missing: { type: integer }
         surplus: { type: integer }
         peers: { type: array, items: { $ref: "#/components/schemas/AuditPeer" } }
+        shared_zone: { type: boolean, description: Present if replicas share a failure domain and could be spread }
     AuditPeer:
       type: object
       additionalProperties: false
@@ -1088,6 +1207,7 @@ components:
         status: { $ref: "#/components/schemas/Status" }
         error: { type: string }
         missing_since: { nullable: true, allOf: [ { $ref: "#/components/schemas/Time" } ] }
+        retained: { $ref: "#/components/schemas/Retention" }
     Event:
       type: object
       additionalProperties: false

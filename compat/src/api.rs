@@ -14,9 +14,9 @@ use http::StatusCode;
 
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain,
-    EventBatch, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Metric, MissingPeer, NOT_UTF8,
-    Orphan, Page, PeerId, Pin, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Shortlist,
-    Summary, TrackerStatus, Version, Why,
+    EventBatch, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric, MissingPeer,
+    MoveProgress, NOT_UTF8, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery,
+    PinTypes, RaftHealth, Shortlist, Summary, TrackerStatus, Version, Why,
 };
 
 /// Text of the error that stands for "no such pin"; HTTP APIs answer it with 404. (Go: `state/interface.go`)
@@ -223,6 +223,11 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn unpin(&self, cid: Cid) -> Result<Pin>;
     /// Resolves an IPFS path through the daemon, then pins its root. `path` starts with `/ipfs/`, `/ipns/` or `/ipld/`.
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin>;
+    /// As [`ClusterApi::pin`], for a block that a client has just stored in this peer's daemon. It fails if the block
+    /// is no longer there.
+    async fn pin_stored_block(&self, pin: Pin) -> Result<Pin> {
+        self.pin(pin).await
+    }
     /// Resolves an IPFS path through the daemon, then unpins its root.
     async fn unpin_path(&self, path: &str) -> Result<Pin>;
     /// The CID a path leads to, as the daemon resolves it.
@@ -348,6 +353,31 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// Moves copies from full peers to empty ones, `max_bytes` at most. A dry run only lists them.
     fn rebalance(&self, _is_dry_run: bool, _max_bytes: Option<u64>) -> Items<PinMove> {
         stream::iter([Err(Error::internal("rebalancing is not offered by this peer"))]).boxed()
+    }
+
+    /// The progress of `pin move` and `rebalance` on each member that has had moves.
+    async fn moves(&self) -> Result<Vec<MoveProgress>> {
+        Err(Error::internal("moving pins is not offered by this peer"))
+    }
+
+    /// Cancels the move of a pin, or all moves. Returns the members on which moves were cancelled.
+    async fn cancel_moves(&self, _cid: Option<Cid>) -> Result<Vec<MoveProgress>> {
+        Err(Error::internal("moving pins is not offered by this peer"))
+    }
+
+    /// Begins or ends the maintenance of a peer, given by its name or id.
+    async fn set_maintenance(&self, _peer: &str, _is_on: bool) -> Result<Maintenance> {
+        Err(Error::internal("maintenance is not offered by this peer"))
+    }
+
+    /// The peers that are in maintenance.
+    async fn maintenance(&self) -> Result<Vec<Maintenance>> {
+        Ok(Vec::new())
+    }
+
+    /// The pins that would fall below their minimum if a peer, given by its name or id, stopped now.
+    fn safe_to_stop(&self, _peer: String) -> Items<PinAtRisk> {
+        not_offered("checking whether a peer can stop")
     }
 
     /// What happens after the event with the id `after`, or from now on.

@@ -206,7 +206,8 @@ pub(crate) fn writes(path: &[&str]) -> bool {
         ["add" | "repin"]
             | ["pin", "add" | "rm" | "update" | "move"]
             | ["recover"]
-            | ["peers", "rm" | "add" | "drain" | "undrain" | "replace"]
+            | ["peers", "rm" | "add" | "drain" | "undrain" | "replace" | "maintenance"]
+            | ["moves", "cancel"]
             | ["rebalance"]
             | ["ipfs", "gc"]
     )

@@ -165,7 +165,12 @@ fn arguments(
         ["add" | "source"] => found.files = true,
         ["status" | "recover" | "sync" | "why" | "find" | "repin"] | ["pin", _] => pins(found, last, context),
         ["diff"] => offer(found, last, peers()),
-        ["peers", "rm" | "drain" | "undrain" | "replace"] => peer_ids(found, last, context),
+        ["peers", "maintenance"] if !words.iter().any(|word| matches!(*word, "on" | "off")) => {
+            offer(found, last, ["on", "off"].into_iter());
+        }
+        ["peers", "rm" | "drain" | "undrain" | "replace" | "maintenance" | "safe-to-stop"] => {
+            peer_ids(found, last, context)
+        }
         ["use"] => offer(found, last, context.hosts.iter().map(String::as_str)),
         ["format"] => offer(found, last, Format::ALL.iter().map(|(name, _)| *name)),
         ["timing" | "absolute"] => offer(found, last, ["on", "off"].into_iter()),

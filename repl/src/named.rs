@@ -24,7 +24,9 @@ pub(crate) async fn whole(session: &mut Session, run: &Run) -> Result<Run, Fault
     let moved = if run.path == ["pin", "move"] { Some(with_peers(session, run).await?) } else { None };
     let run = moved.as_ref().unwrap_or(run);
     let takes_names = match run.path[..] {
-        ["why" | "status" | "recover" | "repin"] | ["pin", "ls" | "edit" | "move"] => true,
+        ["why" | "status" | "recover" | "repin"] | ["pin", "ls" | "edit" | "move"] | ["moves", "cancel"] => {
+            true
+        }
         ["pin", "rm" | "update"] => false,
         _ => return Ok(clone(run, run.args.clone())),
     };

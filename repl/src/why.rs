@@ -138,6 +138,12 @@ fn lines(why: &Why, view: &View, width: usize) -> String {
         wrap(text, width.saturating_sub(LABEL), &" ".repeat(LABEL), &mut out);
         out.push('\n');
     };
+    for peer in &why.peers {
+        if let Some(retained) = &peer.retained {
+            let waits_for = retained.describe(|other| view.peer(other));
+            line("retained", &format!("{} keeps its replica: {waits_for}", name(peer, view)));
+        }
+    }
     for (n, text) in chosen(why, view).iter().enumerate() {
         line(if n == 0 { "chosen" } else { "" }, text);
     }

@@ -31,14 +31,18 @@ impl Cluster {
     }
 
     async fn asked_for(&self, name: &str) -> Result<Vec<PeerId>> {
-        if name.is_empty() { self.shown_members().await } else { Ok(vec![self.member_named(name).await?]) }
+        if name.is_empty() {
+            self.shown_members().await
+        } else {
+            Ok(vec![self.inner.placement.member_named(name).await?])
+        }
     }
 
     async fn activity_of(&self, peer: PeerId) -> Activity {
         if peer == self.inner.peer {
             return self.inner.tracker.activity().await;
         }
-        let name = self.known_name(&peer);
+        let name = self.inner.placement.membership().name_of(&peer);
         let read = |reply: bytes::Bytes| wire::activity::decode(&reply, peer, name.clone());
         match self.ask(peer, Call::Activity, NOTHING, Some(ANSWER_LIMIT)).await {
             Ok(reply) => read(reply).unwrap_or_else(|cause| Activity::silent(peer, name, cause.to_string())),

@@ -1,7 +1,6 @@
 //! Adding content: the importer's host is this peer.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster_compat::api::{self, Items, Upload};
@@ -10,10 +9,11 @@ use futures::{StreamExt as _, stream};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{info, warn};
 
-use super::intake::Intake;
+use super::ingest::Ingest;
+use super::pin::Source;
 use super::{Cluster, within};
 use crate::adder::{self, Batch, Error, Host, import};
-use crate::ipfs;
+use crate::ipfs::{self, AwaitedPins};
 
 impl Cluster {
     /// Imports an upload; blocks go to the allocated peers, the root is pinned at the end.
@@ -25,22 +25,31 @@ impl Cluster {
     }
 }
 
-/// How long an add waits for the daemon to end a collection that is under way: with other destinations waiting, and
-/// without.
-const PATIENCE: Duration = Duration::from_secs(30);
-const PATIENCE_ALONE: Duration = Duration::from_secs(300);
-
 /// Questions about roots that are under way at a time.
 const MAX_ASKED: usize = 16;
 
 /// This peer's daemon as a destination.
 struct Held {
-    intake: Intake,
+    ipfs: ipfs::Client,
+    ingest: Ingest,
     /// No other destination has the blocks.
     is_alone: bool,
 }
 
 impl Held {
+    /// Protects the blocks with a temporary pin, then pins those of the `new` roots that are complete. This is for roots
+    /// that may lack blocks, and for roots that are pinned already: Kubo would drop such a pin to recreate it.
+    async fn keep_blocks(&self, roots: &[Cid], new: &[Cid]) -> Result<(), ipfs::Error> {
+        let kept = self.ingest.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?;
+        for root in new {
+            if let Err(cause) = self.ipfs.pin_offline(root, -1).await {
+                info!(target: "adder", "{root} is incomplete, and the missing blocks will be fetched: {cause}");
+            }
+        }
+        kept.submitted();
+        Ok(())
+    }
+
     /// What it means that the daemon does not hold what was added.
     fn not_held(&self, cause: &ipfs::Error) -> Result<(), Error> {
         if self.is_alone {
@@ -66,32 +75,26 @@ impl adder::Guard for Keeping {
 #[async_trait]
 impl adder::Hold for Held {
     async fn store(&self, blocks: mpsc::Receiver<Batch>) -> Result<(), String> {
-        self.intake.store(blocks).await.map_err(|cause| cause.to_string())
+        self.ingest.store(blocks).await.map_err(|cause| cause.to_string())
     }
 
     async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error> {
-        let (ipfs, n_bytes) = (self.intake.ipfs(), self.intake.n_bytes());
-        let news = stream::iter(roots.to_vec()).map(|root| async move {
-            let is_old = ipfs.pin_ls_cid(&root, -1).await.is_ok_and(|status| status.is_pinned(-1));
-            let is_whole = !may_lack || is_old || ipfs.has_all(&root, n_bytes).await;
-            (root, is_old, is_whole)
+        let ipfs = &self.ipfs;
+        let new = stream::iter(roots.to_vec()).map(|root| async move {
+            let is_pinned = ipfs.pin_ls_cid(&root, -1).await.is_ok_and(|status| status.is_pinned(-1));
+            (!is_pinned).then_some(root)
         });
-        let news: Vec<(Cid, bool, bool)> = news.buffered(MAX_ASKED).collect().await;
-        if let Some((root, ..)) = news.iter().find(|(.., is_whole)| !is_whole) {
-            info!(target: "adder", "{root} is not whole: what is missing will be fetched");
-            match self.intake.keep_until(roots).await {
-                // the pins are submitted next, or let go
-                Ok(kept) => kept.submitted(),
-                Err(cause) => self.not_held(&cause)?,
-            }
-        } else if let Err(cause) = self.intake.keep(roots).await {
-            self.not_held(&cause)?;
-        }
-        Ok(news.into_iter().filter(|(_, is_old, _)| !is_old).map(|(root, ..)| root).collect())
+        let new: Vec<Cid> = new.buffered(MAX_ASKED).filter_map(std::future::ready).collect().await;
+        let kept = match may_lack || new.len() < roots.len() {
+            true => self.keep_blocks(roots, &new).await,
+            false => self.ingest.pin_roots(roots).await,
+        };
+        kept.or_else(|cause| self.not_held(&cause))?;
+        Ok(new)
     }
 
     async fn keep_until(&self, pin: Cid) -> Result<Box<dyn adder::Guard>, Error> {
-        match self.intake.keep_until(&[pin]).await {
+        match self.ingest.keep_until(AwaitedPins { cids: &[pin], is_remote: false }).await {
             Ok(kept) => Ok(Box::new(Keeping(Some(kept)))),
             Err(cause) => self.not_held(&cause).map(|()| Box::new(Keeping(None)) as Box<dyn adder::Guard>),
         }
@@ -121,16 +124,16 @@ impl Host for Cluster {
         if !destinations.contains(&self.inner.peer) {
             return None;
         }
-        let is_alone = destinations.len() == 1;
-        let patience = if is_alone { PATIENCE_ALONE } else { PATIENCE };
-        let intake = Intake::new(self.inner.ipfs.clone(), self.inner.tasks.clone(), patience);
-        Some(Arc::new(Held { intake, is_alone }))
+        let ipfs = self.inner.ipfs.clone();
+        let ingest = Ingest::new(ipfs.clone(), self.inner.tasks.clone());
+        Some(Arc::new(Held { ipfs, ingest, is_alone: destinations.len() == 1 }))
     }
 
     fn let_go(&self, roots: Vec<Cid>) {
         let cluster = self.clone();
         self.inner.tasks.spawn("letting go what was not pinned", async move {
             for root in roots {
+                cluster.inner.ipfs.on_unpinned(&root);
                 if !matches!(cluster.stored(&root), Ok(None)) {
                     continue;
                 }
@@ -143,10 +146,10 @@ impl Host for Cluster {
 
     async fn pin(&self, pin: Pin) -> Result<Pin, Error> {
         if pin.pin_type != PinType::Meta {
-            return Ok(Cluster::pin(self, pin).await?);
+            return Ok(self.submit(pin, Source::Upload).await?);
         }
         let before = self.stored(&pin.cid)?;
-        let pin = Cluster::pin(self, pin).await?;
+        let pin = self.submit(pin, Source::Upload).await?;
         if let Some(before) = before
             && let Err(cause) = self.replace_meta(&before, &pin).await
         {

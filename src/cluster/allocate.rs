@@ -6,72 +6,118 @@ use cluster_compat::types::{Cid, PeerId, Pin, PinOptions};
 
 use super::{Cluster, failed};
 use crate::allocator::{AllocateArgs, allocate};
+use crate::placement::Health;
 
 /// The metric whose holders are members. (Go: `pubsubmon`, `ping`)
 pub(super) const PING: &str = "ping";
 
 impl Cluster {
-    /// As [`Cluster::allocate`]; where a pin gets fewer copies, those stay that have the content.
+    /// The peers of a pin that a user writes. A peer that may have the content stays allocated until enough of the
+    /// chosen peers report it as pinned; the placement controller then removes it.
     pub(super) async fn reallocate(
         &self,
         cid: &Cid,
         existing: Option<&Pin>,
         options: &PinOptions,
     ) -> Result<Vec<PeerId>> {
-        let current = existing.and_then(|pin| pin.allocations.as_deref()).unwrap_or_default();
-        let gets_fewer = usize::try_from(options.replication_factor_max).is_ok_and(|max| current.len() > max);
-        let complete = if gets_fewer { self.complete_copies(cid, current).await } else { Vec::new() };
-        self.allocate(cid, existing, options, &[], &complete)
+        let (Some(existing), Ok(max)) = (existing, usize::try_from(options.replication_factor_max)) else {
+            return self.allocate(cid, &[], options, &[]);
+        };
+        let (placement, view) = (&self.inner.placement, self.inner.placement.view());
+        let was_everywhere = existing.is_pin_everywhere();
+        let current = match was_everywhere {
+            true => placement.membership().members(),
+            false => existing.allocations.clone().unwrap_or_default(),
+        };
+        if !was_everywhere {
+            let n_usable = current.iter().filter(|peer| self.is_usable(peer)).count();
+            let is_same_factor = options.replication_factor_max == existing.options.replication_factor_max;
+            if is_same_factor && current.len() > max && n_usable >= max {
+                // A replica is moving, and the controller decides which one goes.
+                return Ok(current);
+            }
+            if current.len() <= max && n_usable == current.len() {
+                return self.allocate(cid, &current, options, &[]);
+            }
+        }
+        let healths = placement.health_of(cid, &current).await;
+        let with = |wanted: Health| {
+            current.iter().zip(&healths).filter(move |(_, health)| **health == wanted).map(|(peer, _)| *peer)
+        };
+        let pinned: Vec<PeerId> = with(Health::Pinned).collect();
+        let mut chosen = match was_everywhere {
+            true if options.user_allocations.as_ref().is_some_and(|peers| !peers.is_empty()) => {
+                self.allocate(cid, &[], options, &[])?
+            }
+            true => self.allocate(cid, &pinned, options, &pinned)?,
+            false => {
+                let maintained =
+                    with(Health::Unknown).filter(|peer| view.is_in_maintenance(peer) && current.len() <= max);
+                self.allocate(
+                    cid,
+                    &current,
+                    options,
+                    &pinned.iter().copied().chain(maintained).collect::<Vec<_>>(),
+                )?
+            }
+        };
+        let holders: Vec<PeerId> = pinned
+            .iter()
+            .copied()
+            .chain(with(Health::Unknown))
+            .filter(|peer| !chosen.contains(peer))
+            .collect();
+        let replaces_trusted = holders.iter().any(|peer| view.is_trusted(peer));
+        let confirmed = chosen
+            .iter()
+            .filter(|peer| pinned.contains(peer) && (view.is_trusted(peer) || !replaces_trusted));
+        if confirmed.count() < chosen.len() {
+            chosen.extend(holders.into_iter().take(if was_everywhere && !pinned.is_empty() {
+                max
+            } else {
+                usize::MAX
+            }));
+        }
+        Ok(chosen)
+    }
+
+    /// Whether the allocator counts a peer without asking it.
+    fn is_usable(&self, peer: &PeerId) -> bool {
+        let (inner, now) = (&self.inner, Time::now());
+        let is_valid = |name: &String| {
+            inner.monitor.latest_of(name, peer).is_some_and(|metric| !metric.is_discarded_at(now))
+        };
+        inner.placement.may_hold(peer) && inner.allocate_by.iter().all(is_valid)
     }
 
     /// The peers for a pin with valid factors; empty means everywhere. `complete` are those known to have its content.
-    pub(super) fn allocate(
+    fn allocate(
         &self,
         cid: &Cid,
-        existing: Option<&Pin>,
+        current: &[PeerId],
         options: &PinOptions,
-        blacklist: &[PeerId],
         complete: &[PeerId],
     ) -> Result<Vec<PeerId>> {
         let inner = &self.inner;
-        let current = existing.and_then(|pin| pin.allocations.as_deref()).unwrap_or_default();
-        if blacklist.is_empty() && existing.is_some_and(|pin| self.is_on_its_way(pin, options)) {
-            return Ok(current.to_vec());
-        }
         let metrics: Vec<_> =
             inner.allocate_by.iter().map(|name| (name.clone(), inner.monitor.latest_valid(name))).collect();
-        let mut chosen = allocate(&AllocateArgs {
+        let chosen = allocate(&AllocateArgs {
             cid,
             min: options.replication_factor_min,
             max: options.replication_factor_max,
             current,
             complete,
-            blacklist,
+            blacklist: &[],
             preferred: options.user_allocations.as_deref().unwrap_or_default(),
             metrics: &metrics,
-            is_eligible: &|peer| self.may_hold(peer),
+            is_eligible: &|peer| inner.placement.may_hold(peer),
         })
         .map_err(failed)?;
-        if !chosen.is_empty() {
-            // a drained peer keeps its copy until others have theirs
-            let leaving =
-                current.iter().filter(|peer| inner.moves.is_drained(peer) && !blacklist.contains(peer));
-            let leaving: Vec<PeerId> = leaving.filter(|peer| !chosen.contains(peer)).copied().collect();
-            chosen.extend(leaving);
-        }
         if !chosen.is_empty() && *cid != Cid::default() {
             let preferred = options.user_allocations.as_deref().unwrap_or_default();
             inner.choices.remember(*cid, Time::now(), metrics, preferred);
         }
         Ok(chosen)
-    }
-
-    /// Whether a pin has one peer too many because a copy moves: which one goes is decided when the other has the content.
-    fn is_on_its_way(&self, pin: &Pin, options: &PinOptions) -> bool {
-        let max = usize::try_from(options.replication_factor_max).unwrap_or(usize::MAX);
-        options.replication_factor_max == pin.options.replication_factor_max
-            && pin.allocations.as_ref().is_some_and(|peers| peers.len() > max)
-            && self.inner.moves.are_under_way()
     }
 
     /// Remembers by what the peers of a pin were chosen a moment ago.
@@ -97,16 +143,7 @@ impl Cluster {
             }
             return Ok(live);
         }
-        self.allocate(&pin.cid, None, &pin.options, &[], &[])
-    }
-
-    /// Whether a peer can be allocated to: the trust rules of the configuration let it, and it is not drained.
-    pub(super) fn may_hold(&self, peer: &PeerId) -> bool {
-        let config = &self.inner.config;
-        let is_trusted = || self.inner.consensus.is_trusted(peer);
-        !(config.pin_only_on_trusted_peers && !is_trusted()
-            || config.pin_only_on_untrusted_peers && is_trusted()
-            || self.inner.moves.is_drained(peer))
+        self.allocate(&pin.cid, &[], &pin.options, &[])
     }
 
     /// Waits, up to [`OWN_METRICS_TIMEOUT`], until this peer's first metrics are known. Without them an

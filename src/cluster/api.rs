@@ -4,12 +4,15 @@ use async_trait::async_trait;
 use cluster_compat::api::{ClusterApi, Error, EventFeed, Items, Result, Upload};
 use cluster_compat::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain, Fetching,
-    GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Metric, MissingPeer, Multiaddr, Orphan, Page, PeerId, Pin,
-    PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Summary, TrackerStatus, Version, Why,
+    GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr,
+    Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth,
+    Summary, TrackerStatus, Version, Why,
 };
 use futures::StreamExt as _;
 
+use super::pin::Source;
 use super::{Cluster, VERSION, failed, within};
+use crate::wire::moves::MovesRequest;
 use crate::wire::orphan::Wanted;
 
 /// Memory of a list that is being sent, whatever its length.
@@ -42,6 +45,10 @@ impl ClusterApi for Cluster {
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
         Cluster::pin(self, pin).await
+    }
+
+    async fn pin_stored_block(&self, pin: Pin) -> Result<Pin> {
+        self.submit(pin, Source::LocalBlock).await
     }
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
@@ -151,7 +158,7 @@ impl ClusterApi for Cluster {
     }
 
     async fn missing_peers(&self) -> Result<Vec<MissingPeer>> {
-        Ok(Cluster::missing_peers(self).await)
+        Ok(self.inner.placement.membership().missing_peers())
     }
 
     async fn summary(&self) -> Result<Summary> {
@@ -179,23 +186,58 @@ impl ClusterApi for Cluster {
     }
 
     async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
-        Cluster::drain(self, peer, to).await
+        self.refuse_follower()?;
+        self.inner.placement.drain(peer, to).await
     }
 
     async fn undrain(&self, peer: &str) -> Result<()> {
-        Cluster::undrain(self, peer).await
+        self.refuse_follower()?;
+        self.inner.placement.undrain(peer).await
     }
 
     async fn drains(&self) -> Result<Vec<Drain>> {
-        Ok(Cluster::drains(self))
+        Ok(self.inner.placement.drains())
     }
 
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
-        Cluster::move_pin(self, cid, to, from).await
+        self.refuse_follower()?;
+        self.inner.placement.move_pin(self.found(&cid).await?, to, from).await
     }
 
     fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
-        Cluster::rebalance(self, is_dry_run, max_bytes)
+        match self.refuse_follower() {
+            Ok(()) => self.inner.placement.rebalance(is_dry_run, max_bytes),
+            Err(refusal) => futures::stream::iter([Err(refusal)]).boxed(),
+        }
+    }
+
+    async fn moves(&self) -> Result<Vec<MoveProgress>> {
+        self.inner.placement.moves(MovesRequest::default()).await
+    }
+
+    async fn cancel_moves(&self, cid: Option<Cid>) -> Result<Vec<MoveProgress>> {
+        self.refuse_follower()?;
+        let mut members = self.inner.placement.moves(MovesRequest { cancels: true, cid }).await?;
+        members.retain(|member| member.cancelled > 0);
+        match cid {
+            Some(cid) if members.is_empty() => {
+                Err(Error { message: format!("{cid} is not being moved"), ..Error::not_found() })
+            }
+            _ => Ok(members),
+        }
+    }
+
+    async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
+        self.refuse_follower()?;
+        self.inner.placement.set_maintenance(peer, is_on).await
+    }
+
+    async fn maintenance(&self) -> Result<Vec<Maintenance>> {
+        Ok(self.inner.placement.maintenance())
+    }
+
+    fn safe_to_stop(&self, peer: String) -> Items<PinAtRisk> {
+        Cluster::safe_to_stop(self, peer)
     }
 
     async fn events(&self, after: Option<u64>) -> Result<EventFeed> {

@@ -17,13 +17,13 @@ impl Cluster {
                     () = stop.cancelled() => return,
                     event = events.recv() => match event {
                         Some(PinsetEvent::Pinned(pin)) => {
-                            cluster.inner.moves.on_pinned(&pin);
+                            cluster.inner.placement.on_pinned(Some(&pin));
                             cluster.inner.feed.record(Event::pinned(&pin));
                             tracker.sync_written(*pin);
                         }
                         Some(PinsetEvent::ManyPinned { is_over: false }) => tracker.expect_pending(),
                         Some(PinsetEvent::ManyPinned { is_over: true }) => {
-                            cluster.inner.moves.on_many_pinned();
+                            cluster.inner.placement.on_pinned(None);
                             cluster.inner.feed.record(Event::new(EventKind::Missed));
                             tracker.sync_pending();
                         }
@@ -34,7 +34,7 @@ impl Cluster {
                         Some(PinsetEvent::Reallocated { cid, before, now }) => {
                             cluster.inner.feed.record(Event::reallocated(cid, before, now));
                         }
-                        Some(PinsetEvent::Unsettled(cid)) => cluster.inner.repair.on_unsettled(cid),
+                        Some(PinsetEvent::Unsettled(cid)) => cluster.inner.conflicts.insert(cid),
                         None => return,
                     },
                 }

@@ -15,7 +15,6 @@ use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 
 use super::allocate::PING;
-use super::closest::is_closest;
 use super::{Cluster, End, Stage, VERSION};
 use crate::informer::Informer;
 
@@ -144,8 +143,7 @@ impl Cluster {
         }
         self.spawn_informer_trigger();
         self.spawn_pinset_watch();
-        self.spawn_repairs();
-        self.spawn_moves();
+        inner.placement.start();
         self.spawn_keepers();
         self.spawn_connect_swarms();
         let cluster = self.clone();
@@ -234,7 +232,6 @@ impl Cluster {
             received_at: 0,
         });
         inner.first_metrics.send_modify(|n| *n += 1);
-        self.report_drains();
     }
 
     fn spawn_informer(&self, informer: Arc<Informer>) {
@@ -263,7 +260,7 @@ impl Cluster {
         let metrics = informer.metrics().await;
         let now = Time::now().unix_nanos();
         let left = metrics.iter().filter(|metric| metric.valid).map(|metric| metric.expire - now).min();
-        let is_drained = self.inner.moves.is_drained(&self.inner.peer);
+        let is_drained = self.inner.placement.is_drained(&self.inner.peer);
         for metric in metrics {
             match is_drained {
                 // who goes by it, originals included, gives this peer no pins
@@ -279,10 +276,11 @@ impl Cluster {
     }
 
     /// All informers publish at once when the daemon client has counted
-    /// `informer_trigger_interval` pins and blocks.
+    /// `informer_trigger_interval` pins and blocks, and when this peer may have been drained or undrained.
     fn spawn_informer_trigger(&self) {
         let cluster = self.clone();
         let trigger = self.inner.ipfs.informer_trigger();
+        let mut directives = self.inner.placement.directive_changes();
         let stop = self.inner.tasks.token();
         self.inner.tasks.spawn("informer trigger", async move {
             loop {
@@ -290,6 +288,7 @@ impl Cluster {
                     biased;
                     () = stop.cancelled() => return,
                     () = trigger.notified() => {}
+                    Ok(()) = directives.changed() => {}
                 }
                 cluster.inform_all().await;
             }
@@ -344,36 +343,6 @@ impl Cluster {
         while let Some(item) = items.next().await {
             if let Err(cause) = item {
                 error!(target: "cluster", "recovering pins: {cause}");
-            }
-        }
-    }
-
-    /// Unpins what has expired, where this peer is the closest; a follower never does. (Go: `cluster.go`, `StateSync`)
-    async fn unpin_expired(&self) {
-        if self.inner.config.follower_mode {
-            return;
-        }
-        let members = match self.inner.consensus.peers().await {
-            Ok(members) => members,
-            Err(cause) => return warn!(target: "cluster", "state sync: {cause}"),
-        };
-        let others: Vec<PeerId> = members
-            .into_iter()
-            .filter(|peer| *peer != self.inner.peer && self.inner.consensus.is_trusted(peer))
-            .collect();
-        let mut pins = self.expired(Time::now());
-        while let Some(item) = pins.next().await {
-            let pin = match item {
-                Ok(pin) => pin,
-                Err(cause) => return warn!(target: "cluster", "state sync: {cause}"),
-            };
-            let expire_at = pin.options.expire_at;
-            if !is_closest(&pin.cid, &self.inner.peer, &others) {
-                continue;
-            }
-            info!(target: "cluster", "Unpinning {}: pin expired at {expire_at}", pin.cid);
-            if let Err(cause) = self.unpin(pin.cid).await {
-                error!(target: "cluster", "unpinning expired {}: {cause}", pin.cid);
             }
         }
     }

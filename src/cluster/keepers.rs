@@ -1,14 +1,9 @@
 //! Keepers in this peer's daemon: when they are no longer needed.
 
-use std::time::Duration;
-
 use cluster_compat::types::{Cid, PinType};
 
 use super::{Cluster, Inner};
 use crate::ipfs::DueKeeper;
-
-/// Pause between looks at keepers without an event.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
 
 impl Cluster {
     /// Dismisses keepers as they have done their work: those of uploads that were given up, those whose pins the daemon
@@ -17,15 +12,13 @@ impl Cluster {
         let (cluster, stop) = (self.clone(), self.inner.tasks.token());
         self.inner.tasks.spawn("keepers", async move {
             stop.run_until_cancelled(async {
-                let mut looks_at_all = true;
                 loop {
-                    for keeper in cluster.inner.ipfs.take_due_keepers(looks_at_all) {
+                    for keeper in cluster.inner.ipfs.take_due_keepers(false) {
                         if !cluster.awaits_any(&keeper).await {
                             cluster.inner.ipfs.dismiss_keeper(&keeper.root).await;
                         }
                     }
-                    let due = tokio::time::timeout(LOOK_EVERY, cluster.inner.ipfs.keeper_due());
-                    looks_at_all = due.await.is_err();
+                    cluster.inner.ipfs.keeper_due().await;
                 }
             })
             .await;
@@ -43,14 +36,21 @@ impl Cluster {
     }
 
     async fn awaits(&self, cid: &Cid, is_submitted: bool) -> bool {
-        let Inner { ipfs, peer, .. } = &*self.inner;
+        let Inner { ipfs, peer, tracker, .. } = &*self.inner;
+        if ipfs.is_keeper(cid) {
+            return true;
+        }
         let pin = match self.stored(cid) {
             Ok(Some(pin)) => pin,
             Ok(None) => return is_submitted,
             Err(_) => return true,
         };
-        if pin.pin_type == PinType::Meta || pin.is_remote(peer) {
+        if pin.pin_type == PinType::Meta {
             return false;
+        }
+        if pin.is_remote(peer) {
+            // The temporary pin may protect the only replica, so the handover rule applies to it too.
+            return tracker.retention_of(&pin).await.is_some();
         }
         let depth = if pin.max_depth == 0 { 0 } else { -1 };
         !ipfs.pin_ls_cid(cid, depth).await.is_ok_and(|status| status.is_pinned(depth))

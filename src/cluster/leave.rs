@@ -1,13 +1,12 @@
-//! Members that go for good: their pins move first, where the consensus removes members.
+//! Removes members for good. If the consensus names its members, their pins move first.
 
-use cluster_compat::api::Result;
-use cluster_compat::types::{PeerId, Pin, PinQuery};
-use futures::{StreamExt as _, stream};
+use cluster_compat::api::{Error, Result};
+use cluster_compat::types::PeerId;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use tracing::{debug, info, warn};
 
 use super::members::{ANSWER_LIMIT, MAX_ASKED};
 use super::{Cluster, failed};
-use crate::consensus::Replacement;
 use crate::rpc::Call;
 use crate::wire::msgpack::Writer;
 
@@ -15,7 +14,7 @@ impl Cluster {
     /// Removes a member: where the consensus names members, from there; else a member that is away is forgotten by all.
     pub(super) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
         let inner = &self.inner;
-        if !inner.consensus.can_remove() && inner.repair.is_missing(&peer) {
+        if !inner.consensus.can_remove() && inner.placement.membership().is_missing(&peer) {
             self.forget_member(&peer).await;
             let live = inner.consensus.peers().await.map_err(failed)?;
             let others = live.into_iter().filter(|other| *other != inner.peer);
@@ -40,56 +39,38 @@ impl Cluster {
                 warn!(target: "cluster", "repinning is disabled. Will not re-allocate cids from {peer}");
             } else {
                 info!(target: "cluster", "re-allocating all CIDs directly associated to {peer}");
-                self.vacate(&peer).await;
+                inner.placement.evacuate(peer).await;
+                self.refuse_last_replicas(peer).await?;
             }
-        } else if inner.repair.is_missing(&peer) {
+        } else if inner.placement.membership().is_missing(&peer) {
             self.forget_member(&peer).await;
             return Ok(());
         }
         inner.consensus.rm_peer(peer).await.map_err(failed)?;
-        inner.repair.forget(&peer).await;
-        inner.moves.forget(&peer).await;
+        inner.placement.forget(peer).await;
         Ok(())
     }
 
     async fn forget_member(&self, peer: &PeerId) {
         info!(target: "cluster", "{peer} is no member any more");
         self.inner.monitor.forget_peer(peer);
-        self.inner.repair.forget(peer).await;
-        self.inner.moves.forget(peer).await;
+        self.inner.placement.forget(*peer).await;
     }
 
-    /// Allocates all pins of a peer anew that is about to leave.
-    async fn vacate(&self, leaving: &PeerId) {
-        let query = PinQuery { peer: Some(*leaving), ..PinQuery::default() };
-        let mut pages = self.inner.consensus.pinset().pages_of(query);
-        while let Some(page) = pages.next().await {
-            match page {
-                Ok(pins) => {
-                    for pin in &pins {
-                        self.move_out(pin, leaving).await;
-                    }
-                }
-                Err(cause) => return warn!(target: "cluster", "repinning: {cause}"),
-            }
+    /// Refuses to remove a working member that still has the only replica of a pin.
+    async fn refuse_last_replicas(&self, peer: PeerId) -> Result<()> {
+        let membership = self.inner.placement.membership();
+        if !membership.is_online(&peer) || membership.members() == [peer] {
+            return Ok(());
         }
-    }
-
-    /// Where enough others hold it the pin stays where it is; where too few could, it stays too.
-    async fn move_out(&self, listed: &Pin, leaving: &PeerId) {
-        let cid = listed.cid;
-        // what is removed or written by others meanwhile stays so
-        let Ok(Some(read)) = self.inner.consensus.pinset().stored(&cid) else { return };
-        match self.allocate(&cid, Some(&read.pin), &read.pin.options, &[*leaving], &[]) {
-            Ok(peers) if Some(&peers) != read.pin.allocations.as_ref() => {
-                let pin = Pin { allocations: Some(peers), ..read.pin.clone() };
-                match self.inner.consensus.replace(vec![Replacement { read, pin }]).await {
-                    Ok(_) => info!(target: "cluster", "repinned {cid} out of {leaving}"),
-                    Err(cause) => warn!(target: "cluster", "{cid} is not repinned out of {leaving}: {cause}"),
-                }
-            }
-            Ok(_) => {}
-            Err(cause) => debug!(target: "cluster", "{cid} is not repinned out of {leaving}: {cause}"),
+        let mut only_there = self.pins_at_risk(peer).try_filter(|pin| future::ready(pin.remaining == 0));
+        match only_there.try_next().await? {
+            None => Ok(()),
+            Some(pin) => Err(Error::internal(format!(
+                "{peer} still has the only replica of {}; run `ipfs-cluster-ctl peers drain {peer}` and remove the peer \
+                 when no pin is left",
+                pin.cid
+            ))),
         }
     }
 }

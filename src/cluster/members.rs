@@ -76,6 +76,7 @@ impl Cluster {
             error,
             attempt_count: 0,
             priority_pin: false,
+            retained: None,
         }
     }
 

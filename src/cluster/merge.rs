@@ -254,6 +254,7 @@ mod tests {
             error,
             attempt_count: 0,
             priority_pin: false,
+            retained: None,
         }
     }
 

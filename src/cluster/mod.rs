@@ -10,7 +10,7 @@
 //!                           └─► rpc::Client, for the others ─► merge
 //!                  add ──► adder::import ─► Host ─► blocks ─► this peer's daemon, other peers
 //!   others ─► rpc::Server ─► serve
-//!   jobs: pings, informers, recover, state sync, alerts, repair, join
+//!   jobs: pings, informers, recover, state sync, alerts, join; placement changes allocations
 //! ```
 //!
 //! Invariants:
@@ -27,30 +27,30 @@ mod api;
 mod audit;
 mod blocks;
 mod choices;
-mod closest;
+mod conflicts;
 mod differing;
 mod edit;
 mod events;
+mod expiry;
 mod feed;
 mod find;
 mod gc;
 mod graph;
 mod id;
-mod intake;
+mod ingest;
 mod jobs;
 mod join;
 mod keepers;
 mod leave;
 mod members;
 mod merge;
-mod moves;
 mod orphans;
 mod path;
 mod peers;
 mod pin;
 mod received;
 mod recover;
-mod repair;
+mod safe_to_stop;
 mod serve;
 mod sharded;
 mod status;
@@ -71,6 +71,7 @@ use crate::ipfs;
 use crate::memory::Memory;
 use crate::monitor::Monitor;
 use crate::net::{self, Network};
+use crate::placement::{Placement, PlacementArgs};
 use crate::rpc;
 use crate::store::Db;
 use crate::task::Tasks;
@@ -187,10 +188,10 @@ struct Inner {
     closed: &'static [rpc::Call],
     /// By what the peers of the last pins were chosen.
     choices: choices::Choices,
-    /// Who is away, and what is to be repaired.
-    repair: repair::Repair,
-    /// What an operator wants moved.
-    moves: moves::Moves,
+    /// Who is online, and which pins are to move.
+    placement: Placement,
+    /// Pins whose concurrent writes are still to be resolved.
+    conflicts: conflicts::Conflicts,
     /// When failed pins are tried again.
     recover_at: why::Due,
     /// What happens, for those who follow it.
@@ -204,17 +205,33 @@ impl Cluster {
     /// Starts the peer's own work. It becomes ready in the background; calls are served at once.
     pub fn start(args: ClusterArgs) -> Self {
         let peer = args.network.local_peer();
+        let feed = feed::Feed::start(Arc::new(args.db.clone()), &args.tasks);
+        let (rpc, events) = (rpc::Client::new(args.network.clone()), feed.clone());
+        let placement = Placement::new(PlacementArgs {
+            config: args.config.clone(),
+            allocate_by: args.allocate_by.clone(),
+            peer,
+            db: args.db,
+            consensus: Arc::clone(&args.consensus),
+            monitor: args.monitor.clone(),
+            rpc: rpc.clone(),
+            ipfs: args.ipfs.clone(),
+            tracker: args.tracker.clone(),
+            events: Arc::new(move |event| events.record(event)),
+            tasks: args.tasks.clone(),
+        });
+        let conflicts = conflicts::Conflicts::new(peer, Arc::clone(&args.consensus), placement.clone());
         let inner = Arc::new(Inner {
             peer,
-            feed: feed::Feed::start(Arc::new(args.db.clone()), &args.tasks),
+            feed,
             gateways: OnceLock::new(),
-            repair: repair::Repair::new(&args.config, peer, args.db.clone()),
-            moves: moves::Moves::new(args.db),
+            placement,
+            conflicts,
             config: args.config,
             allocate_by: args.allocate_by,
             connect_swarms_delay: args.connect_swarms_delay,
             consensus: args.consensus,
-            rpc: rpc::Client::new(args.network.clone()),
+            rpc,
             network: args.network,
             ipfs: args.ipfs,
             tracker: args.tracker,
@@ -235,7 +252,9 @@ impl Cluster {
         cluster.record_from_now_on();
         cluster.spawn_events(args.events);
         cluster.spawn_alerts(args.alerts);
-        cluster.spawn_watch();
+        if !cluster.inner.config.follower_mode {
+            cluster.inner.conflicts.start(&cluster.inner.tasks);
+        }
         cluster.spawn_ready();
         let server = rpc::Server::new(Arc::new(cluster.clone()));
         let stop = cluster.inner.tasks.token();

@@ -39,7 +39,7 @@ impl Cluster {
 
     /// Those of one member; its failure is a row.
     fn orphans_of(&self, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
-        let peername = self.known_name(&peer);
+        let peername = self.inner.placement.membership().name_of(&peer);
         let silent = {
             let peername = peername.clone();
             move |error: String| {

@@ -5,11 +5,28 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, Pin, PinMode, PinOptions, PinType};
 use tracing::info;
 
-use super::{Cluster, failed};
+use super::{Cluster, Inner, failed};
+use crate::ipfs::LocalContent;
+
+/// Where the content of a new pin comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// Anywhere in IPFS, possibly this peer's daemon alone.
+    Network,
+    /// A client has just stored its root block in this peer's daemon.
+    LocalBlock,
+    /// An add, which has protected the blocks already.
+    Upload,
+}
 
 impl Cluster {
+    /// Pins content that is in IPFS already. Returns the pin as submitted.
+    pub(super) async fn pin(&self, pin: Pin) -> Result<Pin> {
+        self.submit(pin, Source::Network).await
+    }
+
     /// The one entry to the pinset: checks, fills in, allocates, writes. Returns the pin as submitted.
-    pub(super) async fn pin(&self, mut pin: Pin) -> Result<Pin> {
+    pub(super) async fn submit(&self, mut pin: Pin, source: Source) -> Result<Pin> {
         self.refuse_follower()?;
         if let Some(from) = pin.options.pin_update
             && from != pin.cid
@@ -38,7 +55,33 @@ impl Cluster {
                 info!(target: "cluster", "pinning {} on [{}]:", pin.cid, peers.join(" "));
             }
         }
-        self.inner.consensus.log_pin(pin.clone()).await.map_err(failed)?;
+        self.protect_and_write(pin, source).await
+    }
+
+    /// Protects what this peer's daemon has of the content from its garbage collector, then writes the pin.
+    async fn protect_and_write(&self, pin: Pin, source: Source) -> Result<Pin> {
+        let Inner { tracker, consensus, placement, .. } = &*self.inner;
+        let mut content = match source != Source::Upload && pin.pin_type != PinType::Meta {
+            true => tracker.protect(&pin).await,
+            false => None,
+        };
+        if source == Source::LocalBlock && content == Some(LocalContent::Incomplete) {
+            // The rest of the DAG may be elsewhere, but the root block is only here.
+            content = tracker.protect(&Pin { max_depth: 0, ..pin.clone() }).await;
+        }
+        if source == Source::LocalBlock && matches!(content, None | Some(LocalContent::Absent)) {
+            return Err(Error::internal(format!(
+                "{} could not be pinned before a garbage collection or a failure of the IPFS daemon; store it again",
+                pin.cid
+            )));
+        }
+        if let Err(cause) = consensus.log_pin(pin.clone()).await {
+            if content == Some(LocalContent::Pinned) {
+                tracker.unprotect(&pin.cid).await;
+            }
+            return Err(failed(cause));
+        }
+        placement.finish_handover(&pin);
         Ok(pin)
     }
 
@@ -57,8 +100,7 @@ impl Cluster {
         if !options.expire_at.is_zero() && options.expire_at > pin.timestamp {
             pin.options.expire_at = options.expire_at;
         }
-        self.inner.consensus.log_pin(pin.clone()).await.map_err(failed)?;
-        Ok(pin)
+        self.protect_and_write(pin, Source::Network).await
     }
 
     /// Removes a pin; returns it as it was. The pin of a sharded add goes with its shards.

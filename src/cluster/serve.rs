@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_compat::types::{Cid, PeerId, PinInfo, Version};
+use cluster_compat::types::{Cid, PeerId, PinInfo, TrackerStatus, Version};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
 
@@ -84,8 +84,29 @@ impl Handler for Cluster {
                 Ok(DONE.to_vec())
             }
             Call::Drain => {
-                self.on_drain_order(wire::moves::decode_order(&argument)?).await.map_err(method)?;
+                self.refuse_follower().map_err(method)?;
+                inner
+                    .placement
+                    .on_drain_order(wire::moves::decode_order(&argument)?)
+                    .await
+                    .map_err(method)?;
                 Ok(DONE.to_vec())
+            }
+            Call::Directives => {
+                let own = inner.placement.on_directives(wire::directives::decode_exchange(&argument)?).await;
+                Ok(wire::directives::encode_exchange(&own.map_err(method)?))
+            }
+            Call::Moves => {
+                let progress = inner.placement.own_moves(wire::moves::decode_request(&argument)?).await;
+                Ok(wire::moves::encode_progress(&progress.map_err(method)?))
+            }
+            Call::Edit => {
+                let edited = self.coordinate_edit(wire::edit::decode_request(&argument)?).await;
+                Ok(wire::edit::encode_response(edited.map_err(method)?.as_ref()))
+            }
+            Call::Holds => {
+                let status = inner.tracker.status(&cid(&argument)?).await.short.status;
+                Ok(Writer::one(|out| out.bool(status == TrackerStatus::PINNED)))
             }
             Call::AddPeer => {
                 inner.consensus.add_peer(peer(&argument)?).await.map_err(method)?;

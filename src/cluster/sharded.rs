@@ -67,7 +67,7 @@ impl Cluster {
     }
 
     /// The shards of a meta pin, then its cluster DAG.
-    async fn sharded_parts(&self, meta: &Pin) -> Result<Vec<Cid>> {
+    pub(super) async fn sharded_parts(&self, meta: &Pin) -> Result<Vec<Cid>> {
         let index = meta.reference.ok_or_else(|| Error::internal("metaPin.Reference is unset"))?;
         if self.stored(&index)?.is_none() {
             return Err(Error::internal(format!(
@@ -106,7 +106,11 @@ impl Cluster {
     }
 
     /// Shards of all sharded adds but `meta`, and those of the cluster DAG that takes the place of its own.
-    async fn shards_of_others(&self, meta: &Pin, replaced_by: Option<Cid>) -> Result<HashSet<Cid>> {
+    pub(super) async fn shards_of_others(
+        &self,
+        meta: &Pin,
+        replaced_by: Option<Cid>,
+    ) -> Result<HashSet<Cid>> {
         let mut indexes: HashSet<Cid> = replaced_by.into_iter().collect();
         let mut pins = self.inner.consensus.pinset().of_types(PinTypes(PinType::Meta.bit()));
         while let Some(pin) = pins.next().await {

@@ -14,6 +14,9 @@ use crate::rpc::{self, Call};
 use crate::wire::msgpack::Writer;
 use crate::{tracker, wire};
 
+/// How long a status waits to learn whether a member retains a replica.
+const RETAINED_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+
 impl Cluster {
     pub(super) async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
         self.status_with(cid, local, self.inner.tracker.status(&cid)).await
@@ -50,7 +53,7 @@ impl Cluster {
     }
 
     /// The cluster's answer about a stored pin: the rows of the peers that shall hold it, requested with `call`, this
-    /// peer's from `own`; a `remote` row for each other member, which is not queried.
+    /// peer's from `own`; a `remote` row for each other member.
     pub(super) async fn gathered(
         &self,
         pin: &Pin,
@@ -64,9 +67,8 @@ impl Cluster {
         // CID and name are the pin's, whatever the rows have
         let mut global =
             GlobalPinInfo { cid: Some(pin.cid), name: pin.options.name.clone(), ..Default::default() };
-        for peer in members.iter().filter(|peer| !queried.contains(peer)) {
-            global.add(self.row_of(pin, peer, TrackerStatus::REMOTE, String::new()));
-        }
+        let remote = members.iter().filter(|peer| !queried.contains(peer));
+        let remote = future::join_all(remote.map(|peer| self.remote_row(pin, *peer)).collect::<Vec<_>>());
         let others: Vec<PeerId> = queried.iter().filter(|peer| **peer != self.inner.peer).copied().collect();
         let others = stream::iter(others)
             .map(|peer| async move { (peer, self.row_there(peer, call, &pin.cid).await) })
@@ -78,7 +80,8 @@ impl Cluster {
                 false => None,
             }
         };
-        let (mut answers, own) = tokio::join!(others, own);
+        let (mut answers, own, remote) = tokio::join!(others, own, remote);
+        remote.into_iter().for_each(|row| global.add(row));
         // the last one gives the pin's fields: always in the order of the allocations, as the reference has it
         let place = |peer: &PeerId| queried.iter().position(|known| known == peer);
         if let Some(own) = own {
@@ -97,6 +100,19 @@ impl Cluster {
             }
         }
         Ok(global)
+    }
+
+    /// The row of a member that a pin is not allocated to. The member is asked only if it reports retained replicas.
+    async fn remote_row(&self, pin: &Pin, peer: PeerId) -> PinInfo {
+        let mut row = self.row_of(pin, &peer, TrackerStatus::REMOTE, String::new());
+        if peer == self.inner.peer {
+            row.short.retained = self.inner.tracker.retained(&pin.cid);
+        } else if self.inner.placement.retains_replicas(&peer) {
+            let own =
+                tokio::time::timeout(RETAINED_TIMEOUT, self.row_there(peer, Call::Status, &pin.cid)).await;
+            row.short.retained = own.ok().and_then(Result::ok).and_then(|own| own.short.retained);
+        }
+        row
     }
 
     pub(super) async fn row_there(&self, peer: PeerId, call: Call, cid: &Cid) -> Result<PinInfo, Ended> {
@@ -195,6 +211,7 @@ impl Cluster {
             error,
             attempt_count: 0,
             priority_pin: false,
+            retained: None,
         }
     }
 }

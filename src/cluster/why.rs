@@ -127,6 +127,7 @@ impl Cluster {
             attempt_count: short.attempt_count,
             held,
             next_try,
+            retained: short.retained,
             last_seen: last_seen.filter(|at| *at > 0).map(Time::from_unix_nanos),
         }
     }

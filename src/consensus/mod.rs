@@ -83,6 +83,22 @@ pub trait Consensus: Send + Sync + 'static {
     /// Replaces pins that still are as they were read, and returns for each whether it was. Others may remove or replace the
     /// pin at the same time: what they do counts. The pins are of different CIDs.
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error>;
+    /// Writes a user's edit if the pin still is as it was read, and returns whether it was. An edit wins over a
+    /// concurrent [`Consensus::replace`]. It loses to a concurrent unpin, unless it changes when the pin expires.
+    async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
+        Ok(self.replace(vec![replacement]).await? == [true])
+    }
+    /// A number that grows with each write of a pin and is comparable between members; 0 if the pin is absent. `None` if
+    /// conditional writes are linearizable, so that edits need no coordinator.
+    fn version_of(&self, cid: &Cid) -> Option<u64> {
+        let _ = cid;
+        None
+    }
+    /// Whether this peer has applied all changes that it has heard of.
+    async fn is_caught_up(&self) -> bool {
+        self.refresh().await;
+        true
+    }
     /// Makes right what a replacement has brought back or undone; see [`PinsetEvent::Unsettled`].
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {
         let _ = cid;

@@ -1,12 +1,11 @@
-//! Keeps what is being added from the daemon's garbage collection, until its roots are pinned.
+//! The daemon's GC lock, which protects blocks between their arrival and their pin.
 //!
-//! Blocks arrive with no pin over them, and a collection would take them. But `dag/import` holds the daemon's pin lock
-//! for as long as its body lasts, and pins at the end the roots that the body names. So one is begun ahead of the first
-//! block, and its body, a CAR that is nothing but a header with the roots, follows the last. That the daemon has the
-//! lock shows in its `100 Continue`: it takes the lock before it reads.
+//! Kubo has no command for this lock, but `dag/import` takes it before it reads its body, holds it until the body
+//! ends, and then pins the roots that the body names. So the request is opened before the first block, and its body, a
+//! CAR that consists of a header, is sent after the last. The daemon's `100 Continue` shows that it has the lock.
 //!
-//! Nothing that waits for this lock may be requested meanwhile: a collection that waits would be ahead of it. A daemon
-//! that knows no `dag/import` is queried at the end whether everything is there.
+//! A collection that waits for the lock blocks every later pin, so callers hold it for a few seconds at most and do not
+//! request anything that needs it meanwhile. If the daemon has no `dag/import`, the roots are pinned with `pin/add`.
 
 use std::time::Duration;
 
@@ -28,6 +27,9 @@ const BOUNDARY: &str = "ipfs-cluster-roots";
 
 /// Bytes that a daemon walks in a second at the very least, while it pins what it has.
 const SLOWEST_WALK: u64 = 4 << 20;
+
+/// How long a request may wait for the GC lock before stalled pins are asked to release it.
+const CONTENDED_AFTER: Duration = Duration::from_secs(1);
 
 json::object! {
     /// A line of `dag/import`.
@@ -63,7 +65,7 @@ enum State {
 impl Client {
     /// Waits until the daemon collects no garbage, for `patience` at most.
     pub async fn hold(&self, patience: Duration) -> Hold {
-        let import = match self.begin(patience).await {
+        let import = match self.contending(self.begin(patience), || false).await {
             Ok(import) => Some(import),
             Err(failure) => {
                 debug!(target: "ipfshttp", "blocks are added without a lock: {failure}");
@@ -71,6 +73,28 @@ impl Client {
             }
         };
         Hold { client: self.clone(), import }
+    }
+
+    /// Resolves when one of this client's requests has waited too long for the GC lock. The usual cause is a pin that
+    /// holds the lock while it waits for a block, with a garbage collection queued behind it.
+    pub async fn lock_contended(&self) {
+        self.inner.lock_contention.notified().await;
+    }
+
+    /// Runs a request that needs the GC lock, and signals [`Client::lock_contended`] until it `has_lock`.
+    pub(super) async fn contending<T>(
+        &self,
+        request: impl Future<Output = T>,
+        has_lock: impl Fn() -> bool,
+    ) -> T {
+        let mut request = std::pin::pin!(request);
+        loop {
+            match tokio::time::timeout(CONTENDED_AFTER, &mut request).await {
+                Ok(result) => return result,
+                Err(_) if has_lock() => return request.await,
+                Err(_) => self.inner.lock_contention.notify_waiters(),
+            }
+        }
     }
 
     /// Whether the daemon has a whole DAG of so many bytes, more or less; nothing is fetched, and no lock taken.
@@ -95,7 +119,7 @@ impl Client {
     }
 
     /// Stores `blocks` and pins `roots` with the commands that every daemon has.
-    async fn pin_without_import(&self, roots: &[Cid], blocks: &[Block], limit: Limit) -> Result<(), Error> {
+    async fn pin_without_import(&self, roots: &[Cid], blocks: &[Block]) -> Result<(), Error> {
         if !blocks.is_empty() {
             let (tx, rx) = mpsc::channel(1);
             // the other end is here
@@ -104,7 +128,7 @@ impl Client {
             self.block_stream(rx).await?;
         }
         for root in roots {
-            self.pin_what_is_there(root, limit).await?;
+            self.pin_offline(root, -1).await?;
         }
         Ok(())
     }
@@ -135,7 +159,7 @@ impl Hold {
     pub(super) async fn finish(self, roots: &[Cid], blocks: &[Block], n_bytes: u64) -> Result<(), Error> {
         let limit = self.client.walk_limit(n_bytes);
         let Some(import) = self.import else {
-            return self.client.pin_without_import(roots, blocks, limit).await;
+            return self.client.pin_without_import(roots, blocks).await;
         };
         // a daemon that does not listen any more has answered
         let _ = import.roots.send(body(roots, blocks));
@@ -144,7 +168,7 @@ impl Hold {
             State::Waiting(later) => match limit.hold(later.reply()).await??.accepted().await {
                 Err(refusal) if is_not_offered(&refusal) => {
                     debug!(target: "ipfshttp", "blocks were added without a lock: {refusal}");
-                    return self.client.pin_without_import(roots, blocks, limit).await;
+                    return self.client.pin_without_import(roots, blocks).await;
                 }
                 reply => reply?,
             },

@@ -1,7 +1,7 @@
-//! Keepers in the daemon: pinned nodes above blocks whose own pins have yet to come.
+//! Temporary pins ("keepers") in the daemon, which protect blocks until their cluster pins take over.
 //!
-//! Each is written down before it is pinned, so that a peer that was killed finds it again. It is used while its
-//! [`Kept`] lives; after that its owner looks at it, and dismisses it once nothing waits for its blocks.
+//! Each is recorded in the database before it is pinned, so that a peer that was killed finds it again. It is in use
+//! while its [`Kept`] lives. After that it is checked from time to time, and removed once nothing depends on its blocks.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -18,11 +18,25 @@ use super::hold::Hold;
 use super::{Client, Error};
 use crate::store::{self, Kv, Table};
 
-/// Rows of [`Table::Meta`]: this, then the root of a keeper; the value is the pins that it stands in for.
+/// Key prefix in [`Table::Meta`], followed by the root of a keeper. The value lists the CIDs that it waits for: cluster
+/// pins, or another keeper. If the list starts with the keeper's own root, another peer submits those pins.
 const ROW: &[u8] = b"keeper/";
 
 /// How long submitted pins may take to get into the pinset, which takes them in batches.
 const SUBMITTED_FOR: Duration = Duration::from_secs(3600);
+
+/// How long the pins of blocks from another peer may take to arrive.
+const REMOTE_PINS_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// How long the other pins of an upload may take to arrive after one of them has.
+const NEXT_PIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// First and longest pause between two checks of a keeper without an event.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+/// The response of a cluster's proxy to an unpin of something that only its daemon pins.
+const NOT_IN_PINSET: &str = cluster_compat::api::PIN_NOT_FOUND;
 
 /// Most pins that a keeper waits for: the last ones, where there are more.
 const MAX_PINS: usize = 4096;
@@ -41,10 +55,47 @@ struct Keeper {
     /// What the daemon has yet to pin.
     pins: Vec<Cid>,
     state: State,
-    /// When its pins were submitted; a moment later they are in the pinset.
-    submitted_at: Option<Instant>,
+    /// Until when its pins may be on their way to the pinset.
+    expected_until: Option<Instant>,
+    /// When it is checked next without an event, and the pause after that.
+    check_at: Instant,
+    pause: Duration,
     /// The daemon got the request to pin it and has not answered, so it may do so after the unpin.
     may_come: bool,
+}
+
+impl Keeper {
+    fn new(pins: Vec<Cid>, state: State, is_remote: bool) -> Self {
+        let now = Instant::now();
+        let expected_until = is_remote.then(|| now + REMOTE_PINS_TIMEOUT);
+        Self {
+            pins,
+            state,
+            expected_until,
+            check_at: now,
+            pause: FIRST_PAUSE,
+            may_come: state == State::Used,
+        }
+    }
+}
+
+/// The cluster pins that a keeper waits for.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct AwaitedPins<'a> {
+    /// Their CIDs.
+    pub cids: &'a [Cid],
+    /// Whether another peer submits them. They are then expected for ten minutes, also after a restart.
+    pub is_remote: bool,
+}
+
+impl AwaitedPins<'_> {
+    fn last(&self) -> &[Cid] {
+        &self.cids[self.cids.len().saturating_sub(MAX_PINS)..]
+    }
+
+    fn to_row(self, root: &Cid) -> Vec<u8> {
+        self.is_remote.then_some(root).into_iter().chain(self.last()).flat_map(Cid::to_bytes).collect()
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -81,7 +132,7 @@ impl Kept {
     /// Its pins were submitted; the pinset may have them later.
     pub fn submitted(self) {
         if let Some(keeper) = self.client.inner.keepers.lock().get_mut(&self.root) {
-            keeper.submitted_at = Some(Instant::now());
+            keeper.expected_until = Some(Instant::now() + SUBMITTED_FOR);
         }
     }
 }
@@ -109,6 +160,8 @@ impl Keepers {
     fn change(&self, pin: &Cid, change: impl Fn(&mut Keeper)) {
         for keeper in self.lock().values_mut().filter(|keeper| keeper.pins.contains(pin)) {
             change(keeper);
+            keeper.expected_until = keeper.expected_until.map(|_| Instant::now() + NEXT_PIN_TIMEOUT);
+            keeper.pause = FIRST_PAUSE;
             if keeper.state == State::Waiting {
                 keeper.state = State::Due;
                 self.due.notify_one();
@@ -116,15 +169,18 @@ impl Keepers {
         }
     }
 
-    /// Writes the row of a keeper, or removes it.
-    async fn write(&self, root: Cid, pins: Option<&[Cid]>) -> Result<(), Error> {
+    /// Writes the rows of some keepers in one transaction. `None` removes a row.
+    async fn write(&self, values: Vec<(Cid, Option<Vec<u8>>)>) -> Result<(), Error> {
         let Some(journal) = self.journal.get().cloned() else { return Ok(()) };
-        let key = [ROW, &root.to_bytes()].concat();
-        let value = pins.map(|pins| pins.iter().flat_map(Cid::to_bytes).collect::<Vec<u8>>());
         let written = tokio::task::spawn_blocking(move || {
-            store::kv::write(&*journal, |rows| match value {
-                Some(pins) => rows.put(Table::Meta, &key, &pins),
-                None => rows.delete(Table::Meta, &key).map(drop),
+            store::kv::write(&*journal, |rows| {
+                values.iter().try_for_each(|(root, value)| {
+                    let key = [ROW, &root.to_bytes()].concat();
+                    match value {
+                        Some(value) => rows.put(Table::Meta, &key, value),
+                        None => rows.delete(Table::Meta, &key).map(drop),
+                    }
+                })
             })
         });
         let written = written.await.map_err(|cause| Error::Journal(cause.to_string()))?;
@@ -162,31 +218,40 @@ impl Client {
     pub fn open_keepers(&self, journal: Arc<dyn Kv>) -> Result<(), store::Error> {
         let keepers = &self.inner.keepers;
         for (key, value) in keeper_rows(&*journal)? {
-            let (root, pins) = read_row(&key, &value).map_err(|cause| store::Error::Damaged {
+            let (root, mut pins) = read_row(&key, &value).map_err(|cause| store::Error::Damaged {
                 table: Table::Meta.name(),
                 message: format!("a keeper: {cause}"),
             })?;
-            keepers
-                .lock()
-                .insert(root, Keeper { pins, state: State::Due, submitted_at: None, may_come: false });
+            let is_remote = pins.first() == Some(&root);
+            pins.retain(|pin| *pin != root);
+            keepers.lock().insert(root, Keeper::new(pins, State::Due, is_remote));
         }
         let _ = keepers.journal.set(journal);
         keepers.due.notify_one();
         Ok(())
     }
 
-    /// Resolves when a keeper is to be looked at.
+    /// Resolves when a keeper is to be checked.
     pub async fn keeper_due(&self) {
-        self.inner.keepers.due.notified().await;
+        let keepers = &self.inner.keepers;
+        let check_at = |keeper: &Keeper| (keeper.state == State::Waiting).then_some(keeper.check_at);
+        let next_at = keepers.lock().values().filter_map(check_at).min();
+        match next_at {
+            Some(at) => drop(tokio::time::timeout_at(at, keepers.due.notified()).await),
+            None => keepers.due.notified().await,
+        }
     }
 
-    /// Keepers to look at; with those that wait, if `all`.
+    /// The keepers that are to be checked now. With `all`, every keeper that is not in use.
     pub fn take_due_keepers(&self, all: bool) -> Vec<DueKeeper> {
-        let mut due = Vec::new();
+        let (mut due, now) = (Vec::new(), Instant::now());
         for (root, keeper) in self.inner.keepers.lock().iter_mut() {
-            if keeper.state == State::Due || all && keeper.state == State::Waiting {
+            if keeper.state == State::Due || keeper.state == State::Waiting && (all || keeper.check_at <= now)
+            {
                 keeper.state = State::Waiting;
-                let is_submitted = keeper.submitted_at.is_some_and(|at| at.elapsed() < SUBMITTED_FOR);
+                keeper.check_at = now + keeper.pause;
+                keeper.pause = MAX_PAUSE.min(keeper.pause * 2);
+                let is_submitted = keeper.expected_until.is_some_and(|until| now < until);
                 due.push(DueKeeper { root: *root, pins: keeper.pins.clone(), is_submitted });
             }
         }
@@ -200,23 +265,51 @@ impl Client {
 
     /// `pin` is not wanted any more, or never will be: the pinset decides whether keepers wait for it.
     pub fn on_unpinned(&self, pin: &Cid) {
-        self.inner.keepers.change(pin, |keeper| keeper.submitted_at = None);
+        self.inner.keepers.change(pin, |_| {});
+    }
+
+    /// Makes the keepers of one upload wait for its pins. The last keeper waits for the pins, and the earlier ones for
+    /// that keeper, so that a long list of pins is stored once.
+    pub async fn assign_keepers(
+        &self,
+        earlier: &[Kept],
+        last: &Kept,
+        pins: AwaitedPins<'_>,
+    ) -> Result<(), Error> {
+        let keepers = &self.inner.keepers;
+        let mut rows: Vec<_> = earlier.iter().map(|kept| (kept.root, Some(last.root.to_bytes()))).collect();
+        rows.push((last.root, Some(pins.to_row(&last.root))));
+        keepers.write(rows).await?;
+        let mut by_root = keepers.lock();
+        for kept in earlier {
+            by_root.entry(kept.root).and_modify(|keeper| keeper.pins = vec![last.root]);
+        }
+        let assigned = Keeper::new(pins.last().to_vec(), State::Used, pins.is_remote);
+        by_root.insert(last.root, Keeper { may_come: false, ..assigned });
+        Ok(())
     }
 
     /// Unpins a keeper. One that stays is looked at again.
     pub async fn dismiss_keeper(&self, root: &Cid) {
         let keepers = &self.inner.keepers;
         let mut gone = self.remove_pin(root).await;
+        if matches!(&gone, Err(Error::Daemon { message, .. }) if message == NOT_IN_PINSET) {
+            // The daemon is another cluster, which passed `dag/import` through and unpins only its own pins.
+            gone = async { self.pin_offline(root, -1).await.and(self.remove_pin(root).await) }.await;
+        }
         if gone.is_ok() {
             if let Some(keeper) = keepers.lock().get_mut(root)
                 && std::mem::take(&mut keeper.may_come)
             {
                 return;
             }
-            gone = keepers.write(*root, None).await;
+            gone = keepers.write(vec![(*root, None)]).await;
         }
         match gone {
-            Ok(()) => drop(keepers.lock().remove(root)),
+            Ok(()) => {
+                keepers.lock().remove(root);
+                keepers.change(root, |_| {});
+            }
             Err(cause) => {
                 warn!(target: "ipfshttp", "{root}, which kept added blocks, stays pinned for now: {cause}")
             }
@@ -228,14 +321,21 @@ impl Hold {
     /// Pins a keeper, given as its nodes with the root first, and lets the daemon go. The keeper stands in for `pins`. An
     /// error if something below it is missing.
     pub async fn keep_until(self, keeper: Vec<Block>, pins: &[Cid], n_bytes: u64) -> Result<Kept, Error> {
+        self.keep_for(keeper, AwaitedPins { cids: pins, is_remote: false }, n_bytes).await
+    }
+
+    /// As [`Hold::keep_until`], for pins that another peer may submit.
+    pub async fn keep_for(
+        self,
+        keeper: Vec<Block>,
+        pins: AwaitedPins<'_>,
+        n_bytes: u64,
+    ) -> Result<Kept, Error> {
         let root = keeper.first().ok_or(Error::NoBlocks)?.cid;
         let client = self.client.clone();
         let keepers = &client.inner.keepers;
-        let pins = &pins[pins.len().saturating_sub(MAX_PINS)..];
-        keepers.write(root, Some(pins)).await?;
-        let keeper_of =
-            Keeper { pins: pins.to_vec(), state: State::Used, submitted_at: None, may_come: true };
-        keepers.lock().insert(root, keeper_of);
+        keepers.write(vec![(root, Some(pins.to_row(&root)))]).await?;
+        keepers.lock().insert(root, Keeper::new(pins.last().to_vec(), State::Used, pins.is_remote));
         let kept = Kept { client: client.clone(), root };
         self.finish(&[root], &keeper, n_bytes).await?;
         if let Some(keeper) = keepers.lock().get_mut(&root) {

@@ -24,6 +24,7 @@ mod http_proxy;
 mod inflate;
 mod json;
 mod keeper;
+mod local;
 mod ls;
 mod pin;
 mod repo;
@@ -49,7 +50,9 @@ use tracing::warn;
 pub use self::hold::Hold;
 use self::http_proxy::HttpProxy;
 use self::keeper::Keepers;
-pub use self::keeper::{DueKeeper, Kept, keeper_rows};
+pub use self::keeper::{AwaitedPins, DueKeeper, Kept, keeper_rows};
+pub use self::local::LocalContent;
+use self::local::LookupBreaker;
 pub use self::pin::Progress;
 use self::request::{Daemon, Limit};
 pub use self::verify::Verified;
@@ -244,6 +247,9 @@ struct Inner {
     /// Events since the last trigger.
     events: AtomicU64,
     keepers: Keepers,
+    lookup_breaker: LookupBreaker,
+    /// Notified while a request waits for the daemon's GC lock.
+    lock_contention: Notify,
     trigger: Arc<Notify>,
 }
 
@@ -279,7 +285,15 @@ impl Client {
     fn reached(address: Endpoint, proxy: Option<HttpProxy>, options: Options) -> Result<Self, Error> {
         let daemon = Arc::new(Daemon::new(address, proxy, &options.api_auth)?);
         let (events, keepers) = (AtomicU64::new(0), Keepers::default());
-        let inner = Inner { options, daemon, events, keepers, trigger: Arc::new(Notify::new()) };
+        let inner = Inner {
+            options,
+            daemon,
+            events,
+            keepers,
+            lookup_breaker: LookupBreaker::default(),
+            lock_contention: Notify::new(),
+            trigger: Arc::new(Notify::new()),
+        };
         Ok(Self { inner: Arc::new(inner) })
     }
 

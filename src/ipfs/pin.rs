@@ -12,7 +12,7 @@ use tracing::{debug, info};
 use super::json::{self, Documents, Text};
 use super::request::Limit;
 use super::upload::Outgoing;
-use super::{Cause, Client, Error};
+use super::{Cause, Client, Error, LocalContent};
 use crate::observe::metrics;
 
 /// Origins that the daemon connects to before it pins.
@@ -46,17 +46,31 @@ impl Client {
 
     /// The same; `progress` follows.
     pub async fn pin_counting(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
-        self.ensure(pin, progress).await?;
+        self.pin_after_lookup(pin, None, progress).await
+    }
+
+    /// The same, given what [`Client::pin_local`] found a moment ago.
+    pub async fn pin_after_lookup(
+        &self,
+        pin: &Pin,
+        found: Option<LocalContent>,
+        progress: &Progress,
+    ) -> Result<(), Error> {
+        let is_pinned = match found {
+            Some(LocalContent::Pinned | LocalContent::WasPinned) => true,
+            Some(LocalContent::Absent) => false,
+            _ => self.pin_ls_cid(&pin.cid, pin.max_depth).await?.is_pinned(pin.max_depth),
+        };
+        if is_pinned {
+            debug!(target: "ipfshttp", "IPFS object is already pinned: {}", pin.cid);
+        } else {
+            self.connect_and_fetch(pin, progress).await?;
+        }
         self.inner.keepers.on_pinned(&pin.cid);
         Ok(())
     }
 
-    async fn ensure(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
-        let status = self.pin_ls_cid(&pin.cid, pin.max_depth).await?;
-        if status.is_pinned(pin.max_depth) {
-            debug!(target: "ipfshttp", "IPFS object is already pinned: {}", pin.cid);
-            return Ok(());
-        }
+    async fn connect_and_fetch(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
         self.count_event();
         let _event = self.event_at_end();
         let origins = pin.options.origins.as_deref().unwrap_or_default();
@@ -109,7 +123,7 @@ impl Client {
     ///
     /// `pin/update` holds the daemon's pin lock from its start, so collections and adds would wait for a root that
     /// no peer has. `pin/add` fetches the root before it takes the lock. What else may be wrong `pin/update` reports.
-    async fn fetch_root(&self, root: &Cid) -> Result<(), Error> {
+    pub(super) async fn fetch_root(&self, root: &Cid) -> Result<(), Error> {
         let stall = Stall { span: self.inner.options.pin_timeout, start: Instant::now() };
         match self.inner.daemon.call(&format!("block/stat?arg={root}"), stall.limit(stall.start)).await {
             Err(failure) if failure.is_stall() => Err(failure),
@@ -136,9 +150,18 @@ impl Client {
             0 => format!("pin/add?arg={cid}&recursive=false&progress=true"),
             1.. => format!("pin/add?arg={cid}&max-depth={depth}&recursive=true&progress=true"),
         };
-        let stall = Stall { span: self.inner.options.pin_timeout, start: Instant::now() };
-        let mut reply =
-            self.inner.daemon.post(&path, None, Outgoing::Empty, stall.limit(stall.start)).await?;
+        self.follow_pin(&path, self.inner.options.pin_timeout, progress).await
+    }
+
+    /// Sends a `pin/add` request and follows its progress. It fails after `timeout` without any.
+    pub(super) async fn follow_pin(
+        &self,
+        path: &str,
+        timeout: Duration,
+        progress: &Progress,
+    ) -> Result<(), Error> {
+        let stall = Stall { span: timeout, start: Instant::now() };
+        let mut reply = self.inner.daemon.post(path, None, Outgoing::Empty, stall.limit(stall.start)).await?;
         let mut documents = Documents::default();
         let mut highest = 0;
         while let Some(piece) = reply.piece().await? {
@@ -168,14 +191,6 @@ impl Client {
             }
         }
         documents.finish().map_err(Error::Reply)
-    }
-
-    /// Pins a DAG if the daemon has all of it, and fetches nothing.
-    pub(super) async fn pin_what_is_there(&self, cid: &Cid, limit: Limit) -> Result<(), Error> {
-        let path = format!("pin/add?arg={cid}&recursive=true&offline=true");
-        self.inner.daemon.call(&path, limit).await?;
-        metrics::IPFS_PINS.add(1);
-        Ok(())
     }
 
     /// Makes the daemon drop `cid`; if it does not hold it, that is fine.

@@ -19,10 +19,17 @@ use crate::ipld::names::IDENTITY;
 /// Longest check of one pin: a large DAG on a slow disk takes hours.
 const LONGEST_CHECK: Duration = Duration::from_secs(24 * 3600);
 
-/// What the daemon's message has where a block is missing, or where it is there and cannot be read: cut short, or
-/// overwritten. (Go: `go-ipld-format`, boxo `blockstore`, `go-codec-dagpb`, `protowire`)
-const SIGNS_OF_DAMAGE: [&str; 5] =
-    ["ipld: could not find", "different hash than requested", "unexpected EOF", "proto: ", "protobuf: "];
+/// Messages that say nothing about a pin's blocks: the daemon is stopping or overloaded, or cannot walk this kind of
+/// DAG at all. Every other error of a check counts as damage.
+const TRANSIENT_ERRORS: [&str; 7] = [
+    "context canceled",
+    "context deadline exceeded",
+    "datastore closed",
+    "leveldb: closed",
+    "too many open files",
+    "cannot allocate memory",
+    "no decoder registered",
+];
 
 /// What `dag/stat` fails with where all blocks together have no bytes. (Go: `encoding/json`, of a ratio)
 const NO_BYTES: &str = "unsupported value: NaN";
@@ -65,9 +72,9 @@ impl Client {
             return Err(Error::Argument("the peers of the cluster below check their own daemons".into()));
         }
         let path = match pin.max_depth {
-            ..0 => format!("dag/stat?arg={}&progress=false&offline=true", pin.cid),
             0 => format!("block/stat?arg={}&offline=true", pin.cid),
-            depth => return Err(Error::Argument(format!("a pin of depth {depth} cannot be checked"))),
+            // Kubo pins a shard recursively, whatever its depth.
+            _ => format!("dag/stat?arg={}&progress=false&offline=true", pin.cid),
         };
         match self.inner.daemon.call(&path, Limit::after(LONGEST_CHECK)).await {
             Ok(_) => Ok(Verified::Whole),
@@ -78,8 +85,9 @@ impl Client {
                     None => Err(failure),
                 }
             }
-            Err(Error::Daemon { message, .. })
-                if SIGNS_OF_DAMAGE.into_iter().any(|sign| message.contains(sign)) =>
+            // Any other status refuses the request itself.
+            Err(Error::Daemon { message, status: 200 | 500, .. })
+                if !TRANSIENT_ERRORS.into_iter().any(|text| message.contains(text)) =>
             {
                 Ok(Verified::Damaged(message))
             }
@@ -92,6 +100,15 @@ impl Client {
     pub async fn repair(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
         if pin.max_depth != 0 {
             self.fetch_below(pin).await?;
+        } else {
+            self.fetch_root(&pin.cid).await?;
+        }
+        if self.pin_ls_cid(&pin.cid, pin.max_depth).await?.is_pinned(pin.max_depth) {
+            // Pinning again would drop the existing pin first, and a block that is still unreadable would lose it.
+            return match self.verify(pin).await? {
+                Verified::Damaged(message) => Err(Error::Reply(message)),
+                Verified::Whole | Verified::NotPinned => Ok(()),
+            };
         }
         self.pin_add(&pin.cid, pin.max_depth, progress).await
     }

@@ -49,6 +49,10 @@ pub enum Call {
     Activity,
     Orphans,
     Drain,
+    Directives,
+    Moves,
+    Edit,
+    Holds,
 }
 
 /// A row of the table.
@@ -88,7 +92,7 @@ const STAT: Kind = Kind::Unary { zero: b"\x81\xa1s\x00" };
 use Kind::Streaming;
 use Policy::{Open, Trusted};
 
-static METHODS: [Method; 23] = [
+static METHODS: [Method; 27] = [
     row(Call::Id, "Cluster", "ID", Open, EMPTY),
     row(Call::IdStream, "Cluster", "IDStream", Open, Streaming),
     row(Call::Version, "Cluster", "Version", Open, EMPTY),
@@ -113,6 +117,11 @@ static METHODS: [Method; 23] = [
     row(Call::Activity, "PinTracker", "Activity", Trusted, EMPTY),
     row(Call::Orphans, "PinTracker", "Orphans", Trusted, Streaming),
     row(Call::Drain, "Cluster", "Drain", Trusted, EMPTY),
+    row(Call::Directives, "Cluster", "Directives", Trusted, EMPTY),
+    row(Call::Moves, "Cluster", "Moves", Trusted, EMPTY),
+    row(Call::Edit, "Cluster", "Edit", Trusted, EMPTY),
+    // One bit about a pin of the pinset, which an untrusted peer needs for the handover rule.
+    row(Call::Holds, "PinTracker", "Holds", Open, EMPTY),
 ];
 
 /// Methods the reference has for itself alone: a call from elsewhere is refused.

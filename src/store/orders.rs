@@ -22,7 +22,10 @@ const SURPLUS: &[u8] = b"undrained/";
 /// have still to learn of it, each after the number of its bytes.
 const END: &[u8] = b"drain end/";
 
-/// A peer that is drained.
+/// Followed by the kind of a directive and the bytes of a peer's id. The row is the directive in its wire format.
+const DIRECTIVE: &[u8] = b"directive/";
+
+/// A peer that is drained, as builds up to c789ec4 stored it. Such rows are converted to directives at the start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drain {
     /// The peer.
@@ -174,10 +177,30 @@ pub fn remove_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, 
     Ok(is_there)
 }
 
+/// The rows of all directives.
+pub fn directives(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
+    let mut rows = Vec::new();
+    view.scan(Table::Meta, DIRECTIVE, None, &mut |_, row| {
+        rows.push(row.to_vec());
+        ControlFlow::Continue(())
+    })?;
+    Ok(rows)
+}
+
+/// Replaces all directives, each given as its key and its row. Drains in the older format are removed.
+pub fn replace_directives(transaction: &mut dyn KvWrite, rows: &[(Vec<u8>, Vec<u8>)]) -> Result<(), Error> {
+    remove_prefixes(transaction, &[DIRECTIVE, DRAIN, SURPLUS, END])?;
+    rows.iter().try_for_each(|(key, row)| transaction.put(Table::Meta, &[DIRECTIVE, key].concat(), row))
+}
+
 /// Removes all: the peer begins anew, perhaps in another cluster.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
+    remove_prefixes(transaction, &[DIRECTIVE, DRAIN, MOVE, SURPLUS, END])
+}
+
+fn remove_prefixes(transaction: &mut dyn KvWrite, prefixes: &[&[u8]]) -> Result<(), Error> {
     let mut keys = Vec::new();
-    for prefix in [DRAIN, MOVE, SURPLUS, END] {
+    for prefix in prefixes {
         transaction.scan(Table::Meta, prefix, None, &mut |key, _| {
             keys.push(key.to_vec());
             ControlFlow::Continue(())

@@ -17,6 +17,8 @@
 //! table lies behind one lock that is held for microseconds and never over an await; tracking therefore never waits
 //! for the daemon. Dropping a request to the daemon aborts it, and that is how an unpin stops the pin it overtakes.
 //!
+//! A replica of a pin that is allocated to other peers is removed only under the handover rule ([`handover`]).
+//!
 //! Pins for other peers stay on disk where they come in great number ([`remotes`]), and so do this peer's own, then and
 //! where memory is limited ([`put_off`]).
 //!
@@ -30,11 +32,13 @@ mod audit;
 mod beside;
 mod failing;
 mod fingerprints;
+mod handover;
 mod index;
 mod journal;
 mod operation;
 mod ops;
 mod orphans;
+mod protect;
 mod put_off;
 mod queue;
 mod recover;
@@ -46,7 +50,7 @@ mod tests;
 mod verify;
 mod worker;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -59,9 +63,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info};
 
 pub use self::failing::{Failing, Mark};
+pub use self::handover::ReplicaCheck;
+use self::handover::RetainedReplicas;
 use self::journal::Journal;
 use self::operation::{Kind, OpId, Operation, Resumed};
 use self::ops::{Change, Lane, Limits, Ops, Outcome};
+use self::protect::Lookups;
 use self::put_off::PutOff;
 pub use self::retry::Cause;
 use self::retry::{PAUSE_UNTRIED, Retry};
@@ -177,6 +184,10 @@ struct Shared {
     /// Between two questions whether it does.
     daemon_pause: Duration,
     reports: OnceLock<Reports>,
+    replica_check: OnceLock<Arc<dyn ReplicaCheck>>,
+    replica_retained: Notify,
+    /// A CID has left `State::releasing`.
+    released: Notify,
     tasks: Tasks,
 }
 
@@ -185,6 +196,10 @@ struct State {
     put_off: PutOff,
     /// The requests of operations in progress.
     running: HashMap<OpId, Running>,
+    retained: RetainedReplicas,
+    /// Replicas that have been handed over and that the daemon is unpinning.
+    releasing: HashSet<Cid>,
+    lookups: Lookups,
 }
 
 /// A request to the daemon.
@@ -234,6 +249,9 @@ impl Tracker {
                 ops: Ops::new(limits),
                 put_off: PutOff::default(),
                 running: HashMap::new(),
+                retained: RetainedReplicas::default(),
+                releasing: HashSet::new(),
+                lookups: Lookups::default(),
             }),
             n_held: AtomicUsize::new(0),
             pins_wait: Notify::new(),
@@ -251,6 +269,9 @@ impl Tracker {
             is_daemon_away: AtomicBool::new(false),
             daemon_pause: Duration(args.max_retry_pause.0.min(PAUSE_UNTRIED.0)),
             reports: OnceLock::new(),
+            replica_check: OnceLock::new(),
+            replica_retained: Notify::new(),
+            released: Notify::new(),
             tasks: args.tasks.clone(),
         });
         worker::start(&shared, &args.tasks, n_pin_workers);
@@ -262,6 +283,9 @@ impl Tracker {
         args.tasks.spawn("tracker audit", audit::run(Arc::clone(&shared), args.tasks.token()));
         args.tasks.spawn("tracker remotes", remotes::run(Arc::clone(&shared), args.tasks.token()));
         args.tasks.spawn("tracker waiting", put_off::run(Arc::clone(&shared), args.tasks.token()));
+        let rechecking = Arc::clone(&shared);
+        args.tasks
+            .spawn_until_stopped("tracker handover", async move { rechecking.recheck_retained().await });
         let (resuming, stop) = (Arc::clone(&shared), args.tasks.token());
         args.tasks.spawn("tracker resume", async move {
             // a runtime that is shut down resumes nothing
@@ -403,6 +427,12 @@ impl Shared {
     ) -> Result<Option<T>, Error> {
         let cid = pin.cid;
         let mut state = self.lock();
+        if kind != Kind::Remote {
+            state.retained.remove(&cid);
+        }
+        if kind == Kind::Unpin {
+            state.lookups.invalidate(&cid);
+        }
         let Change { aborted, outcome } = state.ops.add(kind, Arc::new(pin), noted_by, Time::now());
         if let Some(running) = aborted.and_then(|id| state.running.remove(&id)) {
             running.abort.cancel();
@@ -463,6 +493,7 @@ impl Me {
             error: String::new(),
             attempt_count: 0,
             priority_pin: false,
+            retained: None,
         }
     }
 

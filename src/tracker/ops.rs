@@ -535,6 +535,8 @@ impl Operation {
         let is_known = noted_by.is_some() && self.noted_by == noted_by;
         let is_put_off = matches!(self.place.line, Line::Retries | Line::Hopeless) && noted_by.is_some();
         match self.phase {
+            // The daemon may have got the pin since the worker looked.
+            Phase::InProgress if self.kind == Kind::Remote => is_known,
             Phase::InProgress => self.pin.max_depth == pin.max_depth,
             Phase::Queued => is_known || !is_put_off,
             Phase::Failed => is_known,

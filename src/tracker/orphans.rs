@@ -57,7 +57,8 @@ impl Shared {
     /// What is known of a CID that the daemon holds; `None` where it shall hold it.
     fn orphan(&self, cid: &Cid) -> Result<Option<Orphan>, Error> {
         let is_wanted = |pin: &Pin| pin.pin_type == PinType::Meta || !pin.is_remote(&self.peer);
-        if self.ipfs.is_keeper(cid) || self.pinset.get(cid)?.as_ref().is_some_and(is_wanted) {
+        let is_retained = self.lock().retained.get(cid).is_some();
+        if is_retained || self.ipfs.is_keeper(cid) || self.pinset.get(cid)?.as_ref().is_some_and(is_wanted) {
             return Ok(None);
         }
         let key = key::of_cid(cid);
@@ -80,7 +81,17 @@ impl Shared {
 
     async fn remove_orphan(&self, orphan: Orphan) -> Result<Orphan, Error> {
         let Some(cid) = orphan.cid else { return Ok(orphan) };
-        if let Err(cause) = self.ipfs.unpin(&cid).await {
+        let read = self.pinset.get(&cid)?;
+        if let Some(pin) = &read
+            && let Some(retention) = self.retention_of(pin).await
+        {
+            let error = format!("the replica is retained: {}", retention.describe(ToString::to_string));
+            return Ok(Orphan { error, ..orphan });
+        }
+        let is_unwanted = |_: &_| {
+            self.pinset.get(&cid).is_ok_and(|now| now.is_none() || read.is_some() && self.is_for_others(&cid))
+        };
+        if let Err(cause) = self.release(&cid, is_unwanted).await {
             warn!(target: "pintracker", %cid, "removing a pin that the pinset does not have: {cause}");
             return Ok(Orphan { error: cause.to_string(), ..orphan });
         }

@@ -1,6 +1,6 @@
 //! Pins for other peers that came in great number, as a new member gets them with its first snapshot.
 //!
-//! The daemon is to unpin what is for others, where it holds it. Up to [`N_IN_TABLE`] such pins wait in the table, each
+//! If the daemon holds such a pin, the handover rule decides when it is unpinned. Up to [`N_IN_TABLE`] such pins wait in the table, each
 //! with a request of its own. The rest stays on disk alone: one list of the daemon has those that it holds, and the
 //! others are done without a request.
 
@@ -38,7 +38,7 @@ pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {
 
 impl Shared {
     /// Pins for other peers that the table takes without refusing one.
-    fn n_remotes_max(&self) -> usize {
+    pub(super) fn n_remotes_max(&self) -> usize {
         N_IN_TABLE.min(self.n_queued_max)
     }
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use cluster_compat::types::{Cid, Pin, PinInfo, PinQuery, PinType, PinTypes, TrackerStatus};
+use cluster_compat::types::{Cid, Pin, PinInfo, PinQuery, PinType, PinTypes, Retention, TrackerStatus};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt, future};
 use tracing::error;
@@ -98,16 +98,17 @@ enum Known {
 
 impl Shared {
     fn look_up(&self, me: &Me, cid: &Cid) -> Known {
-        let are_all_in_table = {
+        let (are_all_in_table, retained) = {
             let state = self.lock();
+            let retained = state.retained.get(cid);
             if let Some(operation) = state.ops.get(cid) {
-                return Known::Status(me.about_operation(operation));
+                return Known::Status(with_retention(me.about_operation(operation), retained));
             }
-            !state.put_off.is_any
+            (!state.put_off.is_any, retained)
         };
         Known::Status(match self.pinset.get(cid) {
             Ok(Some(pin)) => match self.status_by_pin(&pin) {
-                Some(status) => me.about_pin(pin, status),
+                Some(status) => with_retention(me.about_pin(pin, status), retained),
                 None if !are_all_in_table && self.waits_on_disk(cid) => {
                     me.about_pin(pin, TrackerStatus::PIN_QUEUED)
                 }
@@ -151,6 +152,11 @@ impl Shared {
         self.has_seen_loss.store(true, Ordering::Relaxed);
         with_error(me.about_pin(pin, TrackerStatus::UNEXPECTEDLY_UNPINNED), UNEXPECTEDLY_UNPINNED.to_owned())
     }
+}
+
+fn with_retention(mut info: PinInfo, retained: Option<Box<Retention>>) -> PinInfo {
+    info.short.retained = retained.filter(|_| info.short.status == TrackerStatus::REMOTE);
+    info
 }
 
 fn with_error(mut info: PinInfo, error: String) -> PinInfo {
@@ -335,7 +341,10 @@ impl Shared {
                 // an operation that does not match is not shown as what it is not
                 let is_listed = state.ops.id(&pin.cid) <= listed_until;
                 if !is_listed && operation.status().matches(filter) {
-                    items.push(Ok(me.about_operation(operation)));
+                    items.push(Ok(with_retention(
+                        me.about_operation(operation),
+                        state.retained.get(&pin.cid),
+                    )));
                 }
                 continue;
             }
@@ -353,6 +362,10 @@ impl Shared {
             items.push(Ok(match status {
                 TrackerStatus::UNEXPECTEDLY_UNPINNED => self.about_lost(me, pin),
                 TrackerStatus::PIN_ERROR => with_error(me.about_pin(pin, status), FAILED_BELOW.to_owned()),
+                TrackerStatus::REMOTE => {
+                    let retained = state.retained.get(&pin.cid);
+                    with_retention(me.about_pin(pin, status), retained)
+                }
                 status => me.about_pin(pin, status),
             }));
         }

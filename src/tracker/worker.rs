@@ -4,17 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::TrackerStatus;
+use cluster_compat::types::{Pin, Retention, TrackerStatus};
 use rand::Rng as _;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::debug;
+use tracing::{debug, info};
 
 use super::operation::Kind;
 use super::ops::{Finished, Job, Lane};
 use super::retry::{Cause, Failure};
 use super::{Running, Shared};
 use crate::ipfs;
+use crate::store::pending::Row;
 use crate::task::Tasks;
 
 /// Unpins of pins that are for other peers, at a time. The reference runs them in line with the events that cause
@@ -29,6 +30,9 @@ const N_RETRIES_PER_PAGE: usize = 256;
 
 /// Longest sleep between two looks at the clock, which may be set.
 const LONGEST_SLEEP: Duration = Duration::from_mins(1);
+
+/// How long a pin may go without a new block while it keeps other requests from the daemon's GC lock.
+const STALLED_AFTER: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Starts all workers; they run until `tasks` stops.
 pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks, n_pin_workers: usize) {
@@ -91,6 +95,15 @@ impl Run {
     }
 }
 
+/// The result of the part of a job that can be aborted.
+enum Worked {
+    Done,
+    /// The daemon keeps a replica of a pin that is allocated to other peers.
+    Retained(Retention),
+    /// Those peers have the content, and the replica is to be released.
+    HandedOver,
+}
+
 struct Worker {
     shared: Arc<Shared>,
     lane: Lane,
@@ -105,16 +118,31 @@ impl Worker {
                 () = self.stop.cancelled() => return,
                 (job, running) = self.next_job() => {
                     let run = Run::of(self.lane, Arc::clone(&running.progress));
-                    tokio::select! {
-                        biased;
-                        () = self.stop.cancelled() => return,
-                        // what aborted it has replaced the operation already
-                        () = running.abort.cancelled() => debug!(target: "pintracker", cid = %job.pin.cid, "aborted"),
-                        failure = self.work(&job, &run.progress) => self.on_done(&job, failure, &run),
-                        () = self.has_to_yield(&job, &run) => self.on_yield(&job),
+                    if self.stop.run_until_cancelled(self.run_job(&job, &running, &run)).await.is_none() {
+                        return;
                     }
                 }
             }
+        }
+    }
+
+    async fn run_job(&self, job: &Job, running: &Running, run: &Run) {
+        let cid = &job.pin.cid;
+        let mut result = tokio::select! {
+            biased;
+            // What aborted the job has replaced its operation already.
+            () = running.abort.cancelled() => return debug!(target: "pintracker", %cid, "aborted"),
+            result = self.work(job, &run.progress) => result,
+            () = self.has_to_yield(job, run) => return self.on_yield(job),
+            () = self.blocks_others(run), if job.kind == Kind::Pin => return self.on_yield(job),
+        };
+        if matches!(result, Ok(Worked::HandedOver)) {
+            let released = self.shared.release(cid, |state| state.ops.id(cid) == Some(job.id)).await;
+            result = released.map(|()| Worked::Done);
+        }
+        match result {
+            Ok(Worked::Retained(retention)) => self.on_retained(job, retention),
+            result => self.on_done(job, result.err().map(Failure::from), run),
         }
     }
 
@@ -142,16 +170,62 @@ impl Worker {
         }
     }
 
-    /// Why it failed, or `None` when it went well.
-    async fn work(&self, job: &Job, progress: &ipfs::Progress) -> Option<Failure> {
-        let cid = &job.pin.cid;
+    async fn work(&self, job: &Job, progress: &ipfs::Progress) -> Result<Worked, ipfs::Error> {
+        let (ipfs, cid) = (&self.shared.ipfs, &job.pin.cid);
         debug!(target: "pintracker", %cid, kind = ?job.kind, "asking the daemon");
-        let result = match job.kind {
-            Kind::Pin if job.is_damaged => self.shared.ipfs.repair(&job.pin, progress).await,
-            Kind::Pin => self.shared.ipfs.pin_counting(&job.pin, progress).await,
-            Kind::Unpin | Kind::Remote => self.shared.ipfs.unpin(cid).await,
-        };
-        result.err().map(Failure::from)
+        self.shared.wait_for_release(cid).await;
+        match job.kind {
+            Kind::Pin if job.is_damaged => ipfs.repair(&job.pin, progress).await?,
+            Kind::Pin => {
+                let looked_up = self.shared.lock().lookups.take(&job.pin).filter(|_| !ipfs.is_cluster());
+                ipfs.pin_after_lookup(&job.pin, looked_up, progress).await?;
+            }
+            Kind::Unpin => ipfs.unpin(cid).await?,
+            Kind::Remote => return self.check_handover(&job.pin).await,
+        }
+        Ok(Worked::Done)
+    }
+
+    /// Other peers are asked only if the daemon has the pin.
+    async fn check_handover(&self, pin: &Pin) -> Result<Worked, ipfs::Error> {
+        let shared = &self.shared;
+        shared.protect_late(pin).await?;
+        if !shared.ipfs.has_pin(&pin.cid).await? {
+            shared.ipfs.on_unpinned(&pin.cid);
+            return Ok(Worked::Done);
+        }
+        Ok(shared.retention_of(pin).await.map_or(Worked::HandedOver, Worked::Retained))
+    }
+
+    /// Waits until the job's pin is stalled while another request waits for the GC lock. Kubo holds that lock during a
+    /// pin, so a garbage collection and everything queued behind it would wait until the pin times out.
+    async fn blocks_others(&self, run: &Run) {
+        loop {
+            self.shared.ipfs.lock_contended().await;
+            let n_blocks = run.progress.n_blocks.load(Ordering::Relaxed);
+            tokio::time::sleep(STALLED_AFTER).await;
+            if n_blocks > 0 && n_blocks == run.progress.n_blocks.load(Ordering::Relaxed) {
+                return;
+            }
+        }
+    }
+
+    /// The operation ends, but its row stays in the outbox.
+    fn on_retained(&self, job: &Job, retention: Retention) {
+        let (shared, cid) = (&self.shared, job.pin.cid);
+        let mut state = shared.lock();
+        state.running.remove(&job.id);
+        shared.remote_left.notify_one();
+        let had_failed = state.ops.by_id(job.id).is_some_and(|operation| operation.trouble.is_some());
+        let Finished::Done { noted_by } = state.ops.finish(job.id, None, Time::now(), 0.0) else { return };
+        if let Some(noted_by) = noted_by.filter(|_| had_failed) {
+            shared.journal.keep(&cid, Row { noted_by, failure: None });
+        }
+        let waits_for = retention.describe(ToString::to_string);
+        if state.retained.insert(cid, retention, Instant::now()) {
+            info!(target: "pintracker", "retaining the replica of {cid}: {waits_for}");
+        }
+        shared.replica_retained.notify_one();
     }
 
     /// Waits until the job has to leave this worker to another; one that has begun never has to.
@@ -174,7 +248,7 @@ impl Worker {
     }
 
     fn on_yield(&self, job: &Job) {
-        debug!(target: "pintracker", cid = %job.pin.cid, "no block yet, others wait");
+        debug!(target: "pintracker", cid = %job.pin.cid, "no progress, and others wait");
         let mut state = self.shared.lock();
         state.running.remove(&job.id);
         state.ops.yielded(job.id, Time::now());
@@ -206,7 +280,10 @@ impl Worker {
                 let status = match job.kind {
                     Kind::Pin => TrackerStatus::PINNED,
                     Kind::Unpin => TrackerStatus::UNPINNED,
-                    Kind::Remote => return,
+                    Kind::Remote => {
+                        state.retained.remove(cid);
+                        return;
+                    }
                 };
                 if let Some(reports) = self.shared.reports.get() {
                     reports(&job.pin, status, "");

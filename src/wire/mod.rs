@@ -14,6 +14,8 @@ pub mod add;
 pub mod bitswap_pb;
 pub mod call;
 pub mod crdt_pb;
+pub mod directives;
+pub mod edit;
 pub mod gc;
 pub mod id;
 pub mod key;

@@ -1,6 +1,6 @@
 //! What peers of this program send each other to move pins; original peers do not know these calls.
 
-use cluster_compat::types::PeerId;
+use cluster_compat::types::{Cid, MoveProgress, PeerId};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
@@ -62,4 +62,49 @@ mod tests {
         }
         assert!(decode_order(b"\x80").is_err());
     }
+}
+
+/// The argument of `Cluster.Moves`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MovesRequest {
+    /// Whether moves are cancelled, and not only listed.
+    pub cancels: bool,
+    /// The pin whose move is cancelled. `None` means all.
+    pub cid: Option<Cid>,
+}
+
+/// The bytes of a request.
+pub fn encode_request(request: &MovesRequest) -> Vec<u8> {
+    Writer::one(|out| {
+        let mut record = out.record();
+        record.bool("x", request.cancels);
+        record.cid("c", request.cid.as_ref());
+        record.end();
+    })
+}
+
+/// Reads a request.
+pub fn decode_request(data: &[u8]) -> Result<MovesRequest, Error> {
+    let mut request = MovesRequest::default();
+    Reader::new(data).record(&["x", "c"], |r, index| {
+        match index {
+            0 => request.cancels = r.bool()?,
+            _ => request.cid = r.cid()?,
+        }
+        Ok(())
+    })?;
+    Ok(request)
+}
+
+/// The bytes of a response: the JSON document of the REST API in a string.
+pub fn encode_progress(progress: &MoveProgress) -> Vec<u8> {
+    Writer::one(|out| out.raw(&cluster_compat::go::json::to_vec(progress)))
+}
+
+/// Reads a response. It is about `from`, whichever peer it names.
+pub fn decode_progress(data: &[u8], from: PeerId) -> Result<MoveProgress, Error> {
+    let mut reader = Reader::new(data);
+    let progress =
+        serde_json::from_slice(&reader.bytes()?).map_err(|cause| reader.invalid(cause.to_string()))?;
+    Ok(MoveProgress { peer: from, ..progress })
 }

@@ -1,12 +1,14 @@
 //! The state of one CID on a peer, as it answers calls. (Go: `api/types.go`, `PinInfo`)
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{PeerId, PinInfo, PinInfoShort, TrackerStatus};
+use cluster_compat::types::{PeerId, PinInfo, PinInfoShort, Retention, TrackerStatus};
 
 use super::Error;
 use super::msgpack::{Reader, Writer};
 
-const KEYS: [&str; 15] = ["c", "m", "p", "o", "g", "t", "md", "pn", "i", "ia", "st", "ts", "e", "a", "y"];
+/// The last three describe a retained replica. Go peers ignore them.
+const KEYS: [&str; 18] =
+    ["c", "m", "p", "o", "g", "t", "md", "pn", "i", "ia", "st", "ts", "e", "a", "y", "rn", "rc", "rw"];
 
 /// Writes a row as one value.
 pub fn write(out: &mut Writer, info: &PinInfo) {
@@ -27,6 +29,11 @@ pub fn write(out: &mut Writer, info: &PinInfo) {
     record.text("e", &short.error);
     record.int("a", i64::try_from(short.attempt_count).unwrap_or(i64::MAX));
     record.bool("y", short.priority_pin);
+    if let Some(retained) = &short.retained {
+        record.uint("rn", retained.needed);
+        record.uint("rc", retained.confirmed);
+        record.peers("rw", Some(&retained.waiting_for));
+    }
     record.end();
 }
 
@@ -39,6 +46,7 @@ pub fn encode(info: &PinInfo) -> Vec<u8> {
 pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
     let mut cid = None;
     let mut info = Row::default();
+    let mut retained = Retention::default();
     let mut short = PinInfoShort {
         peername: String::new(),
         ipfs_peer_id: None,
@@ -48,6 +56,7 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
         error: String::new(),
         attempt_count: 0,
         priority_pin: false,
+        retained: None,
     };
     Reader::new(data).record(&KEYS, |r, index| {
         match KEYS[index] {
@@ -65,10 +74,14 @@ pub fn decode(data: &[u8], from: PeerId) -> Result<PinInfo, Error> {
             "ts" => short.timestamp = r.time()?,
             "e" => short.error = r.text()?,
             "a" => short.attempt_count = u64::try_from(r.int()?).unwrap_or(0),
-            _ => short.priority_pin = r.bool()?,
+            "y" => short.priority_pin = r.bool()?,
+            "rn" => retained.needed = r.uint()?,
+            "rc" => retained.confirmed = r.uint()?,
+            _ => retained.waiting_for = r.peers()?.unwrap_or_default(),
         }
         Ok(())
     })?;
+    short.retained = (retained.needed > 0).then(|| Box::new(retained));
     let Row { name, allocations, origins, created, metadata } = info;
     let cid = cid.ok_or(Error::RowWithoutCid)?;
     Ok(PinInfo { cid, name, peer: from, allocations, origins, created, metadata, short })

@@ -99,6 +99,7 @@ mod tests {
                 error: "e".into(),
                 attempt_count: 2,
                 priority_pin: false,
+                retained: None,
             },
         };
         let metric = Metric { name: "freespace".into(), weight: 7, ..Metric::default() };

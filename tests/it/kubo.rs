@@ -16,7 +16,7 @@ const START_LIMIT: Duration = Duration::from_secs(120);
 
 /// A daemon of Kubo.
 pub(crate) struct Kubo {
-    _child: Child,
+    child: Child,
     folder: tempfile::TempDir,
     pub(crate) rpc: Rpc,
     pub(crate) peer: PeerId,
@@ -60,9 +60,21 @@ impl Kubo {
             json!([format!("/{family}/{ip}/tcp/0"), format!("/{family}/{ip}/udp/0/quic-v1")]);
         change(&mut config);
         std::fs::write(&path, config.to_string()).unwrap();
+        let child = Self::run(program, folder.path()).await;
+        let api = std::fs::read_to_string(folder.path().join("api")).unwrap();
+        let rpc = Rpc::new(&api.trim().parse().unwrap());
+        let mut kubo = Self { child, folder, rpc, peer: PeerId::random(), addrs: Vec::new() };
+        let id: Value = kubo.rpc.call("id", &[]).await;
+        kubo.peer = id["ID"].as_str().unwrap().parse().unwrap();
+        let addrs = id["Addresses"].as_array().unwrap();
+        kubo.addrs = addrs.iter().map(|addr| addr.as_str().unwrap().parse().unwrap()).collect();
+        kubo
+    }
+
+    async fn run(program: &Path, repo: &Path) -> Child {
         let mut child = Command::new(program)
             .arg("daemon")
-            .env("IPFS_PATH", folder.path())
+            .env("IPFS_PATH", repo)
             .env("IPFS_TELEMETRY", "off")
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -79,14 +91,17 @@ impl Kubo {
             }
         };
         tokio::time::timeout(START_LIMIT, ready).await.expect("a daemon that is ready");
-        let api = std::fs::read_to_string(folder.path().join("api")).unwrap();
-        let rpc = Rpc::new(&api.trim().parse().unwrap());
-        let mut kubo = Self { _child: child, folder, rpc, peer: PeerId::random(), addrs: Vec::new() };
-        let id: Value = kubo.rpc.call("id", &[]).await;
-        kubo.peer = id["ID"].as_str().unwrap().parse().unwrap();
-        let addrs = id["Addresses"].as_array().unwrap();
-        kubo.addrs = addrs.iter().map(|addr| addr.as_str().unwrap().parse().unwrap()).collect();
-        kubo
+        child
+    }
+
+    /// Ends the process as kill -9 does.
+    pub(crate) async fn kill(&mut self) {
+        self.child.kill().await.unwrap();
+    }
+
+    /// Starts it again after [`Kubo::kill`]. Its RPC keeps its address only if the configuration names a port.
+    pub(crate) async fn restart(&mut self, program: &Path) {
+        self.child = Self::run(program, self.folder.path()).await;
     }
 
     /// Where its blocks are.

@@ -10,6 +10,7 @@ mod attacks;
 mod beginning;
 mod bitswap;
 mod browser;
+mod chaos;
 mod collected;
 mod completion;
 mod crowd;

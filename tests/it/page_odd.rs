@@ -42,6 +42,7 @@ fn info(n: usize, name: &str, status: TrackerStatus, error: String) -> (Pin, Glo
         error,
         attempt_count: 1,
         priority_pin: false,
+        retained: None,
     };
     info.peer_map.insert(PEER.to_owned(), short);
     (pin, info)

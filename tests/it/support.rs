@@ -318,6 +318,11 @@ impl Peer {
         self.child.as_ref().unwrap().id()
     }
 
+    /// Whether its process was started and has not ended.
+    pub(crate) fn is_running(&mut self) -> bool {
+        self.child.as_mut().is_some_and(|child| child.try_wait().unwrap().is_none())
+    }
+
     /// Ends the process as kill -9 does.
     pub(crate) fn kill(&mut self) {
         let mut child = self.child.take().unwrap();

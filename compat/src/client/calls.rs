@@ -11,8 +11,8 @@ use crate::api::Upload;
 use crate::go::query::{Query, escape, path_escape};
 use crate::types::{
     About, Activity, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain, Event, EventFilter,
-    Fetching, GlobalPinInfo, GlobalRepoGc, Id, Metric, MissingPeer, Orphan, Page, PeerId, Pin, PinEdit,
-    PinMove, PinOptions, PinQuery, RaftHealth, Summary, Version, Why,
+    Fetching, GlobalPinInfo, GlobalRepoGc, Id, Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page,
+    PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Summary, Version, Why,
 };
 
 impl RestClient {
@@ -245,6 +245,33 @@ impl RestClient {
     pub fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
         let limit = max_bytes.map(|limit| format!("&max-bytes={limit}")).unwrap_or_default();
         self.stream(Method::POST, format!("/peers/rebalance?dry-run={is_dry_run}{limit}"), Payload::None)
+    }
+
+    /// `GET /moves`
+    pub async fn moves(&self) -> Result<Vec<MoveProgress>> {
+        self.document(Method::GET, "/moves").await
+    }
+
+    /// `DELETE /moves`, or `/moves/{cid}`
+    pub async fn cancel_moves(&self, cid: Option<Cid>) -> Result<Vec<MoveProgress>> {
+        let one = cid.map(|cid| format!("/{cid}")).unwrap_or_default();
+        self.document(Method::DELETE, &format!("/moves{one}")).await
+    }
+
+    /// `POST` or `DELETE /peers/{peer}/maintenance`
+    pub async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
+        let method = if is_on { Method::POST } else { Method::DELETE };
+        self.document(method, &format!("/peers/{}/maintenance", path_escape(peer))).await
+    }
+
+    /// `GET /peers/maintenance`
+    pub async fn maintenance(&self) -> Result<Vec<Maintenance>> {
+        self.document(Method::GET, "/peers/maintenance").await
+    }
+
+    /// `GET /peers/{peer}/safe-to-stop`
+    pub fn safe_to_stop(&self, peer: &str) -> Items<PinAtRisk> {
+        self.stream(Method::GET, format!("/peers/{}/safe-to-stop", path_escape(peer)), Payload::None)
     }
 
     /// `GET /events`, after the event with an id or from now on. The first one has the id after which the others come.

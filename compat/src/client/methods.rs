@@ -9,9 +9,9 @@ use super::{RestClient, parse_path};
 use crate::api::{self, ClusterApi, Error, EventFeed, Items, Result, Upload};
 use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain,
-    EventBatch, EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Metric, MissingPeer,
-    Orphan, Page, PeerId, Pin, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth, Summary,
-    TrackerStatus, Version, Why,
+    EventBatch, EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric,
+    MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery,
+    PinTypes, RaftHealth, Summary, TrackerStatus, Version, Why,
 };
 
 /// Items with the errors of the seam.
@@ -194,6 +194,26 @@ impl ClusterApi for RestClient {
 
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
         Ok(RestClient::move_pin(self, cid, to, from).await?)
+    }
+
+    async fn moves(&self) -> Result<Vec<MoveProgress>> {
+        Ok(RestClient::moves(self).await?)
+    }
+
+    async fn cancel_moves(&self, cid: Option<Cid>) -> Result<Vec<MoveProgress>> {
+        Ok(RestClient::cancel_moves(self, cid).await?)
+    }
+
+    async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
+        Ok(RestClient::set_maintenance(self, peer, is_on).await?)
+    }
+
+    async fn maintenance(&self) -> Result<Vec<Maintenance>> {
+        Ok(RestClient::maintenance(self).await?)
+    }
+
+    fn safe_to_stop(&self, peer: String) -> Items<PinAtRisk> {
+        items(RestClient::safe_to_stop(self, &peer))
     }
 
     fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {

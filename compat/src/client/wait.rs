@@ -97,6 +97,7 @@ mod tests {
                 error: String::new(),
                 attempt_count: 0,
                 priority_pin: false,
+                retained: None,
             };
             status.peer_map.insert(n.to_string(), info);
         }

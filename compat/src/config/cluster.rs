@@ -105,6 +105,8 @@ section! {
         pub max_bytes_per_second: u64 = 0 => "MaxBytesPerSecond" Plain omit_empty;
         /// Log what would move, and move nothing. Default false.
         pub dry_run: bool = false => "DryRun" Plain omit_empty;
+        /// Let replicas on untrusted peers replace replicas on trusted ones. Default false.
+        pub count_untrusted_replicas: bool = false => "CountUntrustedReplicas" Plain omit_empty;
     }
 }
 

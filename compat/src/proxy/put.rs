@@ -192,7 +192,7 @@ impl<T: Stored> Reader<T> {
 
     async fn pin(&mut self, cid: Cid) {
         let pin = Pin::with_options(cid, PinOptions::default());
-        if let Err(e) = self.shared.api.pin(pin).await {
+        if let Err(e) = self.shared.api.pin_stored_block(pin).await {
             tracing::error!(target: "ipfsproxy", %cid, "error pinning: {e}");
             self.fails(&e.message);
         }

@@ -114,6 +114,7 @@ mod tests {
                     error: error.into(),
                     attempt_count: 0,
                     priority_pin: false,
+                    retained: None,
                 };
                 info.peer_map.insert(n.to_string(), short);
             }

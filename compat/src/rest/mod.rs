@@ -103,10 +103,16 @@ enum Endpoint {
     Rebalance,
     Events,
     About,
+    Moves,
+    CancelMoves,
+    BeginMaintenance,
+    EndMaintenance,
+    Maintenance,
+    SafeToStop,
 }
 
 /// Every route, in the order that decides between 404 and 405.
-const ROUTES: [(&str, &str, Endpoint); 43] = [
+const ROUTES: [(&str, &str, Endpoint); 50] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -151,6 +157,13 @@ const ROUTES: [(&str, &str, Endpoint); 43] = [
     ("POST", "/peers/rebalance", Endpoint::Rebalance),
     ("GET", "/events", Endpoint::Events),
     ("GET", "/about", Endpoint::About),
+    ("GET", "/moves", Endpoint::Moves),
+    ("DELETE", "/moves", Endpoint::CancelMoves),
+    ("DELETE", "/moves/{hash}", Endpoint::CancelMoves),
+    ("POST", "/peers/{peer}/maintenance", Endpoint::BeginMaintenance),
+    ("DELETE", "/peers/{peer}/maintenance", Endpoint::EndMaintenance),
+    ("GET", "/peers/maintenance", Endpoint::Maintenance),
+    ("GET", "/peers/{peer}/safe-to-stop", Endpoint::SafeToStop),
 ];
 
 impl Endpoint {
@@ -197,6 +210,12 @@ impl Endpoint {
             Self::Drained => moves::drained(call).boxed(),
             Self::Move => moves::move_pin(call).boxed(),
             Self::Rebalance => moves::rebalance(call).boxed(),
+            Self::Moves => moves::progress(call).boxed(),
+            Self::CancelMoves => moves::cancel(call).boxed(),
+            Self::BeginMaintenance => moves::set_maintenance(call, true).boxed(),
+            Self::EndMaintenance => moves::set_maintenance(call, false).boxed(),
+            Self::Maintenance => moves::maintenance(call).boxed(),
+            Self::SafeToStop => moves::safe_to_stop(call).boxed(),
             Self::Events => events::events(call).boxed(),
             Self::About => events::about(call).boxed(),
             Self::OpenApi => async { Ok(respond::document(StatusCode::OK, openapi::REST.json())) }.boxed(),

@@ -52,6 +52,32 @@ pub(super) async fn rebalance(call: Call) -> Answer {
     Ok(respond::stream(call.api.rebalance(is_dry_run, max_bytes.transpose()?), document).await)
 }
 
+/// `GET /moves`
+pub(super) async fn progress(call: Call) -> Answer {
+    Ok(respond::json(StatusCode::OK, &call.api.moves().await?))
+}
+
+/// `DELETE /moves` and `DELETE /moves/{hash}`
+pub(super) async fn cancel(call: Call) -> Answer {
+    let cid = given(call.params.get("hash")).map(|_| target(&call)).transpose()?.map(|(cid, _)| cid);
+    Ok(respond::json(StatusCode::OK, &call.api.cancel_moves(cid).await?))
+}
+
+/// `POST` and `DELETE /peers/{peer}/maintenance`
+pub(super) async fn set_maintenance(call: Call, is_on: bool) -> Answer {
+    Ok(respond::json(StatusCode::OK, &call.api.set_maintenance(call.params.get("peer"), is_on).await?))
+}
+
+/// `GET /peers/maintenance`
+pub(super) async fn maintenance(call: Call) -> Answer {
+    Ok(respond::json(StatusCode::OK, &call.api.maintenance().await?))
+}
+
+/// `GET /peers/{peer}/safe-to-stop`
+pub(super) async fn safe_to_stop(call: Call) -> Answer {
+    Ok(respond::stream(call.api.safe_to_stop(call.params.get("peer").to_owned()), document).await)
+}
+
 /// A parameter that is not empty.
 fn given(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())

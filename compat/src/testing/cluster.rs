@@ -149,6 +149,7 @@ impl FakeCluster {
             error: String::new(),
             attempt_count: 0,
             priority_pin: false,
+            retained: None,
         };
         let nobodys_pin = || PinInfo {
             cid,

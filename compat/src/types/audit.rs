@@ -6,7 +6,8 @@ use super::misc::or_default;
 use super::peer::deserialize_some_peer;
 use super::why::{read_cid, write_cid, write_peer};
 use super::{
-    Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinInfoShort, PinType, TrackerStatus, parse_peer_id,
+    Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinInfoShort, PinType, Retention, TrackerStatus,
+    parse_peer_id,
 };
 use crate::go::time::Time;
 
@@ -36,6 +37,9 @@ pub struct AuditRow {
     /// Allocated peers without a copy, and peers with a copy that are not allocated.
     #[serde(default, deserialize_with = "or_default")]
     pub peers: Vec<AuditPeer>,
+    /// Whether replicas share a failure domain although a peer in another one could take one of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared_zone: bool,
 }
 
 /// A peer that does not have what it should have.
@@ -56,6 +60,9 @@ pub struct AuditPeer {
     /// The last ping of a member that is away; `None` for the others.
     #[serde(default)]
     pub missing_since: Option<Time>,
+    /// Set if the peer keeps its replica until the allocated peers have the content.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retained: Option<Box<Retention>>,
 }
 
 impl AuditPeer {
@@ -69,6 +76,7 @@ impl AuditPeer {
             error: if away.is_some() { "the peer is away" } else { "the peer is not a member at present" }
                 .into(),
             missing_since: away.map(|away| away.missing_since),
+            retained: None,
         }
     }
 
@@ -80,6 +88,7 @@ impl AuditPeer {
             status: short.status,
             error: short.error.clone(),
             missing_since: away.map(|away| away.missing_since),
+            retained: short.retained.clone(),
         }
     }
 }
@@ -98,6 +107,7 @@ impl AuditRow {
             missing: 0,
             surplus: 0,
             peers: Vec::new(),
+            shared_zone: false,
         };
         if matches!(pin.pin_type, PinType::Meta | PinType::Bad) {
             return row;
@@ -111,7 +121,10 @@ impl AuditRow {
                     row.held += 1;
                     continue;
                 }
-            } else if short.status == TrackerStatus::PINNED || short.status.0 & STILL_HELD.0 != 0 {
+            } else if short.status == TrackerStatus::PINNED
+                || short.status.0 & STILL_HELD.0 != 0
+                || short.retained.is_some()
+            {
                 n_unwanted += 1;
             } else {
                 continue;
@@ -135,7 +148,8 @@ impl AuditRow {
                 (min, factor(pin.options.replication_factor_max).max(min))
             }
         };
-        if !pin.is_expired_at(now) {
+        // The parts of a sharded pin live as long as its root.
+        if pin.pin_type != PinType::Data || !pin.is_expired_at(now) {
             row.missing = n_allocated.clamp(row.min, row.max).saturating_sub(row.held);
             row.surplus = row.held.saturating_sub(row.max) + n_unwanted;
         }
@@ -143,9 +157,26 @@ impl AuditRow {
         row
     }
 
+    /// Makes this the row of a sharded pin, which is as safe as the weakest of its shards.
+    pub fn combine<'a>(&mut self, shards: impl Iterator<Item = &'a Self>) {
+        for (n, shard) in shards.enumerate() {
+            if n == 0 || (shard.missing, self.held) > (self.missing, shard.held) {
+                (self.min, self.max, self.held, self.missing) =
+                    (shard.min, shard.max, shard.held, shard.missing);
+            }
+            self.surplus = self.surplus.max(shard.surplus);
+            self.shared_zone |= shard.shared_zone;
+            for peer in &shard.peers {
+                if !self.peers.iter().any(|known| known.peer == peer.peer) {
+                    self.peers.push(peer.clone());
+                }
+            }
+        }
+    }
+
     /// Whether the pin has exactly the copies it should have.
     pub fn is_sound(&self) -> bool {
-        self.missing == 0 && self.surplus == 0
+        self.missing == 0 && self.surplus == 0 && !self.shared_zone
     }
 }
 
@@ -174,6 +205,7 @@ mod tests {
                 error: String::new(),
                 attempt_count: 0,
                 priority_pin: false,
+                retained: None,
             };
             info.add_view(peer, short);
         }

@@ -32,6 +32,7 @@ impl Document for AuditRow {}
 impl Document for Id {}
 impl Document for Orphan {}
 impl Document for PinMove {}
+impl Document for super::PinAtRisk {}
 impl Document for u32 {}
 
 impl Document for Pin {
@@ -121,11 +122,13 @@ fn write_short(out: &mut Vec<u8>, short: &PinInfoShort) {
     write_str(out, &short.error);
     out.extend_from_slice(b",\"attempt_count\":");
     write_uint(out, short.attempt_count);
-    out.extend_from_slice(if short.priority_pin {
-        b",\"priority_pin\":true}"
-    } else {
-        b",\"priority_pin\":false}"
-    });
+    out.extend_from_slice(b",\"priority_pin\":");
+    out.extend_from_slice(if short.priority_pin { b"true" } else { b"false" });
+    if let Some(retained) = &short.retained {
+        out.extend_from_slice(b",\"retained\":");
+        json::write_into(out, retained);
+    }
+    out.push(b'}');
 }
 
 fn write_status(out: &mut Vec<u8>, status: TrackerStatus) {
@@ -279,6 +282,7 @@ mod tests {
                     error: text.into(),
                     attempt_count: n,
                     priority_pin: n % 2 == 1,
+                    retained: (n % 2 == 0).then(Box::default),
                 };
                 info.add_view(&parse_peer_id(peer).unwrap(), short);
             }

@@ -9,7 +9,7 @@ use super::addr::{AddrsJson, deserialize_addrs};
 use super::cid::{CidJson, deserialize_cid};
 use super::misc::or_default;
 use super::peer::{PeerJson, PeersJson, deserialize_peer, deserialize_peers, with_peer_text};
-use super::{Cid, Multiaddr, PeerId, TrackerStatus};
+use super::{Cid, Multiaddr, PeerId, Retention, TrackerStatus};
 use crate::go::time::Time;
 
 /// One peer's view of a CID without the fields of the pin.
@@ -31,6 +31,8 @@ pub struct PinInfoShort {
     pub attempt_count: u64,
     /// Whether it waits in the priority queue.
     pub priority_pin: bool,
+    /// Set if the status is `remote` and the peer still keeps a replica. Omitted from JSON otherwise.
+    pub retained: Option<Box<Retention>>,
 }
 
 /// One peer's view of a CID.
@@ -221,6 +223,9 @@ impl Serialize for PinInfoShort {
         out.serialize_field("error", &self.error)?;
         out.serialize_field("attempt_count", &self.attempt_count)?;
         out.serialize_field("priority_pin", &self.priority_pin)?;
+        if let Some(retained) = &self.retained {
+            out.serialize_field("retained", retained)?;
+        }
         out.end()
     }
 }
@@ -243,6 +248,8 @@ struct PinInfoShortJson {
     attempt_count: u64,
     #[serde(default, deserialize_with = "or_default")]
     priority_pin: bool,
+    #[serde(default)]
+    retained: Option<Box<Retention>>,
 }
 
 impl<'de> Deserialize<'de> for PinInfoShort {
@@ -257,6 +264,7 @@ impl<'de> Deserialize<'de> for PinInfoShort {
             error: json.error,
             attempt_count: json.attempt_count,
             priority_pin: json.priority_pin,
+            retained: json.retained,
         })
     }
 }
@@ -301,6 +309,7 @@ mod tests {
                 error: String::new(),
                 attempt_count: 0,
                 priority_pin: false,
+                retained: None,
             },
         })
     }

@@ -26,6 +26,7 @@ mod peer;
 mod pin;
 mod query;
 mod raft;
+mod retention;
 mod status;
 mod why;
 
@@ -50,7 +51,7 @@ pub use self::imported::ImportedPin;
 pub use self::info::{GlobalPinInfo, PeerMap, PinInfo, PinInfoShort};
 pub use self::metric::{Alert, Metric};
 pub use self::misc::{Bandwidth, Bandwidths, Block, GlobalRepoGc, IpfsRepoStat, RepoGc, RepoGcKey, Version};
-pub use self::moves::{Drain, PinMove};
+pub use self::moves::{Drain, Maintenance, MoveProgress, PinAtRisk, PinMove};
 pub use self::options::{NOT_UTF8, PinMode, PinOptions};
 pub use self::orphan::Orphan;
 pub use self::peer::{PeerId, parse_peer_id};
@@ -60,5 +61,6 @@ pub use self::query::{
     sorted_text, sorted_time,
 };
 pub use self::raft::{RaftHealth, RaftMember};
+pub use self::retention::Retention;
 pub use self::status::TrackerStatus;
 pub use self::why::{About, Choice, Fetching, MissingPeer, Summary, Why, WhyPeer};

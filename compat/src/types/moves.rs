@@ -60,6 +60,64 @@ pub struct PinMove {
     pub bytes: Option<u64>,
 }
 
+/// The moves that one member carries out for `pin move` and `rebalance`.
+///
+/// The counts start from zero when a command finds no move left. Only `left` survives a restart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveProgress {
+    /// The member.
+    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    pub peer: PeerId,
+    /// Its name, as far as it is known.
+    #[serde(default, deserialize_with = "or_default")]
+    pub peername: String,
+    /// Moves that are not finished.
+    pub left: u64,
+    /// Moves that have succeeded.
+    pub done: u64,
+    /// Moves that were given up.
+    pub failed: u64,
+    /// Moves that were cancelled.
+    pub cancelled: u64,
+    /// Why the last failed move was given up.
+    #[serde(default, deserialize_with = "or_default")]
+    pub reason: String,
+    /// Up to 100 of the moves that are not finished.
+    #[serde(default, deserialize_with = "or_default")]
+    pub moves: Vec<PinMove>,
+}
+
+/// Whether a peer is in maintenance. No pin moves because of such a peer, even if it is offline.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Maintenance {
+    /// The peer.
+    #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
+    pub id: PeerId,
+    /// Its name, as far as it is known.
+    #[serde(default, deserialize_with = "or_default")]
+    pub peername: String,
+    /// Whether it is in maintenance.
+    pub on: bool,
+    /// When that last changed.
+    #[serde(default, deserialize_with = "or_default")]
+    pub since: Time,
+}
+
+/// A pin that would have fewer replicas than its minimum if some peer stopped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PinAtRisk {
+    /// The content.
+    #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
+    pub cid: Cid,
+    /// Name of the pin.
+    #[serde(default, deserialize_with = "or_default")]
+    pub name: String,
+    /// Its `replication_factor_min`, or 1 for a pin that is on every peer.
+    pub min: u64,
+    /// The replicas that other peers report as `pinned`.
+    pub remaining: u64,
+}
+
 fn write_some_peer<S: Serializer>(peer: &Option<PeerId>, serializer: S) -> Result<S::Ok, S::Error> {
     PeerJson(peer.as_ref()).serialize(serializer)
 }

@@ -81,6 +81,9 @@ pub struct WhyPeer {
     /// When the last ping from it arrived.
     #[serde(default)]
     pub last_seen: Option<Time>,
+    /// Set if it keeps a replica although the pin is not allocated to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retained: Option<Box<super::Retention>>,
 }
 
 /// How far one peer's daemon is with content that it fetches for a pin.
@@ -184,6 +187,7 @@ impl Why {
             let peer = super::parse_peer_id(id).ok()?;
             let ping = pings.iter().find(|ping| ping.peer == Some(peer));
             Some(WhyPeer {
+                retained: short.retained.clone(),
                 peer,
                 peername: short.peername.clone(),
                 allocated: is_allocated(&peer),

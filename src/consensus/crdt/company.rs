@@ -12,8 +12,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{error, info};
 
+use super::commands::{Cmd, History};
 use super::core;
-use super::worker::{Cmd, History};
 use crate::net::Network;
 use crate::store::{self, Db, Table, kv, members};
 use crate::task::Tasks;

@@ -28,6 +28,7 @@
 //!   same transaction share one. A chain of nodes is what costs others time: an original takes 20 ms for each.
 
 mod announce;
+mod commands;
 mod company;
 pub mod core;
 mod differing;
@@ -65,6 +66,7 @@ use tokio::time::Instant;
 use tracing::{error, info};
 
 use self::announce::Announcer;
+use self::commands::{Cmd, OwnReplacement};
 use self::company::Company;
 use self::digests::Digests;
 use self::fetch::{Arrival, Fetcher, Known as _};
@@ -75,7 +77,7 @@ use self::taker::Taker;
 use self::trust::Trust;
 use self::unfetched::Unfetched;
 pub use self::view::SetReads;
-use self::worker::{Batching, Cmd, OnStored, OwnReplacement, SHUTTING_DOWN, Worker, WorkerArgs};
+use self::worker::{Batching, OnStored, SHUTTING_DOWN, Worker, WorkerArgs};
 use super::{Consensus, Error, PinsetEvent, Replacement};
 use crate::net::Network;
 use crate::state::{Pinset, index};
@@ -88,6 +90,9 @@ const WAITING_NODES: usize = 32;
 
 /// Writes that may wait for the worker; more make their callers wait. Filled while a group is written.
 const WAITING_WRITES: usize = 1024;
+
+/// Longest wait for a moment at which every announced node is merged.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Longest wait for the last writes when stopping.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -133,6 +138,8 @@ pub struct Crdt {
     digests: Arc<Digests>,
     /// How many others listen to the cluster's topic.
     listeners: watch::Receiver<usize>,
+    /// Since when nodes are known that are not merged.
+    walking: watch::Receiver<Option<Instant>>,
     stopped: watch::Receiver<bool>,
 }
 
@@ -219,7 +226,7 @@ impl Crdt {
                 parts: parts_tx,
                 db: db.clone(),
                 digests,
-                walking,
+                walking: walking.clone(),
             };
             spawn_taker(&tasks, taker);
             let company = Company {
@@ -259,6 +266,7 @@ impl Crdt {
             network: way,
             digests: known_digests,
             listeners,
+            walking,
             stopped,
         }))
     }
@@ -319,13 +327,32 @@ impl Consensus for Crdt {
     }
 
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error> {
-        let items = replacements.into_iter().map(|Replacement { read, pin }| OwnReplacement {
-            key: key::of_cid(&pin.cid),
-            read: read.bytes,
-            value: pin_pb::encode(&pin),
-        });
-        let items = items.collect();
+        let items = replacements.into_iter().map(OwnReplacement::from).collect();
         self.command(|respond_to| Cmd::Replace { items, respond_to }).await
+    }
+
+    async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
+        let expire_at = replacement.read.pin.options.expire_at;
+        // A member that has missed the edit may expire the pin, and only a plain add survives that.
+        let survives_deletes = !expire_at.is_zero() && expire_at != replacement.pin.options.expire_at;
+        let item = replacement.into();
+        Ok(self.command(|respond_to| Cmd::Edit { item, survives_deletes, respond_to }).await? == [true])
+    }
+
+    fn version_of(&self, cid: &Cid) -> Option<u64> {
+        let version = store::kv::read(&self.db, |view| {
+            let row = view.get(store::Table::Values, key::of_cid(cid).as_bytes())?;
+            Ok::<_, store::Error>(row.map(core::Row::parse).transpose()?.map(|row| row.priority))
+        });
+        // A pin that cannot be read fails the edit itself.
+        Some(version.ok().flatten().unwrap_or(0))
+    }
+
+    async fn is_caught_up(&self) -> bool {
+        let mut walking = self.walking.clone();
+        tokio::time::timeout(CATCH_UP_TIMEOUT, walking.wait_for(Option::is_none))
+            .await
+            .is_ok_and(|idle| idle.is_ok())
     }
 
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {

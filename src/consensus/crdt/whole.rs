@@ -2,10 +2,11 @@
 
 use std::time::Instant as StdInstant;
 
+use super::commands::History;
 use super::core::{Event, State};
 use super::tests::Peer;
 use super::together::{LIMIT, Member, agree, trusting};
-use super::worker::{History, perform};
+use super::worker::perform;
 use super::*;
 use crate::consensus::suite::{cid, pin};
 use crate::store::{Table, kv};

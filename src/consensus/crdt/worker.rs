@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use cluster_compat::types::Cid;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tracing::{error, info};
 
 use super::super::{Error, PinsetEvent};
-use super::core::{self, Change, Effects, Event, Replacement, Row, State, Write};
+use super::commands::{Cmd, History, OwnReplacement, answer};
+use super::core::{self, Change, Effects, Event, Row, State, Write};
 use super::digests::Digests;
 use super::events::{reallocated, to_event};
 use super::fetch::Arrival;
@@ -38,42 +39,6 @@ pub(super) struct Batching {
     pub(super) max_size: usize,
     /// Since its first item.
     pub(super) max_age: Duration,
-}
-
-/// Requests to the worker.
-pub(super) enum Cmd {
-    /// Write a key, or delete it.
-    Write { key: String, value: Option<Vec<u8>>, respond_to: oneshot::Sender<Result<(), Error>> },
-    /// Write values in place of others, where those still stand; returns for each whether it was written.
-    Replace { items: Vec<OwnReplacement>, respond_to: oneshot::Sender<Result<Vec<bool>, Error>> },
-    /// See [`Event::Settle`].
-    Settle { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
-    /// The batch that was to be committed at this time is old enough.
-    BatchAge(Instant),
-    /// What becomes of old nodes.
-    History(History),
-    /// Commit the batch and end.
-    Stop,
-}
-
-/// What becomes of old nodes.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum History {
-    /// They are kept.
-    Keep,
-    /// They may go.
-    End,
-    /// Those go that were there so many of these commands ago.
-    Remove { n_kept: usize },
-    /// A root takes their place, for originals.
-    Root,
-}
-
-/// See [`core::Replacement`].
-pub(super) struct OwnReplacement {
-    pub(super) key: String,
-    pub(super) read: Vec<u8>,
-    pub(super) value: Vec<u8>,
 }
 
 /// Notified of nodes that are stored, durably.
@@ -393,6 +358,11 @@ impl Worker {
                         let replaced = handle(Event::Replace(&items), &mut done)?;
                         done.replaced.push(replaced);
                     }
+                    (Cmd::Edit { item, survives_deletes, .. }, _) => {
+                        let edit = Event::Edit { item: item.borrowed(), survives_deletes: *survives_deletes };
+                        let replaced = handle(edit, &mut done)?;
+                        done.replaced.push(replaced);
+                    }
                     (Cmd::Settle { key, .. }, _) => {
                         handle(Event::Settle { key }, &mut done)?;
                     }
@@ -550,24 +520,6 @@ pub(super) fn perform(effects: &Effects, transaction: &mut dyn KvWrite) -> Resul
 
 fn stored_value(view: &dyn KvWrite, key: &[u8]) -> Result<Option<Vec<u8>>, store::Error> {
     view.get(Table::Values, key)?.map(|row| Ok(Row::parse(row)?.value.to_vec())).transpose()
-}
-
-impl OwnReplacement {
-    fn borrowed(&self) -> Replacement<'_> {
-        Replacement { key: &self.key, read: &self.read, value: &self.value }
-    }
-}
-
-/// Answers the caller, who may have left. `replaced` has the outcomes of the commands that replace, in their order.
-fn answer(command: Cmd, answer: Result<(), Error>, replaced: Option<&mut dyn Iterator<Item = Vec<bool>>>) {
-    match command {
-        Cmd::Write { respond_to, .. } | Cmd::Settle { respond_to, .. } => drop(respond_to.send(answer)),
-        Cmd::Replace { respond_to, .. } => {
-            let replaced = replaced.and_then(Iterator::next).unwrap_or_default();
-            drop(respond_to.send(answer.map(|()| replaced)));
-        }
-        Cmd::BatchAge(_) | Cmd::History(_) | Cmd::Stop => {}
-    }
 }
 
 fn from_core(cause: core::Error) -> Error {

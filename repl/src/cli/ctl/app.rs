@@ -48,7 +48,11 @@ pub fn app() -> App {
                 "\nShows who the contacted peer is: its addresses and its IPFS daemon.\n",
                 vec![],
             ),
-            group("peers", "List and manage IPFS Cluster peers", [peers(), moves::of_peers()].concat()),
+            group(
+                "peers",
+                "List and manage IPFS Cluster peers",
+                [peers(), moves::of_peers(), super::maintenance::commands()].concat(),
+            ),
             add(),
             group("pin", "Pin and unpin and list items in IPFS Cluster", [pin(), moves::of_pins()].concat()),
             status(),
@@ -99,6 +103,7 @@ be asked, or refused).
                 vec![Flag::bool("all", "list every pin")],
             )),
             moves::rebalance_command(),
+            moves::moves_command(),
             hidden(command(
                 "activity",
                 "[PEER]",
@@ -161,7 +166,7 @@ With --after it goes on where an earlier run has ended: each event has an id.
     app
 }
 
-fn group(name: &'static str, usage: &'static str, commands: Vec<Command>) -> Command {
+pub(super) fn group(name: &'static str, usage: &'static str, commands: Vec<Command>) -> Command {
     Command { name, usage, commands, ..Command::default() }
 }
 

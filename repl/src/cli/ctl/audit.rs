@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{AuditPeer, AuditRow};
+use cluster_compat::types::{AuditPeer, AuditRow, PeerId};
 use futures::StreamExt as _;
 
 use super::Request;
@@ -15,11 +15,15 @@ use crate::cli::exit;
 /// The exit code where copies are missing.
 const COPIES_ARE_MISSING: u8 = 4;
 
+/// The note for a pin that `rebalance` would spread.
+const SHARED_ZONE: &str = "Replicas share a failure domain";
+
 /// Sums over the rows.
 #[derive(Default)]
 struct Totals {
     n_pins: u64,
     n_unsound: u64,
+    n_shared_zone: u64,
     missing: u64,
     surplus: u64,
 }
@@ -27,7 +31,8 @@ struct Totals {
 impl Totals {
     fn add(&mut self, row: &AuditRow) {
         self.n_pins += 1;
-        self.n_unsound += u64::from(!row.is_sound());
+        self.n_unsound += u64::from(row.missing > 0 || row.surplus > 0);
+        self.n_shared_zone += u64::from(row.shared_zone);
         self.missing = self.missing.saturating_add(row.missing);
         self.surplus = self.surplus.saturating_add(row.surplus);
     }
@@ -35,9 +40,13 @@ impl Totals {
     /// The last line. The number of all pins is known only where all were listed.
     fn line(&self, is_whole: bool) -> String {
         let all = if is_whole { format!(" of {}", self.n_pins) } else { String::new() };
+        let zones = match self.n_shared_zone {
+            0 => String::new(),
+            n => format!(" | Pins with replicas in one failure domain: {n} (rebalance spreads them)"),
+        };
         let Self { n_unsound, missing, surplus, .. } = self;
         format!(
-            "Pins with missing or surplus copies: {n_unsound}{all} | Missing: {missing} | Surplus: {surplus}"
+            "Pins with missing or surplus copies: {n_unsound}{all} | Missing: {missing} | Surplus: {surplus}{zones}"
         )
     }
 }
@@ -69,11 +78,16 @@ fn wanted(row: &AuditRow) -> String {
 
 /// Each peer with what is wrong there.
 fn peers(row: &AuditRow) -> String {
+    let name_of = |id: &PeerId| {
+        let named = row.peers.iter().find(|peer| peer.peer == *id && !peer.peername.is_empty());
+        named.map_or_else(|| id.to_string(), |peer| peer.peername.clone())
+    };
     let peer = |peer: &AuditPeer| {
-        let name = if peer.peername.is_empty() { peer.peer.to_string() } else { peer.peername.clone() };
-        match peer.missing_since {
-            Some(since) => format!("{name} (away since {since})"),
-            None => format!("{name} ({})", peer.status),
+        let name = name_of(&peer.peer);
+        match (peer.missing_since, &peer.retained) {
+            (Some(since), _) => format!("{name} (away since {since})"),
+            (None, Some(retained)) => format!("{name} (retained: {})", retained.describe(name_of)),
+            (None, None) => format!("{name} ({})", peer.status),
         }
     };
     row.peers.iter().map(peer).collect::<Vec<_>>().join(", ")
@@ -85,9 +99,10 @@ impl Text for AuditRow {
         // a string takes all of it
         let _ = writeln!(
             out,
-            "{cid} | {name} | Wanted: {} | Held: {held} | Missing: {missing} | Surplus: {surplus} | Peers: [{}]",
+            "{cid} | {name} | Wanted: {} | Held: {held} | Missing: {missing} | Surplus: {surplus} | Peers: [{}]{}",
             wanted(self),
-            peers(self)
+            peers(self),
+            if self.shared_zone { format!(" | {SHARED_ZONE}") } else { String::new() }
         );
     }
 
@@ -101,7 +116,11 @@ impl Text for AuditRow {
                 Cell::number(self.held),
                 Cell::number(self.missing),
                 Cell::number(self.surplus),
-                Cell::text(peers(self)),
+                Cell::text(if self.shared_zone {
+                    format!("{} {SHARED_ZONE}", peers(self)).trim().to_owned()
+                } else {
+                    peers(self)
+                }),
             ],
         ))
     }

@@ -95,7 +95,16 @@ impl Text for GlobalPinInfo {
                 put!(out, ": {}", info.error);
             }
             let (time, attempts, priority) = (info.timestamp, info.attempt_count, info.priority_pin);
-            put!(out, " | {time} | Attempts: {attempts} | Priority: {priority}\n");
+            put!(out, " | {time} | Attempts: {attempts} | Priority: {priority}");
+            if let Some(retained) = &info.retained {
+                let name_of = |peer: &cluster_compat::types::PeerId| {
+                    let named =
+                        self.peer_map.get(&peer.to_string()).filter(|other| !other.peername.is_empty());
+                    named.map_or_else(|| peer.to_string(), |other| other.peername.clone())
+                };
+                put!(out, " | Retained: {}", retained.describe(name_of));
+            }
+            out.push('\n');
         }
     }
 

@@ -18,6 +18,7 @@ mod files;
 pub(crate) mod format;
 mod graph;
 mod health;
+mod maintenance;
 mod moves;
 mod orphans;
 pub mod output;
@@ -117,6 +118,10 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["peers", "replace"] => moves::replace(&request, output).await,
         ["pin", "move"] => moves::move_pin(&request, output).await,
         ["rebalance"] => moves::rebalance(&request, output).await,
+        ["moves", "ls"] => moves::progress_of_moves(&request, output).await,
+        ["moves", "cancel"] => moves::cancel(&request, output).await,
+        ["peers", "maintenance"] => maintenance::set(&request, output).await,
+        ["peers", "safe-to-stop"] => maintenance::safe_to_stop(&request, output).await,
         ["events"] => events::events(&request, output).await,
         ["why"] => {
             let cid = cid(&request.arg(0))?;

@@ -1,11 +1,12 @@
-//! Moving pins: `peers drain`, `undrain` and `replace`, `pin move`, `rebalance`.
+//! Moving pins: `peers drain`, `undrain` and `replace`, `pin move`, `rebalance`, `moves`.
 
 use std::fmt::Write as _;
 
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Drain, PinMove};
+use cluster_compat::types::{Drain, MoveProgress, PinMove};
 
+use super::app::group;
 use super::format::Text;
 use super::output::{Failure, Output};
 use super::{Request, cid};
@@ -14,7 +15,8 @@ use crate::cli::declare::{command, hidden};
 use crate::cli::table::{Command, Flag};
 
 /// The commands of this file, which the original does not have.
-pub(super) const NAMES: [&str; 5] = ["drain", "undrain", "replace", "move", "rebalance"];
+pub(super) const NAMES: [&str; 8] =
+    ["drain", "undrain", "replace", "move", "rebalance", "moves", "maintenance", "safe-to-stop"];
 
 /// What `peers` has besides.
 pub(super) fn of_peers() -> Vec<Command> {
@@ -76,14 +78,54 @@ pub(super) fn rebalance_command() -> Command {
         " ",
         "Move copies from full peers to empty ones",
         "
-Lists the moves that make the peers equally full, and makes them at the rate that is
-configured for repairs. Pins with the replication factor -1 stay.
+Lists the moves that spread replicas over failure domains and make the peers equally
+full, and makes them at the rate that is configured for repairs. Pins with the
+replication factor -1 stay. \"moves ls\" shows the progress, \"moves cancel\" stops it.
 ",
         vec![
             Flag::bool("dry-run", "list the moves without making them"),
             Flag::int("max-bytes", "most bytes that move. Default: no limit", 0),
         ],
     ))
+}
+
+/// `moves`
+pub(super) fn moves_command() -> Command {
+    let ls = command(
+        "ls",
+        " ",
+        "show the progress of pin moves and of a rebalance",
+        "\nFor each member that moves pins, it shows the counts and up to 100 unfinished moves.\n",
+        vec![],
+    );
+    let cancel = command(
+        "cancel",
+        "[CID]",
+        "cancel the move of a pin, or all moves",
+        "\nFinished moves stay as they are. Unfinished ones leave the replica on its old peer.\n",
+        vec![],
+    );
+    hidden(group("moves", "Follow or cancel pin moves and a rebalance", vec![ls, cancel]))
+}
+
+/// `moves ls`
+pub(super) async fn progress_of_moves(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let members = request.client.moves().await?;
+    let n_left: u64 = members.iter().map(|member| member.left).sum();
+    members.iter().try_for_each(|member| output.show(member))?;
+    output.conclude(&format!("Moves left: {n_left}"))
+}
+
+/// `moves cancel`
+pub(super) async fn cancel(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let cids = request.cids()?;
+    let mut members = if cids.is_empty() { request.client.cancel_moves(None).await? } else { Vec::new() };
+    for cid in cids {
+        members.extend(request.client.cancel_moves(Some(cid)).await?);
+    }
+    let n_cancelled: u64 = members.iter().map(|member| member.cancelled).sum();
+    members.iter().try_for_each(|member| output.show(member))?;
+    output.conclude(&format!("Moves cancelled: {n_cancelled}"))
 }
 
 /// `peers drain`
@@ -138,7 +180,7 @@ pub(super) async fn rebalance(request: &Request<'_>, output: &mut Output<'_>) ->
 }
 
 /// A peer that has to be named.
-fn peer(request: &Request<'_>, n: usize) -> Result<String, Failure> {
+pub(super) fn peer(request: &Request<'_>, n: usize) -> Result<String, Failure> {
     match request.arg(n) {
         text if text.is_empty() => Err(Failure::new("", "a peer is missing, by name or id")),
         text => Ok(text),
@@ -213,5 +255,28 @@ impl Text for PinMove {
                 self.bytes.map_or(Cell::Empty, Cell::Bytes),
             ],
         ))
+    }
+}
+
+impl Text for MoveProgress {
+    fn text(&self, now: Time, out: &mut String) {
+        let Self { peer, peername, left, done, failed, cancelled, reason, moves } = self;
+        let _ = writeln!(
+            out,
+            "{peer} | {peername} | Left: {left} | Done: {done} | Failed: {failed} | Cancelled: {cancelled}"
+        );
+        if !reason.is_empty() {
+            let _ = writeln!(out, "  Last failure: {reason}");
+        }
+        for unfinished in moves {
+            out.push_str("  > ");
+            unfinished.text(now, out);
+        }
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let counts = [self.left, self.done, self.failed, self.cancelled].map(Cell::number);
+        let cells = [Cell::Peer(self.peer)].into_iter().chain(counts).chain([Cell::error(&self.reason)]);
+        Some(Rows::one(&["peer", "left", "done", "failed", "cancelled", "last failure"], cells.collect()))
     }
 }

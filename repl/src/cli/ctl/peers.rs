@@ -26,6 +26,9 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     for drain in request.client.drains().await.unwrap_or_default() {
         output.note(&super::moves::line(&drain));
     }
+    for maintenance in request.client.maintenance().await.unwrap_or_default() {
+        output.note(&super::maintenance::line(&maintenance));
+    }
     Ok(())
 }
 

@@ -109,6 +109,13 @@ pub enum Event<'a> {
     },
     /// Write other values for keys that still have those that were read, in a node of their own.
     Replace(&'a [Replacement<'a>]),
+    /// The same for a user's edit, which wins over concurrent replacements.
+    Edit {
+        /// The new value and the one it replaces.
+        item: Replacement<'a>,
+        /// Whether it also wins over a concurrent delete.
+        survives_deletes: bool,
+    },
     /// Make right what a replacement has done to a key that was deleted or written elsewhere at the same time.
     Settle {
         /// See [`keys`].
@@ -359,7 +366,10 @@ impl State {
                     self.on_commit(view, &mut effects)?;
                 }
             }
-            Event::Replace(items) => self.on_replace(items, view, &mut effects)?,
+            Event::Replace(items) => self.on_replace(items, Some(0), view, &mut effects)?,
+            Event::Edit { item, survives_deletes } => {
+                self.on_replace(&[item], (!survives_deletes).then_some(1), view, &mut effects)?;
+            }
             Event::Settle { key } => self.on_settle(key, view, &mut effects)?,
             Event::Commit => self.on_commit(view, &mut effects)?,
             Event::Announced(cids) => {

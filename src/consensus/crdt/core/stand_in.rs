@@ -6,7 +6,11 @@
 //! - where all adds that live stand in for dead ones, the key is deleted again;
 //! - where a later add lives than the one it stands in for, the value of that one is written again.
 //!
-//! Both are ordinary nodes, which originals understand. The name travels in the field `id` of an element, which go-ds-crdt
+//! A user's edit is such an add too, with a generation after the name (`name#2`) that counts the edits so far. If the current
+//! value has a lower generation than another living add with the same name, a repair has hidden an edit, and the edit is
+//! written again.
+//!
+//! These are ordinary nodes, which originals understand. The name travels in the field `id` of an element, which go-ds-crdt
 //! 0.6.8 overwrites in adds (`set.go`, `putElems`).
 
 use std::collections::HashSet;
@@ -36,10 +40,12 @@ pub struct Replacement<'a> {
 }
 
 impl State {
-    /// Writes the values that still replace what was read, in one node; returns for each whether it does.
+    /// Writes the values that still replace what was read, in one node; returns for each whether it does. They are
+    /// `n_edits` generations after the current value, or plain adds if that is `None`.
     pub(super) fn on_replace(
         &mut self,
         items: &[Replacement<'_>],
+        n_edits: Option<u64>,
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
@@ -50,7 +56,9 @@ impl State {
                 && !self.batch.touches(item.key)
                 && seen.insert(item.key);
             let current = if is_as_read { best(living(item.key, view)?) } else { None };
-            names.push(current.map(|add| add.stands_for.clone().unwrap_or_else(|| add.id())));
+            names.push(
+                current.map(|add| n_edits.map(|n_edits| name_after(&add, n_edits)).unwrap_or_default()),
+            );
         }
         effects.replaced = names.iter().map(Option::is_some).collect();
         let elements: Vec<_> = items
@@ -76,7 +84,7 @@ impl State {
             Verdict::Right => Ok(()),
             Verdict::Dead => self.on_delete(key, view, effects),
             Verdict::Undone(add) => {
-                let id = add.id();
+                let id = name_after(&add, 0);
                 let elements = vec![Element { key, id: &id, value: &add.value }];
                 self.make_node(Delta { elements, ..Delta::default() }, view, effects)
             }
@@ -102,14 +110,44 @@ pub(super) fn on_element(
         }
         return Ok(());
     }
+    let (original, generation) = split_name(element.id);
     if wins {
         effects.put(Table::Meta, row, Vec::new());
-        let originals = living(key, view)?.into_iter().filter(|add| add.stands_for.is_none());
-        if set::is_dead(key, element.id, view)? || best(originals).is_some_and(|add| add.id() != element.id) {
+        let adds = living(key, view)?;
+        let hides_edit = latest_edit(&adds, original, generation).is_some();
+        let originals = adds.into_iter().filter(|add| add.stands_for.is_none());
+        if hides_edit
+            || set::is_dead(key, original, view)?
+            || best(originals).is_some_and(|add| add.id() != original)
+        {
             note(key, effects);
         }
+    } else if generation > 0 {
+        note(key, effects);
     }
     Ok(())
+}
+
+/// The id of the add that a name stands in for, and the number of edits since that add.
+fn split_name(name: &str) -> (&str, u64) {
+    name.split_once('#').and_then(|(id, n)| Some((id, n.parse().ok()?))).unwrap_or((name, 0))
+}
+
+/// The name of an add that replaces `add` with `n_edits` more edits.
+fn name_after(add: &Add, n_edits: u64) -> String {
+    let name = add.stands_for.clone().unwrap_or_else(|| add.id());
+    let (original, generation) = split_name(&name);
+    match generation.saturating_add(n_edits) {
+        0 => original.to_owned(),
+        generation => format!("{original}#{generation}"),
+    }
+}
+
+/// The stand-in for `original` with the most edits, if it has more than `generation`.
+fn latest_edit<'a>(adds: &'a [Add], original: &str, generation: u64) -> Option<&'a Add> {
+    let named = adds.iter().filter_map(|add| Some((split_name(add.stands_for.as_deref()?), add)));
+    let later = named.filter(|((id, other), _)| *id == original && *other > generation);
+    later.max_by_key(|((_, generation), add)| (*generation, add.rank())).map(|(_, add)| add)
 }
 
 /// Notes what a delete has left: nothing, or a value that is a stand-in's or not.
@@ -199,11 +237,28 @@ pub(super) fn judge_adds(
     adds: &[Add],
     is_dead: impl Fn(&str) -> Result<bool, Error>,
 ) -> Result<Verdict, Error> {
-    let Some(original) = best(adds.iter().cloned()).and_then(|add| add.stands_for) else {
+    let Some(name) = best(adds.iter().cloned()).and_then(|add| add.stands_for) else {
         return Ok(Verdict::Right);
     };
+    let (original, generation) = split_name(&name);
+    let edit = match judge_original(adds, original, is_dead)? {
+        Verdict::Right => latest_edit(adds, original, generation),
+        Verdict::Undone(add) => {
+            return Ok(Verdict::Undone(latest_edit(adds, &add.id(), 0).cloned().unwrap_or(add)));
+        }
+        Verdict::Dead => return Ok(Verdict::Dead),
+    };
+    Ok(edit.cloned().map_or(Verdict::Right, Verdict::Undone))
+}
+
+/// Whether it is right that the current value stands in for `original`.
+fn judge_original(
+    adds: &[Add],
+    original: &str,
+    is_dead: impl Fn(&str) -> Result<bool, Error>,
+) -> Result<Verdict, Error> {
     let others = || adds.iter().filter(|add| add.stands_for.is_none());
-    if !others().any(|add| add.id() == original) && !is_dead(&original)? {
+    if !others().any(|add| add.id() == original) && !is_dead(original)? {
         // not known here yet: its own merge brings it up again
         return Ok(Verdict::Right);
     }
@@ -218,7 +273,7 @@ pub(super) fn judge_adds(
         None => {
             let names = adds.iter().filter_map(|add| add.stands_for.as_deref());
             for name in names {
-                if !is_dead(name)? {
+                if !is_dead(split_name(name).0)? {
                     return Ok(Verdict::Right);
                 }
             }
@@ -293,6 +348,34 @@ mod tests {
         one.feed(Event::Put { key: "/K", value: b"anew" });
         replace(&mut other, b"read", b"replaced");
         assert_eq!(settled(&mut one, &mut other).as_deref(), Some("anew"));
+    }
+
+    fn edit(replica: &mut Replica, read: &[u8], value: &[u8], survives_deletes: bool) {
+        replica.feed(Event::Edit { item: Replacement { key: "/K", read, value }, survives_deletes });
+    }
+
+    #[test]
+    fn an_edit_wins_over_any_number_of_concurrent_repairs() {
+        for survives_deletes in [false, true] {
+            let [mut one, mut other] = two();
+            edit(&mut one, b"read", b"edited", survives_deletes);
+            replace(&mut other, b"read", b"replaced");
+            replace(&mut other, b"replaced", b"z");
+            assert_eq!(settled(&mut one, &mut other).as_deref(), Some("edited"));
+            // A repair that has seen the edit stands.
+            replace(&mut other, b"edited", b"a repair");
+            assert_eq!(settled(&mut one, &mut other).as_deref(), Some("a repair"));
+        }
+    }
+
+    #[test]
+    fn only_an_edit_of_the_expiry_wins_over_a_concurrent_delete() {
+        for (survives_deletes, expected) in [(false, None), (true, Some("edited"))] {
+            let [mut one, mut other] = two();
+            edit(&mut one, b"read", b"edited", survives_deletes);
+            other.feed(Event::Delete { key: "/K" });
+            assert_eq!(settled(&mut one, &mut other).as_deref(), expected);
+        }
     }
 
     #[test]

@@ -118,7 +118,12 @@ impl World {
                 let stored = self.replicas[at].values();
                 let items = stored.iter().filter(|(key, _)| *key != KEYS[0]);
                 let items = items.map(|(key, (_, read))| Replacement { key, read, value: value.as_bytes() });
-                self.feed(at, Event::Replace(&items.collect::<Vec<_>>()));
+                match items.collect::<Vec<_>>()[..] {
+                    [item, ..] if value.ends_with(['0', '1', '2']) => {
+                        self.feed(at, Event::Edit { item, survives_deletes: value.ends_with('0') });
+                    }
+                    ref items => self.feed(at, Event::Replace(items)),
+                }
             }
             _ => {
                 // several keys, each once: a key written twice in one node is where the reference itself is torn

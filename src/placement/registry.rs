@@ -14,13 +14,13 @@ use crate::store::{self, Db, kv};
 const MAX_MEMBERS: usize = 10_000;
 
 /// The members, as they are on disk.
-pub(super) struct Known {
+pub(super) struct MemberRegistry {
     db: Db,
     /// As on disk. Taken for a copy or a note, never over an await.
     members: Arc<Mutex<BTreeMap<PeerId, Member>>>,
 }
 
-impl Known {
+impl MemberRegistry {
     pub(super) fn new(db: Db) -> Self {
         Self { db, members: Arc::default() }
     }
@@ -70,11 +70,8 @@ impl Known {
         &self,
         job: impl FnOnce(&mut dyn store::KvWrite) -> Result<(), store::Error> + Send + 'static,
     ) {
-        let db = self.db.clone();
-        match tokio::task::spawn_blocking(move || kv::write(&db, job)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(cause)) => error!(target: "cluster", "noting the known members: {cause}"),
-            Err(cause) => error!(target: "cluster", "noting the known members: {cause}"),
+        if let Err(cause) = super::write_store(&self.db, job).await {
+            error!(target: "cluster", "noting the known members: {cause}");
         }
     }
 
@@ -97,13 +94,13 @@ mod tests {
         let db = Db::open(folder.path(), 1 << 24).unwrap();
         let member = |name: &str| Member { peer: PeerId::random(), name: name.into(), seen_at: 7 };
         let (one, other) = (member("one"), member("zwei ü"));
-        let known = Known::new(db.clone());
+        let known = MemberRegistry::new(db.clone());
         known.save(vec![one.clone(), other.clone()]).await;
         known.forget(one.peer).await;
-        let again = Known::new(db.clone());
+        let again = MemberRegistry::new(db.clone());
         assert_eq!(again.load().unwrap(), [other.peer]);
         assert_eq!(again.all()[&other.peer], other);
         kv::write(&db, members::clean).unwrap();
-        assert!(Known::new(db).load().unwrap().is_empty());
+        assert!(MemberRegistry::new(db).load().unwrap().is_empty());
     }
 }

@@ -1,8 +1,7 @@
-//! Which of the members work, as one peer sees it.
+//! The failure detector: which members work, as one peer sees it.
 //!
-//! Pure: the time is an argument, given as the time since the start of the process. A peer is silent since its last
-//! ping came last, but never since before this peer itself began to listen: after a start, a pause of the machine or a
-//! freeze, all others get their time anew.
+//! It reads no clock; the time is an argument. Silence counts from the last ping or from this peer's own start, whichever
+//! is later. After a restart or a freeze of this peer, all others therefore get their full grace period again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use std::time::Duration;
 use cluster_compat::types::PeerId;
 
 /// Time since the start of the process.
-pub(super) type At = Duration;
+pub(super) type Uptime = Duration;
 
 /// Intervals of pings after which a silent peer is missing. (Go: `cluster.go`, `pingMetricTTL`)
 const N_PINGS_OF_LIFE: u32 = 2;
@@ -26,20 +25,20 @@ const MAX_DOUBLED: u32 = 6;
 struct Life {
     /// Its last ping, as the monitor stamped it.
     stamp: i64,
-    last_seen_at: Option<At>,
+    last_seen_at: Option<Uptime>,
     /// Since when its daemon does not work.
-    daemon_lost_at: Option<At>,
+    daemon_lost_at: Option<Uptime>,
     /// Whether it is trusted, and counts where members are counted.
     is_member: bool,
     is_missing: bool,
     /// How often it came back lately, and when it did last.
     n_returns: u32,
-    returned_at: At,
+    returned_at: Uptime,
 }
 
 /// Members that vanished together: too many to believe that they are gone.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Vanished {
+pub(super) struct MassFailure {
     pub(super) peers: Vec<PeerId>,
     /// Members before.
     pub(super) n_members: usize,
@@ -47,21 +46,21 @@ pub(super) struct Vanished {
 
 /// The peers as this one sees them, itself included: it receives its own pings.
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct FailureDetector {
     ping_every: Duration,
     /// How long a peer may be away before its pins are repaired that have too few copies; twice as long where they have
     /// enough.
     grace: Duration,
-    awake_since: At,
-    ticked_at: At,
+    awake_since: Uptime,
+    ticked_at: Uptime,
     /// When a peer went missing or came last.
-    changed_at: At,
+    changed_at: Uptime,
     peers: BTreeMap<PeerId, Life>,
 }
 
-impl Watch {
+impl FailureDetector {
     /// No `grace` is four intervals of pings.
-    pub(super) fn new(ping_every: Duration, grace: Duration, now: At) -> Self {
+    pub(super) fn new(ping_every: Duration, grace: Duration, now: Uptime) -> Self {
         let grace = if grace.is_zero() { ping_every * N_PINGS_OF_GRACE } else { grace };
         Self { ping_every, grace, awake_since: now, ticked_at: now, changed_at: now, peers: BTreeMap::new() }
     }
@@ -84,7 +83,11 @@ impl Watch {
 
     /// Notes who has pinged since the last time: each peer with the stamp of its newest ping, and whether it is trusted.
     /// Gives those who came, and those who went missing.
-    pub(super) fn tick(&mut self, now: At, pings: impl IntoIterator<Item = (PeerId, i64, bool)>) -> Changes {
+    pub(super) fn tick(
+        &mut self,
+        now: Uptime,
+        pings: impl IntoIterator<Item = (PeerId, i64, bool)>,
+    ) -> Changes {
         if now.saturating_sub(self.ticked_at) > self.ping_every * N_PINGS_OF_LIFE {
             self.awake_since = now;
         }
@@ -126,7 +129,7 @@ impl Watch {
     }
 
     /// Notes whether the daemon of a peer works, and returns whether that has changed.
-    pub(super) fn note_daemon(&mut self, peer: &PeerId, works: bool, now: At) -> bool {
+    pub(super) fn note_daemon(&mut self, peer: &PeerId, works: bool, now: Uptime) -> bool {
         let Some(life) = self.peers.get_mut(peer) else { return false };
         let is_news = works == life.daemon_lost_at.is_some();
         if is_news {
@@ -137,21 +140,23 @@ impl Watch {
     }
 
     /// Since when a peer does not hold what it was given; `None` for one that works.
-    pub(super) fn missing_since(&self, peer: &PeerId) -> Option<At> {
-        let Some(life) = self.peers.get(peer) else {
-            // named by a pin alone, and never seen to ping
-            let is_missing = self.ticked_at - self.awake_since >= self.ping_every * N_PINGS_OF_LIFE;
-            return is_missing.then_some(self.awake_since);
-        };
+    pub(super) fn missing_since(&self, peer: &PeerId) -> Option<Uptime> {
+        let Some(life) = self.peers.get(peer) else { return self.unknown_missing_since() };
         if life.is_missing {
             return Some(life.last_seen_at.unwrap_or_default().max(self.awake_since));
         }
         life.daemon_lost_at.map(|at| at.max(self.awake_since))
     }
 
+    /// Since when a peer counts as offline that pins name but that has never pinged.
+    pub(super) fn unknown_missing_since(&self) -> Option<Uptime> {
+        let is_missing = self.ticked_at - self.awake_since >= self.ping_every * N_PINGS_OF_LIFE;
+        is_missing.then_some(self.awake_since)
+    }
+
     /// When the pins of a missing peer are repaired: first those with too few copies, then those with enough. `None` for one
     /// that works.
-    pub(super) fn due(&self, peer: &PeerId) -> Option<(At, At)> {
+    pub(super) fn due(&self, peer: &PeerId) -> Option<(Uptime, Uptime)> {
         let since = self.missing_since(peer)?;
         let grace = self.grace(peer);
         Some((since + grace, since + grace * 2))
@@ -174,29 +179,28 @@ impl Watch {
     }
 
     /// When pins get peers that had found too few: once the members have been the same for a while.
-    pub(super) fn settled_at(&self) -> At {
+    pub(super) fn settled_at(&self) -> Uptime {
         self.changed_at.max(self.awake_since) + self.grace * 2
     }
 
     /// The next moment after `at` at which something becomes due.
-    pub(super) fn next_due(&self, at: At) -> Option<At> {
+    pub(super) fn next_due(&self, at: Uptime) -> Option<Uptime> {
         let of_peers = self.peers.keys().filter_map(|peer| self.due(peer)).flat_map(|(a, b)| [a, b]);
         of_peers.chain([self.settled_at()]).filter(|due| *due > at).min()
     }
 
-    /// Half of the members or more that vanished at the same time and are still away: more likely it is this peer that has
-    /// lost them.
-    pub(super) fn vanished(&self) -> Option<Vanished> {
-        let members = || self.peers.iter().filter(|(_, life)| life.is_member);
-        let mut missing: Vec<(At, PeerId)> = members()
-            .filter(|(_, life)| life.is_missing)
-            .map(|(peer, life)| (life.last_seen_at.unwrap_or_default().max(self.awake_since), *peer))
-            .collect();
+    /// The mass-failure guard: half of the members or more failed at the same time, either their peers or their daemons.
+    /// That is more likely a partition or an upgrade than a loss. Members that were stopped on purpose are `exempt`.
+    pub(super) fn mass_failure(&self, is_exempt: impl Fn(&PeerId) -> bool) -> Option<MassFailure> {
+        let is_counted = |peer: &PeerId| self.missing_since(peer).is_none() || !is_exempt(peer);
+        let members = || self.peers.iter().filter(|(peer, life)| life.is_member && is_counted(peer));
+        let mut missing: Vec<(Uptime, PeerId)> =
+            members().filter_map(|(peer, _)| Some((self.missing_since(peer)?, *peer))).collect();
         missing.sort_unstable();
         let together = self.grace;
         let groups = missing.iter().enumerate().map(|(n_before, (since, _))| {
             let group = missing.iter().skip(n_before).take_while(|(at, _)| *at <= *since + together);
-            Vanished {
+            MassFailure {
                 peers: group.map(|(_, peer)| *peer).collect(),
                 n_members: members().count() - n_before,
             }
@@ -205,7 +209,7 @@ impl Watch {
     }
 
     /// The members that are away, with the time since when.
-    pub(super) fn missing(&self) -> Vec<(PeerId, At)> {
+    pub(super) fn missing(&self) -> Vec<(PeerId, Uptime)> {
         let missing = self.peers.iter().filter(|(_, life)| life.is_member && life.is_missing);
         missing.filter_map(|(peer, _)| Some((*peer, self.missing_since(peer)?))).collect()
     }
@@ -222,6 +226,16 @@ impl Watch {
             .filter(|(_, life)| life.is_member && !life.is_missing)
             .map(|(peer, _)| *peer)
             .collect()
+    }
+
+    /// Every peer that has pinged or is a member.
+    pub(super) fn peers(&self) -> impl Iterator<Item = &PeerId> {
+        self.peers.keys()
+    }
+
+    /// When a peer or a daemon last failed or came back.
+    pub(super) const fn changed_at(&self) -> Uptime {
+        self.changed_at
     }
 
     /// Whether a peer pings.
@@ -254,13 +268,13 @@ mod tests {
 
     const PING: Duration = Duration::from_secs(15);
 
-    fn at(seconds: u64) -> At {
+    fn at(seconds: u64) -> Uptime {
         Duration::from_secs(seconds)
     }
 
-    /// A watch that ticks every five seconds, over peers that ping in the given spans.
+    /// A detector that ticks every five seconds, over peers that ping in the given spans.
     struct Scene {
-        watch: Watch,
+        detector: FailureDetector,
         peers: Vec<PeerId>,
         now: u64,
     }
@@ -268,9 +282,9 @@ mod tests {
     impl Scene {
         fn new(n: usize) -> Self {
             let peers: Vec<_> = (0..n).map(|_| PeerId::random()).collect();
-            let mut watch = Watch::new(PING, Duration::ZERO, at(0));
-            peers.iter().for_each(|peer| watch.know(*peer));
-            Self { watch, peers, now: 0 }
+            let mut detector = FailureDetector::new(PING, Duration::ZERO, at(0));
+            peers.iter().for_each(|peer| detector.know(*peer));
+            Self { detector, peers, now: 0 }
         }
 
         /// Until `seconds`, while those in `live` ping.
@@ -279,12 +293,12 @@ mod tests {
                 self.now += 5;
                 let stamp = i64::try_from(self.now / 15).unwrap() + 1;
                 let pings = live.iter().map(|n| (self.peers[*n], stamp, true));
-                self.watch.tick(at(self.now), pings);
+                self.detector.tick(at(self.now), pings);
             }
         }
 
         fn due(&self, n: usize) -> Option<(u64, u64)> {
-            self.watch.due(&self.peers[n]).map(|(a, b)| (a.as_secs(), b.as_secs()))
+            self.detector.due(&self.peers[n]).map(|(a, b)| (a.as_secs(), b.as_secs()))
         }
     }
 
@@ -295,8 +309,8 @@ mod tests {
         assert_eq!((scene.due(0), scene.due(3)), (None, Some((60, 120))));
         scene.run(200, &[0, 1]);
         assert_eq!(scene.due(2), Some((90 + 60, 90 + 120)));
-        assert_eq!(scene.watch.vanished(), None);
-        assert_eq!(scene.watch.missing().len(), 2);
+        assert_eq!(scene.detector.mass_failure(|_| false), None);
+        assert_eq!(scene.detector.missing().len(), 2);
     }
 
     #[test]
@@ -304,15 +318,15 @@ mod tests {
         let mut scene = Scene::new(4);
         scene.run(100, &[0, 1, 2, 3]);
         scene.run(200, &[0, 1]);
-        let vanished = scene.watch.vanished().unwrap();
+        let vanished = scene.detector.mass_failure(|_| false).unwrap();
         assert_eq!((vanished.peers.len(), vanished.n_members), (2, 4));
         scene.run(300, &[0, 1, 2]);
-        assert_eq!(scene.watch.vanished(), None);
+        assert_eq!(scene.detector.mass_failure(|_| false), None);
         // the next to go is one of three
         scene.run(600, &[0, 1]);
-        assert_eq!(scene.watch.vanished(), None);
+        assert_eq!(scene.detector.mass_failure(|_| false), None);
         scene.run(900, &[0]);
-        assert_eq!(scene.watch.vanished().unwrap().n_members, 2);
+        assert_eq!(scene.detector.mass_failure(|_| false).unwrap().n_members, 2);
     }
 
     #[test]
@@ -321,7 +335,7 @@ mod tests {
         scene.run(100, &[0, 1, 2, 3]);
         scene.now = 1000;
         scene.run(1005, &[]);
-        assert!(scene.watch.missing().is_empty());
+        assert!(scene.detector.missing().is_empty());
         scene.run(1100, &[0, 1, 2]);
         assert_eq!(scene.due(3), Some((1065, 1125)));
     }
@@ -346,11 +360,11 @@ mod tests {
         let mut scene = Scene::new(3);
         scene.run(100, &[0, 1, 2]);
         let peer = scene.peers[0];
-        scene.watch.note_daemon(&peer, false, at(100));
-        scene.watch.note_daemon(&peer, false, at(130));
+        scene.detector.note_daemon(&peer, false, at(100));
+        scene.detector.note_daemon(&peer, false, at(130));
         assert_eq!(scene.due(0), Some((160, 220)));
-        scene.watch.note_daemon(&peer, true, at(140));
+        scene.detector.note_daemon(&peer, true, at(140));
         assert_eq!(scene.due(0), None);
-        assert_eq!(scene.watch.vanished(), None);
+        assert_eq!(scene.detector.mass_failure(|_| false), None);
     }
 }

@@ -17,7 +17,7 @@ const UNLIMITED: u64 = 1 << 60;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Load {
     pub(super) peer: PeerId,
-    /// Bytes in its repository.
+    /// Bytes of the pins that are allocated to it.
     pub(super) used: u64,
     /// Bytes that fit into it.
     pub(super) capacity: u64,
@@ -40,13 +40,13 @@ struct Side {
 
 /// The peers, and what may still move.
 #[derive(Debug)]
-pub(super) struct Level {
+pub(super) struct RebalancePlan {
     sides: BTreeMap<PeerId, Side>,
     /// Bytes that may still move.
     left: u64,
 }
 
-impl Level {
+impl RebalancePlan {
     /// Targets for the peers of each zone; `max_bytes` may move in all.
     pub(super) fn new(loads: &[Load], max_bytes: Option<u64>) -> Self {
         let mut zones: BTreeMap<&[String], Vec<&Load>> = BTreeMap::new();
@@ -137,7 +137,7 @@ mod tests {
     fn a_new_peer_gets_its_part_and_no_more_moves_than_that_takes() {
         let [a, b, c] = std::array::from_fn(|_| PeerId::random());
         let loads = [load(a, 300, 1000), load(b, 300, 1000), load(c, 0, 1000)];
-        let mut level = Level::new(&loads, None);
+        let mut level = RebalancePlan::new(&loads, None);
         let moves: Vec<_> = (0..100).filter_map(|_| level.place(&[a, b], 10)).collect();
         // 200 each; the last bytes above that are within the tolerance
         assert_eq!(moves.len(), 18, "{level:?}");
@@ -147,16 +147,16 @@ mod tests {
     #[test]
     fn large_peers_hold_more_and_the_limit_ends_the_moves() {
         let [a, b] = std::array::from_fn(|_| PeerId::random());
-        let mut level = Level::new(&[load(a, 300, 3000), load(b, 100, 1000)], None);
+        let mut level = RebalancePlan::new(&[load(a, 300, 3000), load(b, 100, 1000)], None);
         assert!(level.is_even() && level.place(&[a], 10).is_none());
         let loads = [load(a, 400, u64::MAX), load(b, 0, 1000)];
-        let mut level = Level::new(&loads, Some(25));
+        let mut level = RebalancePlan::new(&loads, Some(25));
         assert_eq!((0..9).filter_map(|_| level.place(&[a], 10)).count(), 2);
         // copies stay within the values of a tag, and a peer that can take none gets none
         let elsewhere = Load { zone: vec!["b".into()], ..loads[1].clone() };
-        assert!(Level::new(&[loads[0].clone(), elsewhere], None).is_even());
+        assert!(RebalancePlan::new(&[loads[0].clone(), elsewhere], None).is_even());
         let closed = Load { can_take: false, ..loads[1].clone() };
-        assert!(Level::new(&[loads[0].clone(), closed], None).is_even());
+        assert!(RebalancePlan::new(&[loads[0].clone(), closed], None).is_even());
     }
 
     /// `LEVEL_SEED=n` runs one history, `LEVEL_HISTORIES=n` that many.
@@ -179,9 +179,9 @@ mod tests {
                     .collect()
             };
             let distance = |pins: &[(PeerId, u64)]| -> u64 {
-                Level::new(&loads(pins), None).sides.values().map(|side| side.over + side.under).sum()
+                RebalancePlan::new(&loads(pins), None).sides.values().map(|side| side.over + side.under).sum()
             };
-            let mut level = Level::new(&loads(&pins), None);
+            let mut level = RebalancePlan::new(&loads(&pins), None);
             for n in 0..pins.len() {
                 let (at, size) = pins[n];
                 let before = distance(&pins);
@@ -191,7 +191,7 @@ mod tests {
                     assert_eq!(distance(&pins), before - 2 * size, "seed {seed}");
                 }
             }
-            let mut again = Level::new(&loads(&pins), None);
+            let mut again = RebalancePlan::new(&loads(&pins), None);
             let more = pins.iter().filter_map(|(at, size)| again.place(&[*at], *size)).count();
             assert_eq!(more, 0, "seed {seed}");
         });

@@ -5,14 +5,9 @@ use blake2::Digest as _;
 use blake2::digest::consts::U32;
 use cluster_compat::types::{Cid, PeerId};
 
-/// Whether none of `others` is strictly closer to the CID than `own`: distance is the XOR of the BLAKE2b-256
-/// of both binary forms, compared as a big-endian number.
-pub(super) fn is_closest(cid: &Cid, own: &PeerId, others: &[PeerId]) -> bool {
-    n_closer(cid, own, others) == 0
-}
-
-/// How many of `peers` are closer to the CID than `own`.
-pub(super) fn n_closer(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
+/// How many of `peers` are closer to the CID than `own`. The distance is the XOR of the BLAKE2b-256 hashes of both binary
+/// forms, compared as a big-endian number.
+pub fn n_closer(cid: &Cid, own: &PeerId, peers: &[PeerId]) -> u32 {
     let target = hash(&cid.to_bytes());
     let distance = |peer: &PeerId| {
         let mut distance = hash(&peer.to_bytes());
@@ -31,6 +26,10 @@ fn hash(bytes: &[u8]) -> [u8; 32] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn is_closest(cid: &Cid, own: &PeerId, others: &[PeerId]) -> bool {
+        n_closer(cid, own, others) == 0
+    }
 
     #[test]
     fn exactly_one_of_several_peers_is_the_closest_and_a_lone_peer_always_is() {

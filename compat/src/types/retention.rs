@@ -1,0 +1,39 @@
+//! A replica that a peer keeps although the pin is not allocated to it.
+
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::PeerId;
+use super::misc::or_default;
+use super::peer::{PeersJson, deserialize_peers};
+
+/// Why a peer retains a replica: too few of the allocated peers report the pin as `pinned`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    /// How many allocated peers must report `pinned` before the replica is released.
+    #[serde(default, deserialize_with = "or_default")]
+    pub needed: u64,
+    /// How many of them did at the last check.
+    #[serde(default, deserialize_with = "or_default")]
+    pub confirmed: u64,
+    /// The allocated peers that did not, or whose replicas do not count because they are untrusted.
+    #[serde(default, serialize_with = "write_peers", deserialize_with = "read_peers")]
+    pub waiting_for: Vec<PeerId>,
+}
+
+impl Retention {
+    /// Describes what the replica waits for. `name_of` gives the name under which a peer is shown.
+    pub fn describe(&self, name_of: impl Fn(&PeerId) -> String) -> String {
+        let Self { needed, confirmed, waiting_for } = self;
+        let names: Vec<String> = waiting_for.iter().map(name_of).collect();
+        let waiting = if names.is_empty() { "an allocation".to_owned() } else { names.join(", ") };
+        format!("{confirmed} of {needed} replicas confirmed, waiting for {waiting}")
+    }
+}
+
+fn write_peers<S: Serializer>(peers: &[PeerId], serializer: S) -> Result<S::Ok, S::Error> {
+    PeersJson(Some(peers)).serialize(serializer)
+}
+
+fn read_peers<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<PeerId>, D::Error> {
+    Ok(deserialize_peers(deserializer)?.unwrap_or_default())
+}

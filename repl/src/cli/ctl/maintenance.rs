@@ -1,0 +1,122 @@
+//! Stopping a peer on purpose: `peers maintenance` and `peers safe-to-stop`.
+
+use std::fmt::Write as _;
+
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Maintenance, PinAtRisk};
+use futures::StreamExt as _;
+
+use super::Request;
+use super::format::Text;
+use super::moves::peer;
+use super::output::{Failure, Output};
+use crate::answer::{Cell, Rows};
+use crate::cli::declare::{command, hidden};
+use crate::cli::exit;
+use crate::cli::table::Command;
+
+/// The exit code if a peer is not safe to stop. `audit` has the same for missing replicas.
+const NOT_SAFE: u8 = 4;
+
+/// The commands below `peers`.
+pub(super) fn commands() -> Vec<Command> {
+    vec![
+        hidden(command(
+            "maintenance",
+            "on|off [peer]",
+            "let no pin move because of a peer, even if it goes offline",
+            "
+Use it before a reboot or an upgrade. Without a peer it applies to the contacted one.
+\"peers ls\" shows which peers are in maintenance.
+
+Peers can be given by name or id.
+",
+            vec![],
+        )),
+        hidden(command(
+            "safe-to-stop",
+            "<peer>",
+            "list the pins that would fall below their minimum if a peer stopped",
+            "
+The exit code is 0 if there are none, and 4 if there are some. Replicas on peers that
+are offline or in maintenance do not count.
+
+Peers can be given by name or id.
+",
+            vec![],
+        )),
+    ]
+}
+
+/// `peers maintenance`
+pub(super) async fn set(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let is_on = match request.arg(0).as_str() {
+        "on" => true,
+        "off" => false,
+        other => return Err(Failure::new("", format!("peers maintenance takes on or off, not {other:?}"))),
+    };
+    let peer = match request.args.len() {
+        1 => request.client.id().await?.id.map(|id| id.to_string()).unwrap_or_default(),
+        2 => peer(request, 1)?,
+        _ => return Err(Failure::new("", "peers maintenance takes one peer at a time")),
+    };
+    output.show(&request.client.set_maintenance(&peer, is_on).await?)
+}
+
+/// `peers safe-to-stop`
+pub(super) async fn safe_to_stop(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    if request.args.len() > 1 {
+        return Err(Failure::new("", "peers safe-to-stop takes one peer at a time"));
+    }
+    let (peer, mut n_pins) = (peer(request, 0)?, 0_u64);
+    output.stream(request.client.safe_to_stop(&peer).inspect(|pin| n_pins += u64::from(pin.is_ok()))).await?;
+    let pins = match n_pins {
+        0 => return output.conclude(&format!("{peer} is safe to stop")),
+        1 => "1 pin would fall below its minimum".to_owned(),
+        n => format!("{n} pins would fall below their minimum"),
+    };
+    Err(Failure::Line(
+        exit::Failure::new(&format!("checking whether {peer} can stop"), pins).with_code(NOT_SAFE),
+    ))
+}
+
+fn state(maintenance: &Maintenance) -> String {
+    match maintenance.on {
+        true => format!("in maintenance since {}", maintenance.since.truncate_to_secs()),
+        false => "not in maintenance".to_owned(),
+    }
+}
+
+/// A peer and its maintenance in one line.
+pub(super) fn line(maintenance: &Maintenance) -> String {
+    format!("{} | {} | {}", maintenance.id, maintenance.peername, state(maintenance))
+}
+
+impl Text for Maintenance {
+    fn text(&self, _: Time, out: &mut String) {
+        out.push_str(&line(self));
+        out.push('\n');
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let cells = vec![Cell::text(&self.peername), Cell::Id(self.id), Cell::text(state(self))];
+        Some(Rows::one(&["name", "id", "state"], cells))
+    }
+}
+
+impl Text for PinAtRisk {
+    fn text(&self, _: Time, out: &mut String) {
+        let Self { cid, name, min, remaining } = self;
+        let _ = writeln!(out, "{cid} | {name} | Minimum: {min} | Remaining: {remaining}");
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let cells = vec![
+            Cell::Cid(self.cid),
+            Cell::text(&self.name),
+            Cell::number(self.min),
+            Cell::number(self.remaining),
+        ];
+        Some(Rows::one(&["cid", "name", "minimum", "remaining"], cells))
+    }
+}

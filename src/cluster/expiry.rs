@@ -1,0 +1,113 @@
+//! Unpins pins that have expired. (Go: `cluster.go`, `StateSync`)
+//!
+//! Expiry destroys content on the word of one peer's pinset and clock. A peer therefore expires pins only if it is in
+//! contact with a majority of the members, has caught up with them, and its clock is not ahead of theirs.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, PeerId, Pin, PinType};
+use futures::TryStreamExt as _;
+use tracing::{error, info, warn};
+
+use super::allocate::PING;
+use super::members::ANSWER_LIMIT;
+use super::{Cluster, Inner};
+use crate::placement::n_closer;
+
+/// A member that has been offline for this long no longer counts towards the majority.
+const COUNTED_WHILE_OFFLINE: Duration = Duration::from_secs(24 * 3600);
+
+/// Evidence that this peer may expire pins.
+struct Quorum {
+    /// The other members whose clocks agree with this peer's.
+    others: Vec<PeerId>,
+    /// Pins of which one of them has another version.
+    differing: HashSet<Cid>,
+}
+
+impl Cluster {
+    /// Unpins the expired pins that are this peer's to unpin. A follower has none.
+    pub(super) async fn unpin_expired(&self) {
+        if !self.inner.config.follower_mode
+            && let Err(cause) = self.try_unpin_expired(Time::now()).await
+        {
+            warn!(target: "cluster", "expired pins are kept for now: {cause}");
+        }
+    }
+
+    async fn try_unpin_expired(&self, now: Time) -> Result<(), String> {
+        let (mut pins, mut known) = (self.expired(now), None);
+        while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {
+            // The parts of a sharded pin go with its root.
+            if matches!(listed.pin_type, PinType::Shard | PinType::ClusterDag) {
+                continue;
+            }
+            let quorum = match &mut known {
+                Some(quorum) => quorum,
+                None => known.insert(Quorum::gather(&self.inner).await?),
+            };
+            // The pin may have been edited since it was listed.
+            let stored = self.stored(&listed.cid).map_err(|cause| cause.message)?;
+            let Some(pin) = stored.filter(|pin| quorum.is_due(&self.inner, pin, now)) else { continue };
+            info!(target: "cluster", "Unpinning {}: pin expired at {}", pin.cid, pin.options.expire_at);
+            if let Err(cause) = self.unpin(pin.cid).await {
+                error!(target: "cluster", "unpinning expired {}: {cause}", pin.cid);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Quorum {
+    async fn gather(inner: &Inner) -> Result<Self, String> {
+        let (membership, now) = (inner.placement.membership(), Time::now());
+        membership.refresh().await;
+        // A ping carries its expiry by the sender's clock, so a peer whose clock is ahead finds all pings expired.
+        let agrees = |peer: &PeerId| {
+            let ping = inner.monitor.latest_of(PING, peer);
+            !membership.is_missing(peer)
+                && ping.is_some_and(|ping| !ping.value.is_empty() && !ping.is_discarded_at(now))
+        };
+        let is_counted = |peer: &PeerId| {
+            let is_retired = membership.offline_for(peer).is_some_and(|span| span >= COUNTED_WHILE_OFFLINE);
+            !membership.is_missing(peer) || !is_retired && !inner.placement.is_drained(peer)
+        };
+        let mut others = membership.members();
+        others.retain(|peer| *peer != inner.peer && is_counted(peer));
+        let n_members = others.len() + 1;
+        others.retain(agrees);
+        if (others.len() + 1) * 2 <= n_members {
+            return Err(format!(
+                "only {} of {n_members} members are online with a clock that agrees with this one; check the clocks, and \
+                 remove members that are gone for good with `ipfs-cluster-ctl peers rm <peer>`",
+                others.len() + 1
+            ));
+        }
+        if !inner.consensus.is_caught_up().await {
+            return Err("this peer has not caught up with the pinset".into());
+        }
+        let mut differing = HashSet::new();
+        for peer in &others {
+            let compared = tokio::time::timeout(ANSWER_LIMIT, inner.consensus.differing(*peer)).await;
+            let compared = compared.map_err(|_| format!("{peer} does not respond"))?;
+            // Go peers cannot be compared with.
+            differing.extend(
+                compared
+                    .map_err(|cause| format!("comparing the pinset with {peer}: {cause}"))?
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+        Ok(Self { others, differing })
+    }
+
+    /// The member closest to the CID unpins it. The next one takes over if it has not after two rounds.
+    fn is_due(&self, inner: &Inner, pin: &Pin, now: Time) -> bool {
+        let turn = inner.config.state_sync_interval.0.saturating_mul(2);
+        let delay = turn.saturating_mul(i64::from(n_closer(&pin.cid, &inner.peer, &self.others)));
+        !self.differing.contains(&pin.cid)
+            && pin.is_expired_at(Time::from_unix_nanos(now.unix_nanos().saturating_sub(delay)))
+    }
+}

@@ -1,0 +1,36 @@
+//! Peers that have failed to get the content of a pin, so that other peers are tried next.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cluster_compat::types::{Cid, PeerId};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// How long a peer is avoided for a pin.
+const AVOIDED_FOR: Duration = Duration::from_secs(3600);
+
+/// Pins that are remembered. If there are more, some targets are tried again sooner.
+const MAX_PINS: usize = 10_000;
+
+/// The failed targets of recent pins. They are not stored on disk.
+#[derive(Default)]
+pub(super) struct FailedTargets(Mutex<BTreeMap<Cid, Vec<(PeerId, Instant)>>>);
+
+impl FailedTargets {
+    pub(super) fn insert(&self, cid: Cid, peer: PeerId) {
+        let mut by_cid = self.0.lock();
+        if by_cid.len() >= MAX_PINS && !by_cid.contains_key(&cid) {
+            by_cid.pop_first();
+        }
+        let targets = by_cid.entry(cid).or_default();
+        targets.retain(|(target, at)| *target != peer && at.elapsed() < AVOIDED_FOR);
+        targets.push((peer, Instant::now()));
+    }
+
+    pub(super) fn of(&self, cid: &Cid) -> Vec<PeerId> {
+        let by_cid = self.0.lock();
+        let targets = by_cid.get(cid).into_iter().flatten();
+        targets.filter(|(_, at)| at.elapsed() < AVOIDED_FOR).map(|(peer, _)| *peer).collect()
+    }
+}

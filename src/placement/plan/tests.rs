@@ -1,0 +1,218 @@
+//! The plan for single situations, and seeded histories in which peers hold real content.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cluster_compat::testing::chance::{Chance, histories};
+use cluster_compat::testing::samples::pin;
+use cluster_compat::types::Metric;
+
+use super::super::failure_detector::MassFailure;
+use super::super::view::PeerView;
+use super::Health::{Failed, Fetching, Pinned, Unknown};
+use super::*;
+
+/// Peers by their number, all online, trusted and empty at first.
+struct World {
+    peers: Vec<PeerId>,
+    view: ClusterView,
+    healths: Vec<Health>,
+    failed_targets: Vec<PeerId>,
+    repairs: bool,
+}
+
+impl World {
+    /// One peer for each letter, which names its zone. Earlier peers have more free space.
+    fn new(zones: &str) -> Self {
+        let peers: Vec<PeerId> = zones.chars().map(|_| PeerId::random()).collect();
+        let mut view = ClusterView { now: Duration::from_secs(100), ..ClusterView::default() };
+        let mut space = Vec::new();
+        for ((peer, zone), weight) in peers.iter().zip(zones.chars()).zip((1..100).rev()) {
+            let peer_view = PeerView {
+                is_trusted: true,
+                is_eligible: true,
+                zone: vec![zone.into()],
+                ..PeerView::default()
+            };
+            view.peers.insert(*peer, peer_view);
+            space.push(Metric { peer: Some(*peer), weight, valid: true, ..Metric::default() });
+        }
+        view.metrics = vec![("freespace".into(), space)];
+        Self { healths: vec![Fetching; peers.len()], peers, view, failed_targets: Vec::new(), repairs: true }
+    }
+
+    fn peer(&mut self, n: usize) -> &mut PeerView {
+        self.view.peers.get_mut(&self.peers[n]).unwrap()
+    }
+
+    /// The peer is offline, and its pins are repaired at 60 s if they are below their minimum and at 120 s otherwise.
+    fn stop(&mut self, n: usize) {
+        self.peer(n).repair_at = Some((Duration::from_secs(60), Duration::from_secs(120)));
+    }
+
+    fn ids(&self, numbers: &[usize]) -> Vec<PeerId> {
+        numbers.iter().map(|n| self.peers[*n]).collect()
+    }
+
+    fn number(&self, peer: &PeerId) -> usize {
+        self.peers.iter().position(|known| known == peer).unwrap()
+    }
+
+    fn plan(&mut self, (min, max): (i64, i64), replicas: &[(usize, Health)]) -> Step {
+        replicas.iter().for_each(|(n, health)| self.healths[*n] = *health);
+        let pin = pin(min, max, &replicas.iter().map(|(n, _)| self.peers[*n]).collect::<Vec<_>>());
+        let health = |peer: &PeerId| self.healths[self.number(peer)];
+        Situation {
+            pin: &pin,
+            view: &self.view,
+            health: &health,
+            failed_targets: &self.failed_targets,
+            repairs: self.repairs,
+        }
+        .plan()
+    }
+}
+
+#[test]
+fn offline_holders_stay_until_their_replacements_have_the_content() {
+    let mut w = World::new("aaaaa");
+    w.stop(3);
+    w.stop(4);
+    assert_eq!(w.plan((2, 2), &[(3, Unknown), (4, Unknown)]), Step::Add(w.ids(&[3, 4, 0, 1])));
+    assert_eq!(w.plan((2, 2), &[(3, Unknown), (4, Unknown), (0, Pinned), (1, Fetching)]), Step::Wait);
+    let no_source = [(3, Unknown), (4, Unknown), (0, Failed), (1, Failed)];
+    assert_eq!(w.plan((2, 2), &no_source), Step::Blocked(Obstacle::Unconfirmed));
+    assert_eq!(
+        w.plan((2, 2), &[(3, Unknown), (4, Unknown), (0, Pinned), (1, Pinned)]),
+        Step::Release(w.ids(&[0, 1]))
+    );
+}
+
+#[test]
+fn a_pin_at_its_minimum_waits_longer_and_maintenance_or_a_mass_failure_stops_repair() {
+    let mut w = World::new("aaa");
+    let replicas = [(0, Pinned), (2, Unknown)];
+    w.stop(2);
+    assert_eq!(w.plan((1, 2), &replicas), Step::Done);
+    assert_eq!(w.plan((2, 2), &replicas), Step::Add(w.ids(&[0, 2, 1])));
+    w.peer(2).in_maintenance = true;
+    assert_eq!(w.plan((2, 2), &replicas), Step::Done);
+    w.peer(2).in_maintenance = false;
+    w.view.mass_failure = Some(MassFailure { peers: Vec::new(), n_members: 3 });
+    assert_eq!(w.plan((2, 2), &replicas), Step::Done);
+}
+
+#[test]
+fn a_replacement_goes_to_a_zone_that_the_staying_replicas_are_not_in() {
+    let mut w = World::new("aaabb");
+    w.peer(3).is_leaving = true;
+    assert_eq!(w.plan((2, 2), &[(0, Pinned), (3, Pinned)]), Step::Add(w.ids(&[0, 3, 4])));
+    let cid = pin(2, 2, &[]).cid;
+    assert_eq!(w.view.better_spread(&cid, &w.ids(&[0, 1])), Some((w.peers[1], w.peers[4])));
+    assert_eq!(w.view.better_spread(&cid, &w.ids(&[0, 4])), None);
+    assert_eq!(w.view.better_spread(&cid, &w.ids(&[0, 1, 4])), None);
+}
+
+#[test]
+fn targets_that_have_failed_are_not_tried_again() {
+    let mut w = World::new("aaaa");
+    assert_eq!(w.plan((2, 2), &[(0, Pinned), (1, Failed)]), Step::Add(w.ids(&[0, 1, 2])));
+    assert_eq!(w.plan((2, 2), &[(0, Pinned), (1, Failed), (2, Failed)]), Step::Add(w.ids(&[0, 1, 3])));
+    w.failed_targets = w.ids(&[2]);
+    assert_eq!(w.plan((2, 2), &[(0, Pinned), (1, Failed), (3, Failed)]), Step::Abandon(w.ids(&[0, 1])));
+    assert_eq!(w.plan((1, 1), &[(1, Failed)]), Step::Done, "content that no peer has does not wander");
+}
+
+#[test]
+fn an_untrusted_replica_does_not_replace_a_trusted_one() {
+    let mut w = World::new("aaa");
+    w.peer(0).is_trusted = false;
+    w.peer(2).is_leaving = true;
+    assert_eq!(w.plan((1, 1), &[(2, Pinned)]), Step::Add(w.ids(&[2, 1])));
+    w.stop(1);
+    assert_eq!(w.plan((1, 1), &[(2, Pinned), (0, Pinned)]), Step::Blocked(Obstacle::Untrusted));
+    w.peer(0).is_trusted = true;
+    assert_eq!(w.plan((1, 1), &[(2, Pinned), (0, Pinned)]), Step::Release(w.ids(&[0])));
+}
+
+#[test]
+fn a_drain_reduces_a_pin_only_if_no_other_peer_exists_and_the_minimum_remains() {
+    let mut w = World::new("aa");
+    w.peer(1).is_leaving = true;
+    assert_eq!(w.plan((1, 2), &[(0, Pinned), (1, Pinned)]), Step::Release(w.ids(&[0])));
+    assert_eq!(w.plan((2, 2), &[(0, Pinned), (1, Pinned)]), Step::Blocked(Obstacle::NoCandidate));
+}
+
+#[test]
+fn surplus_replicas_go_even_without_repair_but_not_during_the_moves_of_others() {
+    let mut w = World::new("aaa");
+    w.repairs = false;
+    assert_eq!(w.plan((1, 1), &[(2, Pinned), (0, Fetching)]), Step::Release(w.ids(&[2])));
+    assert_eq!(w.plan((1, 1), &[(0, Fetching), (2, Pinned)]), Step::Wait);
+    w.view.are_others_moving = true;
+    assert_eq!(w.plan((1, 1), &[(2, Pinned), (0, Fetching)]), Step::Blocked(Obstacle::OthersMoving));
+}
+
+/// Peers behave like Go peers, which delete content as soon as it is not allocated to them. So the plan alone must keep it.
+#[test]
+fn no_history_loses_content_and_every_history_converges() {
+    histories("PLACEMENT", 500, |seed| {
+        let (mut chance, mut w) = (Chance::new(seed), World::new("aabbc"));
+        let factors = [(1, 1), (1, 2), (2, 2), (2, 3)][chance.below(4)];
+        let (mut allocations, mut holders, mut broken) = (vec![0], BTreeSet::from([0]), [false; 5]);
+        for round in 0..120 {
+            let n = chance.below(5);
+            match if round < 80 { chance.below(7) } else { 5 + chance.below(2) } {
+                0 => w.stop(n),
+                1 => w.peer(n).is_leaving ^= true,
+                2 => broken[n] ^= true,
+                3 => w.peer(n).in_maintenance = chance.one_in(3),
+                4 => w.peer(n).repair_at = None,
+                _ if holders.iter().any(|holder| w.peer(*holder).is_online()) => {
+                    holders.extend(allocations.iter().filter(|n| !broken[**n] && w.peer(**n).is_online()));
+                }
+                _ => {}
+            }
+            if round == 80 {
+                (w.view.peers, broken) = (
+                    w.view
+                        .peers
+                        .drain()
+                        .map(|(id, peer)| {
+                            (
+                                id,
+                                PeerView {
+                                    repair_at: None,
+                                    is_leaving: false,
+                                    in_maintenance: false,
+                                    ..peer
+                                },
+                            )
+                        })
+                        .collect(),
+                    [false; 5],
+                );
+            }
+            let health = |n: usize| match n {
+                _ if !w.view.peer(&w.peers[n]).is_online() => Unknown,
+                _ if holders.contains(&n) => Pinned,
+                _ if broken[n] => Failed,
+                _ => Fetching,
+            };
+            let replicas: Vec<_> = allocations.iter().map(|n| (*n, health(*n))).collect();
+            let n_before = holders.len();
+            if let Step::Add(peers) | Step::Release(peers) | Step::Abandon(peers) = w.plan(factors, &replicas)
+            {
+                allocations = peers.iter().map(|peer| w.number(peer)).collect();
+                holders.retain(|holder| allocations.contains(holder));
+            }
+            let min = usize::try_from(factors.0).unwrap();
+            assert!(
+                holders.len() >= n_before.min(min),
+                "seed {seed}, round {round}: {replicas:?} became {allocations:?}"
+            );
+        }
+        let max = usize::try_from(factors.1).unwrap();
+        assert_eq!((allocations.len(), holders.len()), (max, max), "seed {seed}");
+    });
+}

@@ -1,0 +1,112 @@
+//! A snapshot of what this peer knows about the others. Plans are made from it.
+
+use std::collections::HashMap;
+
+use cluster_compat::types::{Cid, Metric, PeerId};
+
+use super::failure_detector::{MassFailure, Uptime};
+use crate::allocator::{self, AllocateArgs, Zone};
+
+/// What is known about one peer.
+#[derive(Debug, Clone, Default)]
+pub(super) struct PeerView {
+    /// Set while the peer or its daemon is offline: when its pins below their minimum are repaired, and when the others.
+    pub(super) repair_at: Option<(Uptime, Uptime)>,
+    /// Whether it is drained or about to be removed.
+    pub(super) is_leaving: bool,
+    /// The peer that is to take all of its pins.
+    pub(super) successor: Option<PeerId>,
+    pub(super) in_maintenance: bool,
+    /// Whether its replicas may replace trusted ones. True for every peer if the operator has opted in.
+    pub(super) is_trusted: bool,
+    /// Whether the configuration allows pins on it.
+    pub(super) is_eligible: bool,
+    /// Whether its daemon works and has no free space.
+    pub(super) is_full: bool,
+    pub(super) zone: Zone,
+}
+
+impl PeerView {
+    pub(super) const fn is_online(&self) -> bool {
+        self.repair_at.is_none()
+    }
+
+    /// Whether new replicas may be placed on it, provided that it has free space.
+    pub(super) const fn is_target(&self) -> bool {
+        self.is_online() && self.is_eligible && !self.is_leaving && !self.in_maintenance
+    }
+}
+
+/// All peers at one moment.
+#[derive(Debug, Default)]
+pub struct ClusterView {
+    pub(super) now: Uptime,
+    pub(super) peers: HashMap<PeerId, PeerView>,
+    /// Stands for a peer that pins name but that is not known.
+    pub(super) unknown_peer: PeerView,
+    /// The valid metrics for each name in `allocate_by`.
+    pub(super) metrics: Vec<(String, Vec<Metric>)>,
+    /// When pins that found too few peers get more.
+    pub(super) refill_at: Uptime,
+    /// Set while too many members are offline to believe that they are lost.
+    pub(super) mass_failure: Option<MassFailure>,
+    /// Whether other members are moving pins, so that a surplus replica may be the target of a move.
+    pub(super) are_others_moving: bool,
+}
+
+impl ClusterView {
+    pub(super) fn peer(&self, peer: &PeerId) -> &PeerView {
+        self.peers.get(peer).unwrap_or(&self.unknown_peer)
+    }
+
+    /// Whether a peer is in maintenance.
+    pub fn is_in_maintenance(&self, peer: &PeerId) -> bool {
+        self.peer(peer).in_maintenance
+    }
+
+    /// Whether a peer's replicas may replace trusted ones.
+    pub fn is_trusted(&self, peer: &PeerId) -> bool {
+        self.peer(peer).is_trusted
+    }
+
+    /// The peers that can take a new replica of a CID, in the allocator's order.
+    pub(super) fn candidates(&self, cid: &Cid, allocations: &[PeerId], avoided: &[PeerId]) -> Vec<PeerId> {
+        allocator::candidates(&AllocateArgs {
+            cid,
+            min: 1,
+            max: 1,
+            current: allocations,
+            complete: &[],
+            blacklist: avoided,
+            preferred: &[],
+            metrics: &self.metrics,
+            is_eligible: &|peer| self.peer(peer).is_target(),
+        })
+    }
+
+    /// Chooses up to `n` of the candidates so that they and `staying` share as few failure domains as possible.
+    pub(super) fn spread(&self, candidates: Vec<PeerId>, staying: &[PeerId], n: usize) -> Vec<PeerId> {
+        allocator::spread(candidates, staying, n, |peer| &self.peer(peer).zone)
+    }
+
+    /// A move, from one peer to another, that spreads the replicas of a pin over more failure domains.
+    pub fn better_spread(&self, cid: &Cid, allocations: &[PeerId]) -> Option<(PeerId, PeerId)> {
+        let crowding = |peer: &PeerId, without: &PeerId| {
+            let others = allocations.iter().filter(|other| *other != without);
+            allocator::crowding(&self.peer(peer).zone, others.map(|other| &self.peer(other).zone))
+        };
+        let movable = allocations.iter().filter(|peer| self.peer(peer).is_target());
+        let from = movable.max_by_key(|peer| crowding(peer, peer))?;
+        let before = crowding(from, from);
+        let is_better = |to: &PeerId| {
+            let after = crowding(to, from);
+            after.len() == before.len() && after < before && (self.is_trusted(to) || !self.is_trusted(from))
+        };
+        // Most pins are spread as well as they can be, and ordering the candidates is the expensive part.
+        if !self.peers.keys().any(|peer| !allocations.contains(peer) && is_better(peer)) {
+            return None;
+        }
+        let candidates = self.candidates(cid, allocations, &[]).into_iter().filter(is_better);
+        Some((*from, candidates.min_by_key(|to| crowding(to, from))?))
+    }
+}

@@ -1,0 +1,208 @@
+//! The handover rule: a peer keeps its replica of a pin until enough allocated peers report `pinned`.
+//!
+//! Every removal of a daemon pin that is still in the pinset goes through [`Shared::retention_of`]. A retained replica
+//! keeps its row in the outbox ([`crate::store::pending`]), so it is checked again after a restart. `docs/placement.md`
+//! explains why two peers cannot release their replicas because of each other.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use cluster_compat::types::{Cid, PeerId, Pin, Retention};
+use tokio::time::Instant;
+
+use super::{Shared, Tracker};
+use crate::ipfs;
+
+/// First and longest pause between two checks of a retained replica.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+
+/// Retained replicas that are checked in each [`FIRST_PAUSE`], which limits the calls to other peers.
+const CHECKS_PER_ROUND: usize = 64;
+
+/// Retained replicas that are tracked in memory, at about 400 bytes each. Others are only in the outbox.
+const MAX_TRACKED: usize = 100_000;
+
+/// Pause between two scans of the outbox for retained replicas that did not fit into memory.
+const RESCAN_EVERY: Duration = Duration::from_secs(600);
+
+/// Tells the tracker which other peers have a pin's content.
+#[async_trait]
+pub trait ReplicaCheck: Send + Sync + 'static {
+    /// Those of `peers` that report the CID as `pinned` right now, and whose replicas may replace this peer's.
+    async fn confirm(&self, cid: &Cid, peers: &[PeerId]) -> Vec<PeerId>;
+}
+
+/// The retained replicas, and when each is checked again.
+#[derive(Default)]
+pub(super) struct RetainedReplicas {
+    by_cid: HashMap<Cid, RetainedReplica>,
+    schedule: BTreeSet<(Instant, Cid)>,
+    /// When to scan the outbox, if some did not fit.
+    rescan_at: Option<Instant>,
+}
+
+struct RetainedReplica {
+    retention: Retention,
+    check_at: Instant,
+    pause: Duration,
+}
+
+impl RetainedReplicas {
+    pub(super) fn get(&self, cid: &Cid) -> Option<Box<Retention>> {
+        if self.by_cid.is_empty() {
+            return None;
+        }
+        self.by_cid.get(cid).map(|replica| Box::new(replica.retention.clone()))
+    }
+
+    /// Records the result of a check. Returns whether the replica was not retained before.
+    pub(super) fn insert(&mut self, cid: Cid, retention: Retention, now: Instant) -> bool {
+        let before = self.remove(&cid);
+        if self.by_cid.len() >= MAX_TRACKED {
+            self.rescan_at.get_or_insert(now + RESCAN_EVERY);
+            return false;
+        }
+        let pause = before.map_or(FIRST_PAUSE, |pause| MAX_PAUSE.min(pause + pause / 2));
+        self.schedule.insert((now + pause, cid));
+        self.by_cid.insert(cid, RetainedReplica { retention, check_at: now + pause, pause });
+        before.is_none()
+    }
+
+    /// Forgets a replica, and returns its last pause.
+    pub(super) fn remove(&mut self, cid: &Cid) -> Option<Duration> {
+        if self.by_cid.is_empty() {
+            return None;
+        }
+        let replica = self.by_cid.remove(cid)?;
+        self.schedule.remove(&(replica.check_at, *cid));
+        Some(replica.pause)
+    }
+
+    /// The replicas to check now. They stay scheduled, in case the check never reports back.
+    fn take_due(&mut self, now: Instant) -> Vec<Cid> {
+        let due = self.schedule.iter().take_while(|(at, _)| *at <= now).take(CHECKS_PER_ROUND);
+        let due: Vec<Cid> = due.map(|(_, cid)| *cid).collect();
+        for cid in &due {
+            if let Some(replica) = self.by_cid.get_mut(cid) {
+                self.schedule.remove(&(replica.check_at, *cid));
+                replica.check_at = now + MAX_PAUSE;
+                self.schedule.insert((replica.check_at, *cid));
+            }
+        }
+        due
+    }
+}
+
+impl Tracker {
+    /// Sets who confirms the replicas of other peers. Until then every replica is retained. The first call counts.
+    pub fn confirm_replicas_with(&self, check: Arc<dyn ReplicaCheck>) {
+        let _ = self.shared.replica_check.set(check);
+    }
+
+    /// Applies the handover rule to a pin that is allocated to other peers. `None` means that a local replica may go.
+    pub async fn retention_of(&self, pin: &Pin) -> Option<Retention> {
+        self.shared.retention_of(pin).await
+    }
+
+    /// What the replica of a CID waits for, if this peer retains one.
+    pub fn retained(&self, cid: &Cid) -> Option<Box<Retention>> {
+        self.shared.lock().retained.get(cid)
+    }
+
+    /// Whether this peer retains any replica.
+    pub fn retains_any(&self) -> bool {
+        !self.shared.lock().retained.by_cid.is_empty()
+    }
+}
+
+impl Shared {
+    /// See [`Tracker::retention_of`].
+    pub(super) async fn retention_of(&self, pin: &Pin) -> Option<Retention> {
+        let allocated = pin.allocations.as_deref().unwrap_or_default();
+        let min = usize::try_from(pin.options.replication_factor_min).unwrap_or(1);
+        let needed = min.min(allocated.len()).max(1);
+        let confirmed = match self.replica_check.get() {
+            Some(check) => check.confirm(&pin.cid, allocated).await,
+            None => Vec::new(),
+        };
+        (confirmed.len() < needed).then(|| Retention {
+            needed: needed as u64,
+            confirmed: confirmed.len() as u64,
+            waiting_for: allocated.iter().filter(|peer| !confirmed.contains(peer)).copied().collect(),
+        })
+    }
+
+    /// Unpins a replica that has been handed over, if `is_current` still holds. Callers never abort this request, and a
+    /// new pin of the CID waits for it: otherwise this peer could report `pinned` just before the unpin takes effect.
+    pub(super) async fn release(
+        &self,
+        cid: &Cid,
+        is_current: impl FnOnce(&super::State) -> bool,
+    ) -> Result<(), ipfs::Error> {
+        {
+            let mut state = self.lock();
+            if !is_current(&state) || !state.releasing.insert(*cid) {
+                return Ok(());
+            }
+            state.lookups.remove(cid);
+        }
+        let _releasing = Releasing { shared: self, cid };
+        self.ipfs.unpin(cid).await
+    }
+
+    /// Waits until no replica of the CID is being released.
+    pub(super) async fn wait_for_release(&self, cid: &Cid) {
+        loop {
+            let released = self.released.notified();
+            if !self.lock().releasing.contains(cid) {
+                return;
+            }
+            released.await;
+        }
+    }
+
+    /// Queues the retained replicas for another check when they are due. Never returns.
+    pub(super) async fn recheck_retained(&self) {
+        loop {
+            let is_idle = {
+                let retained = &self.lock().retained;
+                retained.by_cid.is_empty() && retained.rescan_at.is_none()
+            };
+            if is_idle {
+                self.replica_retained.notified().await;
+            }
+            tokio::time::sleep(FIRST_PAUSE).await;
+            let now = Instant::now();
+            if self.lock().retained.rescan_at.take_if(|at| *at <= now).is_some() {
+                self.remotes_put_off.notify_one();
+            }
+            if self.lock().ops.n_remotes() > self.n_remotes_max() / 2 {
+                continue;
+            }
+            let due = self.lock().retained.take_due(now);
+            for cid in due {
+                if self.is_for_others(&cid) && !matches!(self.journal.get(&cid), Ok(None)) {
+                    self.sync(&cid, None);
+                } else {
+                    self.lock().retained.remove(&cid);
+                }
+            }
+        }
+    }
+}
+
+/// Marks the end of a release, however its request ends.
+struct Releasing<'a> {
+    shared: &'a Shared,
+    cid: &'a Cid,
+}
+
+impl Drop for Releasing<'_> {
+    fn drop(&mut self) {
+        self.shared.lock().releasing.remove(self.cid);
+        self.shared.released.notify_waiters();
+    }
+}

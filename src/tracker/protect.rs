@@ -1,0 +1,118 @@
+//! Protects content that this peer's daemon already has, before its cluster pin is acknowledged.
+//!
+//! The content is pinned in the daemon, whether or not the pin is allocated to this peer. If it is not, the handover
+//! rule releases it later. The result of the lookup is remembered, so that the worker does not repeat it.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use cluster_compat::types::{Cid, Pin};
+use tokio::time::Instant;
+use tracing::{debug, warn};
+
+use super::operation::{Kind, Phase};
+use super::{Shared, Tracker};
+use crate::ipfs::LocalContent;
+
+/// How long the result of a lookup saves the worker its own.
+const LOOKUP_LIFETIME: Duration = Duration::from_secs(5);
+
+/// Lookups that are remembered, at about 130 bytes each.
+const MAX_LOOKUPS: usize = 16_384;
+
+/// Longest wait for an unpin of the same CID that was requested before the pin.
+const UNPIN_TIMEOUT: Duration = Duration::from_secs(5);
+const UNPIN_POLL_EVERY: Duration = Duration::from_millis(10);
+
+/// The lookups of pins that were submitted through this peer and that no worker has processed yet.
+#[derive(Default)]
+pub(super) struct Lookups(HashMap<Cid, Lookup>);
+
+#[derive(Clone, Copy)]
+struct Lookup {
+    /// `None` if the lookup is running or failed, or if an unpin has outdated it.
+    content: Option<LocalContent>,
+    is_direct: bool,
+    at: Instant,
+}
+
+impl Lookups {
+    fn begin(&mut self, pin: &Pin) {
+        if self.0.len() >= MAX_LOOKUPS {
+            // Results only save requests, so they go first.
+            self.0.retain(|_, lookup| lookup.content.is_none());
+            if self.0.len() > MAX_LOOKUPS / 2 {
+                self.0.clear();
+            }
+        }
+        self.0.insert(pin.cid, Lookup { content: None, is_direct: pin.max_depth == 0, at: Instant::now() });
+    }
+
+    /// Records a result, unless the lookup was removed in the meantime.
+    fn finish(&mut self, cid: &Cid, content: LocalContent) {
+        self.0.entry(*cid).and_modify(|lookup| lookup.content = Some(content));
+    }
+
+    /// The daemon is about to unpin the CID.
+    pub(super) fn invalidate(&mut self, cid: &Cid) {
+        self.0.entry(*cid).and_modify(|lookup| lookup.content = None);
+    }
+
+    pub(super) fn remove(&mut self, cid: &Cid) {
+        self.0.remove(cid);
+    }
+
+    /// What the daemon had of a pin a moment ago.
+    pub(super) fn take(&mut self, pin: &Pin) -> Option<LocalContent> {
+        let lookup = self.0.remove(&pin.cid)?;
+        let is_valid = lookup.at.elapsed() < LOOKUP_LIFETIME && lookup.is_direct == (pin.max_depth == 0);
+        lookup.content.filter(|_| is_valid)
+    }
+}
+
+impl Tracker {
+    /// Pins the content of a new pin in the daemon if the daemon has all of it. Returns `None` if the daemon did not
+    /// answer; the worker then tries again when it processes the pin.
+    pub async fn protect(&self, pin: &Pin) -> Option<LocalContent> {
+        let (shared, cid) = (&self.shared, &pin.cid);
+        let _ = tokio::time::timeout(UNPIN_TIMEOUT, shared.wait_for_unpin(cid)).await;
+        shared.lock().lookups.begin(pin);
+        let content = shared.ipfs.pin_local(pin).await;
+        let content =
+            content.inspect_err(|cause| debug!(target: "pintracker", %cid, "not protected yet: {cause}"));
+        shared.lock().lookups.finish(cid, *content.as_ref().ok()?);
+        content.ok()
+    }
+
+    /// Removes the daemon pin that [`Tracker::protect`] made, because the cluster pin was refused.
+    pub async fn unprotect(&self, cid: &Cid) {
+        let shared = &self.shared;
+        if let Err(cause) = shared.release(cid, |_| matches!(shared.pinset.contains(cid), Ok(false))).await {
+            warn!(target: "pintracker", %cid, "a refused pin stays in the IPFS daemon: {cause}");
+        }
+    }
+}
+
+impl Shared {
+    /// Waits until an earlier unpin cannot remove the pin that is about to be made.
+    async fn wait_for_unpin(&self, cid: &Cid) {
+        if matches!(self.journal.get(cid), Ok(Some(_))) && matches!(self.pinset.contains(cid), Ok(false)) {
+            self.sync(cid, None);
+        }
+        let is_unpinning =
+            || self.lock().ops.get(cid).is_some_and(|op| op.kind == Kind::Unpin && op.phase != Phase::Failed);
+        while is_unpinning() {
+            tokio::time::sleep(UNPIN_POLL_EVERY).await;
+        }
+        self.wait_for_release(cid).await;
+    }
+
+    /// Makes up for a [`Tracker::protect`] that did not succeed, if there was one for this pin.
+    pub(super) async fn protect_late(&self, pin: &Pin) -> Result<(), crate::ipfs::Error> {
+        if self.lock().lookups.0.get(&pin.cid).is_some_and(|lookup| lookup.content.is_none()) {
+            self.ipfs.pin_local(pin).await?;
+        }
+        self.lock().lookups.remove(&pin.cid);
+        Ok(())
+    }
+}

@@ -1,0 +1,150 @@
+//! Drain and maintenance directives, as Rust peers exchange and store them. Go peers do not know this message.
+
+use cluster_compat::types::PeerId;
+
+use super::Error;
+use super::msgpack::{Reader, Writer};
+
+const KEYS: [&str; 8] = ["p", "k", "v", "a", "t", "u", "m", "s"];
+const EXCHANGE_KEYS: [&str; 2] = ["d", "w"];
+
+/// What a directive is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DirectiveKind {
+    /// The peer's pins move to other peers.
+    Drain = 0,
+    /// Nothing moves because of the peer.
+    Maintenance = 1,
+}
+
+/// An operator's instruction about one peer: the value of a last-writer-wins register.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Directive {
+    /// The peer.
+    pub peer: PeerId,
+    /// The instruction.
+    pub kind: DirectiveKind,
+    /// A Lamport timestamp.
+    pub version: u64,
+    /// False once the instruction has been revoked.
+    pub is_active: bool,
+    /// For a drain, the peer that takes all pins.
+    pub successor: Option<PeerId>,
+    /// The member that received the command.
+    pub author: PeerId,
+    /// For a drain, the member that moves the pins while it is online.
+    pub mover: PeerId,
+    /// When the command was given, in Unix nanoseconds. It is only displayed.
+    pub since: i64,
+}
+
+/// The argument and the response of `Cluster.Directives`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Exchange {
+    /// All directives that the sender knows.
+    pub directives: Vec<Directive>,
+    /// Whether the sender may change the pinset.
+    pub can_write: bool,
+}
+
+/// The bytes of one directive.
+pub fn encode(directive: &Directive) -> Vec<u8> {
+    Writer::one(|out| write(out, directive))
+}
+
+/// Reads one directive.
+pub fn decode(data: &[u8]) -> Result<Directive, Error> {
+    read(&mut Reader::new(data))
+}
+
+/// The bytes of an exchange.
+pub fn encode_exchange(exchange: &Exchange) -> Vec<u8> {
+    Writer::one(|out| {
+        let mut record = out.record();
+        let list = record.field("d");
+        list.list(exchange.directives.len());
+        exchange.directives.iter().for_each(|directive| write(list, directive));
+        record.bool("w", exchange.can_write);
+        record.end();
+    })
+}
+
+/// Reads an exchange.
+pub fn decode_exchange(data: &[u8]) -> Result<Exchange, Error> {
+    let mut exchange = Exchange::default();
+    Reader::new(data).record(&EXCHANGE_KEYS, |r, index| {
+        match EXCHANGE_KEYS[index] {
+            "d" => exchange.directives = r.list(read)?.unwrap_or_default(),
+            _ => exchange.can_write = r.bool()?,
+        }
+        Ok(())
+    })?;
+    Ok(exchange)
+}
+
+fn write(out: &mut Writer, directive: &Directive) {
+    let mut record = out.record();
+    record.peer("p", Some(&directive.peer));
+    record.uint("k", directive.kind as u64);
+    record.uint("v", directive.version);
+    record.bool("a", directive.is_active);
+    record.peer("t", directive.successor.as_ref());
+    record.peer("u", Some(&directive.author));
+    record.peer("m", Some(&directive.mover));
+    record.int("s", directive.since);
+    record.end();
+}
+
+fn read(reader: &mut Reader<'_>) -> Result<Directive, Error> {
+    let (mut peer, mut successor, mut author, mut mover) = (None, None, None, None);
+    let (mut kind, mut version, mut is_active, mut since) = (0, 0, false, 0);
+    reader.record(&KEYS, |r, index| {
+        match KEYS[index] {
+            "p" => peer = r.peer()?,
+            "k" => kind = r.uint()?,
+            "v" => version = r.uint()?,
+            "a" => is_active = r.bool()?,
+            "t" => successor = r.peer()?,
+            "u" => author = r.peer()?,
+            "m" => mover = r.peer()?,
+            _ => since = r.int()?,
+        }
+        Ok(())
+    })?;
+    let kind = match kind {
+        0 => DirectiveKind::Drain,
+        1 => DirectiveKind::Maintenance,
+        other => return Err(reader.invalid(format!("{other} is not a kind of directive"))),
+    };
+    let (Some(peer), Some(author), Some(mover)) = (peer, author, mover) else {
+        return Err(reader.invalid("a directive lacks a peer".into()));
+    };
+    Ok(Directive { peer, kind, version, is_active, successor, author, mover, since })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exchange_survives_encoding_and_every_truncation_is_an_error() {
+        let directive = |kind, successor| Directive {
+            peer: PeerId::random(),
+            kind,
+            version: u64::MAX,
+            is_active: true,
+            successor,
+            author: PeerId::random(),
+            mover: PeerId::random(),
+            since: -1,
+        };
+        let directives = vec![
+            directive(DirectiveKind::Drain, Some(PeerId::random())),
+            directive(DirectiveKind::Maintenance, None),
+        ];
+        let exchange = Exchange { directives, can_write: true };
+        let bytes = encode_exchange(&exchange);
+        assert_eq!(decode_exchange(&bytes).unwrap(), exchange);
+        assert!((0..bytes.len()).all(|n| decode_exchange(&bytes[..n]).is_err()));
+    }
+}
