@@ -15,7 +15,9 @@ use ipfs_cluster::consensus::crdt::core::{self, Event, State, keys};
 use ipfs_cluster::store::{Mem, Table, kv, wal};
 use ipfs_cluster::wire::bitswap_pb::{Builder, Message, Part};
 use ipfs_cluster::wire::msgpack::{Reader, Scanner};
-use ipfs_cluster::wire::{add, call, crdt_pb, gc, id, key, metric, pin, pin_pb, set_pb, status};
+use ipfs_cluster::wire::{
+    add, call, crdt_pb, directives, edit, gc, id, key, metric, moves, pin, pin_pb, set_pb, status,
+};
 use serde_json::Value;
 
 /// A decoder under attack.
@@ -166,6 +168,8 @@ fn all_calls(data: &[u8]) {
     }
     let _ = (id::decode(data), id::decode_version(data), gc::decode(data, from), gc::decode_stat(data));
     let _ = (status::decode(data, from), status::decode_filter(data));
+    let _ = (directives::decode_exchange(data), edit::decode_request(data), edit::decode_response(data));
+    let _ = (moves::decode_request(data), moves::decode_progress(data, from));
     let _ = add::decode(&Bytes::copy_from_slice(data));
 }
 

@@ -34,7 +34,7 @@ impl Cluster {
         if name.is_empty() {
             self.shown_members().await
         } else {
-            Ok(vec![self.inner.placement.member_named(name).await?])
+            Ok(vec![self.inner.placement.membership().member_named(name).await?])
         }
     }
 

@@ -187,37 +187,37 @@ impl ClusterApi for Cluster {
 
     async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
         self.refuse_follower()?;
-        self.inner.placement.drain(peer, to).await
+        self.inner.placement.peers().drain(peer, to).await
     }
 
     async fn undrain(&self, peer: &str) -> Result<()> {
         self.refuse_follower()?;
-        self.inner.placement.undrain(peer).await
+        self.inner.placement.peers().undrain(peer).await
     }
 
     async fn drains(&self) -> Result<Vec<Drain>> {
-        Ok(self.inner.placement.drains())
+        Ok(self.inner.placement.peers().drains())
     }
 
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
         self.refuse_follower()?;
-        self.inner.placement.move_pin(self.found(&cid).await?, to, from).await
+        self.inner.placement.moves().move_pin(self.found(&cid).await?, to, from).await
     }
 
     fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
         match self.refuse_follower() {
-            Ok(()) => self.inner.placement.rebalance(is_dry_run, max_bytes),
+            Ok(()) => self.inner.placement.moves().rebalance(is_dry_run, max_bytes),
             Err(refusal) => futures::stream::iter([Err(refusal)]).boxed(),
         }
     }
 
     async fn moves(&self) -> Result<Vec<MoveProgress>> {
-        self.inner.placement.moves(MovesRequest::default()).await
+        self.inner.placement.moves().all_moves(MovesRequest::default()).await
     }
 
     async fn cancel_moves(&self, cid: Option<Cid>) -> Result<Vec<MoveProgress>> {
         self.refuse_follower()?;
-        let mut members = self.inner.placement.moves(MovesRequest { cancels: true, cid }).await?;
+        let mut members = self.inner.placement.moves().all_moves(MovesRequest { cancels: true, cid }).await?;
         members.retain(|member| member.cancelled > 0);
         match cid {
             Some(cid) if members.is_empty() => {
@@ -229,11 +229,11 @@ impl ClusterApi for Cluster {
 
     async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
         self.refuse_follower()?;
-        self.inner.placement.set_maintenance(peer, is_on).await
+        self.inner.placement.peers().set_maintenance(peer, is_on).await
     }
 
     async fn maintenance(&self) -> Result<Vec<Maintenance>> {
-        Ok(self.inner.placement.maintenance())
+        Ok(self.inner.placement.peers().maintenance())
     }
 
     fn safe_to_stop(&self, peer: String) -> Items<PinAtRisk> {

@@ -72,7 +72,7 @@ impl Quorum {
         };
         let is_counted = |peer: &PeerId| {
             let is_retired = membership.offline_for(peer).is_some_and(|span| span >= COUNTED_WHILE_OFFLINE);
-            !membership.is_missing(peer) || !is_retired && !inner.placement.is_drained(peer)
+            !membership.is_missing(peer) || !is_retired && !inner.placement.peers().is_drained(peer)
         };
         let mut others = membership.members();
         others.retain(|peer| *peer != inner.peer && is_counted(peer));

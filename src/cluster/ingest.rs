@@ -96,7 +96,17 @@ impl Ingest {
         // Walking a large DAG takes long. `pin/add` reports progress meanwhile, whereas `dag/import` would be silent.
         self.seal_last().await?;
         for root in roots {
-            self.ipfs.pin_offline(root, -1).await?;
+            match self.ipfs.pin_offline(root, -1).await {
+                Ok(()) => {}
+                Err(cause @ Error::Daemon { .. }) => return Err(cause),
+                // The daemon is busy. The temporary pins protect the blocks until the tracker has pinned the roots.
+                Err(_) => {
+                    return self
+                        .keep_until(AwaitedPins { cids: roots, is_remote: false })
+                        .await
+                        .map(Kept::submitted);
+                }
+            }
         }
         Ok(())
     }

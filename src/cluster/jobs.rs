@@ -260,7 +260,7 @@ impl Cluster {
         let metrics = informer.metrics().await;
         let now = Time::now().unix_nanos();
         let left = metrics.iter().filter(|metric| metric.valid).map(|metric| metric.expire - now).min();
-        let is_drained = self.inner.placement.is_drained(&self.inner.peer);
+        let is_drained = self.inner.placement.peers().is_drained(&self.inner.peer);
         for metric in metrics {
             match is_drained {
                 // who goes by it, originals included, gives this peer no pins

@@ -39,7 +39,7 @@ impl Cluster {
                 warn!(target: "cluster", "repinning is disabled. Will not re-allocate cids from {peer}");
             } else {
                 info!(target: "cluster", "re-allocating all CIDs directly associated to {peer}");
-                inner.placement.evacuate(peer).await;
+                inner.placement.peers().evacuate(peer).await;
                 self.refuse_last_replicas(peer).await?;
             }
         } else if inner.placement.membership().is_missing(&peer) {
@@ -47,14 +47,14 @@ impl Cluster {
             return Ok(());
         }
         inner.consensus.rm_peer(peer).await.map_err(failed)?;
-        inner.placement.forget(peer).await;
+        inner.placement.peers().forget(peer).await;
         Ok(())
     }
 
     async fn forget_member(&self, peer: &PeerId) {
         info!(target: "cluster", "{peer} is no member any more");
         self.inner.monitor.forget_peer(peer);
-        self.inner.placement.forget(*peer).await;
+        self.inner.placement.peers().forget(*peer).await;
     }
 
     /// Refuses to remove a working member that still has the only replica of a pin.

@@ -22,7 +22,7 @@ impl Cluster {
         let cluster = self.clone();
         let pins = async move {
             cluster.refuse_follower()?;
-            Ok::<_, Error>(cluster.pins_at_risk(cluster.inner.placement.known_member(&peer).await?))
+            Ok::<_, Error>(cluster.pins_at_risk(cluster.inner.placement.peers().known_member(&peer).await?))
         };
         stream::once(pins).try_flatten().boxed()
     }

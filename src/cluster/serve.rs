@@ -87,17 +87,23 @@ impl Handler for Cluster {
                 self.refuse_follower().map_err(method)?;
                 inner
                     .placement
+                    .peers()
                     .on_drain_order(wire::moves::decode_order(&argument)?)
                     .await
                     .map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::Directives => {
-                let own = inner.placement.on_directives(wire::directives::decode_exchange(&argument)?).await;
+                let own = inner
+                    .placement
+                    .peers()
+                    .on_directives(wire::directives::decode_exchange(&argument)?)
+                    .await;
                 Ok(wire::directives::encode_exchange(&own.map_err(method)?))
             }
             Call::Moves => {
-                let progress = inner.placement.own_moves(wire::moves::decode_request(&argument)?).await;
+                let progress =
+                    inner.placement.moves().own_moves(wire::moves::decode_request(&argument)?).await;
                 Ok(wire::moves::encode_progress(&progress.map_err(method)?))
             }
             Call::Edit => {

@@ -13,7 +13,7 @@ use super::request::Limit;
 use super::{Client, Error};
 use crate::observe::metrics;
 
-/// Timeout of a lookup, and the longest time without progress while local blocks are pinned.
+/// Timeout of a lookup, and how long the daemon may take to begin pinning local blocks.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long lookups are skipped after the daemon did not answer one in time, so that a hanging daemon does not delay
@@ -97,8 +97,8 @@ impl Client {
         }
     }
 
-    /// Pins a DAG that the daemon has completely. Fails if a block is missing, or if the daemon makes no progress for
-    /// 5 to 10 seconds, which means that it is collecting garbage or waiting to.
+    /// Pins a DAG that the daemon has completely. Fails if a block is missing, or if the daemon does not begin
+    /// within 5 seconds, which means that it is collecting garbage or waiting to.
     pub async fn pin_offline(&self, cid: &Cid, depth: i64) -> Result<(), Error> {
         let path = format!("pin/add?arg={cid}&recursive={}&offline=true&progress=true", depth != 0);
         let progress = Progress::default();

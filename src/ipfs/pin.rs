@@ -153,15 +153,17 @@ impl Client {
         self.follow_pin(&path, self.inner.options.pin_timeout, progress).await
     }
 
-    /// Sends a `pin/add` request and follows its progress. It fails after `timeout` without any.
+    /// Sends a `pin/add` request and follows its progress. It may be silent for `first_timeout` at first, and for
+    /// `pin_timeout` after it has made progress.
     pub(super) async fn follow_pin(
         &self,
         path: &str,
-        timeout: Duration,
+        first_timeout: Duration,
         progress: &Progress,
     ) -> Result<(), Error> {
-        let stall = Stall { span: timeout, start: Instant::now() };
-        let mut reply = self.inner.daemon.post(path, None, Outgoing::Empty, stall.limit(stall.start)).await?;
+        let stall = Stall { span: self.inner.options.pin_timeout, start: Instant::now() };
+        let first = Stall { span: first_timeout, ..stall };
+        let mut reply = self.inner.daemon.post(path, None, Outgoing::Empty, first.limit(first.start)).await?;
         let mut documents = Documents::default();
         let mut highest = 0;
         while let Some(piece) = reply.piece().await? {

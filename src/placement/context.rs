@@ -9,6 +9,7 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, IpfsRepoStat, PeerId, Pin, PinInfoShort, PinType};
 use futures::future::join_all;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::directives::Directives;
 use super::membership::Membership;
@@ -28,6 +29,9 @@ const VIEW_LIFETIME: Duration = Duration::from_millis(200);
 
 /// How long a daemon may take to report the size of its repository or of a pin.
 const STAT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long a member may take to respond to a command.
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The metric that a peer with a full disk does not publish.
 const FREE_SPACE: &str = "freespace";
@@ -49,6 +53,8 @@ pub(super) struct Context {
     pub(super) moves: Moves,
     /// Members that this peer is removing. Unlike a drain, this ends with the request.
     pub(super) leaving: Mutex<BTreeSet<PeerId>>,
+    /// Notified when the other members should get a new report at once.
+    pub(super) report_due: Notify,
     pub(super) last_view: Mutex<Option<Arc<ClusterView>>>,
 }
 

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_compat::api::{Error, Result};
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Event, EventKind, MissingPeer, PeerId};
+use cluster_compat::types::{Event, EventKind, MissingPeer, PeerId, parse_peer_id};
 use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -111,6 +112,28 @@ impl Membership {
             return self.peername.clone();
         }
         self.pinged_name(peer).or_else(|| self.registry.name_of(peer)).unwrap_or_default()
+    }
+
+    /// A peer by its id, or the one member of a name.
+    pub async fn member_named(&self, text: &str) -> Result<PeerId> {
+        if let Ok(peer) = parse_peer_id(text) {
+            return Ok(peer);
+        }
+        let mut members = self.consensus.peers().await.map_err(super::failed)?;
+        members.extend(self.members());
+        members.sort_unstable();
+        members.dedup();
+        members.retain(|peer| self.name_of(peer) == text);
+        match members[..] {
+            [peer] => Ok(peer),
+            [] => Err(Error::bad_request(format!("no member has the name or id {text}"))),
+            _ => {
+                let ids: Vec<String> = members.iter().map(PeerId::to_string).collect();
+                let text =
+                    format!("{} members have the name {text}, give an id: {}", ids.len(), ids.join(", "));
+                Err(Error::bad_request(text))
+            }
+        }
     }
 
     fn pinged_name(&self, peer: &PeerId) -> Option<String> {

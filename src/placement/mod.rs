@@ -14,7 +14,6 @@
 //! - Every write is conditional on the pin that was read. A concurrent write by a user wins.
 
 mod closest;
-mod commands;
 mod context;
 mod controller;
 mod directives;
@@ -22,7 +21,9 @@ mod drains;
 mod failed_targets;
 mod failure_detector;
 mod membership;
+mod move_commands;
 mod moves;
+mod peer_commands;
 mod plan;
 mod probe;
 mod rate_limit;
@@ -31,13 +32,16 @@ mod rebalance_plan;
 mod registry;
 mod reports;
 mod scanner;
+mod service;
 mod view;
 mod writer;
 
 pub use self::closest::n_closer;
-pub use self::commands::{Placement, PlacementArgs};
 pub use self::membership::{EventSink, Membership};
+pub use self::move_commands::MoveCommands;
+pub use self::peer_commands::PeerCommands;
 pub use self::plan::Health;
+pub use self::service::{Placement, PlacementArgs};
 pub use self::view::ClusterView;
 
 /// Runs a write transaction on a blocking thread.

@@ -275,7 +275,9 @@ impl Situation<'_> {
         let confirmed = filtered(&keepers, |peer| self.is(peer, Health::Pinned));
         if confirmed.len() < min {
             Step::Blocked(Obstacle::Unconfirmed)
-        } else if self.n_trusted(&confirmed) < self.n_trusted_needed(replication, &dropped) {
+        } else if self.n_trusted(&confirmed)
+            < self.n_trusted_needed(replication, &dropped).min(confirmed.len())
+        {
             Step::Blocked(Obstacle::Untrusted)
         } else {
             release

@@ -332,3 +332,45 @@ async fn shards_are_kept_until_they_are_pinned_though_peers_are_killed_meanwhile
         assert!(found.is_ok(), "{:?}\n{pins:?}\n{}", daemon.pins(), peer.log());
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_add_does_not_wait_for_a_stuck_pin_and_a_collection() {
+    for placed in peers(|_| {}).await {
+        // The daemon holds its GC lock while it waits for the missing child.
+        let node = json!({ "child": { "/": cid(7).to_string() } }).to_string().into_bytes();
+        let stuck =
+            placed.daemon.send("dag/put", &[], vec![node]).await[0]["Cid"]["/"].as_str().unwrap().to_owned();
+        assert_eq!(placed.peer.rest("POST", &format!("/pins/{stuck}")).await.status, 200);
+        let is_fetching = async || {
+            placed.peer.rest("GET", &format!("/pins/{stuck}/fetching")).await.text().contains(r#""blocks":1"#)
+        };
+        eventually("the pin is stuck", is_fetching).await.unwrap();
+        let add = async {
+            let mut upload = Upload::begin(&placed.peer, "", 5).await;
+            // Kubo gives no sign that its collection is waiting.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            upload.send(b"hello").await;
+            upload.end(&placed.peer).await
+        };
+        let (root, ()) = tokio::join!(add, placed.collect());
+        assert_eq!(placed.cat(&root).await.unwrap(), b"hello");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adding_pinned_content_again_leaves_its_pin_alone() {
+    for placed in peers(|_| {}).await {
+        let added = placed
+            .daemon
+            .send("add", &[("raw-leaves", "true"), ("pin", "false")], vec![b"hello".to_vec()])
+            .await;
+        let root = added[0]["Hash"].as_str().unwrap();
+        placed.daemon.call("pin/add", &[("arg", root), ("name", "mine")]).await;
+        let mut upload = Upload::begin(&placed.peer, "", 5).await;
+        upload.send(b"hello").await;
+        assert_eq!(upload.end(&placed.peer).await, root);
+        placed.has_pins(1).await;
+        let pins = placed.daemon.call("pin/ls", &[("type", "recursive"), ("names", "true")]).await;
+        assert_eq!(pins["Keys"][root]["Name"], "mine");
+    }
+}

@@ -13,7 +13,7 @@ use crate::repair::start_connected;
 use crate::support::{Members, Peer, SECRET, cid, eventually};
 
 /// Ids of the peers that a pin is allocated to.
-async fn allocations(peer: &Peer, n: usize) -> Vec<String> {
+pub(crate) async fn allocations(peer: &Peer, n: usize) -> Vec<String> {
     let pin = peer.rest("GET", &format!("/allocations/{}", cid(n))).await.documents().remove(0);
     let mut peers: Vec<String> =
         pin["allocations"].as_array().unwrap().iter().map(|id| id.as_str().unwrap().to_owned()).collect();
@@ -21,7 +21,7 @@ async fn allocations(peer: &Peer, n: usize) -> Vec<String> {
     peers
 }
 
-async fn pin(peer: &Peer, n: usize, options: &str) {
+pub(crate) async fn pin(peer: &Peer, n: usize, options: &str) {
     let reply = peer.rest("POST", &format!("/pins/{}?{options}", cid(n))).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
@@ -31,7 +31,7 @@ async fn drained(peer: &Peer) -> Value {
     peer.rest("GET", "/peers/drained").await.documents()[0][0].clone()
 }
 
-async fn post(peer: &Peer, target: &str) -> Value {
+pub(crate) async fn post(peer: &Peer, target: &str) -> Value {
     let reply = peer.rest("POST", target).await;
     assert_eq!(reply.status, 200, "{target}: {}", reply.text());
     reply.documents().remove(0)

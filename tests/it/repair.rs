@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::support::{Members, Peer, SECRET, cid, eventually};
 
 /// Members with two to three copies of each pin, which notice soon who is away.
-async fn init(n: usize, disable_repinning: bool) -> Members {
+pub(crate) async fn init(n: usize, disable_repinning: bool) -> Members {
     let make = |n, daemon: &_| {
         Peer::init_member(daemon, SECRET, |config| {
             let cluster = &mut config["cluster"];
@@ -25,7 +25,7 @@ async fn init(n: usize, disable_repinning: bool) -> Members {
     Members::init(n, make).await
 }
 
-async fn start(n: usize, disable_repinning: bool) -> Members {
+pub(crate) async fn start(n: usize, disable_repinning: bool) -> Members {
     let mut members = init(n, disable_repinning).await;
     members.bring(&(0..n).collect::<Vec<_>>()).await;
     members

@@ -2,6 +2,7 @@
 
 mod daemon;
 mod durable;
+mod handover;
 mod put_off;
 mod truth;
 
@@ -117,6 +118,7 @@ struct Settings {
     max_retry_pause: Option<Duration>,
     verify: Option<Verify>,
     memory_bytes: u64,
+    others: Arc<Others>,
 }
 
 async fn lab_with(settings: Settings) -> Lab {
@@ -131,7 +133,7 @@ fn track(daemon: &Daemon, pinset: &TestPinset, settings: &Settings, tasks: &Task
     let mut config = Stateless::default();
     config.concurrent_pins = settings.concurrent_pins.unwrap_or(config.concurrent_pins);
     config.max_pin_queue_size = settings.max_pin_queue_size.unwrap_or(config.max_pin_queue_size);
-    Tracker::start(TrackerArgs {
+    let tracker = Tracker::start(TrackerArgs {
         config,
         verify: settings.verify.clone().unwrap_or_default(),
         max_retry_pause: settings.max_retry_pause.unwrap_or(Duration::from_hours(1)),
@@ -143,7 +145,24 @@ fn track(daemon: &Daemon, pinset: &TestPinset, settings: &Settings, tasks: &Task
         kv: Arc::clone(&pinset.0) as Arc<dyn Kv>,
         ipfs_id: Arc::new(|| (Some(peer(101)), Vec::new())),
         tasks: tasks.clone(),
-    })
+    });
+    tracker.confirm_replicas_with(Arc::clone(&settings.others) as Arc<dyn ReplicaCheck>);
+    tracker
+}
+
+/// The other peers. They have every pin, except while they are listed as lacking.
+#[derive(Default)]
+struct Others {
+    lacking: Mutex<Vec<PeerId>>,
+    n_calls: AtomicUsize,
+}
+
+#[async_trait::async_trait]
+impl ReplicaCheck for Others {
+    async fn confirm(&self, _: &Cid, peers: &[PeerId]) -> Vec<PeerId> {
+        self.n_calls.fetch_add(1, Ordering::Relaxed);
+        peers.iter().copied().filter(|peer| !self.lacking.lock().contains(peer)).collect()
+    }
 }
 
 async fn lab() -> Lab {
@@ -315,27 +334,6 @@ async fn a_full_queue_shows_as_an_error_of_the_pin() {
     let error = all.last().unwrap().as_ref().unwrap_err().to_string();
     assert_eq!((all.len(), error), (1, format!("RecoverAll error: {QUEUE_FULL}")));
     lab.daemon.release();
-}
-
-#[tokio::test]
-async fn a_pin_for_others_is_unpinned_here_and_stays_remote() {
-    let lab = lab().await;
-    lab.daemon.hold([cid(1)], "recursive");
-    lab.add(remote_pin(1)).await;
-    assert_eq!(lab.status(1).await, TrackerStatus::REMOTE);
-    wait_for("the unpin", async || !lab.daemon.holds(&cid(1))).await;
-    assert_eq!(lab.list(TrackerStatus::UNDEFINED).await, [(1, TrackerStatus::REMOTE)]);
-}
-
-#[tokio::test]
-async fn a_remote_that_cannot_be_unpinned_reports_why() {
-    let lab = lab_with(Settings { unpin_disable: true, ..Settings::default() }).await;
-    lab.add(remote_pin(1)).await;
-    let error = async || lab.tracker.status(&cid(1)).await.short.error;
-    wait_for("the error", async || !error().await.is_empty()).await;
-    assert_eq!(error().await, "ipfs unpinning is disallowed by configuration on this peer");
-    assert_eq!(lab.status(1).await, TrackerStatus::REMOTE);
-    assert!(lab.tracker.recover_all().collect::<Vec<_>>().await.is_empty());
 }
 
 #[tokio::test]

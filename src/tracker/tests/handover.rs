@@ -1,0 +1,63 @@
+//! Pins that are allocated to other peers.
+
+use super::*;
+
+#[tokio::test]
+async fn a_pin_for_others_is_unpinned_here_and_stays_remote() {
+    let lab = lab().await;
+    lab.daemon.hold([cid(1)], "recursive");
+    lab.add(remote_pin(1)).await;
+    assert_eq!(lab.status(1).await, TrackerStatus::REMOTE);
+    wait_for("the unpin", async || !lab.daemon.holds(&cid(1))).await;
+    assert_eq!(lab.list(TrackerStatus::UNDEFINED).await, [(1, TrackerStatus::REMOTE)]);
+}
+
+#[tokio::test]
+async fn a_remote_that_cannot_be_unpinned_reports_why() {
+    let lab = lab_with(Settings { unpin_disable: true, ..Settings::default() }).await;
+    lab.daemon.hold([cid(1)], "recursive");
+    lab.add(remote_pin(1)).await;
+    let error = async || lab.tracker.status(&cid(1)).await.short.error;
+    wait_for("the error", async || !error().await.is_empty()).await;
+    assert_eq!(error().await, "ipfs unpinning is disallowed by configuration on this peer");
+    assert_eq!(lab.status(1).await, TrackerStatus::REMOTE);
+    assert!(lab.tracker.recover_all().collect::<Vec<_>>().await.is_empty());
+}
+
+#[tokio::test]
+async fn no_peer_is_asked_about_a_pin_that_the_daemon_does_not_have() {
+    let lab = lab().await;
+    lab.add(remote_pin(1)).await;
+    wait_for("the row to go", async || lab.n_pending() == 0).await;
+    assert_eq!(lab.settings.others.n_calls.load(Ordering::Relaxed), 0);
+}
+
+#[tokio::test]
+async fn a_replica_is_released_when_the_minimum_is_confirmed() {
+    let lab = lab().await;
+    let mut pin = Pin { allocations: Some(vec![peer(7), peer(8), peer(9)]), ..remote_pin(1) };
+    (pin.options.replication_factor_min, pin.options.replication_factor_max) = (2, 3);
+    *lab.settings.others.lacking.lock() = vec![peer(8), peer(9)];
+    lab.daemon.hold([cid(1)], "direct");
+    lab.add(pin).await;
+    wait_for("the retention", async || lab.tracker.retains_any()).await;
+    let retained = lab.tracker.status(&cid(1)).await.short.retained.unwrap();
+    assert_eq!((retained.needed, retained.confirmed, retained.waiting_for), (2, 1, vec![peer(8), peer(9)]));
+    assert!(lab.daemon.holds(&cid(1)));
+    lab.settings.others.lacking.lock().pop();
+    wait_for("the release", async || !lab.daemon.holds(&cid(1)) && !lab.tracker.retains_any()).await;
+}
+
+#[tokio::test]
+async fn a_pin_that_comes_back_during_its_release_is_not_reported_until_it_is_pinned_again() {
+    let lab = lab().await;
+    lab.daemon.hold([cid(1)], "recursive");
+    lab.stall([1]);
+    lab.add(remote_pin(1)).await;
+    wait_for("the unpin request", async || lab.daemon.n_requests("pin/rm") == 1).await;
+    lab.add(pin(1)).await;
+    lab.reaches(1, TrackerStatus::PINNING).await;
+    lab.daemon.release();
+    lab.reaches(1, TrackerStatus::PINNED).await;
+    assert_eq!((lab.daemon.holds(&cid(1)), lab.daemon.n_requests("pin/add")), (true, 1));
+}

@@ -1,0 +1,126 @@
+//! The handover rule: a peer keeps content until the allocated peers have it.
+
+use cluster_compat::testing::kubo::{FakeKubo, Rule};
+use serde_json::{Value, json};
+
+use crate::moves::pin;
+use crate::repair::{init, start_connected};
+use crate::support::{Members, Peer, cid, eventually};
+
+/// Makes every pin fail in a daemon.
+pub(crate) fn refuse_pins(daemon: &FakeKubo) {
+    let refusal = r#"{"Message":"no space left on device","Code":0,"Type":"error"}"#;
+    daemon.set_rules(vec![Rule::reply("/api/v0/pin/add", "500 Internal Server Error", refusal)]);
+}
+
+/// The options of a pin that is on exactly these members.
+pub(crate) fn on(members: &Members, which: &[usize]) -> String {
+    let ids: Vec<&str> = which.iter().map(|n| members.ids[*n].as_str()).collect();
+    format!("replication={}&user-allocations={}", ids.len(), ids.join(","))
+}
+
+pub(crate) fn holds(daemon: &FakeKubo, n: usize) -> bool {
+    daemon.pins().contains_key(&cid(n).to_string())
+}
+
+/// The field `retained` of a member's status, as another peer reports it.
+async fn retained(via: &Peer, n: usize, id: &str) -> Value {
+    via.rest("GET", &format!("/pins/{}", cid(n))).await.documents()[0]["peer_map"][id]["retained"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_is_retained_over_a_restart_until_the_allocated_peer_has_it() {
+    let mut members = start_connected(3).await;
+    refuse_pins(&members.daemons[1]);
+    for n in 0..2 {
+        members.daemons[0].set_pinned(&cid(n).to_string(), "recursive");
+        pin(&members.peers[2], n, &on(&members, &[1])).await;
+    }
+    let expected = json!({ "needed": 1, "confirmed": 0, "waiting_for": [members.ids[1]] });
+    for _ in 0..2 {
+        let is_shown = async || retained(&members.peers[2], 0, &members.ids[0]).await == expected;
+        eventually("the status shows the retained replica", is_shown).await.unwrap();
+        members.peers[0].kill();
+        members.peers[0].start().await;
+    }
+    let shows = async |target: &str| {
+        members.peers[0].rest("GET", target).await.text().contains(r#""retained":{"needed":1"#)
+    };
+    eventually("why and audit show it", async || {
+        shows(&format!("/pins/{}/why", cid(0))).await && shows("/health/audit").await
+    })
+    .await
+    .unwrap();
+    members.peers[0].rest("DELETE", "/ipfs/orphans").await;
+    assert!(holds(&members.daemons[0], 0) && holds(&members.daemons[0], 1));
+
+    assert_eq!(members.peers[2].rest("DELETE", &format!("/pins/{}", cid(1))).await.status, 200);
+    eventually("an unpin is not delayed", async || !holds(&members.daemons[0], 1)).await.unwrap();
+    assert!(holds(&members.daemons[0], 0));
+
+    members.daemons[1].set_rules(Vec::new());
+    eventually("the replica is released", async || !holds(&members.daemons[0], 0)).await.unwrap();
+    assert!(holds(&members.daemons[1], 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn local_content_is_pinned_before_its_pin_is_acknowledged() {
+    let mut members = init(2, true).await;
+    members.daemons[0].set_rules(vec![Rule::reply("/api/v0/block/stat", "200 OK", r#"{"Size":1}"#)]);
+    refuse_pins(&members.daemons[1]);
+    members.bring(&[0, 1]).await;
+    pin(&members.peers[0], 0, &on(&members, &[1])).await;
+    assert!(holds(&members.daemons[0], 0));
+    assert!(members.daemons[0].saw("pin/add").iter().all(|request| request.contains("offline=true")));
+    eventually("it is retained", async || !retained(&members.peers[0], 0, &members.ids[0]).await.is_null())
+        .await
+        .unwrap();
+    // Kubo would drop the pin to recreate it.
+    pin(&members.peers[0], 0, &on(&members, &[1])).await;
+    assert_eq!(members.daemons[0].n_requests("pin/add"), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_on_an_untrusted_peer_counts_only_if_the_operator_allows_it() {
+    let mut members = init(2, true).await;
+    members.introduce();
+    let trusted = json!([members.ids[0]]);
+    for peer in &members.peers {
+        peer.reconfigure(|config| config["consensus"]["crdt"]["trusted_peers"] = trusted.clone());
+    }
+    members.start().await;
+    members.has_metrics(0, &[0, 1]).await;
+    members.daemons[0].set_pinned(&cid(0).to_string(), "recursive");
+    pin(&members.peers[0], 0, &on(&members, &[1])).await;
+    // The untrusted peer may not ask for statuses, and still learns when it can release a replica.
+    members.daemons[1].set_pinned(&cid(1).to_string(), "recursive");
+    pin(&members.peers[0], 1, &on(&members, &[0])).await;
+    eventually("the untrusted peer is done", async || {
+        holds(&members.daemons[1], 0) && !holds(&members.daemons[1], 1)
+    })
+    .await
+    .unwrap();
+    let lookup = format!("pin/ls?stream=true&arg={}", cid(0));
+    members.daemons[0].wait_for(&lookup, members.daemons[0].n_requests(&lookup) + 2).await;
+    assert!(holds(&members.daemons[0], 0));
+
+    members.peers[0].stop().await;
+    members.peers[0]
+        .reconfigure(|config| config["cluster"]["repair"] = json!({ "count_untrusted_replicas": true }));
+    members.peers[0].start().await;
+    eventually("the trusted replica is released", async || !holds(&members.daemons[0], 0)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_audit_counts_a_replica_on_a_peer_that_is_not_allocated() {
+    let members = start_connected(2).await;
+    pin(&members.peers[0], 0, &on(&members, &[0])).await;
+    members.daemons[1].wait_for(&format!("arg={}&type=direct", cid(0)), 1).await;
+    members.daemons[1].set_pinned(&cid(0).to_string(), "recursive");
+    eventually("the surplus is counted", async || {
+        let rows = members.peers[0].rest("GET", "/health/audit").await.documents();
+        rows.len() == 1 && rows[0]["held"] == 2 && rows[0]["surplus"] == 1
+    })
+    .await
+    .unwrap();
+}

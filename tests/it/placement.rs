@@ -1,0 +1,232 @@
+//! The placement controller in whole peers: add, wait, remove, and the commands around it.
+
+use cluster_compat::testing::kubo::{Part, Rule};
+use serde_json::{Value, json};
+
+use crate::handover::{holds, on, refuse_pins};
+use crate::moves::{allocations, pin, post};
+use crate::raft::three;
+use crate::repair::{init, start, start_connected};
+use crate::support::{Members, cid, eventually};
+
+impl Members {
+    /// Pins a CID on some members through the first, and waits until their daemons have it.
+    async fn store(&self, n: usize, which: &[usize]) {
+        pin(&self.peers[0], n, &on(self, which)).await;
+        eventually("the daemons have the pin", async || which.iter().all(|at| holds(&self.daemons[*at], n)))
+            .await
+            .unwrap();
+    }
+
+    /// Waits until the first member allocates a pin to exactly these.
+    async fn is_allocated(&self, n: usize, which: &[usize]) {
+        let mut expected: Vec<String> = which.iter().map(|at| self.ids[*at].clone()).collect();
+        expected.sort();
+        let found =
+            eventually("the pin has its peers", async || allocations(&self.peers[0], n).await == expected)
+                .await;
+        found.unwrap_or_else(|missing| panic!("{missing}: {which:?}\n{}", self.logs()));
+    }
+
+    async fn misses(&self, at: usize) {
+        let is_missed =
+            async || self.peers[0].rest("GET", "/peers/missing").await.text().contains(&self.ids[at]);
+        eventually("the peer is missed", is_missed).await.unwrap();
+    }
+
+    /// Lets every new pin of a daemon wait forever.
+    fn stall(&self, at: usize) {
+        self.daemons[at].set_rules(vec![Rule::new("/api/v0/pin/add", vec![Part::Hang])]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offline_holder_stays_allocated_until_its_replacement_has_the_content() {
+    let mut members = start_connected(2).await;
+    members.store(0, &[1]).await;
+    refuse_pins(&members.daemons[0]);
+    members.peers[1].kill();
+    members.misses(1).await;
+    eventually("pinning again adds a peer", async || {
+        pin(&members.peers[0], 0, "replication=1").await;
+        allocations(&members.peers[0], 0).await.contains(&members.ids[0])
+    })
+    .await
+    .unwrap();
+    members.daemons[0].wait_for("pin/add", 4).await;
+    members.is_allocated(0, &[0, 1]).await;
+    members.daemons[0].set_rules(Vec::new());
+    members.peers[1].start().await;
+    eventually("one replica is left", async || allocations(&members.peers[0], 0).await.len() == 1)
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_peer_still_counts_as_a_holder() {
+    let members = start_connected(2).await;
+    members.store(0, &[1]).await;
+    members.daemons[1].set_repo(1000, 1000);
+    let is_full = async || {
+        !members.peers[0].rest("GET", "/monitor/metrics/freespace").await.text().contains(&members.ids[1])
+    };
+    eventually("its metric has expired", is_full).await.unwrap();
+    pin(&members.peers[0], 0, "replication=1&name=again").await;
+    assert_eq!(allocations(&members.peers[0], 0).await, [members.ids[1].clone()]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_replica_gets_past_several_peers_that_cannot_fetch() {
+    let members = start(4, false).await;
+    members.daemons[3].set_repo(9000, 10_000);
+    for at in [1, 2] {
+        refuse_pins(&members.daemons[at]);
+    }
+    pin(&members.peers[0], 0, &on(&members, &[0, 1])).await;
+    members.is_allocated(0, &[0, 3]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_continues_when_the_drained_peer_dies() {
+    let mut members = init(3, true).await;
+    members.introduce();
+    members.peers[2].reconfigure(|config| config["cluster"]["repair"] = json!({ "max_pins_per_second": 1 }));
+    members.bring(&[0, 1, 2]).await;
+    for n in 0..20 {
+        members.store(n, &[0, 2]).await;
+    }
+    // The peer that got the command is the one that dies.
+    post(&members.peers[2], "/peers/n2/drain").await;
+    members.peers[2].kill();
+    for n in 0..20 {
+        members.is_allocated(n, &[0, 1]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_moves_because_of_a_peer_in_maintenance() {
+    let mut members = start(5, false).await;
+    members.store(0, &[0, 3]).await;
+    members.store(1, &[0, 4]).await;
+    assert_eq!(post(&members.peers[1], "/peers/n3/maintenance").await["on"], true);
+    assert_eq!(members.peers[0].rest("GET", "/peers/maintenance").await.documents()[0][0]["peername"], "n3");
+    members.peers[3].kill();
+    members.misses(3).await;
+    // A peer that fails later is replaced, so the first one would have been too.
+    members.peers[4].kill();
+    eventually("the other peer is replaced", async || {
+        !allocations(&members.peers[0], 1).await.contains(&members.ids[4])
+    })
+    .await
+    .unwrap();
+    members.is_allocated(0, &[0, 3]).await;
+    assert_eq!(members.peers[2].rest("DELETE", "/peers/n3/maintenance").await.documents()[0]["on"], false);
+    eventually("it is replaced now", async || {
+        !allocations(&members.peers[0], 0).await.contains(&members.ids[3])
+    })
+    .await
+    .unwrap();
+    assert_eq!(members.peers[0].rest("POST", "/peers/nobody/maintenance").await.status, 400);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_daemons_trip_the_mass_failure_guard() {
+    let mut members = start(4, false).await;
+    members.store(0, &[2, 3]).await;
+    members.daemons.truncate(2);
+    eventually("the guard has tripped", async || {
+        !members.peers[0].logged("2 of 4 members vanished").is_empty()
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn safe_to_stop_names_the_pins_that_need_a_peer() {
+    let members = start_connected(3).await;
+    members.store(0, &[1]).await;
+    pin(&members.peers[0], 1, "replication-min=2&replication-max=3").await;
+    let at_risk = async |peer: &str| -> Vec<Value> {
+        let rows = members.peers[0].rest("GET", &format!("/peers/{peer}/safe-to-stop")).await.documents();
+        rows.iter().map(|row| json!([row["cid"], row["min"], row["remaining"]])).collect()
+    };
+    eventually("only the single replica is at risk", async || {
+        at_risk("n1").await == [json!([cid(0).to_string(), 1, 0])] && at_risk("n2").await.is_empty()
+    })
+    .await
+    .unwrap();
+    post(&members.peers[0], "/peers/n1/maintenance").await;
+    assert_eq!(at_risk("n2").await, [json!([cid(1).to_string(), 2, 1])]);
+
+    let host = format!("/unix{}", members.peers[0].path("rest").display());
+    let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
+    let output = ctl.args(["--host", &host, "peers", "safe-to-stop", "n1"]).output().await.unwrap();
+    assert_eq!(output.status.code(), Some(4), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moves_show_their_progress_and_a_cancelled_one_leaves_the_replica_where_it_was() {
+    let members = start_connected(3).await;
+    members.store(0, &[0]).await;
+    members.stall(1);
+    post(&members.peers[0], &format!("/pins/{}/move?to=n1", cid(0))).await;
+    members.is_allocated(0, &[0, 1]).await;
+    let progress = members.peers[2].rest("GET", "/moves").await.documents().remove(0);
+    assert_eq!(
+        (&progress[0]["left"], &progress[0]["moves"][0]["to"]),
+        (&1.into(), &members.ids[1].as_str().into())
+    );
+    assert_eq!(members.peers[2].rest("DELETE", &format!("/moves/{}", cid(1))).await.status, 404);
+    assert_eq!(members.peers[2].rest("DELETE", "/moves").await.documents()[0][0]["cancelled"], 1);
+    members.is_allocated(0, &[0]).await;
+    assert!(holds(&members.daemons[0], 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_audit_reports_replicas_in_one_zone_and_a_rebalance_spreads_them() {
+    let mut members = init(3, true).await;
+    for (peer, zone) in members.peers.iter().zip(["a", "a", "b"]) {
+        peer.reconfigure(|config| config["informer"]["tags"]["tags"] = json!({ "group": zone }));
+    }
+    members.daemons[0].set_rules(vec![Rule::reply(
+        "/api/v0/files/stat",
+        "200 OK",
+        r#"{"CumulativeSize":1000}"#,
+    )]);
+    members.introduce();
+    members.bring(&[0, 1, 2]).await;
+    members.store(0, &[0, 1]).await;
+    let audit = async || members.peers[0].rest("GET", "/health/audit").await;
+    eventually("the audit reports it", async || audit().await.text().contains(r#""shared_zone":true"#))
+        .await
+        .unwrap();
+    assert_eq!(post(&members.peers[0], "/peers/rebalance").await["to"], members.ids[2].as_str());
+    eventually("the pin is spread", async || audit().await.status == 204).await.unwrap();
+    assert!(holds(&members.daemons[2], 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_raft_member_with_the_only_replica_is_not_removed() {
+    let mut members = three().await;
+    members.peers[0].stop().await;
+    members.peers[0].reconfigure(|config| config["cluster"]["disable_repinning"] = false.into());
+    members.peers[0].start().await;
+    members.settled().await;
+    members.has_metrics(0, &[0, 1, 2]).await;
+    members.store(0, &[2]).await;
+    refuse_pins(&members.daemons[0]);
+    refuse_pins(&members.daemons[1]);
+    let target = format!("/peers/{}", members.ids[2]);
+    let refused = members.peers[0].rest("DELETE", &target).await;
+    assert!(refused.text().contains("still has the only replica"), "{}", refused.text());
+    for at in [0, 1] {
+        members.daemons[at].set_rules(Vec::new());
+    }
+    eventually("it is removed once its pin has moved", async || {
+        members.peers[0].rest("POST", "/pins/recover").await;
+        members.peers[0].rest("DELETE", &target).await.status == 204
+    })
+    .await
+    .unwrap();
+    assert!(holds(&members.daemons[0], 0) || holds(&members.daemons[1], 0));
+}
