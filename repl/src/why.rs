@@ -169,6 +169,9 @@ fn in_the_pinset(pin: &Pin, view: &View) -> String {
 
 /// How many copies there are of how many.
 fn copies_now(why: &Why, pin: &Pin) -> String {
+    if pin.pin_type == PinType::Meta {
+        return format!("those of its shards; wanted: {}", copies(pin));
+    }
     let n_held = why.peers.iter().filter(|peer| is_held(peer)).count();
     let wanted = match (pin.is_pin_everywhere(), pin.options.replication_factor_min) {
         (true, _) => why.peers.iter().filter(|peer| peer.member).count(),
@@ -292,6 +295,9 @@ pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
             None => format!("pin add {cid} puts it into the pinset; find TEXT searches for another"),
         }];
     };
+    if pin.pin_type == PinType::Meta {
+        return vec!["It is sharded. To see whether a shard lacks replicas: audit".to_owned()];
+    }
     let mut found: Vec<(String, Vec<String>)> = Vec::new();
     for peer in why.peers.iter().filter(|peer| peer.allocated && !is_held(peer)) {
         let text = remedy(peer, &cid, view);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster_compat::api::{self, Items, Upload};
+use cluster_compat::go::time::Time;
 use cluster_compat::types::{AddParams, AddedOutput, Cid, PeerId, Pin, PinOptions, PinType};
 use futures::{StreamExt as _, stream};
 use tokio::sync::{mpsc, oneshot};
@@ -11,9 +12,12 @@ use tracing::{info, warn};
 
 use super::ingest::Ingest;
 use super::pin::Source;
+use super::sharded::larger_factors;
 use super::{Cluster, within};
 use crate::adder::{self, Batch, Error, Host, import};
 use crate::ipfs::{self, AwaitedPins};
+use crate::rpc;
+use crate::wire::set_pb;
 
 impl Cluster {
     /// Imports an upload; blocks go to the allocated peers, the root is pinned at the end.
@@ -117,11 +121,23 @@ impl Host for Cluster {
         hold: Option<Arc<dyn adder::Hold>>,
         blocks: mpsc::Receiver<Batch>,
     ) -> Result<(), Error> {
-        self.stream_blocks(destinations.to_vec(), hold, blocks).await
+        let mut destinations = destinations.to_vec();
+        if hold.is_some() && !destinations.contains(&self.inner.peer) {
+            destinations.push(self.inner.peer);
+        }
+        self.stream_blocks(destinations, hold, blocks).await
     }
 
     fn hold(&self, destinations: &[PeerId]) -> Option<Arc<dyn adder::Hold>> {
-        if !destinations.contains(&self.inner.peer) {
+        // Go peers do not protect the blocks that they receive. If there is no other destination, this peer keeps a replica
+        // until they have pinned it.
+        let network = &self.inner.network;
+        let is_go =
+            |peer: &PeerId| network.speaks(peer, rpc::PROTOCOL) && !network.speaks(peer, set_pb::PROTOCOL);
+        let has_only_go_peers = self.inner.consensus.kind() == "crdt"
+            && !destinations.is_empty()
+            && destinations.iter().all(is_go);
+        if !destinations.contains(&self.inner.peer) && !has_only_go_peers {
             return None;
         }
         let ipfs = self.inner.ipfs.clone();
@@ -144,7 +160,21 @@ impl Host for Cluster {
         });
     }
 
-    async fn pin(&self, pin: Pin) -> Result<Pin, Error> {
+    async fn pin(&self, mut pin: Pin) -> Result<Pin, Error> {
+        if pin.pin_type == PinType::Shard
+            && let Some(shared) = self.stored(&pin.cid)?.filter(|stored| stored.pin_type == PinType::Shard)
+        {
+            // Another sharded pin may have this shard, so it must not lose replicas.
+            self.normalise(&mut pin);
+            let factors = larger_factors(&pin.options, &shared.options);
+            if factors.1 != pin.options.replication_factor_max {
+                pin.allocations = shared.allocations;
+            }
+            (pin.options.replication_factor_min, pin.options.replication_factor_max) = factors;
+            if pin.options.expire_at != shared.options.expire_at {
+                pin.options.expire_at = Time::ZERO;
+            }
+        }
         if pin.pin_type != PinType::Meta {
             return Ok(self.submit(pin, Source::Upload).await?);
         }

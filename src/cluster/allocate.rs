@@ -6,7 +6,6 @@ use cluster_compat::types::{Cid, PeerId, Pin, PinOptions};
 
 use super::{Cluster, failed};
 use crate::allocator::{AllocateArgs, allocate};
-use crate::placement::Health;
 
 /// The metric whose holders are members. (Go: `pubsubmon`, `ping`)
 pub(super) const PING: &str = "ping";
@@ -23,12 +22,7 @@ impl Cluster {
         let (Some(existing), Ok(max)) = (existing, usize::try_from(options.replication_factor_max)) else {
             return self.allocate(cid, &[], options, &[]);
         };
-        let (placement, view) = (&self.inner.placement, self.inner.placement.view());
-        let was_everywhere = existing.is_pin_everywhere();
-        let current = match was_everywhere {
-            true => placement.membership().members(),
-            false => existing.allocations.clone().unwrap_or_default(),
-        };
+        let (was_everywhere, current) = (existing.is_pin_everywhere(), self.possible_holders(existing));
         if !was_everywhere {
             let n_usable = current.iter().filter(|peer| self.is_usable(peer)).count();
             let is_same_factor = options.replication_factor_max == existing.options.replication_factor_max;
@@ -40,45 +34,31 @@ impl Cluster {
                 return self.allocate(cid, &current, options, &[]);
             }
         }
-        let healths = placement.health_of(cid, &current).await;
-        let with = |wanted: Health| {
-            current.iter().zip(&healths).filter(move |(_, health)| **health == wanted).map(|(peer, _)| *peer)
-        };
-        let pinned: Vec<PeerId> = with(Health::Pinned).collect();
-        let mut chosen = match was_everywhere {
+        let holders = self.inner.placement.holders_among(cid, &current).await;
+        let chosen = match was_everywhere {
             true if options.user_allocations.as_ref().is_some_and(|peers| !peers.is_empty()) => {
                 self.allocate(cid, &[], options, &[])?
             }
-            true => self.allocate(cid, &pinned, options, &pinned)?,
+            true => self.allocate(cid, &holders.pinned, options, &holders.pinned)?,
             false => {
-                let maintained =
-                    with(Health::Unknown).filter(|peer| view.is_in_maintenance(peer) && current.len() <= max);
-                self.allocate(
-                    cid,
-                    &current,
-                    options,
-                    &pinned.iter().copied().chain(maintained).collect::<Vec<_>>(),
-                )?
+                let view = self.inner.placement.view();
+                let maintained = holders
+                    .unknown
+                    .iter()
+                    .filter(|peer| view.is_in_maintenance(peer) && current.len() <= max);
+                let counted: Vec<PeerId> = holders.pinned.iter().chain(maintained).copied().collect();
+                self.allocate(cid, &current, options, &counted)?
             }
         };
-        let holders: Vec<PeerId> = pinned
-            .iter()
-            .copied()
-            .chain(with(Health::Unknown))
-            .filter(|peer| !chosen.contains(peer))
-            .collect();
-        let replaces_trusted = holders.iter().any(|peer| view.is_trusted(peer));
-        let confirmed = chosen
-            .iter()
-            .filter(|peer| pinned.contains(peer) && (view.is_trusted(peer) || !replaces_trusted));
-        if confirmed.count() < chosen.len() {
-            chosen.extend(holders.into_iter().take(if was_everywhere && !pinned.is_empty() {
-                max
-            } else {
-                usize::MAX
-            }));
+        Ok(holders.kept_after(chosen, was_everywhere))
+    }
+
+    /// The peers that a pin is allocated to. For a pin that is on every peer, these are the trusted members.
+    pub(super) fn possible_holders(&self, pin: &Pin) -> Vec<PeerId> {
+        match pin.is_pin_everywhere() {
+            true => self.inner.placement.membership().members(),
+            false => pin.allocations.clone().unwrap_or_default(),
         }
-        Ok(chosen)
     }
 
     /// Whether the allocator counts a peer without asking it.

@@ -3,9 +3,11 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use cluster_compat::api::{Error, Items, Result};
+use cluster_compat::api::{Error, Items};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{AuditRow, Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinType, TrackerStatus};
+use cluster_compat::types::{
+    AuditRow, Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinType, TrackerStatus, parse_peer_id,
+};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use parking_lot::Mutex;
 
@@ -128,14 +130,32 @@ impl Cluster {
         let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
         let infos = self.gathered_lists(own.boxed(), Call::StatusAll, vec![filter]);
         let cluster = self.clone();
-        let with_pin = move |info: GlobalPinInfo| -> Result<_> {
-            Ok(info.cid.map(|cid| cluster.stored(&cid)).transpose()?.flatten().map(|pin| (pin, info)))
+        let with_pin = move |mut info: GlobalPinInfo| {
+            let cluster = cluster.clone();
+            async move {
+                let Some(pin) = info.cid.map(|cid| cluster.stored(&cid)).transpose()?.flatten() else {
+                    return Ok(None);
+                };
+                if pin.max_depth == 0 {
+                    cluster.correct_direct_pin(&pin.cid, &mut info).await;
+                }
+                Ok(Some((pin, info)))
+            }
         };
         let end = stream::once(async move { failure.get().map(|cause| Err(Error::internal(cause))) });
-        infos
-            .try_filter_map(move |info| future::ready(with_pin(info)))
-            .chain(end.filter_map(future::ready))
-            .boxed()
+        infos.try_filter_map(with_pin).chain(end.filter_map(future::ready)).boxed()
+    }
+
+    /// Go peers list every direct pin as lost, and report it correctly if they are asked for it alone.
+    async fn correct_direct_pin(&self, cid: &Cid, info: &mut GlobalPinInfo) {
+        let lost =
+            info.peer_map.iter().filter(|(_, short)| short.status == TrackerStatus::UNEXPECTEDLY_UNPINNED);
+        let peers: Vec<PeerId> = lost.filter_map(|(id, _)| parse_peer_id(id).ok()).collect();
+        for peer in peers.into_iter().filter(|peer| *peer != self.inner.peer) {
+            if let Ok(row) = self.row_there(peer, Call::Status, cid).await {
+                info.add_view(&peer, row.short);
+            }
+        }
     }
 }
 

@@ -6,10 +6,11 @@
 use std::time::Duration;
 
 use cluster_compat::api::{Error, Result};
-use cluster_compat::types::{Cid, Pin, PinEdit, PinOptions, PinType};
+use cluster_compat::types::{Cid, Pin, PinEdit, PinType};
 use tracing::{debug, info};
 
 use super::members::ANSWER_LIMIT;
+use super::sharded::larger_factors;
 use super::{Cluster, failed};
 use crate::consensus::Replacement;
 use crate::placement::n_closer;
@@ -108,11 +109,8 @@ impl Cluster {
             let mut factors = (edited.replication_factor_min, edited.replication_factor_max);
             let mut of_part = PinEdit { name, ..edit.clone() };
             if shared.contains(&cid) {
-                // Another sharded pin has this shard too, so it may only gain replicas. -1 means every peer.
-                let larger = |a: i64, b: i64| if a < 0 || b < 0 { -1 } else { a.max(b) };
-                let PinOptions { replication_factor_min: min, replication_factor_max: max, .. } =
-                    part.options;
-                (factors, of_part) = ((larger(factors.0, min), larger(factors.1, max)), PinEdit::default());
+                // Another sharded pin has this shard too, so it may only gain replicas.
+                (factors, of_part) = (larger_factors(&edited, &part.options), PinEdit::default());
             }
             // The cluster DAG stays on every peer.
             let factors = (changes_factors && part.pin_type == PinType::Shard).then_some(factors);

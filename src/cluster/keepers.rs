@@ -48,11 +48,15 @@ impl Cluster {
         if pin.pin_type == PinType::Meta {
             return false;
         }
-        if pin.is_remote(peer) {
-            // The temporary pin may protect the only replica, so the handover rule applies to it too.
-            return tracker.retention_of(&pin).await.is_some();
-        }
         let depth = if pin.max_depth == 0 { 0 } else { -1 };
-        !ipfs.pin_ls_cid(cid, depth).await.is_ok_and(|status| status.is_pinned(depth))
+        let is_safe = match pin.is_remote(peer) {
+            // The temporary pin may protect the only replica, so the handover rule applies to it too.
+            true => tracker.retention_of(&pin).await.is_none(),
+            false => ipfs.pin_ls_cid(cid, depth).await.is_ok_and(|status| status.is_pinned(depth)),
+        };
+        if is_safe {
+            ipfs.on_replicated(cid);
+        }
+        !is_safe
     }
 }

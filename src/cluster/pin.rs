@@ -100,6 +100,14 @@ impl Cluster {
         if !options.expire_at.is_zero() && options.expire_at > pin.timestamp {
             pin.options.expire_at = options.expire_at;
         }
+        if let Some(existing) = self.stored(&to)? {
+            check_repin(&existing, &pin)?;
+            if let Some(chosen) = pin.allocations.take_if(|peers| !peers.is_empty()) {
+                let holders =
+                    self.inner.placement.holders_among(&to, &self.possible_holders(&existing)).await;
+                pin.allocations = Some(holders.kept_after(chosen, existing.is_pin_everywhere()));
+            }
+        }
         self.protect_and_write(pin, Source::Network).await
     }
 

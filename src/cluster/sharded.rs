@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use cluster_compat::api::{Error, PIN_NOT_FOUND, Result};
-use cluster_compat::types::{Cid, Pin, PinInfo, PinType, PinTypes};
+use cluster_compat::types::{Cid, Pin, PinInfo, PinOptions, PinType, PinTypes};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tracing::{info, warn};
 
@@ -19,6 +19,15 @@ const MAX_READING: usize = 8;
 
 /// How long an unpin looks into the cluster DAGs of others; what is not known by then is not spared.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The minimum and maximum that satisfy two pins which share a shard. -1 means every peer.
+pub(super) fn larger_factors(a: &PinOptions, b: &PinOptions) -> (i64, i64) {
+    let larger = |a: i64, b: i64| if a < 0 || b < 0 { -1 } else { a.max(b) };
+    (
+        larger(a.replication_factor_min, b.replication_factor_min),
+        larger(a.replication_factor_max, b.replication_factor_max),
+    )
+}
 
 impl Cluster {
     /// Unpins a sharded add: its shards, its cluster DAG, then the meta pin itself.

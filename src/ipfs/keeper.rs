@@ -263,6 +263,11 @@ impl Client {
         self.inner.keepers.lock().contains_key(cid)
     }
 
+    /// The content of `pin` is safe without a keeper.
+    pub fn on_replicated(&self, pin: &Cid) {
+        self.inner.keepers.on_pinned(pin);
+    }
+
     /// `pin` is not wanted any more, or never will be: the pinset decides whether keepers wait for it.
     pub fn on_unpinned(&self, pin: &Cid) {
         self.inner.keepers.change(pin, |_| {});

@@ -156,6 +156,18 @@ impl Context {
         join_all(statuses.collect::<Vec<_>>()).await
     }
 
+    /// How many replicas a member retains.
+    pub(super) fn n_retained_by(&self, peer: &PeerId) -> u64 {
+        if *peer == self.peer { self.tracker.n_retained() } else { self.reports.n_retained(peer) }
+    }
+
+    /// Whether a member that is online retains a replica of a CID.
+    pub(super) async fn is_retained_anywhere(&self, cid: &Cid) -> bool {
+        let statuses = self.statuses(cid, &self.reports.senders(|report| report.retained > 0)).await;
+        self.tracker.retained(cid).is_some()
+            || statuses.iter().flatten().any(|short| short.retained.is_some())
+    }
+
     /// The size of a peer's repository, and its limit.
     pub(super) async fn repo_stat(&self, peer: PeerId) -> Result<IpfsRepoStat, rpc::Error> {
         if peer == self.peer {

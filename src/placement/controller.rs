@@ -250,7 +250,11 @@ impl Controller {
                 }
             }
         }
+        let has = |wanted: Health| healths.values().any(|health| *health == wanted);
+        let is_retained =
+            has(Health::Failed) && !has(Health::Pinned) && self.context.is_retained_anywhere(&pin.cid).await;
         let situation = Situation {
+            is_retained,
             pin,
             view: &view,
             health: &|peer| healths.get(peer).copied().unwrap_or(Health::Unknown),

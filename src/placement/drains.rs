@@ -105,6 +105,23 @@ impl Drains {
 
     /// All drains, sorted by peer.
     pub(super) fn list(&self) -> Vec<Drain> {
+        self.allocations_left().into_iter().map(|drain| self.with_retained(drain)).collect()
+    }
+
+    /// Counts the replicas that a drained peer retains as left, because it must not be stopped while it has any.
+    pub(super) fn with_retained(&self, mut drain: Drain) -> Drain {
+        let n_retained = self.context.n_retained_by(&drain.id);
+        drain.left = drain.left.map(|left| left.saturating_add(n_retained));
+        if n_retained > 0 && drain.reason.is_empty() {
+            drain.reason = format!(
+                "it retains {n_retained} of them until the allocated peers have the content; see audit"
+            );
+        }
+        drain
+    }
+
+    /// All drains, sorted by peer, counting only the pins that are allocated to the drained peers.
+    pub(super) fn allocations_left(&self) -> Vec<Drain> {
         let directives = self.context.directives.active(DirectiveKind::Drain);
         let mut drains: Vec<Drain> = directives.iter().map(|directive| self.describe(directive)).collect();
         drains.extend(self.context.reports.foreign_drains());

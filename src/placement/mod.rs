@@ -20,6 +20,7 @@ mod directives;
 mod drains;
 mod failed_targets;
 mod failure_detector;
+mod holders;
 mod membership;
 mod move_commands;
 mod moves;
@@ -37,10 +38,10 @@ mod view;
 mod writer;
 
 pub use self::closest::n_closer;
+pub use self::holders::Holders;
 pub use self::membership::{EventSink, Membership};
 pub use self::move_commands::MoveCommands;
 pub use self::peer_commands::PeerCommands;
-pub use self::plan::Health;
 pub use self::service::{Placement, PlacementArgs};
 pub use self::view::ClusterView;
 

@@ -69,6 +69,7 @@ impl MoveCommands {
             view: &view,
             health: &|_| Health::Fetching,
             failed_targets: &[],
+            is_retained: false,
             repairs: false,
         };
         if let Step::Blocked(obstacle) = { situation }.plan_move(&order) {

@@ -70,7 +70,13 @@ impl PeerCommands {
             true => "it cannot drain itself: Go peers may give it new pins, which then move too".to_owned(),
             false => String::new(),
         };
-        Ok(Drain { left, stuck: 0, everywhere, reason, ..self.drains.describe(&directive) })
+        Ok(self.drains.with_retained(Drain {
+            left,
+            stuck: 0,
+            everywhere,
+            reason,
+            ..self.drains.describe(&directive)
+        }))
     }
 
     /// Refuses a drain that cannot succeed.

@@ -16,7 +16,7 @@ use crate::store::orders::Move;
 
 /// What an allocated peer has of a pin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Health {
+pub(super) enum Health {
     /// It reports `pinned`.
     Pinned,
     /// It may still get the content.
@@ -111,6 +111,8 @@ pub(super) struct Situation<'a> {
     pub(super) health: &'a dyn Fn(&PeerId) -> Health,
     /// Peers that have recently failed to get this content.
     pub(super) failed_targets: &'a [PeerId],
+    /// Whether a peer that is not allocated retains a replica.
+    pub(super) is_retained: bool,
     /// Whether automatic repair is enabled.
     pub(super) repairs: bool,
 }
@@ -186,7 +188,7 @@ impl Situation<'_> {
         let (view, peers) = (self.view, replication.peers);
         // A change that was requested is completed even if repair is off, and needs working replicas to do so.
         let is_changing = peers.len() > replication.max || peers.iter().any(|peer| self.is_drained(peer));
-        let has_source = peers.iter().any(|peer| self.is(peer, Health::Pinned));
+        let has_source = self.is_retained || peers.iter().any(|peer| self.is(peer, Health::Pinned));
         filtered(peers, |peer| {
             let is_lost = || replication.lost_at(peer, view).is_some_and(|at| at <= view.now);
             let is_replaced = match (self.health)(peer) {

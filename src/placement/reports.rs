@@ -33,8 +33,8 @@ pub(super) struct Report {
     pub(super) digest: Option<String>,
     /// Whether the sender can take over a drain.
     pub(super) can_write: bool,
-    /// Whether the sender retains replicas.
-    pub(super) retains: bool,
+    /// Replicas that the sender retains.
+    pub(super) retained: u64,
 }
 
 /// This peer's report and those of the others. No lock is held across an await.
@@ -86,7 +86,7 @@ impl Reports {
             report.drains.iter_mut().for_each(|drain| drain.moved_by = sender);
             if !consensus.is_trusted(&sender) {
                 report.drains.retain(|drain| drain.id == sender);
-                report = Report { drains: report.drains, retains: report.retains, ..Report::default() };
+                report = Report { drains: report.drains, retained: report.retained, ..Report::default() };
             }
             received.insert(sender, report);
         }
@@ -101,6 +101,11 @@ impl Reports {
     /// The moves that other members have not finished.
     pub(super) fn n_moves(&self) -> u64 {
         self.received.lock().values().fold(0, |sum, report| sum.saturating_add(report.moves))
+    }
+
+    /// The replicas that another member retains.
+    pub(super) fn n_retained(&self, peer: &PeerId) -> u64 {
+        self.received.lock().get(peer).map_or(0, |report| report.retained)
     }
 
     /// The progress of a drain, as the member that moves its pins reports it.

@@ -12,11 +12,12 @@ use super::context::{Context, counts_untrusted};
 use super::controller::{Controller, Lane};
 use super::directives::Directives;
 use super::drains::Drains;
+use super::holders::Holders;
 use super::membership::{EventSink, Membership};
 use super::move_commands::MoveCommands;
 use super::moves::Moves;
 use super::peer_commands::PeerCommands;
-use super::plan::{Health, Replication};
+use super::plan::Replication;
 use super::probe::{HandoverCheck, Probe};
 use super::reports::{Report, Reports};
 use super::scanner::Scanner;
@@ -188,17 +189,19 @@ impl Placement {
 
     fn publish_report(&self) {
         let context = &self.context;
-        let mut drains = self.drains.list();
+        let mut drains = self.drains.allocations_left();
         drains.retain(|drain| drain.moved_by == context.peer);
         let report = Report {
             drains,
             moves: context.moves.counts().left + context.leaving.lock().len() as u64,
             digest: Some(context.directives.digest()),
             can_write: !context.config.follower_mode,
-            retains: context.tracker.retains_any(),
+            retained: context.tracker.n_retained(),
         };
         let has_directives = context.directives.all().iter().any(|directive| directive.is_active);
-        context.reports.publish((has_directives || report.moves > 0 || report.retains).then_some(report));
+        context
+            .reports
+            .publish((has_directives || report.moves > 0 || report.retained > 0).then_some(report));
     }
 
     /// The commands about peers.
@@ -233,19 +236,20 @@ impl Placement {
 
     /// Whether another member reports that it retains replicas.
     pub fn retains_replicas(&self, peer: &PeerId) -> bool {
-        self.context.reports.senders(|report| report.retains).contains(peer)
+        self.context.n_retained_by(peer) > 0
     }
 
-    /// What each of some peers has of a pin right now.
-    pub async fn health_of(&self, cid: &Cid, peers: &[PeerId]) -> Vec<Health> {
-        let statuses = self.context.statuses(cid, peers).await.into_iter();
-        let health = |status: Option<TrackerStatus>| match status {
-            Some(TrackerStatus::PINNED) => Health::Pinned,
-            Some(TrackerStatus::PIN_QUEUED | TrackerStatus::PINNING) => Health::Fetching,
-            Some(TrackerStatus::PIN_ERROR) => Health::Failed,
-            _ => Health::Unknown,
-        };
-        statuses.map(|status| health(status.ok().map(|short| short.status))).collect()
+    /// Asks some peers whether they have the content of a pin.
+    pub async fn holders_among(&self, cid: &Cid, peers: &[PeerId]) -> Holders {
+        let mut holders = Holders { pinned: Vec::new(), unknown: Vec::new(), view: self.view() };
+        for (peer, status) in peers.iter().zip(self.context.statuses(cid, peers).await) {
+            match status.map(|short| short.status) {
+                Ok(TrackerStatus::PINNED) => holders.pinned.push(*peer),
+                Ok(TrackerStatus::PIN_QUEUED | TrackerStatus::PINNING | TrackerStatus::PIN_ERROR) => {}
+                _ => holders.unknown.push(*peer),
+            }
+        }
+        holders
     }
 
     /// A pin was written, by any member. `None` stands for many pins.

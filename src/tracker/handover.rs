@@ -112,9 +112,9 @@ impl Tracker {
         self.shared.lock().retained.get(cid)
     }
 
-    /// Whether this peer retains any replica.
-    pub fn retains_any(&self) -> bool {
-        !self.shared.lock().retained.by_cid.is_empty()
+    /// How many replicas this peer retains, up to 100,000.
+    pub fn n_retained(&self) -> u64 {
+        self.shared.lock().retained.by_cid.len() as u64
     }
 }
 

@@ -27,6 +27,7 @@
 //! Absences: no room above is called from here; no clock is read in [`ops`]; nothing is collected but fingerprints while a
 //! list is made ([`beside`]).
 
+mod aborted;
 mod activity;
 mod audit;
 mod beside;
@@ -186,6 +187,7 @@ struct Shared {
     reports: OnceLock<Reports>,
     replica_check: OnceLock<Arc<dyn ReplicaCheck>>,
     replica_retained: Notify,
+    aborted_pins: aborted::AbortedPins,
     /// A CID has left `State::releasing`.
     released: Notify,
     tasks: Tasks,
@@ -271,6 +273,7 @@ impl Tracker {
             reports: OnceLock::new(),
             replica_check: OnceLock::new(),
             replica_retained: Notify::new(),
+            aborted_pins: aborted::AbortedPins::default(),
             released: Notify::new(),
             tasks: args.tasks.clone(),
         });
@@ -283,6 +286,7 @@ impl Tracker {
         args.tasks.spawn("tracker audit", audit::run(Arc::clone(&shared), args.tasks.token()));
         args.tasks.spawn("tracker remotes", remotes::run(Arc::clone(&shared), args.tasks.token()));
         args.tasks.spawn("tracker waiting", put_off::run(Arc::clone(&shared), args.tasks.token()));
+        args.tasks.spawn_until_stopped("tracker aborted pins", aborted::run(Arc::clone(&shared)));
         let rechecking = Arc::clone(&shared);
         args.tasks
             .spawn_until_stopped("tracker handover", async move { rechecking.recheck_retained().await });
@@ -429,6 +433,9 @@ impl Shared {
         let mut state = self.lock();
         if kind != Kind::Remote {
             state.retained.remove(&cid);
+        }
+        if let Some(replaced) = state.ops.get(&cid).filter(|_| kind != Kind::Pin) {
+            self.aborted_pins.on_replaced(replaced);
         }
         if kind == Kind::Unpin {
             state.lookups.invalidate(&cid);

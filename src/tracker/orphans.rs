@@ -38,6 +38,10 @@ impl Tracker {
         let judged = listed.map_err(Error::Listing).try_filter_map(move |cid| {
             let shared = Arc::clone(&shared);
             async move {
+                // A retained replica is no orphan. Asking to remove it by name gets an explanation.
+                if wanted.cid.is_none() && shared.lock().retained.get(&cid).is_some() {
+                    return Ok(None);
+                }
                 let Some(orphan) = shared.orphan(&cid)? else { return Ok(None) };
                 match (wanted.removes, orphan.from_cluster) {
                     (false, _) => Ok(Some(orphan)),
@@ -57,8 +61,7 @@ impl Shared {
     /// What is known of a CID that the daemon holds; `None` where it shall hold it.
     fn orphan(&self, cid: &Cid) -> Result<Option<Orphan>, Error> {
         let is_wanted = |pin: &Pin| pin.pin_type == PinType::Meta || !pin.is_remote(&self.peer);
-        let is_retained = self.lock().retained.get(cid).is_some();
-        if is_retained || self.ipfs.is_keeper(cid) || self.pinset.get(cid)?.as_ref().is_some_and(is_wanted) {
+        if self.ipfs.is_keeper(cid) || self.pinset.get(cid)?.as_ref().is_some_and(is_wanted) {
             return Ok(None);
         }
         let key = key::of_cid(cid);

@@ -301,7 +301,12 @@ async fn what_another_peer_sends_is_kept_though_its_pin_waits() {
     let added: Value = serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap();
     let root = added["cid"].as_str().unwrap();
     assert_eq!(here.pins().get(root), Some(&"recursive"), "pinned before the answer");
-    eventually("the other daemon holds it", async || there.pins().contains_key(root)).await.unwrap();
+    let temporary: Vec<String> = there.pins().into_keys().collect();
+    assert!(temporary.len() == 1 && temporary[0] != root, "a temporary pin before the answer: {temporary:?}");
+    there.wait_for(&format!("pin/add?arg={root}"), 1).await;
+    assert!(there.pins().contains_key(&temporary[0]));
+    there.set_pinned(root, "recursive");
+    eventually("the temporary pin is removed", async || there.pins().len() == 1).await.unwrap();
     assert!(one.stop().await.success() && other.stop().await.success());
 }
 

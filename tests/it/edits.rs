@@ -92,3 +92,21 @@ async fn a_sharded_pin_is_edited_and_audited_with_its_shards() {
     .await
     .unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_sharded_add_does_not_weaken_the_shards_that_it_shares() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| {});
+    peer.start().await;
+    let first = sharded::add(&peer, "shard-size=6000&replication-min=1&replication-max=3", "a", 12_000).await;
+    let second = sharded::add(&peer, "shard-size=6000&replication=1&expire-in=1h", "b", 16_000).await;
+    let shard = |events: &[Value]| {
+        events.iter().find(|event| event["name"] == "shard-0").unwrap()["cid"].as_str().unwrap().to_owned()
+    };
+    assert_eq!(shard(&first), shard(&second));
+    let pin = peer.rest("GET", &format!("/allocations/{}", shard(&first))).await.documents().remove(0);
+    assert!(
+        pin["replication_factor_max"] == 3 && pin["expire_at"].as_str().unwrap().starts_with("0001"),
+        "{pin}"
+    );
+}

@@ -3,9 +3,10 @@
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::{Value, json};
 
+use crate::lab::{Kind, Lab, original};
 use crate::moves::pin;
 use crate::repair::{init, start_connected};
-use crate::support::{Members, Peer, cid, eventually};
+use crate::support::{Members, Peer, cid, eventually, with_file};
 
 /// Makes every pin fail in a daemon.
 pub(crate) fn refuse_pins(daemon: &FakeKubo) {
@@ -123,4 +124,35 @@ async fn an_audit_counts_a_replica_on_a_peer_that_is_not_allocated() {
     })
     .await
     .unwrap();
+}
+
+/// Skipped unless `IPFS_CLUSTER_GO` is set.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_add_for_go_peers_alone_is_retained_until_they_have_pinned_it() {
+    let Some(go) = original() else { return };
+    let lab = Lab::start(go, &[Kind::Ours, Kind::Go]).await;
+    let ours = &lab.peers[0].1;
+    for metric in ["freespace", "tag:group"] {
+        let is_known = async || {
+            ours.rest("GET", &format!("/monitor/metrics/{metric}")).await.text().contains(&lab.ids[1])
+        };
+        eventually("the Go peer can be chosen", is_known).await.unwrap();
+    }
+    refuse_pins(&lab.daemons[1]);
+    let request =
+        ours.client("rest").post(format!("http://peer/add?replication=1&user-allocations={}", lab.ids[1]));
+    let added: Value =
+        serde_json::from_str(&with_file(request, b"new").send().await.unwrap().text().await.unwrap())
+            .unwrap();
+    let root = added["cid"].as_str().unwrap();
+    let is_retained = async || ours.rest("GET", &format!("/pins/{root}")).await.text().contains("retained");
+    eventually("the replica is retained", is_retained).await.unwrap();
+    lab.daemons[1].set_rules(Vec::new());
+    eventually("it is released", async || {
+        ours.rest("POST", &format!("/pins/{root}/recover")).await;
+        lab.daemons[0].pins().is_empty()
+    })
+    .await
+    .unwrap();
+    assert!(lab.daemons[1].pins().contains_key(root));
 }

@@ -201,8 +201,9 @@ async fn an_audit_reports_replicas_in_one_zone_and_a_rebalance_spreads_them() {
         .await
         .unwrap();
     assert_eq!(post(&members.peers[0], "/peers/rebalance").await["to"], members.ids[2].as_str());
-    eventually("the pin is spread", async || audit().await.status == 204).await.unwrap();
-    assert!(holds(&members.daemons[2], 0));
+    let is_spread =
+        async || allocations(&members.peers[0], 0).await.len() == 2 && holds(&members.daemons[2], 0);
+    eventually("the pin is spread", async || is_spread().await && audit().await.status == 204).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -229,4 +230,32 @@ async fn a_raft_member_with_the_only_replica_is_not_removed() {
     .await
     .unwrap();
     assert!(holds(&members.daemons[0], 0) || holds(&members.daemons[1], 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retained_replica_is_a_source_for_repair_and_keeps_a_drain_unfinished() {
+    let members = start(3, false).await;
+    refuse_pins(&members.daemons[0]);
+    members.stall(1);
+    members.daemons[2].set_pinned(&cid(0).to_string(), "recursive");
+    post(&members.peers[0], "/peers/n2/drain").await;
+    pin(&members.peers[0], 0, &on(&members, &[0])).await;
+    let left =
+        async || members.peers[0].rest("GET", "/peers/drained").await.documents()[0][0]["left"].clone();
+    eventually("the retained replica counts", async || left().await == 1).await.unwrap();
+    members.is_allocated(0, &[0, 1]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_onto_an_existing_pin_keeps_its_holders_and_its_mode() {
+    let members = start_connected(2).await;
+    members.store(0, &[0]).await;
+    members.store(1, &[1]).await;
+    members.daemons[0]
+        .set_rules(["pin/add", "pin/update"].map(|command| Rule::new(command, vec![Part::Hang])).into());
+    pin(&members.peers[0], 1, &format!("pin-update={}", cid(0))).await;
+    assert_eq!(allocations(&members.peers[0], 1).await.len(), 2);
+    pin(&members.peers[0], 2, "mode=direct").await;
+    let refused = members.peers[0].rest("POST", &format!("/pins/{}?pin-update={}", cid(1), cid(2))).await;
+    assert!(refused.text().contains("already pinned in recursive mode"), "{}", refused.text());
 }

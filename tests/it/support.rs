@@ -305,7 +305,8 @@ impl Peer {
 
     /// A client that speaks to one of the peer's sockets, whatever host its URLs name.
     pub(crate) fn client(&self, socket: &str) -> reqwest::Client {
-        reqwest::Client::builder().unix_socket(self.path(socket)).build().unwrap()
+        // Loading the system's certificates for every request would take most of a test's time.
+        reqwest::Client::builder().tls_certs_only([]).unix_socket(self.path(socket)).build().unwrap()
     }
 
     /// One request to the REST API.

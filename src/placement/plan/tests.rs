@@ -68,6 +68,7 @@ impl World {
             health: &health,
             failed_targets: &self.failed_targets,
             repairs: self.repairs,
+            is_retained: false,
         }
         .plan()
     }

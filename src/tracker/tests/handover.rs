@@ -40,12 +40,12 @@ async fn a_replica_is_released_when_the_minimum_is_confirmed() {
     *lab.settings.others.lacking.lock() = vec![peer(8), peer(9)];
     lab.daemon.hold([cid(1)], "direct");
     lab.add(pin).await;
-    wait_for("the retention", async || lab.tracker.retains_any()).await;
+    wait_for("the retention", async || lab.tracker.n_retained() == 1).await;
     let retained = lab.tracker.status(&cid(1)).await.short.retained.unwrap();
     assert_eq!((retained.needed, retained.confirmed, retained.waiting_for), (2, 1, vec![peer(8), peer(9)]));
     assert!(lab.daemon.holds(&cid(1)));
     lab.settings.others.lacking.lock().pop();
-    wait_for("the release", async || !lab.daemon.holds(&cid(1)) && !lab.tracker.retains_any()).await;
+    wait_for("the release", async || !lab.daemon.holds(&cid(1)) && lab.tracker.n_retained() == 0).await;
 }
 
 #[tokio::test]
@@ -60,4 +60,18 @@ async fn a_pin_that_comes_back_during_its_release_is_not_reported_until_it_is_pi
     lab.daemon.release();
     lab.reaches(1, TrackerStatus::PINNED).await;
     assert_eq!((lab.daemon.holds(&cid(1)), lab.daemon.n_requests("pin/add")), (true, 1));
+}
+
+#[tokio::test]
+async fn a_pin_that_the_daemon_completes_after_it_was_aborted_is_removed() {
+    let lab = lab().await;
+    lab.stall([1]);
+    lab.add(pin(1)).await;
+    wait_for("the pin request", async || lab.daemon.n_requests("pin/add") == 1).await;
+    lab.remove(1).await;
+    wait_for("the unpin request", async || lab.daemon.n_requests("pin/rm") == 1).await;
+    lab.daemon.release();
+    lab.reaches(1, TrackerStatus::UNPINNED).await;
+    lab.daemon.hold([cid(1)], "recursive");
+    wait_for("the second unpin", async || !lab.daemon.holds(&cid(1))).await;
 }

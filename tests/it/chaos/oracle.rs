@@ -150,7 +150,14 @@ impl Ledger {
                     || daemon_pins.contains(&*cid)
                     || !has_temporary_pins && endpoint.has_all_blocks(&cid).await
                 {
-                    return Err(self.violation(&cid, &format!("was unpinned and remains on {}", endpoint.id)));
+                    return Err(self.violation(
+                        &cid,
+                        &format!(
+                            "was unpinned and remains on {} (pinned: {})",
+                            endpoint.id,
+                            daemon_pins.contains(&*cid)
+                        ),
+                    ));
                 }
             }
         }

@@ -97,12 +97,7 @@ impl Text for GlobalPinInfo {
             let (time, attempts, priority) = (info.timestamp, info.attempt_count, info.priority_pin);
             put!(out, " | {time} | Attempts: {attempts} | Priority: {priority}");
             if let Some(retained) = &info.retained {
-                let name_of = |peer: &cluster_compat::types::PeerId| {
-                    let named =
-                        self.peer_map.get(&peer.to_string()).filter(|other| !other.peername.is_empty());
-                    named.map_or_else(|| peer.to_string(), |other| other.peername.clone())
-                };
-                put!(out, " | Retained: {}", retained.describe(name_of));
+                put!(out, " | Retained: {}", retained.describe(|peer| rows::name_in(self, peer)));
             }
             out.push('\n');
         }

@@ -102,7 +102,10 @@ pub(crate) fn pin(pin: &Pin, is_alone: bool) -> Rows {
 pub(super) fn status(info: &GlobalPinInfo, is_alone: bool) -> Rows {
     let is_remote = |status: TrackerStatus| status == TrackerStatus::REMOTE;
     let has_others = info.peer_map.values().any(|short| !is_remote(short.status));
-    let shown = info.peer_map.iter().filter(|(_, short)| is_alone || !has_others || !is_remote(short.status));
+    let shown = info
+        .peer_map
+        .iter()
+        .filter(|(_, short)| is_alone || !has_others || !is_remote(short.status) || short.retained.is_some());
     // by name: the order of ids has no meaning
     let mut shown: Vec<_> = shown.collect();
     shown.sort_by_key(|(_, short)| &short.peername);
@@ -122,7 +125,12 @@ pub(super) fn status(info: &GlobalPinInfo, is_alone: bool) -> Rows {
         if is_alone {
             row.push(Cell::number(short.attempt_count));
         }
-        row.push(Cell::error(&short.error));
+        row.push(match &short.retained {
+            Some(retained) => {
+                Cell::text(format!("retained: {}", retained.describe(|peer| name_in(info, peer))))
+            }
+            None => Cell::error(&short.error),
+        });
         row
     });
     let columns: &[&str] = if is_alone {
@@ -131,6 +139,12 @@ pub(super) fn status(info: &GlobalPinInfo, is_alone: bool) -> Rows {
         &["cid", "name", "peer", "state", "since", "error"]
     };
     Rows { columns, rows: rows.collect(), n_shared: 2 }
+}
+
+/// The name of a peer in a status, or its id.
+pub(super) fn name_in(info: &GlobalPinInfo, peer: &cluster_compat::types::PeerId) -> String {
+    let named = info.peer_map.get(&peer.to_string()).filter(|short| !short.peername.is_empty());
+    named.map_or_else(|| peer.to_string(), |short| short.peername.clone())
 }
 
 pub(super) fn added(output: &AddedOutput) -> Rows {
