@@ -91,6 +91,8 @@ impl Kubo {
             }
         };
         tokio::time::timeout(START_LIMIT, ready).await.expect("a daemon that is ready");
+        // Kubo dies if it prints to a closed pipe.
+        child.stdout = Some(lines.into_inner().into_inner());
         child
     }
 

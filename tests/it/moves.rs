@@ -414,7 +414,9 @@ async fn originals_choose_no_drained_peer_and_are_drained_like_others() {
         });
         for n in 0..8 {
             let cid = cid(n + drained * 100).to_string();
-            assert_eq!(lab.daemons.iter().filter(|daemon| daemon.pins().contains_key(&cid)).count(), 1);
+            let n_holders = || lab.daemons.iter().filter(|daemon| daemon.pins().contains_key(&cid)).count();
+            assert!(n_holders() >= 1);
+            eventually("the old replica is released", async || n_holders() == 1).await.unwrap();
         }
     }
     // an original chooses by metrics, which a peer of ours withdraws
