@@ -34,7 +34,7 @@ impl Cluster {
                 return self.allocate(cid, &current, options, &[]);
             }
         }
-        let holders = self.inner.placement.holders_among(cid, &current).await;
+        let holders = Box::pin(self.inner.placement.holders_among(cid, &current)).await;
         let chosen = match was_everywhere {
             true if options.user_allocations.as_ref().is_some_and(|peers| !peers.is_empty()) => {
                 self.allocate(cid, &[], options, &[])?

@@ -1,6 +1,6 @@
 //! Keepers in this peer's daemon: when they are no longer needed.
 
-use cluster_compat::types::{Cid, PinType};
+use cluster_compat::types::{Pin, PinType};
 
 use super::{Cluster, Inner};
 use crate::ipfs::DueKeeper;
@@ -27,31 +27,26 @@ impl Cluster {
 
     /// Whether the daemon shall pin something that a keeper stands in for, and has not.
     async fn awaits_any(&self, keeper: &DueKeeper) -> bool {
-        for pin in &keeper.pins {
-            if self.awaits(pin, keeper.is_submitted).await {
-                return true;
+        let mut has_absent_pins = false;
+        for cid in &keeper.pins {
+            match self.stored(cid) {
+                Ok(Some(pin)) if !self.awaits(&pin).await => {}
+                Ok(None) if !self.inner.ipfs.is_keeper(cid) => has_absent_pins = true,
+                _ => return true,
             }
         }
-        false
+        has_absent_pins && keeper.is_submitted
     }
 
-    async fn awaits(&self, cid: &Cid, is_submitted: bool) -> bool {
-        let Inner { ipfs, peer, tracker, .. } = &*self.inner;
-        if ipfs.is_keeper(cid) {
-            return true;
-        }
-        let pin = match self.stored(cid) {
-            Ok(Some(pin)) => pin,
-            Ok(None) => return is_submitted,
-            Err(_) => return true,
-        };
+    async fn awaits(&self, pin: &Pin) -> bool {
+        let (Inner { ipfs, peer, tracker, .. }, cid) = (&*self.inner, &pin.cid);
         if pin.pin_type == PinType::Meta {
             return false;
         }
         let depth = if pin.max_depth == 0 { 0 } else { -1 };
         let is_safe = match pin.is_remote(peer) {
             // The temporary pin may protect the only replica, so the handover rule applies to it too.
-            true => tracker.retention_of(&pin).await.is_none(),
+            true => tracker.retention_of(pin).await.is_none(),
             false => ipfs.pin_ls_cid(cid, depth).await.is_ok_and(|status| status.is_pinned(depth)),
         };
         if is_safe {

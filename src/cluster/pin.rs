@@ -31,7 +31,7 @@ impl Cluster {
         if let Some(from) = pin.options.pin_update
             && from != pin.cid
         {
-            return self.update(from, pin.cid, &pin.options).await;
+            return Box::pin(self.update(from, pin.cid, &pin.options)).await;
         }
         let existing = self.stored(&pin.cid)?;
         self.normalise(&mut pin);
@@ -67,7 +67,7 @@ impl Cluster {
         };
         if source == Source::LocalBlock && content == Some(LocalContent::Incomplete) {
             // The rest of the DAG may be elsewhere, but the root block is only here.
-            content = tracker.protect(&Pin { max_depth: 0, ..pin.clone() }).await;
+            content = Box::pin(tracker.protect(&Pin { max_depth: 0, ..pin.clone() })).await;
         }
         if source == Source::LocalBlock && matches!(content, None | Some(LocalContent::Absent)) {
             return Err(Error::internal(format!(
@@ -77,7 +77,7 @@ impl Cluster {
         }
         if let Err(cause) = consensus.log_pin(pin.clone()).await {
             if content == Some(LocalContent::Pinned) {
-                tracker.unprotect(&pin.cid).await;
+                Box::pin(tracker.unprotect(&pin.cid)).await;
             }
             return Err(failed(cause));
         }

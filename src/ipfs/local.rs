@@ -60,10 +60,14 @@ impl Client {
     /// Pins the content of `pin` if the daemon has all of it. An existing pin is left alone, because Kubo would drop it
     /// and recreate it without its name.
     pub async fn pin_local(&self, pin: &Pin) -> Result<LocalContent, Error> {
-        let breaker = &self.inner.lookup_breaker;
-        if let Some(result) = breaker.result() {
-            return result;
+        match self.inner.lookup_breaker.result() {
+            Some(result) => result,
+            None => Box::pin(self.look_up_and_pin(pin)).await,
         }
+    }
+
+    async fn look_up_and_pin(&self, pin: &Pin) -> Result<LocalContent, Error> {
+        let breaker = &self.inner.lookup_breaker;
         match self.has_block(&pin.cid).await {
             Ok(false) => return Ok(LocalContent::Absent),
             // Access rules may forbid the lookup and still allow pinning.

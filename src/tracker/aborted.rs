@@ -1,9 +1,10 @@
 //! Pins that were aborted while the daemon was working on them.
 //!
 //! The daemon notices a closed request only after a moment. If the last block arrives meanwhile, it makes the pin after the
-//! unpin that replaced it has found nothing to remove. So each such CID is looked up once more a little later.
+//! unpin that replaced it has found nothing to remove. So the unpin of such a CID keeps its row in the outbox and is
+//! repeated a little later, or after a restart.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,24 +13,27 @@ use cluster_compat::types::Cid;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
-use tracing::warn;
 
 use super::Shared;
 use super::operation::{Kind, Operation, Phase};
-use crate::store::{kv, pending};
-use crate::wire::key;
 
 /// How long a daemon may continue with a request that was closed.
 const AFTERMATH: Duration = Duration::from_secs(3);
 
-/// CIDs that wait for their lookup. A pin that is left over beyond that is listed by `orphans ls --all`.
+/// CIDs that wait for their second unpin. A pin that is left over beyond that is listed by `orphans ls --all`.
 const MAX_WAITING: usize = 10_000;
 
-/// The CIDs to look up, and when.
+#[derive(Default)]
+struct Waiting {
+    by_deadline: VecDeque<(Instant, Cid)>,
+    cids: HashSet<Cid>,
+}
+
+/// The CIDs to unpin again, and when.
 #[derive(Default)]
 pub(super) struct AbortedPins {
     /// Never held across an await.
-    waiting: Mutex<VecDeque<(Instant, Cid)>>,
+    waiting: Mutex<Waiting>,
     added: Notify,
 }
 
@@ -42,40 +46,46 @@ impl AbortedPins {
         let mut waiting = self.waiting.lock();
         if operation.kind == Kind::Pin
             && (operation.phase == Phase::InProgress || was_requested && is_recent)
-            && waiting.len() < MAX_WAITING
+            && waiting.cids.len() < MAX_WAITING
         {
-            waiting.push_back((Instant::now() + AFTERMATH, operation.pin.cid));
+            if !waiting.cids.insert(operation.pin.cid) {
+                waiting.by_deadline.retain(|(_, cid)| *cid != operation.pin.cid);
+            }
+            waiting.by_deadline.push_back((Instant::now() + AFTERMATH, operation.pin.cid));
             self.added.notify_one();
         }
     }
 
+    /// Whether the daemon may still complete an aborted pin of this CID.
+    pub(super) fn contains(&self, cid: &Cid) -> bool {
+        self.waiting.lock().cids.contains(cid)
+    }
+
+    /// Waits for the next CID whose deadline has passed.
     async fn next(&self) -> Cid {
         loop {
-            let first = self.waiting.lock().pop_front();
-            if let Some((at, cid)) = first {
-                sleep_until(at).await;
+            let first = self.waiting.lock().by_deadline.front().copied();
+            let Some((deadline, cid)) = first else {
+                self.added.notified().await;
+                continue;
+            };
+            sleep_until(deadline).await;
+            let mut waiting = self.waiting.lock();
+            if waiting.by_deadline.pop_front_if(|front| *front == (deadline, cid)).is_some() {
+                waiting.cids.remove(&cid);
                 return cid;
             }
-            self.added.notified().await;
         }
     }
 }
 
-/// Puts the CIDs that the daemon has pinned after all back into the outbox. Never returns.
+/// Repeats the unpins that are due. Never returns.
 pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         let cid = shared.aborted_pins.next().await;
         let is_tracked = shared.lock().ops.get(&cid).is_some();
-        if is_tracked || shared.ipfs.has_pin(&cid).await != Ok(true) {
-            continue;
-        }
-        let store = Arc::clone(&shared.kv);
-        let note = move || kv::write(&*store, |t| pending::note(t, key::of_cid(&cid).as_bytes()));
-        match tokio::task::spawn_blocking(note).await {
-            Ok(Err(cause)) => {
-                warn!(target: "pintracker", %cid, "an aborted pin stays in the IPFS daemon: {cause}")
-            }
-            _ => shared.sync(&cid, None),
+        if !is_tracked {
+            shared.sync(&cid, None);
         }
     }
 }

@@ -155,12 +155,11 @@ impl Shared {
 
     /// Waits until no replica of the CID is being released.
     pub(super) async fn wait_for_release(&self, cid: &Cid) {
-        loop {
+        while self.lock().releasing.contains(cid) {
             let released = self.released.notified();
-            if !self.lock().releasing.contains(cid) {
-                return;
+            if self.lock().releasing.contains(cid) {
+                released.await;
             }
-            released.await;
         }
     }
 

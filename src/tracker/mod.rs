@@ -434,7 +434,9 @@ impl Shared {
         if kind != Kind::Remote {
             state.retained.remove(&cid);
         }
-        if let Some(replaced) = state.ops.get(&cid).filter(|_| kind != Kind::Pin) {
+        if kind != Kind::Pin
+            && let Some(replaced) = state.ops.get(&cid)
+        {
             self.aborted_pins.on_replaced(replaced);
         }
         if kind == Kind::Unpin {

@@ -64,6 +64,9 @@ impl Lookups {
 
     /// What the daemon had of a pin a moment ago.
     pub(super) fn take(&mut self, pin: &Pin) -> Option<LocalContent> {
+        if self.0.is_empty() {
+            return None;
+        }
         let lookup = self.0.remove(&pin.cid)?;
         let is_valid = lookup.at.elapsed() < LOOKUP_LIFETIME && lookup.is_direct == (pin.max_depth == 0);
         lookup.content.filter(|_| is_valid)

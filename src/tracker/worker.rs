@@ -7,7 +7,6 @@ use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{Pin, Retention, TrackerStatus};
 use rand::Rng as _;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
 use super::operation::Kind;
@@ -40,8 +39,8 @@ pub(super) fn start(shared: &Arc<Shared>, tasks: &Tasks, n_pin_workers: usize) {
         [(Lane::Pins, n_pin_workers), (Lane::Unpins, N_UNPIN_WORKERS), (Lane::Remotes, N_REMOTE_WORKERS)];
     for (lane, n_workers) in lanes {
         for i in 0..n_workers {
-            let worker = Worker { shared: Arc::clone(shared), lane, stop: tasks.token() };
-            tasks.spawn(format!("tracker {lane:?} {i}"), worker.run());
+            let worker = Worker { shared: Arc::clone(shared), lane };
+            tasks.spawn_until_stopped(format!("tracker {lane:?} {i}"), worker.run());
         }
     }
     let (retrying, stop) = (Arc::clone(shared), tasks.token());
@@ -107,22 +106,14 @@ enum Worked {
 struct Worker {
     shared: Arc<Shared>,
     lane: Lane,
-    stop: CancellationToken,
 }
 
 impl Worker {
     async fn run(self) {
         loop {
-            tokio::select! {
-                biased;
-                () = self.stop.cancelled() => return,
-                (job, running) = self.next_job() => {
-                    let run = Run::of(self.lane, Arc::clone(&running.progress));
-                    if self.stop.run_until_cancelled(self.run_job(&job, &running, &run)).await.is_none() {
-                        return;
-                    }
-                }
-            }
+            let (job, running) = self.next_job().await;
+            let run = Run::of(self.lane, Arc::clone(&running.progress));
+            self.run_job(&job, &running, &run).await;
         }
     }
 
@@ -137,7 +128,8 @@ impl Worker {
             () = self.blocks_others(run), if job.kind == Kind::Pin => return self.on_yield(job),
         };
         if matches!(result, Ok(Worked::HandedOver)) {
-            let released = self.shared.release(cid, |state| state.ops.id(cid) == Some(job.id)).await;
+            let released =
+                Box::pin(self.shared.release(cid, |state| state.ops.id(cid) == Some(job.id))).await;
             result = released.map(|()| Worked::Done);
         }
         match result {
@@ -170,18 +162,19 @@ impl Worker {
         }
     }
 
+    /// The rare paths are boxed, because the future is moved for every job.
     async fn work(&self, job: &Job, progress: &ipfs::Progress) -> Result<Worked, ipfs::Error> {
         let (ipfs, cid) = (&self.shared.ipfs, &job.pin.cid);
         debug!(target: "pintracker", %cid, kind = ?job.kind, "asking the daemon");
         self.shared.wait_for_release(cid).await;
         match job.kind {
-            Kind::Pin if job.is_damaged => ipfs.repair(&job.pin, progress).await?,
+            Kind::Pin if job.is_damaged => Box::pin(ipfs.repair(&job.pin, progress)).await?,
             Kind::Pin => {
                 let looked_up = self.shared.lock().lookups.take(&job.pin).filter(|_| !ipfs.is_cluster());
                 ipfs.pin_after_lookup(&job.pin, looked_up, progress).await?;
             }
             Kind::Unpin => ipfs.unpin(cid).await?,
-            Kind::Remote => return self.check_handover(&job.pin).await,
+            Kind::Remote => return Box::pin(self.check_handover(&job.pin)).await,
         }
         Ok(Worked::Done)
     }
@@ -274,6 +267,7 @@ impl Worker {
             Finished::Done { noted_by } => {
                 match noted_by {
                     Some(noted_by) if job.kind == Kind::Pin => self.shared.journal.settle(cid, noted_by),
+                    Some(_) if self.shared.aborted_pins.contains(cid) => {}
                     Some(noted_by) => self.shared.journal.settle_unpin(cid, noted_by),
                     None => {}
                 }

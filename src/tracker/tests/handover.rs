@@ -64,14 +64,20 @@ async fn a_pin_that_comes_back_during_its_release_is_not_reported_until_it_is_pi
 
 #[tokio::test]
 async fn a_pin_that_the_daemon_completes_after_it_was_aborted_is_removed() {
-    let lab = lab().await;
-    lab.stall([1]);
-    lab.add(pin(1)).await;
-    wait_for("the pin request", async || lab.daemon.n_requests("pin/add") == 1).await;
-    lab.remove(1).await;
-    wait_for("the unpin request", async || lab.daemon.n_requests("pin/rm") == 1).await;
-    lab.daemon.release();
-    lab.reaches(1, TrackerStatus::UNPINNED).await;
-    lab.daemon.hold([cid(1)], "recursive");
-    wait_for("the second unpin", async || !lab.daemon.holds(&cid(1))).await;
+    for restarts in [false, true] {
+        let mut lab = lab().await;
+        lab.stall([1]);
+        lab.add(pin(1)).await;
+        wait_for("the pin request", async || lab.daemon.n_requests("pin/add") == 1).await;
+        lab.remove(1).await;
+        wait_for("the unpin request", async || lab.daemon.n_requests("pin/rm") == 1).await;
+        lab.daemon.release();
+        lab.reaches(1, TrackerStatus::UNPINNED).await;
+        lab.daemon.hold([cid(1)], "recursive");
+        if restarts {
+            lab.restart().await;
+        }
+        wait_for("the second unpin", async || !lab.daemon.holds(&cid(1))).await;
+        wait_for("the row to go", async || lab.n_pending() == 0).await;
+    }
 }
