@@ -154,8 +154,8 @@ async fn a_peer_that_is_gone_is_replaced_by_one_other() {
 async fn a_copy_moves_to_a_named_peer_and_stays_where_that_never_gets_it() {
     let members = start_connected(3).await;
     let options = format!("name=kept&meta-team=a&replication=1&user-allocations={}", members.ids[0]);
-    pin(&members.peers[1], 0, &options).await;
-    pin(&members.peers[1], 1, &options).await;
+    pin(&members.peers[2], 0, &options).await;
+    pin(&members.peers[2], 1, &options).await;
     let moved = post(&members.peers[2], &format!("/pins/{}/move?to=n1", cid(0))).await;
     assert_eq!(
         (&moved["from"], &moved["to"]),

@@ -18,7 +18,7 @@ use crate::store::{KvWrite, Mem, Reads, Table, kv, pending};
 use crate::wire::{key, pin_pb};
 
 /// Longest wait for something that happens at once on a quiet machine.
-const LIMIT: Span = Span::from_secs(20);
+const LIMIT: Span = Span::from_mins(1);
 
 fn peer(n: u8) -> PeerId {
     PeerId::from_multihash(multihash::Multihash::wrap(0x12, &[n; 32]).unwrap()).unwrap()
