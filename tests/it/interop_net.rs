@@ -78,8 +78,18 @@ async fn meet(transport: &str, security: &str, has_secret: bool, we_dial: bool) 
     // both are in each other's mesh after a heartbeat
     let grafted = |event: &serde_json::Value| event["event"] == "graft" && event["topic"] == TOPIC;
     go.event(&format!("{what}: graft"), grafted).await;
-    ours.network.publish(TOPIC, b"from ours".to_vec());
-    let message = go.event(&format!("{what}: a message"), |event| event["event"] == "metric").await;
+    // The Go peer can graft us before we have read its subscription. A message that is published until then is dropped.
+    let publish = async {
+        loop {
+            ours.network.publish(TOPIC, b"from ours".to_vec());
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    let description = format!("{what}: a message");
+    let message = tokio::select! {
+        message = go.event(&description, |event| event["event"] == "metric") => message,
+        never = publish => never,
+    };
     assert_eq!(
         (message["from"].as_str(), message["data"].as_str()),
         (Some(&*our_id), Some("66726f6d206f757273"))

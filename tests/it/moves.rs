@@ -12,9 +12,11 @@ use crate::raft::three;
 use crate::repair::start_connected;
 use crate::support::{Members, Peer, SECRET, cid, eventually};
 
-/// Ids of the peers that a pin is allocated to.
+/// Ids of the peers that a pin is allocated to. It waits for a pin that was made through another peer.
 pub(crate) async fn allocations(peer: &Peer, n: usize) -> Vec<String> {
-    let pin = peer.rest("GET", &format!("/allocations/{}", cid(n))).await.documents().remove(0);
+    let target = format!("/allocations/{}", cid(n));
+    eventually("the peer has the pin", async || peer.rest("GET", &target).await.status == 200).await.unwrap();
+    let pin = peer.rest("GET", &target).await.documents().remove(0);
     let mut peers: Vec<String> =
         pin["allocations"].as_array().unwrap().iter().map(|id| id.as_str().unwrap().to_owned()).collect();
     peers.sort();
@@ -188,7 +190,7 @@ async fn a_copy_moves_to_a_named_peer_and_stays_where_that_never_gets_it() {
         (format!("/pins/{}/move?to=n2&from=n1", cid(1)), "not on n1"),
         (format!("/pins/{}/move", cid(1)), "parameter to is missing"),
     ] {
-        let refused = members.peers[0].rest("POST", &target).await;
+        let refused = members.peers[2].rest("POST", &target).await;
         assert_eq!((refused.status, refused.text().contains(expected)), (400, true), "{}", refused.text());
     }
     assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}/move?to=n1", cid(9))).await.status, 404);

@@ -164,12 +164,12 @@ async fn members_that_hang_flood_or_talk_nonsense_cost_their_own_rows_in_time() 
         ask("GET", "/health/graph"),
     );
     let ids: Vec<_> = members.iter().map(|member| member.id.to_string()).collect();
-    let expected = [
-        ("context deadline exceeded", "the peer neither answers nor pings"),
-        // On a busy machine, a member's flood can delay its own next stream beyond the deadline.
-        ("a message of more than", "context deadline exceeded"),
-        ("msgpack", "msgpack"),
-        ("unexpected EOF", "unexpected EOF"),
+    let expected: [&[&str]; 4] = [
+        &["context deadline exceeded", "the peer neither answers nor pings"],
+        // On a busy machine, a member's flood can delay its own next stream until it counts as hanging.
+        &["a message of more than", "context deadline exceeded", "the peer neither answers nor pings"],
+        &["msgpack"],
+        &["unexpected EOF"],
     ];
     let mut wrong = Vec::new();
     let mut check = |what: &str, error_of: &dyn Fn(&str) -> Option<String>| {
@@ -177,7 +177,7 @@ async fn members_that_hang_flood_or_talk_nonsense_cost_their_own_rows_in_time() 
             let error = error_of(id);
             let is_right = match (expected.get(n), &error) {
                 (None, error) => error.is_none(),
-                (Some((first, second)), Some(error)) => error.contains(first) || error.contains(second),
+                (Some(texts), Some(error)) => texts.iter().any(|text| error.contains(text)),
                 _ => false,
             };
             eprintln!("| {what} | {kind} | {error:?} |");

@@ -71,15 +71,23 @@ async fn a_member_that_stays_away_after_a_restart_of_all_is_missed_and_replaced(
     members.bring(&[0, 1, 2]).await;
     members.hold_three_each(&[0, 1, 2], 40).await;
 
-    let missing = members.peers[1].rest("GET", "/peers/missing").await.documents();
-    let row = &missing[0][0];
-    assert_eq!(row["id"], members.ids[3].as_str(), "{missing:?}");
+    // A late ping makes a working member look missing for a moment, so the rows are found by id.
+    let row_of_absent = async |at: usize| {
+        let missing = members.peers[at].rest("GET", "/peers/missing").await.documents();
+        missing[0].as_array().unwrap().iter().find(|row| row["id"] == members.ids[3].as_str()).cloned()
+    };
+    let row = row_of_absent(1).await.expect("the absent member is listed");
     assert!(row["missing_since"].as_str().unwrap().starts_with("20"), "{row}");
     // who is gone for good is removed everywhere
     let target = format!("/peers/{}", members.ids[3]);
     assert_eq!(members.peers[0].rest("DELETE", &target).await.status, 204);
     for n in 0..3 {
-        assert_eq!(members.peers[n].rest("GET", "/peers/missing").await.text().trim(), "[]");
+        assert_eq!(row_of_absent(n).await, None);
+        eventually("no member is missing", async || {
+            members.peers[n].rest("GET", "/peers/missing").await.text().trim() == "[]"
+        })
+        .await
+        .unwrap();
     }
     let refused = members.peers[0].rest("DELETE", &format!("/peers/{}", members.ids[1])).await;
     assert_eq!(refused.status, 500, "{}", refused.text());
