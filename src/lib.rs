@@ -19,6 +19,7 @@
 //! | 2 | [`tracker`] | this peer's pins against the pinset |
 //! | 3 | [`consensus`] | the agreed pinset |
 //! | 3 | [`informer`] | this peer's own metrics |
+//! | 4 | `tokens` | scoped API tokens and their replication |
 //! | 4 | [`cluster`] | the peer: implements `ClusterApi`, runs the periodic jobs |
 //! | 5 | [`daemon`] | builds a peer and its servers, stops them in order |
 //! | 6 | [`cli`] | the command lines |
@@ -43,5 +44,6 @@ pub mod rpc;
 pub mod state;
 pub mod store;
 pub mod task;
+mod tokens;
 pub mod tracker;
 pub mod wire;

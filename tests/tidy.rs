@@ -32,6 +32,7 @@ const LEVELS: &[(&str, u32)] = &[
     ("consensus", 3),
     ("informer", 3),
     ("placement", 4),
+    ("tokens", 4),
     ("cluster", 5),
     ("daemon", 6),
     ("cli", 7),

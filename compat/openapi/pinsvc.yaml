@@ -31,6 +31,7 @@ paths:
         "200": { description: A page, content: { application/json: { schema: { $ref: "#/components/schemas/PinResults" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
     post:
       operationId: add
@@ -42,6 +43,7 @@ paths:
         "202": { description: Accepted, content: { application/json: { schema: { $ref: "#/components/schemas/PinStatus" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /pins/{requestID}:
     parameters:
@@ -53,6 +55,7 @@ paths:
         "200": { description: The status, content: { application/json: { schema: { $ref: "#/components/schemas/PinStatus" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
     post:
@@ -65,6 +68,7 @@ paths:
         "202": { description: Accepted, content: { application/json: { schema: { $ref: "#/components/schemas/PinStatus" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
     delete:
@@ -74,6 +78,7 @@ paths:
         "202": { description: Accepted }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
   /token:
@@ -84,6 +89,7 @@ paths:
         "200": { description: The token, content: { application/json: { schema: { $ref: "#/components/schemas/Token" } } } }
         # also where no credentials are configured
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
   /health:
     get:
       operationId: health
@@ -98,6 +104,7 @@ paths:
       responses:
         "200": { description: The document, content: { application/json: { schema: { type: object } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
 components:
   securitySchemes:
     basic: { type: http, scheme: basic }
@@ -105,6 +112,7 @@ components:
   responses:
     Refused: { description: The request cannot be read, content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } } }
     Unauthorized: { description: Credentials are missing or wrong, content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } } }
+    Forbidden: { description: "The scope of the token, the origin or the host is not allowed", content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } } }
     NotFound: { description: There is no such pin, content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } } }
     Failed: { description: The cluster could not do it, content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } } }
   schemas:

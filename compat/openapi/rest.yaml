@@ -21,6 +21,7 @@ tags:
   - { name: pins }
   - { name: peers }
   - { name: health }
+  - { name: tokens }
 paths:
   /id:
     get:
@@ -30,6 +31,7 @@ paths:
       responses:
         "200": { description: Who it is, content: { application/json: { schema: { $ref: "#/components/schemas/Id" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /version:
     get:
@@ -39,6 +41,7 @@ paths:
       responses:
         "200": { description: The version, content: { application/json: { schema: { $ref: "#/components/schemas/Version" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /peers:
     get:
@@ -53,6 +56,7 @@ paths:
           content: { application/json: { schema: { $ref: "#/components/schemas/Id" } } }
         "204": { $ref: "#/components/responses/Nothing" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
     post:
       operationId: peerAdd
@@ -65,6 +69,7 @@ paths:
         "200": { description: The peer, content: { application/json: { schema: { $ref: "#/components/schemas/Id" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         # also where the peer cannot be found
         "500": { $ref: "#/components/responses/Failed" }
   /peers/missing:
@@ -75,6 +80,7 @@ paths:
       responses:
         "200": { description: The members, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/MissingPeer" } } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /peers/{peer}:
     parameters:
@@ -87,6 +93,7 @@ paths:
         "204": { $ref: "#/components/responses/Nothing" }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         # always with CRDT, which has no list of members
         "500": { $ref: "#/components/responses/Failed" }
   /add:
@@ -146,6 +153,7 @@ paths:
                   - { type: array, items: { $ref: "#/components/schemas/AddedOutput" } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         # with stream-channels=false; wrong hashes and chunkers too
         "500": { $ref: "#/components/responses/Failed" }
   /allocations:
@@ -182,6 +190,7 @@ paths:
         "204": { $ref: "#/components/responses/Nothing" }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /allocations/{hash}:
     parameters:
@@ -194,6 +203,7 @@ paths:
         "200": { description: The pin, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
   /pins:
@@ -238,6 +248,7 @@ paths:
         "204": { $ref: "#/components/responses/Nothing" }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /pins/recover:
     post:
@@ -254,6 +265,7 @@ paths:
           content: { application/json: { schema: { $ref: "#/components/schemas/GlobalPinInfo" } } }
         "204": { $ref: "#/components/responses/Nothing" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /pins/{hash}:
     parameters:
@@ -268,6 +280,7 @@ paths:
         "200": { description: The status, content: { application/json: { schema: { $ref: "#/components/schemas/GlobalPinInfo" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
     post:
       operationId: pin
@@ -290,6 +303,7 @@ paths:
         "200": { description: The pin as it was accepted, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         # the pin to update from
         "404": { $ref: "#/components/responses/NotFound" }
         # replication factors that cannot be, an expiry in the past, another mode than it has
@@ -316,6 +330,7 @@ paths:
         "200": { description: The pin as it stands now, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         # replication factors that cannot be, an expiry in the past, parts of a sharded pin
         "500": { $ref: "#/components/responses/Failed" }
@@ -327,6 +342,7 @@ paths:
         "200": { description: The pin that was removed, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         # shards and other parts of a pin
         "500": { $ref: "#/components/responses/Failed" }
@@ -343,6 +359,7 @@ paths:
         "200": { description: The status, content: { application/json: { schema: { $ref: "#/components/schemas/GlobalPinInfo" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         # with local=true
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
@@ -357,6 +374,7 @@ paths:
         "200": { description: What is known, content: { application/json: { schema: { $ref: "#/components/schemas/Why" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /pins/{hash}/fetching:
     parameters:
@@ -369,6 +387,7 @@ paths:
         "200": { description: The peers whose daemons fetch it, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/Fetching" } } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /pins/{keyType}/{path}:
     parameters:
@@ -395,6 +414,7 @@ paths:
         "200": { description: The pin as it was accepted, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         # also where the path cannot be resolved
         "500": { $ref: "#/components/responses/Failed" }
@@ -406,6 +426,7 @@ paths:
         "200": { description: The pin that was removed, content: { application/json: { schema: { $ref: "#/components/schemas/Pin" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
   /ipfs/gc:
@@ -418,6 +439,7 @@ paths:
       responses:
         "200": { description: What was removed, content: { application/json: { schema: { $ref: "#/components/schemas/GlobalRepoGc" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /health:
     get:
@@ -435,6 +457,7 @@ paths:
       responses:
         "200": { description: The connections, content: { application/json: { schema: { $ref: "#/components/schemas/ConnectGraph" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /health/alerts:
     get:
@@ -446,6 +469,7 @@ paths:
           description: The alerts
           content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/Alert" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /health/summary:
     get:
@@ -455,6 +479,7 @@ paths:
       responses:
         "200": { description: The figures, content: { application/json: { schema: { $ref: "#/components/schemas/Summary" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /health/audit:
     get:
@@ -475,6 +500,7 @@ paths:
         "204": { $ref: "#/components/responses/Nothing" }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /health/activity:
     get:
@@ -494,6 +520,7 @@ paths:
           content: { application/json: { schema: { $ref: "#/components/schemas/Activity" } } }
         "204": { $ref: "#/components/responses/Nothing" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         # no member of this name
         "500": { $ref: "#/components/responses/Failed" }
   /ipfs/orphans:
@@ -507,6 +534,7 @@ paths:
         "200": { $ref: "#/components/responses/Orphans" }
         "204": { $ref: "#/components/responses/Nothing" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
     delete:
       operationId: removeOrphans
@@ -518,6 +546,7 @@ paths:
         "200": { $ref: "#/components/responses/Orphans" }
         "204": { $ref: "#/components/responses/Nothing" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /ipfs/orphans/{hash}:
     parameters:
@@ -533,6 +562,7 @@ paths:
         "204": { $ref: "#/components/responses/Nothing" }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /peers/{peer}/drain:
     parameters:
@@ -547,6 +577,7 @@ paths:
         "200": { description: How far it is, content: { application/json: { schema: { $ref: "#/components/schemas/Drain" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
     delete:
       operationId: undrain
@@ -556,6 +587,7 @@ paths:
         "204": { $ref: "#/components/responses/Nothing" }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
   /peers/drained:
@@ -566,6 +598,7 @@ paths:
       responses:
         "200": { description: The peers, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/Drain" } } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /peers/{peer}/maintenance:
     parameters:
@@ -578,6 +611,7 @@ paths:
         "200": { description: The new state, content: { application/json: { schema: { $ref: "#/components/schemas/Maintenance" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
     delete:
       operationId: endMaintenance
@@ -587,6 +621,55 @@ paths:
         "200": { description: The new state, content: { application/json: { schema: { $ref: "#/components/schemas/Maintenance" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /tokens:
+    get:
+      operationId: tokens
+      tags: [tokens]
+      summary: All scoped tokens, without their secrets
+      responses:
+        "200": { description: The tokens, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/ScopedToken" } } } } }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
+    post:
+      operationId: createToken
+      tags: [tokens]
+      summary: Creates a scoped token
+      parameters:
+        - { name: name, in: query, required: true, schema: { type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$" } }
+        - { name: scope, in: query, required: true, schema: { $ref: "#/components/schemas/Scope" } }
+        - { name: expire-in, in: query, description: "A lifetime such as 12h or 30d. Without it the token does not expire.", schema: { type: string } }
+      responses:
+        "200":
+          description: The token. Its secret is not shown again.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - { $ref: "#/components/schemas/ScopedToken" }
+                  - type: object
+                    required: [token]
+                    properties:
+                      token: { type: string, description: The secret }
+                      warning: { type: string }
+        "400": { $ref: "#/components/responses/Refused" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
+  /tokens/{token}:
+    delete:
+      operationId: revokeToken
+      tags: [tokens]
+      summary: Revokes a scoped token
+      parameters:
+        - { name: token, in: path, required: true, description: Its name or id, schema: { type: string } }
+      responses:
+        "200": { description: The revoked tokens, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/ScopedToken" } } } } }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
   /peers/maintenance:
     get:
@@ -596,6 +679,7 @@ paths:
       responses:
         "200": { description: The peers, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/Maintenance" } } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /peers/{peer}/safe-to-stop:
     parameters:
@@ -613,6 +697,7 @@ paths:
         "204": { $ref: "#/components/responses/Nothing" }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /moves:
     get:
@@ -622,6 +707,7 @@ paths:
       responses:
         "200": { description: The members that have had moves, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/MoveProgress" } } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
     delete:
       operationId: cancelMoves
@@ -630,6 +716,7 @@ paths:
       responses:
         "200": { description: The members on which moves were cancelled, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/MoveProgress" } } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /moves/{hash}:
     parameters:
@@ -642,6 +729,7 @@ paths:
         "200": { description: The member on which the move was cancelled, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/MoveProgress" } } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
   /peers/rebalance:
@@ -664,6 +752,7 @@ paths:
         "204": { $ref: "#/components/responses/Nothing" }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /pins/{hash}/move:
     parameters:
@@ -679,6 +768,7 @@ paths:
         "200": { description: The move, content: { application/json: { schema: { $ref: "#/components/schemas/PinMove" } } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
   /events:
@@ -702,6 +792,7 @@ paths:
           content: { application/json: { schema: { $ref: "#/components/schemas/Event" } } }
         "400": { $ref: "#/components/responses/Refused" }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "410": { description: "Events after that id are not kept any more: the state has to be read anew", content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
         "500": { $ref: "#/components/responses/Failed" }
   /about:
@@ -712,6 +803,7 @@ paths:
       responses:
         "200": { description: The peer, content: { application/json: { schema: { $ref: "#/components/schemas/About" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /health/bandwidth:
     get:
@@ -723,6 +815,7 @@ paths:
           description: Figures by protocol
           content: { application/json: { schema: { type: object, additionalProperties: { $ref: "#/components/schemas/Bandwidth" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /health/raft:
     get:
@@ -732,6 +825,7 @@ paths:
       responses:
         "200": { description: The log, content: { application/json: { schema: { $ref: "#/components/schemas/RaftHealth" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "500": { $ref: "#/components/responses/Failed" }
   /monitor/metrics:
@@ -742,6 +836,7 @@ paths:
       responses:
         "200": { description: The names, content: { application/json: { schema: { type: array, items: { type: string } } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /monitor/metrics/{name}:
     parameters:
@@ -755,6 +850,7 @@ paths:
           description: The metrics
           content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/Metric" } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
   /token:
     post:
@@ -765,6 +861,7 @@ paths:
         "200": { description: The token, content: { application/json: { schema: { $ref: "#/components/schemas/Token" } } } }
         # also where no credentials are configured
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
   /openapi.json:
     get:
       operationId: openapi
@@ -773,6 +870,7 @@ paths:
       responses:
         "200": { description: The document, content: { application/json: { schema: { type: object } } } }
         "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
 components:
   securitySchemes:
     basic: { type: http, scheme: basic }
@@ -831,6 +929,7 @@ components:
     Nothing: { description: Done; there is nothing to say }
     Refused: { description: The request cannot be read, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     Unauthorized: { description: Credentials are missing or wrong, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
+    Forbidden: { description: "The scope of the token, the origin or the host is not allowed", content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     NotFound: { description: There is no such thing, content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } } }
     Orphans:
       description: One document a pin, or a peer that could not be asked
@@ -1166,6 +1265,17 @@ components:
         peername: { type: string }
         "on": { type: boolean }
         since: { $ref: "#/components/schemas/Time" }
+    Scope: { type: string, enum: [read, add, write, admin] }
+    ScopedToken:
+      type: object
+      required: [id, name, scope, created_at, expires_at, revoked_at]
+      properties:
+        id: { type: string }
+        name: { type: string }
+        scope: { $ref: "#/components/schemas/Scope" }
+        created_at: { $ref: "#/components/schemas/Time" }
+        expires_at: { type: string, format: date-time, nullable: true }
+        revoked_at: { type: string, format: date-time, nullable: true }
     PinAtRisk:
       type: object
       additionalProperties: false
@@ -1214,7 +1324,7 @@ components:
       required: [id, type, at]
       properties:
         id: { type: integer, description: Larger than those of all events before it }
-        type: { type: string, enum: [alive, started, missed, pinned, unpinned, reallocated, state, error, peer_up, peer_down, alert] }
+        type: { type: string, enum: [alive, started, missed, pinned, unpinned, reallocated, state, error, peer_up, peer_down, alert, write] }
         at: { $ref: "#/components/schemas/Time" }
         cid: { $ref: "#/components/schemas/Cid" }
         name: { type: string, description: Name of the pin }
@@ -1225,6 +1335,7 @@ components:
         allocations: { type: array, description: Peers that the pin is for; none is all of them, items: { $ref: "#/components/schemas/PeerId" } }
         before: { type: array, description: Peers that it was for, items: { $ref: "#/components/schemas/PeerId" } }
         metric: { type: string, description: The metric that has stopped }
+        token: { type: string, description: The name of the scoped token behind it }
     About:
       type: object
       additionalProperties: false

@@ -13,14 +13,17 @@ use futures::stream::{self, BoxStream, StreamExt};
 use http::StatusCode;
 
 use crate::types::{
-    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain,
-    EventBatch, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric, MissingPeer,
-    MoveProgress, NOT_UTF8, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery,
-    PinTypes, RaftHealth, Shortlist, Summary, TrackerStatus, Version, Why,
+    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
+    Drain, EventBatch, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric,
+    MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions,
+    PinQuery, PinTypes, RaftHealth, Shortlist, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 
 /// Text of the error that stands for "no such pin"; HTTP APIs answer it with 404. (Go: `state/interface.go`)
 pub const PIN_NOT_FOUND: &str = "pin is not part of the pinset";
+
+/// What the message of [`Error::forbidden`] begins with.
+const FORBIDDEN: &str = "forbidden: ";
 
 /// Which side made the mistake, as far as an HTTP API needs it to choose a status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +64,19 @@ impl Error {
     /// The caller's fault.
     pub fn bad_request(message: impl Into<String>) -> Self {
         Self { kind: ErrorKind::BadRequest, message: message.into() }
+    }
+
+    /// The caller is known, but may not do this.
+    pub fn forbidden(reason: impl std::fmt::Display) -> Self {
+        Self { kind: ErrorKind::Unauthorized, message: format!("{FORBIDDEN}{reason}") }
+    }
+
+    /// The status with which the HTTP APIs respond: 403 for [`Error::forbidden`], otherwise that of its kind.
+    pub fn status(&self) -> StatusCode {
+        match self.kind {
+            ErrorKind::Unauthorized if self.message.starts_with(FORBIDDEN) => StatusCode::FORBIDDEN,
+            kind => kind.status(),
+        }
     }
 
     /// A pin that is not in the pinset.
@@ -123,6 +139,19 @@ pub struct EventFeed {
     pub is_gone: bool,
     /// Ends with the peer. A reader that is too slow gets an event that names what it has missed.
     pub batches: BoxStream<'static, Arc<EventBatch>>,
+}
+
+/// A client that has shown a valid scoped token.
+#[derive(Clone)]
+pub struct Session {
+    /// The token, with the scope that it has on this peer.
+    pub token: Token,
+    /// The peer, acting for that token. It keeps an `add` token from changing existing pins, and names the token in events.
+    pub api: Arc<dyn ClusterApi>,
+}
+
+fn no_tokens<T>() -> Result<T> {
+    Err(Error::internal("scoped tokens are not offered by this peer"))
 }
 
 /// What stands at one place of an uploaded tree.
@@ -390,6 +419,29 @@ pub trait ClusterApi: Send + Sync + 'static {
     async fn about(&self) -> Result<About> {
         Ok(About::default())
     }
+
+    /// Creates a scoped token.
+    async fn create_token(&self, _request: TokenRequest) -> Result<CreatedToken> {
+        no_tokens()
+    }
+
+    /// All scoped tokens, including revoked and recently expired ones.
+    async fn tokens(&self) -> Result<Vec<Token>> {
+        no_tokens()
+    }
+
+    /// Revokes the tokens with a name or an id, and returns them.
+    async fn revoke_token(&self, _name_or_id: &str) -> Result<Vec<Token>> {
+        no_tokens()
+    }
+
+    /// Checks the secret of a scoped token.
+    async fn authenticate(&self, _secret: &str) -> Result<Session> {
+        no_tokens()
+    }
+
+    /// Records that a [`Session`] has sent a request that may change something, given by its method and path.
+    fn record_write(&self, _request: &str) {}
 
     /// Imports files and pins their root. Outputs come while the upload is read; dropping the stream aborts.
     fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput>;

@@ -11,10 +11,12 @@
 //! | [`api`] | the calls of a cluster peer, and how they fail |
 //! | [`config`] | `service.json`, `identity.json`, the peerstore file |
 //! | [`http`] | HTTP/1.1 with the habits of Go's net/http |
+//! | [`access`] | who may call which route of the HTTP APIs |
 //! | [`rest`], [`proxy`], [`pinsvc`] | the REST API (9094), the IPFS proxy (9095), the pinning service (9097) |
 //! | [`client`] | [`api::ClusterApi`] over HTTP |
 //! | `testing` | a fake cluster, a fake daemon and golden replay (feature `testing`) |
 
+pub mod access;
 pub mod api;
 pub mod client;
 pub mod config;

@@ -42,6 +42,40 @@ async fn check(server: &Served, step: &Step, (status, message): (u16, &str)) {
 }
 
 #[tokio::test]
+async fn a_write_from_another_origin_needs_its_origin_and_its_method_to_be_allowed() {
+    let list = |items: &[&str]| items.iter().map(|item| (*item).to_owned()).collect::<Vec<_>>();
+    let cross = [("Origin", "https://app.example"), ("Sec-Fetch-Site", "cross-site")];
+    for (origins, methods, headers, is_allowed) in [
+        (&["*"][..], &["GET"][..], &cross[..], false),
+        (&[], &[], &cross, false),
+        (&["https://other.example"], &["POST"], &cross, false),
+        (&["https://*.example"], &["POST"], &cross, true),
+        (&["https://app.example"], &[], &cross, true),
+        (&["*"], &["GET"], &[("Origin", "http://localhost:8080"), ("Sec-Fetch-Site", "same-site")], false),
+        (&["*"], &["GET"], &[("Origin", "null")], false),
+        // A reverse proxy has changed the Host header.
+        (&["*"], &["GET"], &[("Origin", "https://app.example"), ("Sec-Fetch-Site", "same-origin")], true),
+        (&["*"], &["GET"], &[], true),
+    ] {
+        let config = HttpApi {
+            cors_allowed_origins: list(origins),
+            cors_allowed_methods: list(methods),
+            ..HttpApi::rest()
+        };
+        let server = Served::rest(&config).await;
+        let mut step = Step::request("POST", "/pins/QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP");
+        step.headers =
+            headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let outcome = (server.exchange(&step).await.status, server.fake.pins().len());
+        assert_eq!(
+            outcome,
+            if is_allowed { (200, 1) } else { (403, 0) },
+            "{origins:?} {methods:?} {headers:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn malformed_requests_are_refused_with_the_references_message() {
     let server = Served::rest(&HttpApi::rest()).await;
     let mut n_requests = 0;

@@ -69,6 +69,7 @@ function describe(event) {
     case 'peer_up': return [`${peer} is there`];
     case 'peer_down': return [`${peer} is gone`];
     case 'alert': return [`${peer} does not send “${event.metric ?? ''}” any more`];
+    case 'write': return [`The token “${event.token ?? ''}” sent ${event.name ?? ''}`];
     case 'started': return [`${peer} has started`];
     case 'missed': return ['Some events were missed'];
     default: return [event.type];

@@ -90,6 +90,11 @@ async function signIn() {
   let reason = '';
   for (;;) {
     const { user, password } = await ask(reason);
+    // A scoped token is its own credential. If it is wrong, the next request asks again.
+    if (/^ipfsc_\w+$/.test(password)) {
+      sessionStorage.setItem(KEPT, `Bearer ${password}`);
+      return;
+    }
     const bytes = new TextEncoder().encode(`${user}:${password}`);
     const basic = `Basic ${btoa(String.fromCharCode(...bytes))}`;
     const response = await send('POST', '/token', { Authorization: basic });

@@ -119,6 +119,7 @@
  * @property {string[]} [allocations]
  * @property {string[]} [before]
  * @property {string} [metric]
+ * @property {string} [token]
  */
 
 /**

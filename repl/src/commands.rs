@@ -208,6 +208,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
             | ["recover"]
             | ["peers", "rm" | "add" | "drain" | "undrain" | "replace" | "maintenance"]
             | ["moves", "cancel"]
+            | ["token", "create" | "revoke"]
             | ["rebalance"]
             | ["ipfs", "gc"]
     )

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{info, warn};
 
 use super::ingest::Ingest;
-use super::pin::Source;
+use super::pin::{Source, check_size};
 use super::sharded::larger_factors;
 use super::{Cluster, within};
 use crate::adder::{self, Batch, Error, Host, import};
@@ -22,6 +22,9 @@ use crate::wire::set_pb;
 impl Cluster {
     /// Imports an upload; blocks go to the allocated peers, the root is pinned at the end.
     pub(super) fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput> {
+        if let Err(refusal) = check_size(&Pin::with_options(Cid::default(), params.options.clone())) {
+            return stream::iter([Err(refusal)]).boxed();
+        }
         let cluster = self.clone();
         within(&self.inner.memory, adder::memory_of(&params), move || {
             import(params, upload, Arc::new(cluster)).map(|item| item.map_err(Into::into)).boxed()

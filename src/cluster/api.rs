@@ -1,12 +1,14 @@
 //! `ClusterApi` of the peer in this process. Most calls are methods of [`Cluster`] with the same name.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
-use cluster_compat::api::{ClusterApi, Error, EventFeed, Items, Result, Upload};
+use cluster_compat::api::{ClusterApi, Error, EventFeed, Items, Result, Session, Upload};
 use cluster_compat::types::{
-    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain, Fetching,
-    GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric, MissingPeer, MoveProgress, Multiaddr,
-    Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, PinTypes, RaftHealth,
-    Summary, TrackerStatus, Version, Why,
+    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
+    Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric, MissingPeer,
+    MoveProgress, Multiaddr, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery,
+    PinTypes, RaftHealth, Scope, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 use futures::StreamExt as _;
 
@@ -16,10 +18,21 @@ use crate::wire::moves::MovesRequest;
 use crate::wire::orphan::Wanted;
 
 /// Memory of a list that is being sent, whatever its length.
-const LIST_BYTES: u64 = 8 << 20;
+pub(super) const LIST_BYTES: u64 = 8 << 20;
+
+/// Lists that are sent at a time if there is no `memory_limit`. Each can hold a stream to every other member.
+pub(super) const MAX_LISTS: u64 = 64;
 
 /// Memory of each pin while their statuses are listed.
 const LISTED_PIN_BYTES: u64 = 4;
+
+impl Cluster {
+    /// A list that waits for its share of the memory.
+    fn list<T: Send + 'static>(&self, make: impl FnOnce(&Self) -> Items<T> + Send + 'static) -> Items<T> {
+        let cluster = self.clone();
+        within(&self.inner.list_memory, LIST_BYTES, move || make(&cluster))
+    }
+}
 
 #[async_trait]
 impl ClusterApi for Cluster {
@@ -69,7 +82,7 @@ impl ClusterApi for Cluster {
 
     fn allocations(&self, types: PinTypes) -> Items<Pin> {
         let pinset = self.inner.consensus.pinset();
-        within(&self.inner.memory, LIST_BYTES, move || {
+        within(&self.inner.list_memory, LIST_BYTES, move || {
             pinset.of_types(types).map(|item| item.map_err(failed)).boxed()
         })
     }
@@ -95,11 +108,11 @@ impl ClusterApi for Cluster {
         let n_pins = self.inner.consensus.pinset().len().unwrap_or(0);
         let cluster = self.clone();
         let make = move || Cluster::status_all(&cluster, filter, local);
-        within(&self.inner.memory, LIST_BYTES + n_pins * LISTED_PIN_BYTES, make)
+        within(&self.inner.list_memory, LIST_BYTES + n_pins * LISTED_PIN_BYTES, make)
     }
 
     fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
-        Cluster::differing(self, peer)
+        self.list(move |cluster| Cluster::differing(cluster, peer))
     }
 
     async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
@@ -174,7 +187,13 @@ impl ClusterApi for Cluster {
     }
 
     fn orphans(&self, local: bool) -> Items<Orphan> {
-        self.orphans_of_members(Wanted::default(), local)
+        if self.inner.config.follower_mode && self.caller.is_some() {
+            let refusal = Error::forbidden(
+                "the daemon of a follower has pins of its owner, which a token may not list",
+            );
+            return futures::stream::iter([Err(refusal)]).boxed();
+        }
+        self.list(move |cluster| cluster.orphans_of_members(Wanted::default(), local))
     }
 
     fn remove_orphans(&self, cid: Option<Cid>, local: bool) -> Items<Orphan> {
@@ -182,7 +201,7 @@ impl ClusterApi for Cluster {
     }
 
     fn audit(&self, is_whole: bool) -> Items<AuditRow> {
-        Cluster::audit(self, is_whole)
+        self.list(move |cluster| Cluster::audit(cluster, is_whole))
     }
 
     async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
@@ -237,11 +256,46 @@ impl ClusterApi for Cluster {
     }
 
     fn safe_to_stop(&self, peer: String) -> Items<PinAtRisk> {
-        Cluster::safe_to_stop(self, peer)
+        self.list(move |cluster| Cluster::safe_to_stop(cluster, peer))
     }
 
     async fn events(&self, after: Option<u64>) -> Result<EventFeed> {
-        Ok(self.inner.feed.follow(after).await)
+        let mut feed = self.inner.feed.follow(after).await;
+        if let Some(token) = &self.caller {
+            feed.batches =
+                feed.batches.take_until(self.token_registry()?.clone().ended(token.id.clone())).boxed();
+        }
+        Ok(feed)
+    }
+
+    async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken> {
+        self.refuse_follower()?;
+        self.token_registry()?.create(request).await
+    }
+
+    async fn tokens(&self) -> Result<Vec<Token>> {
+        Ok(self.token_registry()?.list())
+    }
+
+    async fn revoke_token(&self, name_or_id: &str) -> Result<Vec<Token>> {
+        self.refuse_follower()?;
+        self.token_registry()?.revoke(name_or_id).await
+    }
+
+    async fn authenticate(&self, secret: &str) -> Result<Session> {
+        let mut token = self.token_registry()?.verify(secret).await?;
+        if self.inner.config.follower_mode {
+            // A follower belongs to a volunteer, not to those who issue the cluster's tokens.
+            token.scope = Scope::Read;
+        }
+        let api = Arc::new(Self { inner: Arc::clone(&self.inner), caller: Some(Arc::new(token.clone())) });
+        Ok(Session { token, api })
+    }
+
+    fn record_write(&self, request: &str) {
+        if let Some(token) = &self.caller {
+            self.inner.feed.record(Event::write(&token.name, request));
+        }
     }
 
     async fn about(&self) -> Result<About> {

@@ -10,6 +10,7 @@ use cluster_compat::types::{Cid, Pin, PinEdit, PinType};
 use tracing::{debug, info};
 
 use super::members::ANSWER_LIMIT;
+use super::pin::check_size;
 use super::sharded::larger_factors;
 use super::{Cluster, failed};
 use crate::consensus::Replacement;
@@ -30,6 +31,10 @@ impl Cluster {
     /// Changes options of a pin, and returns it as it stands afterwards.
     pub(super) async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
         self.refuse_follower()?;
+        // A coordinator checks this too, but its refusal would reach the client as a server error.
+        if let Some(before) = self.stored(&cid)? {
+            apply(&before, edit)?;
+        }
         let inner = &self.inner;
         let Some(version) = inner.consensus.version_of(&cid) else { return self.edit_here(cid, edit).await };
         let request = wire::edit::encode_request(&EditRequest { cid, edit: edit.clone(), version });
@@ -148,8 +153,7 @@ impl Cluster {
 
     /// The pin after the edit, on as many peers as it then needs.
     async fn edited(&self, before: &Pin, edit: &PinEdit) -> Result<Pin> {
-        let mut pin = before.clone();
-        edit.apply(&mut pin.options);
+        let mut pin = apply(before, edit)?;
         let factors = |pin: &Pin| (pin.options.replication_factor_min, pin.options.replication_factor_max);
         if edit.expire_at.is_some() {
             pin.options.check_expiry().map_err(failed)?;
@@ -164,4 +168,18 @@ impl Cluster {
         }
         Ok(pin)
     }
+}
+
+/// The pin with the options of an edit. A pin that is above the size limit already may be edited, but not grow.
+fn apply(before: &Pin, edit: &PinEdit) -> Result<Pin> {
+    let mut pin = before.clone();
+    edit.apply(&mut pin.options);
+    let text_bytes = |pin: &Pin| {
+        let entries = pin.options.metadata.iter().flatten();
+        pin.options.name.len() + entries.map(|(key, value)| key.len() + value.len()).sum::<usize>()
+    };
+    if text_bytes(&pin) > text_bytes(before) {
+        check_size(&pin)?;
+    }
+    Ok(pin)
 }

@@ -18,7 +18,8 @@ impl Cluster {
                     event = events.recv() => match event {
                         Some(PinsetEvent::Pinned(pin)) => {
                             cluster.inner.placement.on_pinned(Some(&pin));
-                            cluster.inner.feed.record(Event::pinned(&pin));
+                            let token = cluster.inner.authors.take((pin.cid, EventKind::Pinned));
+ cluster.inner.feed.record(Event { token, ..Event::pinned(&pin) });
                             tracker.sync_written(*pin);
                         }
                         Some(PinsetEvent::ManyPinned { is_over: false }) => tracker.expect_pending(),
@@ -28,7 +29,8 @@ impl Cluster {
                             tracker.sync_pending();
                         }
                         Some(PinsetEvent::Unpinned(cid)) => {
-                            cluster.inner.feed.record(Event::unpinned(cid));
+                            let token = cluster.inner.authors.take((cid, EventKind::Unpinned));
+ cluster.inner.feed.record(Event { token, ..Event::unpinned(cid) });
                             tracker.sync(&cid);
                         }
                         Some(PinsetEvent::Reallocated { cid, before, now }) => {

@@ -26,6 +26,7 @@ mod allocate;
 mod api;
 mod audit;
 mod blocks;
+mod callers;
 mod choices;
 mod conflicts;
 mod differing;
@@ -60,8 +61,7 @@ use std::sync::{Arc, OnceLock};
 
 use cluster_compat::api::{Error, Items};
 use cluster_compat::config;
-use cluster_compat::types::{Alert, Multiaddr, PeerId};
-use futures::{StreamExt as _, stream};
+use cluster_compat::types::{Alert, Multiaddr, PeerId, Token};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
@@ -75,6 +75,7 @@ use crate::placement::{Placement, PlacementArgs};
 use crate::rpc;
 use crate::store::Db;
 use crate::task::Tasks;
+use crate::tokens::Tokens;
 use crate::tracker::Tracker;
 
 /// The version that `/version`, `id` and `Server` headers give, since clients and other peers compare it.
@@ -163,6 +164,8 @@ impl DaemonSeen {
 #[derive(Clone)]
 pub struct Cluster {
     inner: Arc<Inner>,
+    /// The scoped token for which this handle acts.
+    caller: Option<Arc<Token>>,
 }
 
 struct Inner {
@@ -179,6 +182,8 @@ struct Inner {
     informers: Vec<Arc<Informer>>,
     daemon_seen: DaemonSeen,
     memory: Memory,
+    /// What lists may take: `memory`, or a limit of their own if that has none.
+    list_memory: Memory,
     /// Alerts by age; taken by the alert job and by the listing, for a push or a copy.
     alerts: Mutex<Vec<Alert>>,
     stage: watch::Sender<Stage>,
@@ -198,6 +203,9 @@ struct Inner {
     feed: feed::Feed,
     /// Where this peer's own node serves files; set once while the peer is built.
     gateways: OnceLock<Vec<Multiaddr>>,
+    /// The scoped API tokens; set once while the peer is built.
+    tokens: OnceLock<Tokens>,
+    authors: callers::Authors,
     tasks: Tasks,
 }
 
@@ -225,6 +233,8 @@ impl Cluster {
             peer,
             feed,
             gateways: OnceLock::new(),
+            tokens: OnceLock::new(),
+            authors: callers::Authors::default(),
             placement,
             conflicts,
             config: args.config,
@@ -238,6 +248,7 @@ impl Cluster {
             monitor: args.monitor,
             informers: args.informers.into_iter().map(Arc::new).collect(),
             daemon_seen: args.daemon_seen,
+            list_memory: args.memory.or_limit(api::MAX_LISTS * api::LIST_BYTES),
             memory: args.memory,
             alerts: Mutex::default(),
             stage: watch::Sender::new(Stage::Joining),
@@ -248,7 +259,7 @@ impl Cluster {
             recover_at: why::Due::default(),
             tasks: args.tasks,
         });
-        let cluster = Self { inner };
+        let cluster = Self { inner, caller: None };
         cluster.record_from_now_on();
         cluster.spawn_events(args.events);
         cluster.spawn_alerts(args.alerts);
@@ -298,6 +309,15 @@ impl Cluster {
         let _ = self.inner.gateways.set(gateways.to_vec());
     }
 
+    /// Sets the tokens that the APIs accept. The first call counts.
+    pub(crate) fn set_tokens(&self, tokens: Tokens) {
+        let _ = self.inner.tokens.set(tokens);
+    }
+
+    fn token_registry(&self) -> Result<&Tokens, Error> {
+        self.inner.tokens.get().ok_or_else(|| Error::internal("scoped tokens are not offered by this peer"))
+    }
+
     /// Who this peer is.
     pub fn peer(&self) -> PeerId {
         self.inner.peer
@@ -314,15 +334,9 @@ fn within<T: Send + 'static>(
     n_bytes: u64,
     make: impl FnOnce() -> Items<T> + Send + 'static,
 ) -> Items<T> {
-    if !memory.is_limited() {
-        return make();
-    }
-    let memory = memory.clone();
-    let items = async move {
-        let share = memory.take(n_bytes).await;
-        make().inspect(move |_| _ = &share)
-    };
-    stream::once(items).flatten().boxed()
+    let stalled =
+        || Err(Error::internal("the client stopped reading while other requests were waiting for memory"));
+    memory.stream(n_bytes, make, stalled)
 }
 
 /// A failure of a room below, as clients read it.

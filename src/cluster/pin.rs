@@ -2,11 +2,13 @@
 
 use cluster_compat::api::{Error, Result};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, Pin, PinMode, PinOptions, PinType};
+use cluster_compat::types::{Cid, EventKind, Pin, PinMode, PinOptions, PinType, Scope};
 use tracing::info;
 
+use super::callers::check_unchanged;
 use super::{Cluster, Inner, failed};
 use crate::ipfs::LocalContent;
+use crate::wire::pin_pb;
 
 /// Where the content of a new pin comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +34,9 @@ impl Cluster {
             && from != pin.cid
         {
             return Box::pin(self.update(from, pin.cid, &pin.options)).await;
+        }
+        if let Some(existing) = self.existing_to_keep(&pin, source).await? {
+            return Ok(existing);
         }
         let existing = self.stored(&pin.cid)?;
         self.normalise(&mut pin);
@@ -60,7 +65,8 @@ impl Cluster {
 
     /// Protects what this peer's daemon has of the content from its garbage collector, then writes the pin.
     async fn protect_and_write(&self, pin: Pin, source: Source) -> Result<Pin> {
-        let Inner { tracker, consensus, placement, .. } = &*self.inner;
+        let Inner { tracker, consensus, placement, authors, .. } = &*self.inner;
+        check_size(&pin)?;
         let mut content = match source != Source::Upload && pin.pin_type != PinType::Meta {
             true => tracker.protect(&pin).await,
             false => None,
@@ -75,7 +81,14 @@ impl Cluster {
                 pin.cid
             )));
         }
-        if let Err(cause) = consensus.log_pin(pin.clone()).await {
+        // Another client may have created the pin while peers were chosen and the content was protected.
+        if let Some(existing) = self.existing_to_keep(&pin, Source::Upload).await? {
+            return Ok(existing);
+        }
+        let write = consensus.log_pin(pin.clone());
+        if let Err(cause) =
+            authors.attribute((pin.cid, EventKind::Pinned), self.caller.as_deref(), write).await
+        {
             if content == Some(LocalContent::Pinned) {
                 Box::pin(tracker.unprotect(&pin.cid)).await;
             }
@@ -83,6 +96,20 @@ impl Cluster {
         }
         placement.finish_handover(&pin);
         Ok(pin)
+    }
+
+    /// For an `add` token: the existing pin of the CID, which must already be what `wanted` asks for.
+    async fn existing_to_keep(&self, wanted: &Pin, source: Source) -> Result<Option<Pin>> {
+        let Some(token) = self.caller.as_deref().filter(|token| token.scope < Scope::Write) else {
+            return Ok(None);
+        };
+        self.inner.consensus.refresh().await;
+        let Some(existing) = self.stored(&wanted.cid)? else { return Ok(None) };
+        if source != Source::Network {
+            // The daemon has just received the content, and no write will tell the tracker.
+            Box::pin(self.inner.tracker.resync(existing.cid)).await;
+        }
+        check_unchanged(token, &existing, wanted).map(|()| Some(existing))
     }
 
     /// Copies the pin of `from` to `to`: only name and expiry are taken from `options`.
@@ -115,9 +142,12 @@ impl Cluster {
     pub(super) async fn unpin(&self, cid: Cid) -> Result<Pin> {
         self.refuse_follower()?;
         info!(target: "cluster", "unpinning {cid}");
-        let pin = self.found(&cid).await?;
+        let (pin, event) = (self.found(&cid).await?, (cid, EventKind::Unpinned));
         match pin.pin_type {
-            PinType::Data => self.inner.consensus.log_unpin(pin.clone()).await.map_err(failed)?,
+            PinType::Data => {
+                let write = self.inner.consensus.log_unpin(pin.clone());
+                self.inner.authors.attribute(event, self.caller.as_deref(), write).await.map_err(failed)?;
+            }
             PinType::Shard => {
                 return Err(Error::internal("cannot unpin a shard directly. Unpin content root CID instead"));
             }
@@ -126,7 +156,9 @@ impl Cluster {
                     "cannot unpin a Cluster DAG directly. Unpin content root CID instead",
                 ));
             }
-            PinType::Meta => self.remove_meta(&pin).await?,
+            PinType::Meta => {
+                self.inner.authors.attribute(event, self.caller.as_deref(), self.remove_meta(&pin)).await?
+            }
             PinType::Bad => return Err(Error::internal("unrecognized pin type")),
         }
         Ok(pin)
@@ -160,6 +192,11 @@ impl Cluster {
             pin.allocations = Some(Vec::new());
         }
     }
+}
+
+/// Refuses a pin that is too large to replicate.
+pub(super) fn check_size(pin: &Pin) -> Result<()> {
+    pin_pb::check_size(pin).map_err(Error::bad_request)
 }
 
 /// Refuses another type or a weaker mode than the existing pin has, and fields that do not fit the type. (Go:

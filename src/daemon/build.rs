@@ -8,7 +8,7 @@ use cluster_compat::config::{Config, Consensus as Kind, HttpApi, Section, go_err
 use cluster_compat::http::conn::Layer;
 use cluster_compat::http::listen::Listener;
 use cluster_compat::pinsvc::PinSvc;
-use cluster_compat::proxy::Proxy;
+use cluster_compat::proxy::{self, Proxy};
 use cluster_compat::rest::Rest;
 use cluster_compat::types::Multiaddr;
 use tokio::sync::mpsc;
@@ -31,13 +31,18 @@ use crate::rpc;
 use crate::store::pages::Scope;
 use crate::store::{Db, Table};
 use crate::task::Tasks;
+use crate::tokens::{Tokens, TokensArgs};
 use crate::tracker::{Tracker, TrackerArgs};
+use crate::wire;
 
 /// The part of `memory_limit` that pins may take that wait for the daemon; the rest is for uploads and lists.
 const QUEUES_PART: u64 = 4;
 
 /// Changes of the pinset on their way to the tracker; filled by bursts of writes, and by a long import.
 const PINSET_EVENTS: usize = 1024;
+
+/// Exchanges of API tokens that wait to be answered; filled when many peers connect at once.
+const TOKEN_STREAMS: usize = 64;
 
 /// Alerts on their way to the alert list. (Go: `monitor/metrics`, `alertChannelCap`)
 const ALERTS: usize = 256;
@@ -92,6 +97,9 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     let db = open_store(&args).await?;
     let calls =
         network.accept(&[rpc::PROTOCOL], rpc::MAX_WAITING).map_err(Error::step("creating RPC server"))?;
+    let token_streams = network
+        .accept(&[wire::tokens::PROTOCOL], TOKEN_STREAMS)
+        .map_err(Error::step("setting up API tokens"))?;
     let rest_addrs = config.restapi.present.then_some(&config.restapi.http_listen_multiaddress);
     let rest_listeners = bind(rest_addrs, "creating REST API component").await?;
     let rest_tunnel = tunnel(&config.restapi, "creating REST API component", &network_tasks).await?;
@@ -109,6 +117,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     let proxy_listeners = bind(proxy_addrs, "creating IPFS Proxy component").await?;
     let ipfs =
         ipfs::Client::new(&config.ipfshttp).map_err(Error::step("creating IPFS Connector component"))?;
+    let daemon_rules = daemon_rules(config, &ipfs, node.is_some());
     ipfs.open_keepers(Arc::new(db.clone())).map_err(Error::step("creating IPFS Connector component"))?;
 
     let (monitor_tasks, consensus_tasks) = (Tasks::new(), Tasks::new());
@@ -177,6 +186,20 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
         tasks: jobs.clone(),
     });
 
+    let tokens = Tokens::start(TokensArgs {
+        kv: Arc::new(db.clone()),
+        network: network.clone(),
+        consensus: Arc::clone(&consensus),
+        cluster: if consensus.kind() == "raft" {
+            "raft".into()
+        } else {
+            format!("crdt/{}", config.crdt.cluster_name)
+        },
+        knows_peers: knows_peers(&args),
+        streams: token_streams,
+        tasks: &jobs,
+    });
+    cluster.set_tokens(tokens.map_err(Error::step("setting up API tokens"))?);
     cluster.set_gateways(node.as_ref().map_or(&[], Node::gateways));
     let mut addresses = Addresses::default();
     for listener in &rest_listeners {
@@ -212,8 +235,12 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
         apis.spawn("pinning service api", pinsvc.serve(pinsvc_listeners, apis.token()));
     }
     if config.ipfsproxy.present {
-        let proxy = Proxy::new(&config.ipfsproxy, folder, api);
+        let proxy = Proxy::with_daemon(&config.ipfsproxy, folder, api, &daemon_rules);
         let proxy = proxy.map_err(Error::step("creating IPFS Proxy component"))?.layered(layer);
+        apis.spawn_until_stopped(
+            "asking the daemon for its access rules",
+            proxy.clone().learn_daemon_rules(),
+        );
         apis.spawn("ipfs proxy", proxy.serve(proxy_listeners, apis.token()));
     }
     for listener in metrics_listeners {
@@ -313,19 +340,34 @@ fn start_tracing(config: &Config, tasks: &Tasks) -> Result<Layer, trace::Error> 
     Ok(observe::http::layer)
 }
 
+/// Whether the command line, the configuration or the peerstore names another peer.
+fn knows_peers(RunArgs { config, bootstrap, .. }: &RunArgs) -> bool {
+    !bootstrap.is_empty()
+        || !config.cluster.peer_addresses.is_empty()
+        || peerstore::read(&config.peerstore_path()).is_ok_and(|addrs| !addrs.is_empty())
+}
+
+/// What the proxy must know about the access rules of the daemon.
+fn daemon_rules(config: &Config, ipfs: &ipfs::Client, is_embedded: bool) -> proxy::Daemon {
+    let mut rules = proxy::Daemon::default();
+    rules.secret = ipfs.authorization();
+    rules.is_private = config.cluster.follower_mode;
+    if is_embedded {
+        rules.api_token.clone_from(&config.embedded.api_token);
+    }
+    rules
+}
+
 /// Opens the peer's database; refuses to begin an empty one beside the data of an original peer that no other peer has.
 async fn open_store(args: &RunArgs) -> Result<Db, Error> {
-    let RunArgs { config, folder, bootstrap, start_empty, .. } = args;
+    let RunArgs { config, folder, start_empty, .. } = args;
     let is_raft = config.consensus() == Some(Kind::Raft);
     let path = if is_raft { config.raft.data_path(folder) } else { config.datastore.lmdb.path(folder) };
     let is_new = !path.exists();
-    let knows_peers = !bootstrap.is_empty()
-        || !config.cluster.peer_addresses.is_empty()
-        || peerstore::read(&config.peerstore_path()).is_ok_and(|addrs| !addrs.is_empty());
     // what another consensus has kept is another pinset
     let found = if is_raft { None } else { data::go_data(config, folder) };
     if is_new
-        && !knows_peers
+        && !knows_peers(args)
         && !start_empty
         && let Some(found) = &found
     {

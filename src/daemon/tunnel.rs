@@ -3,15 +3,13 @@
 //! Each stream of `/libp2p-http` is a connection that carries HTTP/1.1. It gets to the same handlers as one by TCP;
 //! TLS is not in between, as libp2p encrypts, and credentials are needed all the same.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use cluster_compat::config::HttpApi;
 use cluster_compat::http::conn::PeerAddr;
+use cluster_compat::http::listen;
 use cluster_compat::http::server::Server;
 use cluster_compat::types::PeerId;
-use tokio::sync::{Semaphore, mpsc};
-use tokio::task::JoinSet;
+use futures::{StreamExt as _, stream};
+use tokio::sync::mpsc;
 use tokio_util::compat::FuturesAsyncReadCompatExt as _;
 use tokio_util::sync::CancellationToken;
 
@@ -19,12 +17,10 @@ use crate::net::host::{HTTP, Host, HostArgs};
 use crate::net::{self, Network, Stream};
 use crate::task::Tasks;
 
-/// Streams served at a time, of all peers; more wait in the queue, and then with their peers.
+/// Streams served at a time, of all peers. One more replaces an idle one, as on other listeners.
 const MAX_STREAMS: usize = 1024;
 /// Streams that wait to be served; filled by many clients at once.
 const MAX_WAITING: usize = 64;
-/// How long requests may take to finish after the stop, as for other listeners.
-const STOP_GRACE: Duration = Duration::from_secs(2);
 
 /// A host, and the streams that come to it.
 pub(super) struct Tunnel {
@@ -74,35 +70,14 @@ impl Tunnel {
         };
         for addr in listening {
             addrs.push_str(&format!("        {addr}\n"));
+            // The cluster's own host is protected by the cluster secret.
+            if matches!(host, Place::Own(_)) && !listen::is_local(&addr) {
+                server.warn_of_open_access(&addr);
+            }
         }
         server.log_listening(&format!("(libp2p-http): ENABLED. Listening on:\n{addrs}"));
-        let slots = Arc::new(Semaphore::new(MAX_STREAMS));
-        let mut serving = JoinSet::new();
-        loop {
-            let slot = tokio::select! {
-                () = stop.cancelled() => break,
-                Some(_) = serving.join_next(), if !serving.is_empty() => continue,
-                slot = Arc::clone(&slots).acquire_owned() => slot,
-            };
-            let (Ok(slot), Some((peer, stream))) = (slot, next(&mut streams, &stop).await) else { break };
-            let (server, stop) = (server.clone(), stop.clone());
-            serving.spawn(async move {
-                server.serve_stream(stream.compat(), PeerAddr::Libp2p(peer.to_base58()), stop).await;
-                drop(slot);
-            });
-        }
-        let all = async { while serving.join_next().await.is_some() {} };
-        let _ = tokio::time::timeout(STOP_GRACE, all).await;
-        serving.shutdown().await;
-    }
-}
-
-async fn next(
-    streams: &mut mpsc::Receiver<(PeerId, Stream)>,
-    stop: &CancellationToken,
-) -> Option<(PeerId, Stream)> {
-    tokio::select! {
-        () = stop.cancelled() => None,
-        next = streams.recv() => next,
+        let streams = stream::poll_fn(|cx| streams.poll_recv(cx));
+        let connections = streams.map(|(peer, stream)| (stream.compat(), PeerAddr::Libp2p(peer.to_base58())));
+        server.serve_streams(connections, MAX_STREAMS, stop).await;
     }
 }

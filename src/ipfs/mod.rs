@@ -297,6 +297,11 @@ impl Client {
         Ok(Self { inner: Arc::new(inner) })
     }
 
+    /// The `Authorization` header of this client's requests.
+    pub(crate) fn authorization(&self) -> Option<http::HeaderValue> {
+        self.inner.daemon.authorization.clone()
+    }
+
     /// Waits until the daemon answers with its id, or until `stop`; answers whether it did.
     pub async fn wait_ready(&self, stop: &CancellationToken) -> bool {
         let mut n_tries: u64 = 0;

@@ -98,7 +98,7 @@ pub(super) struct Daemon {
     /// What stands before the path in a URL, as Go prints it in errors.
     origin: String,
     host: HeaderValue,
-    authorization: Option<HeaderValue>,
+    pub(super) authorization: Option<HeaderValue>,
     throttle: Throttle,
     /// Whether another cluster's proxy answers in its place, as the last `pin/ls` showed.
     pub(super) is_cluster: AtomicBool,

@@ -6,6 +6,7 @@ use cluster_compat::text::Utf8Reader;
 use cluster_compat::types::{ImportedPin, Pin};
 
 use super::Error;
+use crate::wire::pin_pb;
 
 /// How much is read at a time.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -107,6 +108,11 @@ impl<R: Read> Import<R> {
             let mut documents = serde_json::Deserializer::from_slice(rest).into_iter::<ImportedPin>();
             match documents.next() {
                 Some(Ok(pin)) => {
+                    // Only a long document can make a large pin, so most are not encoded for this.
+                    if documents.byte_offset() > pin_pb::MAX_NEW_PIN_BYTES / 8 {
+                        pin_pb::check_size(&pin.0)
+                            .map_err(|cause| self.failed(format!("{}: {cause}", pin.0.cid)))?;
+                    }
                     self.start += documents.byte_offset();
                     self.n_pins += 1;
                     self.place = next;

@@ -26,6 +26,7 @@ pub mod pending;
 mod rows;
 #[cfg(test)]
 pub(crate) mod suite;
+pub(crate) mod tokens;
 pub mod wal;
 
 use std::path::PathBuf;

@@ -58,6 +58,11 @@ impl Journal {
         kv::read(&*self.kv, |view| pending::get(view, key::of_cid(cid).as_bytes()))
     }
 
+    /// Notes that a CID is to be reconciled, as a write of the pinset does. Performs blocking I/O.
+    pub(super) fn note(&self, cid: &Cid) -> Result<(), Error> {
+        kv::write(&*self.kv, |transaction| pending::note(transaction, key::of_cid(cid).as_bytes()))
+    }
+
     /// Some CIDs that wait, and the key to go on after; `None` at the end. Blocks.
     pub(super) fn page(&self, after: Option<&[u8]>) -> Result<(Vec<Cid>, Option<Vec<u8>>), Error> {
         let (rows, last) = self.rows(after, PAGE_ROWS)?;

@@ -87,6 +87,18 @@ impl Tracker {
         content.ok()
     }
 
+    /// Reconciles the daemon with an unchanged pin whose content the daemon has just received: it keeps the content if the
+    /// pin is allocated to this peer, and otherwise hands it over.
+    pub(crate) async fn resync(&self, cid: Cid) {
+        let tracker = self.clone();
+        let noted = tokio::task::spawn_blocking(move || {
+            tracker.shared.journal.note(&cid).map(|()| tracker.sync(&cid))
+        });
+        if let Ok(Err(cause)) = noted.await {
+            warn!(target: "pintracker", %cid, "the IPFS daemon may keep a surplus replica: {cause}");
+        }
+    }
+
     /// Removes the daemon pin that [`Tracker::protect`] made, because the cluster pin was refused.
     pub async fn unprotect(&self, cid: &Cid) {
         let shared = &self.shared;

@@ -30,6 +30,7 @@ pub mod pin_pb;
 pub mod raft;
 pub mod set_pb;
 pub mod status;
+pub(crate) mod tokens;
 pub mod why;
 
 /// Bytes that are not what they should be.

@@ -12,6 +12,21 @@ use super::pb::{
     Fields, Value, malformed, put_bytes, put_bytes_if_any, put_number_if_any, put_sint32_if_any, sint32, text,
 };
 
+/// Largest encoding of a new pin. It leaves room below the 2 MiB up to which all IPFS programs exchange a block, and the
+/// CRDT sends each pin within one block.
+pub const MAX_NEW_PIN_BYTES: usize = 1 << 20;
+
+/// Refuses a new pin that is larger than [`MAX_NEW_PIN_BYTES`]. Pins that are stored or replicated are not checked.
+pub fn check_size(pin: &Pin) -> Result<(), String> {
+    match encode(pin).len() {
+        ..=MAX_NEW_PIN_BYTES => Ok(()),
+        n_bytes => Err(format!(
+            "the pin is too large: its name, metadata and origins take {n_bytes} bytes, and the limit is \
+             {MAX_NEW_PIN_BYTES} bytes (1 MiB)"
+        )),
+    }
+}
+
 /// The stored form of a pin.
 pub fn encode(pin: &Pin) -> Vec<u8> {
     let mut out = Vec::with_capacity(128);

@@ -64,7 +64,7 @@ impl Browser {
             .args(["--disable-gpu", "--disable-dev-shm-usage", "--disable-background-networking"])
             .args(["--disable-component-update", "--disable-sync", "--hide-scrollbars"])
             // whatever a page asks for, it is on this machine
-            .arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
+            .arg("--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
             .arg(format!("--user-data-dir={}", folder.path().join("profile").display()))
             .current_dir(folder.path())
             .env("HOME", folder.path())

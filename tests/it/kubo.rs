@@ -96,6 +96,14 @@ impl Kubo {
         child
     }
 
+    /// Changes the configuration for the next start.
+    pub(crate) fn reconfigure(&self, change: impl FnOnce(&mut Value)) {
+        let path = self.folder.path().join("config");
+        let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        change(&mut config);
+        std::fs::write(&path, config.to_string()).unwrap();
+    }
+
     /// Ends the process as kill -9 does.
     pub(crate) async fn kill(&mut self) {
         self.child.kill().await.unwrap();

@@ -10,9 +10,10 @@ use super::{Items, RestClient, Result};
 use crate::api::Upload;
 use crate::go::query::{Query, escape, path_escape};
 use crate::types::{
-    About, Activity, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain, Event, EventFilter,
-    Fetching, GlobalPinInfo, GlobalRepoGc, Id, Maintenance, Metric, MissingPeer, MoveProgress, Orphan, Page,
-    PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Summary, Version, Why,
+    About, Activity, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken, Drain, Event,
+    EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, Id, Maintenance, Metric, MissingPeer, MoveProgress,
+    Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Summary, Token,
+    TokenRequest, Version, Why,
 };
 
 impl RestClient {
@@ -262,6 +263,24 @@ impl RestClient {
     pub async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
         let method = if is_on { Method::POST } else { Method::DELETE };
         self.document(method, &format!("/peers/{}/maintenance", path_escape(peer))).await
+    }
+
+    /// `POST /tokens`
+    pub async fn create_token(&self, request: &TokenRequest) -> Result<CreatedToken> {
+        let TokenRequest { name, scope, expire_in } = request;
+        let expiry =
+            expire_in.map(|span| format!("&expire-in={}", escape(&span.to_string()))).unwrap_or_default();
+        self.document(Method::POST, &format!("/tokens?name={}&scope={scope}{expiry}", escape(name))).await
+    }
+
+    /// `GET /tokens`
+    pub async fn tokens(&self) -> Result<Vec<Token>> {
+        self.document(Method::GET, "/tokens").await
+    }
+
+    /// `DELETE /tokens/{token}`
+    pub async fn revoke_token(&self, name_or_id: &str) -> Result<Vec<Token>> {
+        self.document(Method::DELETE, &format!("/tokens/{}", path_escape(name_or_id))).await
     }
 
     /// `GET /peers/maintenance`

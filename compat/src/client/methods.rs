@@ -8,10 +8,10 @@ use futures::{StreamExt, future};
 use super::{RestClient, parse_path};
 use crate::api::{self, ClusterApi, Error, EventFeed, Items, Result, Upload};
 use crate::types::{
-    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, Drain,
-    EventBatch, EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric,
-    MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery,
-    PinTypes, RaftHealth, Summary, TrackerStatus, Version, Why,
+    About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
+    Drain, EventBatch, EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance,
+    Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions,
+    PinQuery, PinTypes, RaftHealth, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 
 /// Items with the errors of the seam.
@@ -206,6 +206,18 @@ impl ClusterApi for RestClient {
 
     async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
         Ok(RestClient::set_maintenance(self, peer, is_on).await?)
+    }
+
+    async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken> {
+        Ok(RestClient::create_token(self, &request).await?)
+    }
+
+    async fn tokens(&self) -> Result<Vec<Token>> {
+        Ok(RestClient::tokens(self).await?)
+    }
+
+    async fn revoke_token(&self, name_or_id: &str) -> Result<Vec<Token>> {
+        Ok(RestClient::revoke_token(self, name_or_id).await?)
     }
 
     async fn maintenance(&self) -> Result<Vec<Maintenance>> {

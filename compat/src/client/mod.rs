@@ -55,7 +55,7 @@ impl From<Error> for api::Error {
     fn from(error: Error) -> Self {
         let kind = match error.code {
             400 => ErrorKind::BadRequest,
-            401 => ErrorKind::Unauthorized,
+            401 | 403 => ErrorKind::Unauthorized,
             404 => ErrorKind::NotFound,
             _ => ErrorKind::Internal,
         };

@@ -14,6 +14,7 @@ use super::section::{
     self, Component, Env, addr_texts, default_addr, parse_addrs, require, set_duration, table,
 };
 use super::value::{Map, Switch, Texts};
+use crate::access::check_allowed_hosts;
 use crate::go::time::Duration;
 use crate::http::tls;
 use crate::text::read_file;
@@ -68,6 +69,10 @@ pub struct HttpApi {
     pub cors_max_age: Duration,
     /// Whether the REST API has a page for browsers under `/ui/`. Default true.
     pub ui: bool,
+    /// Whether anonymous callers are refused even without `basic_auth_credentials`. Default false.
+    pub require_token: bool,
+    /// Host names that requests may use, beside IP addresses and `localhost`. Default none, which allows every name.
+    pub allowed_hosts: Vec<String>,
 }
 
 impl HttpApi {
@@ -111,6 +116,8 @@ impl HttpApi {
             cors_allow_credentials: true,
             cors_max_age: Duration::ZERO,
             ui: true,
+            require_token: false,
+            allowed_hosts: Vec::new(),
         }
     }
 
@@ -127,8 +134,7 @@ impl HttpApi {
 
     /// Certificate and key files, if HTTPS is configured.
     pub fn tls_paths(&self, folder: &Path) -> Option<(PathBuf, PathBuf)> {
-        let any = !self.ssl_cert_file.is_empty() || !self.ssl_key_file.is_empty();
-        any.then(|| (join(folder, &self.ssl_cert_file), join(folder, &self.ssl_key_file)))
+        tls_paths(folder, &self.ssl_cert_file, &self.ssl_key_file)
     }
 
     fn check_libp2p(&self) -> Result<(), String> {
@@ -142,6 +148,11 @@ impl HttpApi {
         };
         require(key.public().to_peer_id() == *id, &format!("{}.ID does not match private_key", self.key))
     }
+}
+
+/// The paths of a certificate and its key, if either is set.
+pub(super) fn tls_paths(folder: &Path, certificate: &str, key: &str) -> Option<(PathBuf, PathBuf)> {
+    (!certificate.is_empty() || !key.is_empty()).then(|| (join(folder, certificate), join(folder, key)))
 }
 
 /// `name` below `folder`, or `folder` itself where there is no name, as Go joins paths.
@@ -178,6 +189,8 @@ table! {
         cors_allow_credentials: bool = "CORSAllowCredentials",
         cors_max_age: String = "CORSMaxAge",
         ui: Switch = "UI" omit_empty,
+        require_token: bool = "RequireToken" omit_empty,
+        allowed_hosts: Vec<String> = "AllowedHosts" omit_empty,
     }
 }
 
@@ -208,6 +221,8 @@ impl Keys for HttpApi {
             cors_allow_credentials: self.cors_allow_credentials,
             cors_max_age: self.cors_max_age.to_string(),
             ui: Switch(self.ui),
+            require_token: self.require_token,
+            allowed_hosts: self.allowed_hosts.clone(),
         }
     }
 
@@ -263,6 +278,8 @@ impl Keys for HttpApi {
         self.http_log_file = table.http_log_file;
         self.headers = table.headers.unwrap_or_default();
         self.ui = table.ui.0;
+        self.require_token = table.require_token;
+        self.allowed_hosts = table.allowed_hosts;
         Ok(())
     }
 }
@@ -287,6 +304,7 @@ impl Component for HttpApi {
         let no_users = self.basic_auth_credentials.as_ref().is_some_and(BTreeMap::is_empty);
         require(!no_users, &format!("{key}.basic_auth_creds should be null or have at least one entry"))?;
         require(self.cors_max_age >= Duration::ZERO, &format!("{key}.cors_max_age is invalid"))?;
+        check_allowed_hosts(key, &self.allowed_hosts)?;
         self.check_libp2p()
     }
 }

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use super::authorizations::Authorizations;
 use super::section::{Table, addr_texts, parse_addr, parse_addrs, set_duration};
 use super::value::{Map, Nested, Size, Texts, Value};
 use crate::go::time::Duration;
@@ -100,7 +101,7 @@ macro_rules! stored_as_they_are {
     };
 }
 
-stored_as_they_are!(String, i64, u64, f64, bool, Vec<String>);
+stored_as_they_are!(String, i64, u64, f64, bool, Vec<String>, Authorizations);
 
 impl Form<BTreeMap<String, String>> for Plain {
     type Stored = Map<String>;

@@ -1,10 +1,7 @@
 //! The `ipfs_connector.embedded` section: an IPFS daemon of our own, in the process of the peer.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-
-use multiaddr::Protocol;
 
 use super::datastore::place;
 use super::declare::{AddrList, Addrs, At, Form, Kept, Keys as _, Plain, section};
@@ -125,24 +122,13 @@ impl Component for Embedded {
         require(self.storage_max_bytes > 0, "embedded.storage_max_bytes is invalid")?;
         gateways::check(&self.public_gateways)?;
         gateways::check_links(&self.dnslinks)?;
-        let open = self.api_listen_multiaddress.iter().find(|addr| !is_private(addr));
+        let open = self.api_listen_multiaddress.iter().find(|addr| !crate::http::listen::is_local(addr));
         match open {
             Some(addr) if self.api_token.is_empty() => Err(format!(
                 "embedded.api_listen_multiaddress {addr} can be reached by others: it needs embedded.api_token"
             )),
             _ => Ok(()),
         }
-    }
-}
-
-/// Whether an address can be reached from this machine alone.
-fn is_private(addr: &Multiaddr) -> bool {
-    match addr.iter().next() {
-        Some(Protocol::Ip4(ip)) => IpAddr::V4(ip).is_loopback(),
-        Some(Protocol::Ip6(ip)) => IpAddr::V6(ip).is_loopback(),
-        Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) => name == "localhost",
-        Some(Protocol::Unix(_)) => true,
-        _ => false,
     }
 }
 

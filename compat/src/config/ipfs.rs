@@ -42,7 +42,7 @@ section! {
 /// The secret of one of the daemon's `API.Authorizations`: `bearer:TOKEN`, `basic:USER:PASSWORD`, `basic:BASE64`, or a
 /// token alone. It is never printed.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct ApiAuth(String);
+pub struct ApiAuth(pub(super) String);
 
 impl ApiAuth {
     /// A secret as it stands in a file or a variable; empty is none.

@@ -18,6 +18,7 @@
 
 mod allocator;
 mod api;
+mod authorizations;
 mod cluster;
 mod crdt;
 mod datastore;
@@ -55,6 +56,7 @@ use std::path::{Path, PathBuf};
 
 pub use self::allocator::Balanced;
 pub use self::api::HttpApi;
+pub use self::authorizations::Authorizations;
 pub use self::cluster::{Cluster, ConnectionManager, Pubsub, Repair, ResourceManager, parse_secret};
 pub use self::crdt::{Batching, Crdt};
 pub use self::datastore::{Badger, Badger3, Datastore, Leveldb, Lmdb, Pebble};

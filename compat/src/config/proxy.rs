@@ -1,9 +1,12 @@
 //! The `api.ipfsproxy` section.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::declare::{Kept, KeptAddrs, KeptAs, ZeroIs, section};
+use super::authorizations::Authorizations;
+use super::declare::{Kept, KeptAddrs, KeptAs, Plain, ZeroIs, section};
 use super::section::{Component, default_addr, require};
+use crate::access::check_allowed_hosts;
 use crate::go::time::Duration;
 use crate::types::Multiaddr;
 
@@ -40,10 +43,30 @@ section! {
         /// How long extracted headers are remembered. Default 5 min; zero: requested each time.
         pub extract_headers_ttl: Duration = Duration::from_mins(5)
             => "ExtractHeadersTTL" KeptAs("ipfsproxy.extract_header_ttl") unless_default;
+        /// Certificate chain for HTTPS; both files or none. Relative to the configuration directory.
+        pub ssl_cert_file: String = String::new() => "SSLCertFile" Plain omit_empty;
+        /// Private key for HTTPS.
+        pub ssl_key_file: String = String::new() => "SSLKeyFile" Plain omit_empty;
+        /// Users and passwords that may call every command. Default none.
+        pub basic_auth_credentials: BTreeMap<String, String> = BTreeMap::new()
+            => "BasicAuthCredentials" Plain omit_empty hidden;
+        /// Secrets and the paths that each may call, as in Kubo's `API.Authorizations`. Default none.
+        pub authorizations: Authorizations = Authorizations::default() => "Authorizations" Plain omit_empty hidden;
+        /// Whether anonymous callers are refused even without other credentials. Default false.
+        pub require_token: bool = false => "RequireToken" Plain omit_empty;
+        /// Origins of the web pages that may call. Default none, which leaves the decision to the daemon.
+        pub cors_allowed_origins: Vec<String> = Vec::new() => "CORSAllowedOrigins" Plain omit_empty;
+        /// Host names that requests may use, beside IP addresses and `localhost`. Default none, which allows every name.
+        pub allowed_hosts: Vec<String> = Vec::new() => "AllowedHosts" Plain omit_empty;
     }
 }
 
 impl Proxy {
+    /// Certificate and key files, if HTTPS is configured.
+    pub fn tls_paths(&self, folder: &Path) -> Option<(PathBuf, PathBuf)> {
+        super::api::tls_paths(folder, &self.ssl_cert_file, &self.ssl_key_file)
+    }
+
     /// The file of the access log, if there is one.
     pub fn log_path(&self, folder: &Path) -> Option<PathBuf> {
         (!self.log_file.is_empty()).then(|| folder.join(&self.log_file))
@@ -57,6 +80,10 @@ impl Component for Proxy {
 
     /// With several errors the last one is reported, as in the reference.
     fn validate(&self) -> Result<(), String> {
+        check_allowed_hosts(self.key(), &self.allowed_hosts)?;
+        self.authorizations.check()?;
+        let has_both = self.ssl_cert_file.is_empty() == self.ssl_key_file.is_empty();
+        require(has_both, "ipfsproxy.ssl_cert_file and ipfsproxy.ssl_key_file must be set together")?;
         let enough = self.max_header_bytes >= MIN_MAX_HEADER_BYTES;
         let limit = format!("ipfsproxy.max_header_size must be greater or equal to {MIN_MAX_HEADER_BYTES}");
         require(enough, &limit)?;

@@ -26,10 +26,12 @@ use tracing::debug;
 use super::conn::{Handler, Request};
 use super::mux;
 use super::respond::{self, Response};
+use crate::access::{Guard, Permission, Refusal, Reject};
 use crate::go::json;
+use crate::types::Scope;
 
 /// Challenges, as the reference sends them.
-const BASIC: HeaderValue = HeaderValue::from_static("Basic realm=\"Restricted IPFS Cluster API\"");
+pub(crate) const BASIC: HeaderValue = HeaderValue::from_static("Basic realm=\"Restricted IPFS Cluster API\"");
 const BEARER: HeaderValue = HeaderValue::from_static("Bearer realm=\"Restricted IPFS Cluster API\"");
 const BAD_TOKEN: HeaderValue =
     HeaderValue::from_static("Bearer realm=\"Restricted IPFS Cluster API\", error=\"invalid_token\"");
@@ -92,14 +94,6 @@ pub fn token(request: &Request) -> Option<Response> {
     Some(respond::json(StatusCode::OK, &Token { token: user.token() }))
 }
 
-/// Why a request is not let through.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Refusal {
-    Missing,
-    WrongPassword,
-    BadToken,
-}
-
 impl Credentials {
     /// From the `basic_auth_credentials` of a section.
     pub fn new(passwords: BTreeMap<String, String>) -> Self {
@@ -115,23 +109,18 @@ impl Credentials {
         custom: Arc<[(HeaderName, HeaderValue)]>,
         document: Document,
     ) -> Handler {
-        let credentials = Arc::new(self);
-        Arc::new(move |mut request, peer| {
-            if !is_open(&request) {
-                match credentials.user(request.headers()) {
-                    Ok(name) => {
-                        let user = User { name, credentials: Arc::clone(&credentials) };
-                        request.extensions_mut().insert(user);
-                    }
-                    Err(refusal) => {
-                        let mut response = refusal.into_response(document);
-                        respond::add_custom(&mut response, &custom);
-                        return Box::pin(async move { response });
-                    }
-                }
-            }
-            handler(request, peer)
-        })
+        let permission_of = |request: &Request| {
+            let is_health =
+                request.method() == Method::GET && &*mux::decoded_path(request.uri()) == b"/health";
+            let is_public = is_health || request.method() == Method::OPTIONS;
+            if is_public { Permission::Public } else { Permission::Needs(Scope::Admin) }
+        };
+        Guard::default().with_passwords(Some(self)).layer(handler, permission_of, reject(custom, document))
+    }
+
+    /// The user whose password or JWT a request has.
+    pub(crate) fn authenticate(self: &Arc<Self>, headers: &HeaderMap) -> Result<User, Refusal> {
+        Ok(User { name: self.user(headers)?, credentials: Arc::clone(self) })
     }
 
     /// The user that a request's first `Authorization` line stands for.
@@ -193,26 +182,30 @@ impl Credentials {
     }
 }
 
-impl Refusal {
-    fn into_response(self, document: Document) -> Response {
-        let (challenges, message): (&[HeaderValue], _) = match self {
-            Self::Missing => (&[BEARER, BASIC], "unauthorized: no auth provided"),
-            Self::WrongPassword => (&[BASIC], "unauthorized: access denied"),
-            Self::BadToken => (&[BAD_TOKEN], "unauthorized: invalid token"),
+/// Refusals in the format of `document`, with the `custom` headers of the configuration.
+pub(super) fn reject(custom: Arc<[(HeaderName, HeaderValue)]>, document: Document) -> Reject {
+    Arc::new(move |refusal| {
+        let challenges: &[HeaderValue] = match refusal {
+            Refusal::Missing => &[BEARER, BASIC],
+            Refusal::WrongPassword => &[BASIC],
+            Refusal::BadToken | Refusal::BadScopedToken(_) => &[BAD_TOKEN],
+            Refusal::WrongPath | Refusal::Forbidden(_) => &[],
         };
-        let status = StatusCode::UNAUTHORIZED;
-        let mut response = respond::document(status, document(status, message));
+        let (status, message) = refusal.status_and_message();
+        let mut response = respond::document(status, document(status, &message));
         for challenge in challenges {
             response.headers_mut().append(WWW_AUTHENTICATE, challenge.clone());
         }
+        respond::add_custom(&mut response, &custom);
         response
-    }
+    })
 }
 
-/// Requests that need no credentials: anything by OPTIONS, and whether the peer is alive.
-fn is_open(request: &Request) -> bool {
-    request.method() == Method::OPTIONS
-        || (request.method() == Method::GET && &*mux::decoded_path(request.uri()) == b"/health")
+/// The password of a `Basic` header, or the token of a `Bearer` header.
+pub(crate) fn password_or_token(line: &[u8]) -> Option<String> {
+    let secret = basic(line).map(|(_, password)| password);
+    let secret = secret.or_else(|| Some(after_scheme(line, b"bearer ")?.trim_ascii().to_vec()))?;
+    Some(String::from_utf8_lossy(&secret).into_owned())
 }
 
 /// What stands behind a scheme and its blank, in any case; `scheme` is in lower case.

@@ -3,7 +3,6 @@
 //! [`serve`] accepts and runs until its token stops it. A handler gets a [`Request`] and the [`PeerAddr`] of its
 //! sender, and gives a [`Response`]; a panic in it closes that connection and nothing else.
 
-use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use futures::{Stream, StreamExt as _};
 use http::header::{CONNECTION, EXPECT, HeaderMap, HeaderName, HeaderValue, TE, TRAILER};
 use http::{Method, StatusCode, Version};
 use http_body::{Body as _, Frame, SizeHint};
@@ -22,15 +22,15 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};
 
-use super::exchange::{Exchange, HIDDEN_TRAILER, KEPT_TRAILER, Rewrite, Shared, Watched};
+use super::exchange::{Exchange, HIDDEN_TRAILER, KEPT_TRAILER, Rewrite, Shared};
 use super::listen::Listener;
 pub use super::options::{ConnOptions, limit_connections};
-use super::respond::UnannouncedTrailers;
 use super::respond::{self, Body, Response};
+use super::respond::{Subscription, UnannouncedTrailers};
+use super::slots::Slots;
 pub use super::stream::PeerAddr;
 use super::tls;
 use super::wire::Wire;
@@ -41,12 +41,6 @@ const MAX_DRAIN: usize = 256 << 10;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// hyper's buffer per direction; larger pieces mean fewer system calls on large bodies.
 const BUFFER: usize = 128 << 10;
-/// Pause between two looks for an idle connection while there are too many.
-const LOOK_FOR_IDLE: Duration = Duration::from_millis(20);
-/// Connections that are remembered before those that have ended are forgotten.
-const MIN_WATCHED: usize = 64;
-/// How long requests may take to finish after the stop.
-const STOP_GRACE: Duration = Duration::from_secs(2);
 
 /// A request as a handler gets it.
 pub type Request = http::Request<RequestBody>;
@@ -74,79 +68,61 @@ pub async fn serve_with_tls(
     options: ConnOptions,
     stop: CancellationToken,
 ) {
-    let mut watched = VecDeque::<Watched>::new();
-    let mut connections = JoinSet::new();
-    loop {
-        // the next one takes the place of an idle one, or waits
-        while connections.len() >= options.max_connections.max(1) {
-            if let Some(at) = watched.iter().position(Watched::ends_if_idle) {
-                watched.remove(at);
-            }
-            tokio::select! {
-                () = stop.cancelled() => break,
-                Some(ended) = connections.join_next() => note_end(ended),
-                () = tokio::time::sleep(LOOK_FOR_IDLE) => {}
-            }
-        }
-        let accepted = tokio::select! {
-            () = stop.cancelled() => break,
-            Some(ended) = connections.join_next(), if !connections.is_empty() => {
-                note_end(ended);
-                continue;
-            }
-            accepted = listener.accept() => accepted,
-        };
-        match accepted {
-            Ok((stream, peer)) => {
-                let (shared, stop) = (Arc::new(Shared::default()), stop.child_token());
-                if watched.len() > connections.len().saturating_mul(2).max(MIN_WATCHED) {
-                    watched.retain(Watched::is_open);
+    let mut slots = Slots::new(options.max_connections);
+    let accept_all = async {
+        loop {
+            let accepted = tokio::select! {
+                accepted = listener.accept() => accepted,
+                () = slots.reap() => continue,
+            };
+            let (stream, peer) = match accepted {
+                Ok(accepted) => accepted,
+                Err(e) => {
+                    // usually too many open files; others close some meanwhile
+                    error!(address = %listener.local_addr(), "http: Accept error: {e}; retrying");
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                    continue;
                 }
-                watched.push_back(Watched::new(&shared, stop.clone()));
-                let (tls, handler) = (tls.clone(), Arc::clone(&handler));
-                let options = ConnOptions { ends: stream.ends(), ..options };
-                connections.spawn(async move {
-                    match tls {
-                        None => serve_shared(stream, peer, handler, options, stop, shared).await,
-                        // apart, so that connections without TLS need not be as large
-                        Some(tls) => {
-                            Box::pin(async move {
-                                let secured = tokio::select! {
-                                    () = stop.cancelled() => None,
-                                    secured = tls.accept(stream, &options) => secured,
-                                };
-                                if let Some(stream) = secured {
-                                    serve_shared(stream, peer, handler, options, stop, shared).await;
-                                }
-                            })
-                            .await
-                        }
+            };
+            let (tls, handler, stop) = (tls.clone(), Arc::clone(&handler), stop.child_token());
+            let options = ConnOptions { ends: stream.ends(), ..options };
+            let serve = move |shared| async move {
+                let Some(tls) = tls else {
+                    return serve_shared(stream, peer, handler, options, stop, shared).await;
+                };
+                // apart, so that connections without TLS need not be as large
+                Box::pin(async move {
+                    if let Some(Some(stream)) = stop.run_until_cancelled(tls.accept(stream, &options)).await {
+                        serve_shared(stream, peer, handler, options, stop, shared).await;
                     }
-                });
-            }
-            Err(e) => {
-                // usually too many open files; others close some meanwhile
-                error!(address = %listener.local_addr(), "http: Accept error: {e}; retrying");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
+                })
+                .await;
+            };
+            slots.admit(serve).await;
         }
-    }
+    };
+    stop.run_until_cancelled(accept_all).await;
     drop(listener);
-    let _ = tokio::time::timeout(STOP_GRACE, async {
-        while let Some(ended) = connections.join_next().await {
-            note_end(ended);
-        }
-    })
-    .await;
-    connections.shutdown().await;
+    slots.shut_down().await;
 }
 
-fn note_end(ended: Result<(), tokio::task::JoinError>) {
-    if let Err(e) = ended
-        && e.is_panic()
-    {
-        error!("http: panic serving a request: {e}");
+/// As [`serve`], for connections that arrive in another way.
+pub(super) async fn serve_streams<S>(
+    streams: impl Stream<Item = (S, PeerAddr)>,
+    handler: Handler,
+    options: ConnOptions,
+    stop: CancellationToken,
+) where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let mut slots = Slots::new(options.max_connections);
+    let mut streams = std::pin::pin!(streams.take_until(stop.cancelled()));
+    while let Some((stream, peer)) = streams.next().await {
+        let serve =
+            |shared| serve_shared(stream, peer, Arc::clone(&handler), options, stop.child_token(), shared);
+        stop.run_until_cancelled(slots.admit(serve)).await;
     }
+    slots.shut_down().await;
 }
 
 /// Serves one connection, whatever it runs on, until it ends or `stop`.
@@ -241,6 +217,7 @@ async fn answer(
     let status = response.status();
     exchange
         .switches_protocol(status == StatusCode::SWITCHING_PROTOCOLS || (is_connect && status.is_success()));
+    exchange.subscribes(response.extensions().get::<Subscription>().is_some());
     if let Some(rewrite) = order_headers(&mut response, is_head, version) {
         exchange.rewrites(rewrite);
     }

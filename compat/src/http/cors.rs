@@ -38,6 +38,8 @@ pub struct Cors {
     /// Before and after the `*`.
     patterns: Vec<(String, String)>,
     methods: Vec<String>,
+    /// Whether the configuration names the methods, so that they are not the defaults of rs/cors.
+    has_listed_methods: bool,
     all_headers: bool,
     headers: Vec<String>,
     exposed: Option<HeaderValue>,
@@ -76,6 +78,7 @@ impl Cors {
             origins,
             patterns,
             methods,
+            has_listed_methods: !options.allowed_methods.is_empty(),
             all_headers: headers.iter().any(|header| header == "*"),
             headers,
             exposed: if exposed.is_empty() { None } else { HeaderValue::from_str(&exposed.join(", ")).ok() },
@@ -89,7 +92,12 @@ impl Cors {
 
     /// Answers preflights and adds headers to everything else.
     pub fn layer(self, handler: Handler) -> Handler {
-        let cors = Arc::new(self);
+        Arc::new(self).shared_layer(handler)
+    }
+
+    /// As [`Cors::layer`], for a configuration that is used elsewhere too.
+    pub(crate) fn shared_layer(self: Arc<Self>, handler: Handler) -> Handler {
+        let cors = self;
         Arc::new(move |request, peer| {
             if is_preflight(request.method(), request.headers()) {
                 let response = cors.preflight(request.headers());
@@ -158,7 +166,15 @@ impl Cors {
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, value);
     }
 
-    fn allows_origin(&self, origin: &HeaderValue) -> bool {
+    /// Whether a page of `origin` may change something by `method`. The defaults of rs/cors allow POST from everywhere,
+    /// so they do not count: the configuration must name the origin or the method.
+    pub(crate) fn allows_write(&self, origin: &HeaderValue, method: &Method) -> bool {
+        (self.has_listed_methods || !self.all_origins)
+            && self.allows_origin(origin)
+            && self.allows_method(method.as_str())
+    }
+
+    pub(crate) fn allows_origin(&self, origin: &HeaderValue) -> bool {
         if self.all_origins {
             return true;
         }

@@ -1,16 +1,15 @@
 //! What a connection and the service behind it know of the requests under way.
 //!
-//! [`Shared`] belongs to both, [`Exchange`] to one request until its answer is complete, [`Watched`] to the listener,
-//! which may have to end idle connections.
+//! [`Shared`] belongs to both, and [`Exchange`] to one request until its response is complete.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
-use tokio_util::sync::CancellationToken;
+use tokio::time::Instant;
 
 /// The name under which a `Trailer` line travels through hyper where hyper would drop it.
 pub(super) const KEPT_TRAILER: &str = "x-kept-trailer";
@@ -58,6 +57,12 @@ pub(super) struct Shared {
     pub(super) targets: Mutex<VecDeque<Option<Bytes>>>,
     /// Who waits for input.
     pub(super) reader: AtomicWaker,
+    /// Since when the socket has not taken any output. Never held over an await.
+    pub(super) blocked_since: Mutex<Option<Instant>>,
+    /// Whether the current response is a [`Subscription`](super::respond::Subscription).
+    pub(super) is_subscribed: AtomicBool,
+    /// Whether a response has been completed.
+    pub(super) has_been_served: AtomicBool,
 }
 
 impl Shared {
@@ -84,43 +89,20 @@ impl Exchange {
         }
     }
 
+    /// Notes whether the response about to be sent is a subscription.
+    pub(super) fn subscribes(&self, is_subscribed: bool) {
+        self.shared.is_subscribed.store(is_subscribed, Ordering::Release);
+    }
+
     /// The head of the answer about to be sent is rewritten.
     pub(super) fn rewrites(&self, rewrite: Rewrite) {
         self.shared.rewrite.store(rewrite as u8, Ordering::Release);
     }
 }
 
-/// A connection as its listener sees it.
-pub(super) struct Watched {
-    shared: Weak<Shared>,
-    stop: CancellationToken,
-}
-
-impl Watched {
-    /// A connection that `stop` ends when it is idle.
-    pub(super) fn new(shared: &Arc<Shared>, stop: CancellationToken) -> Self {
-        Self { shared: Arc::downgrade(shared), stop }
-    }
-
-    /// Whether the connection is still there.
-    pub(super) fn is_open(&self) -> bool {
-        self.shared.strong_count() > 0
-    }
-
-    /// Ends the connection if it answers nothing just now; whether it did.
-    pub(super) fn ends_if_idle(&self) -> bool {
-        let is_idle = self.shared.upgrade().is_some_and(|shared| {
-            shared.in_flight.load(Ordering::Acquire) == 0 && shared.mode.load(Ordering::Acquire) == MODE_HTTP
-        });
-        if is_idle {
-            self.stop.cancel();
-        }
-        is_idle
-    }
-}
-
 impl Drop for Exchange {
     fn drop(&mut self) {
+        self.shared.has_been_served.store(true, Ordering::Release);
         self.shared.in_flight.fetch_sub(1, Ordering::AcqRel);
         self.shared.reader.wake();
     }

@@ -113,6 +113,17 @@ fn tcp_multiaddr(address: SocketAddr) -> Multiaddr {
     Multiaddr::empty().with(host).with(Protocol::Tcp(address.port()))
 }
 
+/// Whether only this machine can reach an address.
+pub fn is_local(addr: &Multiaddr) -> bool {
+    match addr.iter().next() {
+        Some(Protocol::Ip4(ip)) => ip.is_loopback(),
+        Some(Protocol::Ip6(ip)) => ip.is_loopback(),
+        Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) => name == "localhost",
+        Some(Protocol::Unix(_)) => true,
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -26,6 +27,10 @@ enum Sink {
     File(Mutex<File>),
     Facility(Facility),
 }
+
+/// Marks a response (as an extension) with the name of its caller, for the user field of the line.
+#[derive(Debug, Clone)]
+pub(crate) struct LoggedUser(pub(crate) String);
 
 /// A log facility of the reference for access lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,14 +63,17 @@ impl AccessLog {
     pub fn layer(self, handler: Handler) -> Handler {
         Arc::new(move |request, peer| {
             let log = self.clone();
-            let line = start_of_line(&peer, &request);
+            let (mut line, user_field) = start_of_line(&peer, &request);
             let answer = handler(request, peer);
             Box::pin(async move {
                 let response = answer.await;
                 let status = response.status().as_u16();
+                if let Some(LoggedUser(name)) = response.extensions().get() {
+                    let name = name.replace(|c: char| !c.is_ascii_graphic() || c == '"', "_");
+                    line.replace_range(user_field, &name);
+                }
                 response.map(|body| {
                     body.on_finish(move |bytes| {
-                        let mut line = line;
                         let _ = writeln!(line, " {status} {bytes}");
                         log.0.write(&line);
                     })
@@ -91,8 +99,8 @@ impl Sink {
     }
 }
 
-/// Everything known before the answer.
-fn start_of_line(host: &PeerAddr, request: &Request) -> String {
+/// Everything known before the response, and where its user field is.
+fn start_of_line(host: &PeerAddr, request: &Request) -> (String, Range<usize>) {
     let user = request
         .uri()
         .authority()
@@ -100,7 +108,9 @@ fn start_of_line(host: &PeerAddr, request: &Request) -> String {
         .map_or("-", |(user, _)| user.split(':').next().unwrap_or_default());
     // room for the end of the line too
     let mut line = String::with_capacity(160 + request.uri().path().len());
-    let _ = write!(line, "{host} - {user} [");
+    let _ = write!(line, "{host} - {user}");
+    let user_field = line.len() - user.len()..line.len();
+    line.push_str(" [");
     with_present(|at| line.push_str(at));
     let _ = write!(line, "] \"{} ", request.method());
     let is_origin = request.uri().scheme().is_none() && request.uri().authority().is_none();
@@ -110,7 +120,7 @@ fn start_of_line(host: &PeerAddr, request: &Request) -> String {
         (None, _) => escape(&mut line, request.uri().to_string().as_bytes()),
     }
     let _ = write!(line, " {:?}\"", request.version());
-    line
+    (line, user_field)
 }
 
 thread_local! {

@@ -1,7 +1,7 @@
 //! HTTP/1.1 with the habits of Go's net/http, for every HTTP API of the peer.
 //!
 //! ```text
-//!  listen ── tls ─ conn ── wire ── hyper ── conn ── log ── auth ── cors ── mux ── an API's handler
+//!  listen ── tls ─ conn ── wire ── hyper ── conn ── log ─ access ─ cors ── mux ── an API's handler
 //!  sockets   tasks   heads,  framing  order of        layers         table   answers through `respond`,
 //!                    limits           headers                                uploads through `multipart`
 //! ```
@@ -35,6 +35,7 @@ mod hello;
 mod link;
 mod media_type;
 mod options;
+mod slots;
 mod stream;
 mod upstream;
 mod wire;

@@ -24,8 +24,8 @@ pub struct ConnOptions {
     pub half_closed_grace: Duration,
     /// Whether answers are mostly large pieces (the proxy) or mostly many small ones.
     pub large_bodies: bool,
-    /// Connections open at a time on one listener. One more takes the place of the one that is open longest and has no
-    /// request; while all have one, it waits in the system's queue.
+    /// Connections open at a time on one listener. One more replaces the oldest that is idle, does not read or
+    /// only subscribes to events. If there is none, it waits.
     pub max_connections: usize,
     /// Our end and the other one, for error messages; set for each connection.
     pub ends: Option<(SocketAddr, SocketAddr)>,

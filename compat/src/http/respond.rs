@@ -46,6 +46,11 @@ pub type Response = HttpResponse<Body>;
 #[derive(Debug, Clone, Copy)]
 pub struct UnannouncedTrailers;
 
+/// Marks a response (as an extension) that never ends by itself and that its client can resume. A full listener may close
+/// it to admit another client.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Subscription;
+
 /// Called with the bytes of a body once it was given to the connection in full.
 type Finish = Box<dyn FnOnce(u64) + Send>;
 
@@ -117,6 +122,12 @@ impl Body {
         if let Some(finish) = self.finish.take() {
             finish(self.bytes);
         }
+    }
+}
+
+impl Default for Body {
+    fn default() -> Self {
+        Self::empty()
     }
 }
 

@@ -1,8 +1,8 @@
 //! The server of an API: one configured section, one table of routes, served on any number of listeners.
 //!
 //! ```text
-//!  listeners ─ TLS ─ conn ── log ── auth ── cors ── redirects ── routes ── Site::answer
-//!                                     └─ 401          └─ 307, 301   └─ 404, 405      configured headers
+//!  listeners ─ TLS ─ conn ── log ── hosts ── guard ── cors ── redirects ── routes ── origin ── Site::answer
+//!                                   403      401, 403         307, 301     404, 405  403       configured headers
 //! ```
 //!
 //! REST API and pinning service are the same but for their routes and their error document, which a [`Site`] brings.
@@ -10,22 +10,26 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use futures::Stream;
 use futures::future::{BoxFuture, FutureExt, join_all};
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue, Method, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{info, warn};
 
-use super::auth::{Credentials, Document, User};
+use super::auth::{self, Credentials, Document, User};
 use super::conn::{self, ConnOptions, Handler, Layer, PeerAddr, Request};
 use super::cors::{Cors, CorsOptions};
-use super::listen::Listener;
+use super::listen::{self, Listener};
 use super::log::{AccessLog, Facility};
 use super::mux::{self, Found, Mux, Params, Route};
 use super::respond::{self, Response};
 use super::tls;
+use crate::access::{self, Caller, Guard, Permission, Reject};
+use crate::api::ClusterApi;
 use crate::config::HttpApi;
 use crate::go::query::Query;
+use crate::types::{Multiaddr, Scope};
 
 /// What the types of the HTTP APIs, which hold a [`Server`], have in common.
 macro_rules! api {
@@ -34,6 +38,12 @@ macro_rules! api {
             /// Method and pattern of every route.
             pub fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
                 $routes.iter().map(|(method, pattern, _)| (*method, *pattern))
+            }
+
+            /// Method, pattern and permission of every route.
+            pub fn permissions()
+            -> impl Iterator<Item = (&'static str, &'static str, $crate::access::Permission)> {
+                $routes.iter().map(|(method, pattern, endpoint)| (*method, *pattern, endpoint.permission()))
             }
 
             /// The same API behind `layer`.
@@ -131,8 +141,29 @@ pub struct Server {
 }
 
 impl Server {
-    /// `site` as `config` wants it served. `folder` is where relative files lie.
+    /// `site` as `config` wants it served, without scoped tokens. `folder` is where relative files lie.
     pub fn new<E: Copy + Send + Sync>(config: &HttpApi, folder: &Path, site: Site<E>) -> Result<Self, Error> {
+        let permission = |&(method, pattern, _): &(&'static str, &'static str, E)| match (method, pattern) {
+            ("GET", "/health") => (method, pattern, Permission::Public),
+            _ => (method, pattern, Permission::Needs(Scope::Admin)),
+        };
+        let permissions = site.routes.iter().map(permission);
+        Self::with_permissions(config, folder, site, None, permissions)
+    }
+
+    /// As [`Server::new`], but accepts the scoped tokens of `cluster` for the routes that their scopes permit.
+    pub(crate) fn with_permissions<E: Copy + Send + Sync>(
+        config: &HttpApi,
+        folder: &Path,
+        site: Site<E>,
+        cluster: Option<Arc<dyn ClusterApi>>,
+        permissions: impl Iterator<Item = (&'static str, &'static str, Permission)>,
+    ) -> Result<Self, Error> {
+        let guard = Guard::default()
+            .with_passwords(config.basic_auth_credentials.clone().map(Credentials::new))
+            .with_tokens(cluster, config.require_token);
+        let permissions =
+            Mux::new(permissions.map(|(method, pattern, target)| Route { method, pattern, target }));
         let tls = config.tls_paths(folder).map(|(certificate, key)| tls::Server::load(&certificate, &key));
         let log_path = config.http_log_path(folder);
         let log = AccessLog::open(log_path.as_deref(), site.facility)
@@ -149,8 +180,8 @@ impl Server {
             options,
             tls: tls.transpose()?,
             facility: site.facility,
-            is_authenticated: config.basic_auth_credentials.is_some(),
-            handler: log.layer(handler(config, site)),
+            is_authenticated: !guard.is_open(),
+            handler: log.layer(handler(config, site, guard, permissions)),
         })
     }
 
@@ -171,6 +202,9 @@ impl Server {
         let serving = listeners.into_iter().map(|listener| {
             let authenticated = if self.is_authenticated { " - authenticated" } else { "" };
             self.log_listening(&format!("(HTTP{authenticated}): {}", listener.local_addr()));
+            if !listen::is_local(&listener.local_addr()) {
+                self.warn_of_open_access(&listener.local_addr());
+            }
             conn::serve_with_tls(listener, self.tls.clone(), self.handler(), self.options, stop.clone())
         });
         join_all(serving).await;
@@ -182,6 +216,35 @@ impl Server {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         conn::serve_stream(stream, peer, self.handler(), self.options, stop).await;
+    }
+
+    /// Serves each of `streams` as a connection, at most `max_connections` at a time, until `stop`.
+    pub async fn serve_streams<S>(
+        &self,
+        streams: impl Stream<Item = (S, PeerAddr)>,
+        max_connections: usize,
+        stop: CancellationToken,
+    ) where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let options = ConnOptions { max_connections, ..self.options };
+        conn::serve_streams(streams, self.handler(), options, stop).await;
+    }
+
+    /// Logs a warning that other machines can reach the API at `address`, unless it needs credentials.
+    pub fn warn_of_open_access(&self, address: &Multiaddr) {
+        let text = |section: &str| {
+            format!(
+                "{address} needs no credentials, so everyone who can reach it controls the cluster: set \
+                 api.{section}.basic_auth_credentials or require_token"
+            )
+        };
+        match self.facility {
+            _ if self.is_authenticated => {}
+            Facility::RestApi => warn!(target: "restapi", "{}", text("restapi")),
+            Facility::PinSvc => warn!(target: "pinsvcapi", "{}", text("pinsvcapi")),
+            Facility::Proxy => warn!(target: "ipfsproxy", "{}", text("ipfsproxy")),
+        }
     }
 
     /// The former name of [`Self::log_listening`].
@@ -204,33 +267,47 @@ impl Server {
 const FIRST_ADDED: &str = "/openapi.json";
 
 /// Everything between the log and the answers of `site`.
-fn handler<E: Copy + Send + Sync>(config: &HttpApi, site: Site<E>) -> Handler {
+fn handler<E: Copy + Send + Sync>(
+    config: &HttpApi,
+    site: Site<E>,
+    guard: Guard,
+    permissions: Mux<Permission>,
+) -> Handler {
     let routes = site.routes.iter().map(|&(method, pattern, target)| Route { method, pattern, target });
     let first_added = site.routes.iter().position(|(_, pattern, _)| *pattern == FIRST_ADDED);
     let custom: Arc<[_]> = custom_headers(config).into();
-    let router = Arc::new(Router {
-        mux: Mux::new(routes).with_additions_from(first_added.unwrap_or(site.routes.len())),
-        answer: site.answer,
-        document: site.document,
-        custom: Arc::clone(&custom),
-    });
-    let cors = Cors::new(&CorsOptions {
+    let reject = auth::reject(Arc::clone(&custom), site.document);
+    let cors = Arc::new(Cors::new(&CorsOptions {
         allowed_origins: config.cors_allowed_origins.clone(),
         allowed_methods: config.cors_allowed_methods.clone(),
         allowed_headers: config.cors_allowed_headers.clone(),
         exposed_headers: config.cors_exposed_headers.clone(),
         allow_credentials: config.cors_allow_credentials,
         max_age: config.cors_max_age.to_std(),
-    });
-    let open = cors.layer(Arc::new(move |request, _| router.answer(request)));
-    let handler = match &config.basic_auth_credentials {
-        None => open,
-        Some(credentials) => Credentials::new(credentials.clone()).layer(open, custom, site.document),
+    }));
+    let router = Router {
+        mux: Mux::new(routes).with_additions_from(first_added.unwrap_or(site.routes.len())),
+        answer: site.answer,
+        document: site.document,
+        custom,
+        cors: Arc::clone(&cors),
+        reject: Arc::clone(&reject),
     };
-    match site.front {
+    // A request without a route gets a redirect, 404 or 405, and only from a caller that is known.
+    let permission_of = move |request: &Request| match permissions
+        .find(request.method(), &mux::decoded_path(request.uri()))
+    {
+        Found::Route(permission, _) => *permission,
+        _ if request.method() == Method::OPTIONS => Permission::Public,
+        _ => Permission::Needs(Scope::Read),
+    };
+    let handler = cors.shared_layer(Arc::new(move |request, _| router.answer(request)));
+    let handler = guard.layer(handler, permission_of, Arc::clone(&reject));
+    let handler = match site.front {
         None => handler,
         Some(front) => front(handler),
-    }
+    };
+    access::host_layer(handler, &config.allowed_hosts, reject)
 }
 
 /// Configured headers; names and values that HTTP cannot carry are left out, as Go's server does.
@@ -245,6 +322,8 @@ struct Router<E> {
     answer: Answer<E>,
     document: Document,
     custom: Arc<[(HeaderName, HeaderValue)]>,
+    cors: Arc<Cors>,
+    reject: Reject,
 }
 
 impl<E: Copy> Router<E> {
@@ -262,6 +341,13 @@ impl<E: Copy> Router<E> {
             }
             Found::MethodNotAllowed => return async { mux::method_not_allowed() }.boxed(),
         };
+        if let Err(refusal) = access::refuse_cross_origin_writes(&request, &self.cors) {
+            let response = (self.reject)(refusal);
+            return async { response }.boxed();
+        }
+        if !request.method().is_safe() {
+            Caller::record_write(&request);
+        }
         let query = Query::parse(request.uri().query().unwrap_or_default());
         let answer = (self.answer)(endpoint, Call { params, query, request });
         let custom = Arc::clone(&self.custom);

@@ -83,6 +83,8 @@ pub(super) struct Wire<S> {
     /// Rewritten output, not yet taken by the socket.
     output: BytesMut,
     write_blocked: bool,
+    /// Whether the last write or flush took nothing at all.
+    is_stalled: bool,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
@@ -101,6 +103,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             write_timer: None,
             output: BytesMut::new(),
             write_blocked: false,
+            is_stalled: false,
         }
     }
 
@@ -356,7 +359,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 
     fn poll_output(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.output.is_empty() {
-            let n = ready!(Pin::new(&mut self.io).poll_write(cx, &self.output))?;
+            let polled = Pin::new(&mut self.io).poll_write(cx, &self.output);
+            let n = ready!(self.note_progress(polled))?;
             if n == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -364,6 +368,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             self.took();
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Tells the listener since when the socket has taken no output.
+    fn note_progress<T>(&mut self, polled: Poll<T>) -> Poll<T> {
+        if std::mem::replace(&mut self.is_stalled, polled.is_pending()) != polled.is_pending() {
+            *self.shared.blocked_since.lock() = polled.is_pending().then(Instant::now);
+        }
+        polled
     }
 
     /// The socket took bytes: a client that has ended its side is still there.
@@ -383,7 +395,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         if was_blocked && !self.write_blocked {
             self.shared.reader.wake();
         }
-        polled
+        self.note_progress(polled)
     }
 }
 
@@ -469,7 +481,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         ready!(this.poll_output(cx))?;
-        Pin::new(&mut this.io).poll_flush(cx)
+        let polled = Pin::new(&mut this.io).poll_flush(cx);
+        this.note_progress(polled)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -47,7 +47,7 @@ impl Failure {
 
 impl From<api::Error> for Failure {
     fn from(error: api::Error) -> Self {
-        Self { status: error.kind.status(), reason: error.message }
+        Self { status: error.status(), reason: error.message }
     }
 }
 

@@ -25,6 +25,7 @@ use http::StatusCode;
 
 use self::error::Failure;
 use self::newest::Lists;
+use crate::access::{Caller, Permission};
 use crate::api::ClusterApi;
 use crate::config::HttpApi;
 use crate::go::query::Query;
@@ -36,6 +37,7 @@ use crate::http::openapi;
 use crate::http::respond::{self, Response};
 pub use crate::http::server::Error;
 use crate::http::server::{self, Server, Site};
+use crate::types::Scope;
 
 /// What a handler gives.
 type Answer = Result<Response, Failure>;
@@ -49,6 +51,8 @@ struct Shared {
 /// A request that has found its route.
 struct Call {
     shared: Arc<Shared>,
+    /// The peer, acting for the caller.
+    api: Arc<dyn ClusterApi>,
     params: Params,
     query: Query,
     request: Request,
@@ -81,6 +85,17 @@ const ROUTES: [(&str, &str, Endpoint); 8] = [
 ];
 
 impl Endpoint {
+    /// What a caller needs. The match has no default, so a new endpoint does not compile without a permission.
+    const fn permission(self) -> Permission {
+        Permission::Needs(match self {
+            Self::Health => return Permission::Public,
+            Self::List | Self::Get | Self::OpenApi => Scope::Read,
+            Self::Add => Scope::Add,
+            Self::Replace | Self::Remove => Scope::Write,
+            Self::Token => Scope::Admin,
+        })
+    }
+
     fn answer(self, call: Call) -> BoxFuture<'static, Answer> {
         match self {
             Self::List => list::list(call).boxed(),
@@ -104,10 +119,12 @@ pub struct PinSvc(Server);
 impl PinSvc {
     /// An API over `api`. `folder` is where relative files of `config` lie.
     pub fn new(config: &HttpApi, folder: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
+        let cluster = Some(Arc::clone(&api));
         let shared = Arc::new(Shared { api, lists: Lists::default() });
         let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {
             let server::Call { params, query, request } = call;
-            let answer = endpoint.answer(Call { shared: Arc::clone(&shared), params, query, request });
+            let api = Caller::api_for(&request, &shared.api);
+            let answer = endpoint.answer(Call { shared: Arc::clone(&shared), api, params, query, request });
             async move { answer.await.unwrap_or_else(Failure::into_response) }.boxed()
         });
         let site = Site {
@@ -117,7 +134,7 @@ impl PinSvc {
             document: error::document,
             front: None,
         };
-        Ok(Self(Server::new(config, folder, site)?))
+        Ok(Self(Server::with_permissions(config, folder, site, cluster, Self::permissions())?))
     }
 }
 

@@ -27,8 +27,8 @@ pub(super) async fn add(call: Call) -> Answer {
         Body::Refused(response) => return Ok(response),
     };
     debug!(target: "pinsvcapi", "addPin: {cid}");
-    let pin = call.shared.api.pin(convert::to_cluster(wanted, cid)).await?;
-    accepted(&*call.shared.api, pin).await
+    let pin = call.api.pin(convert::to_cluster(wanted, cid)).await?;
+    accepted(&*call.api, pin).await
 }
 
 /// `POST /pins/{requestID}`: the new pin is a copy of the old one, but for its name. By itself a pin is replaced where
@@ -41,7 +41,7 @@ pub(super) async fn replace(call: Call) -> Answer {
     };
     let old = request_id(&id)?;
     debug!(target: "pinsvcapi", "addPin: {cid} instead of {old}");
-    let api = &*call.shared.api;
+    let api = &*call.api;
     let mut wanted = convert::to_cluster(wanted, cid);
     if old == cid {
         api.allocation(cid).await?;
@@ -62,7 +62,7 @@ pub(super) async fn replace(call: Call) -> Answer {
 pub(super) async fn get(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "getPin: {cid}");
-    let info = call.shared.api.status(cid, false).await?;
+    let info = call.api.status(cid, false).await?;
     let status = convert::stated(cid, info).ok_or_else(Failure::no_pin)?;
     Ok(respond::json(StatusCode::OK, &status))
 }
@@ -71,7 +71,7 @@ pub(super) async fn get(call: Call) -> Answer {
 pub(super) async fn remove(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "removePin: {cid}");
-    call.shared.api.unpin(cid).await?;
+    call.api.unpin(cid).await?;
     Ok(respond::empty_json(StatusCode::ACCEPTED))
 }
 

@@ -17,7 +17,7 @@ use serde::Serialize;
 use tracing::warn;
 
 use super::{Shared, error, options};
-use crate::api::{self, Entry, EntryKind, ErrorKind, Items, Result, Upload};
+use crate::api::{self, ClusterApi, Entry, EntryKind, ErrorKind, Items, Result, Upload};
 use crate::go::json;
 use crate::go::query::Query;
 use crate::http::conn::Request;
@@ -28,7 +28,7 @@ use crate::types::{AddParams, AddedOutput, Layout, PinOptions};
 const ONLY_HASH: &str = "only-hash is not supported when adding to cluster";
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
 /// Adds the files of the body.
-pub(super) async fn add(shared: &Arc<Shared>, query: &Query, request: Request) -> Response {
+pub(super) async fn add(shared: &Shared, api: &dyn ClusterApi, query: &Query, request: Request) -> Response {
     let expects = request.headers().contains_key(EXPECT);
     let (head, body) = request.into_parts();
     let (upload, started) = match Multipart::new(&head.headers, body) {
@@ -65,8 +65,8 @@ pub(super) async fn add(shared: &Arc<Shared>, query: &Query, request: Request) -
         if params.progress { Box::new(Followed { upload, files }) } else { Box::new(upload) };
     let can_be_pinned = PinOptions::can_be_stored(query) && !query.is_altered(|key| key == "pin-name");
     let events = match can_be_pinned {
-        true => shared.api.add(params, upload),
-        false => api::add_unpinnable(&*shared.api, params, upload),
+        true => api.add(params, upload),
+        false => api::add_unpinnable(api, params, upload),
     };
     // the server's stop ends uploads under way
     let events = api::without_reasons(events).take_until(shared.stop.clone().cancelled_owned()).boxed();
@@ -259,6 +259,7 @@ async fn collected(mut events: Items<AddedOutput>, shape: Shape) -> Response {
         Some((kind, message)) => {
             let status = match kind {
                 ErrorKind::BadRequest => StatusCode::BAD_REQUEST,
+                ErrorKind::Unauthorized => StatusCode::FORBIDDEN,
                 _ => StatusCode::INTERNAL_SERVER_ERROR,
             };
             respond::json(status, &Failure { code: status.as_u16(), message: &message })

@@ -21,7 +21,10 @@ pub(super) fn internal(message: &str) -> Response {
 
 /// A failure of the cluster.
 pub(super) fn from_api(error: &api::Error) -> Response {
-    internal(&error.message)
+    match error.status() {
+        StatusCode::FORBIDDEN => with_status(StatusCode::FORBIDDEN, &error.message),
+        _ => internal(&error.message),
+    }
 }
 
 #[cfg(test)]

@@ -1,19 +1,19 @@
 //! The IPFS proxy (9095): the daemon's RPC, with pins and uploads going to the cluster.
 //!
 //! ```text
-//!  request ── log ── clean path ── table ──┬─ pin, add, put, repo   answered here, through ClusterApi,
-//!                                          │                        with the headers Kubo would send
-//!                                          └─ forward               everything else, streamed both ways
+//!  request ── log ── access rules ── clean path ── table ──┬─ pin, add, put, repo   if the daemon would allow it:
+//!                                                          │                        handled through ClusterApi
+//!                                                          └─ forward               everything else, streamed
 //! ```
 //!
 //! - Nothing is buffered on the way to the daemon or back but the pieces in flight; only a listing that the
 //!   client wants sorted is collected.
-//! - A request for the daemon's headers is bounded in time, and a daemon that is down never keeps an
-//!   intercepted request from being served.
+//! - Questions to the daemon are bounded in time. While it is down, the clients that it allowed before are served.
 //! - Errors of intercepted paths have Kubo's JSON shape and the cluster's text.
 
 mod add;
 mod args;
+mod clients;
 mod error;
 mod forward;
 mod headers;
@@ -21,21 +21,25 @@ mod lines;
 mod options;
 mod path;
 mod pin;
+mod probe;
 mod put;
 mod repo;
 mod stated;
 mod update;
+mod verdict;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use http::{HeaderMap, StatusCode};
+use http::header::ORIGIN;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
+use crate::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
 use crate::api::ClusterApi;
 use crate::config;
 use crate::go::query::Query;
@@ -45,9 +49,12 @@ use crate::http::listen::{self, Listener};
 use crate::http::log::{AccessLog, Facility};
 use crate::http::mux::{self, Found, Mux, Params, Route};
 use crate::http::respond::Response;
+use crate::http::tls;
 
 use self::forward::Forward;
 use self::headers::DaemonHeaders;
+use self::probe::Prober;
+use self::verdict::{Question, Verdicts};
 
 /// The `Server` header of intercepted paths; tools compare the version.
 const SERVER: &str = "ipfs-cluster/ipfsproxy/1.1.6";
@@ -58,8 +65,8 @@ pub enum Error {
     /// The daemon's address is neither TCP nor a Unix socket.
     #[error("cannot reach the daemon at {0}: neither a TCP nor a unix address")]
     Node(crate::types::Multiaddr),
-    /// `node_https` is set, and the system has no certificates to trust.
-    #[error("ipfsproxy.node_https: {0}")]
+    /// The proxy's certificate cannot be loaded, or `node_https` is set and the system has no certificates to trust.
+    #[error("ipfsproxy: HTTPS: {0}")]
     Https(crate::http::tls::Error),
     /// A name in `extract_headers_extra` that is no header name.
     #[error("ipfsproxy.extract_headers_extra: {0:?} is no header name")]
@@ -74,21 +81,36 @@ pub enum Error {
     },
 }
 
+/// What the peer knows about the daemon behind the proxy.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Daemon {
+    /// The peer's own `Authorization` header for the daemon. It is sent for clients that the proxy has authenticated.
+    pub secret: Option<HeaderValue>,
+    /// The `api_token` of the embedded node, which the proxy then asks for too. Empty is none.
+    pub api_token: String,
+    /// Whether the daemon belongs to a follower, so that the cluster's scoped tokens must not open it.
+    pub is_private: bool,
+}
+
 /// The proxy, ready to serve.
 #[derive(Clone)]
 pub struct Proxy {
     shared: Arc<Shared>,
+    handler: Handler,
     options: ConnOptions,
-    log: AccessLog,
+    tls: Option<tls::Server>,
+    is_open: bool,
     layer: Option<Layer>,
 }
 
 struct Shared {
     api: Arc<dyn ClusterApi>,
-    mux: Mux<Intercepted>,
+    /// The endpoint, and its path without an argument.
+    mux: Mux<(Intercepted, &'static str)>,
     daemon: Client,
     forward: Forward,
-    headers: DaemonHeaders,
+    verdicts: Verdicts,
     node: String,
     /// Work that outlives its request: tunnels of switched protocols, unpins that wait for their update.
     tasks: TaskTracker,
@@ -129,6 +151,19 @@ const PATHS: [(&str, Intercepted); 12] = [
 impl Proxy {
     /// A proxy before the daemon of `config`, answering with `api`. `folder` is where a relative `log_file` lies.
     pub fn new(config: &config::Proxy, folder: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
+        Self::with_daemon(config, folder, api, &Daemon::default())
+    }
+
+    /// As [`Proxy::new`], for a daemon that has access rules of its own.
+    pub fn with_daemon(
+        config: &config::Proxy,
+        folder: &Path,
+        api: Arc<dyn ClusterApi>,
+        rules: &Daemon,
+    ) -> Result<Self, Error> {
+        let tls = config.tls_paths(folder).map(|(certificate, key)| tls::Server::load(&certificate, &key));
+        let tls = tls.transpose().map_err(Error::Https)?;
+        let guard = clients::guard(config, rules, &api);
         let node = config.node_multiaddress.clone();
         let mut endpoint = listen::endpoint(&node).map_err(|_| Error::Node(node.clone()))?;
         if config.node_https {
@@ -139,25 +174,31 @@ impl Proxy {
         let log = AccessLog::open(log_path.as_deref(), Facility::Proxy)
             .map_err(|source| Error::Log { path: log_path.unwrap_or_default(), source })?;
         let routes = PATHS.into_iter().flat_map(|(pattern, target)| {
+            let target = (target, pattern.trim_end_matches("/{arg}"));
             METHODS.into_iter().map(move |method| Route { method, pattern, target })
         });
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
-        let shared = Shared {
+        let prober = Prober::new(daemon.clone());
+        let headers = DaemonHeaders::new(
+            prober.clone(),
+            &config.extract_headers_path,
+            &config.extract_headers_extra,
+            config.extract_headers_ttl.to_std(),
+        )?;
+        let shared = Arc::new(Shared {
             api,
             mux: Mux::new(routes),
             forward: Forward::new(daemon.clone(), tasks.clone(), stop.clone()),
-            headers: DaemonHeaders::new(
-                daemon.clone(),
-                &config.extract_headers_path,
-                &config.extract_headers_extra,
-                config.extract_headers_ttl.to_std(),
-            )?,
+            verdicts: Verdicts::new(prober, headers),
             daemon,
             node: node.to_string(),
             tasks,
             stop,
-        };
+        });
+        let (answering, is_open) = (Arc::clone(&shared), guard.is_open());
+        let handler: Handler = Arc::new(move |request, peer| Arc::clone(&answering).answer(request, peer));
+        let handler = log.layer(clients::layer(handler, config, rules, guard));
         let options = ConnOptions {
             read_header_timeout: config.read_header_timeout.to_std(),
             read_timeout: config.read_timeout.to_std(),
@@ -167,7 +208,13 @@ impl Proxy {
             large_bodies: true,
             ..ConnOptions::default()
         };
-        Ok(Self { shared: Arc::new(shared), options, log, layer: None })
+        Ok(Self { shared, handler, options, tls, is_open, layer: None })
+    }
+
+    /// Learns whether the daemon needs a secret, and returns when that is known. Without this, a proxy whose daemon fails
+    /// before the first request serves only the clients that it can authenticate itself.
+    pub async fn learn_daemon_rules(self) {
+        self.shared.verdicts.get_first_verdict().await;
     }
 
     /// The same proxy behind `layer`.
@@ -179,9 +226,7 @@ impl Proxy {
 
     /// Answers requests, logged; for servers of one's own.
     pub fn handler(&self) -> Handler {
-        let shared = Arc::clone(&self.shared);
-        let handler: Handler = Arc::new(move |request, peer| Arc::clone(&shared).answer(request, peer));
-        let logged = self.log.clone().layer(handler);
+        let logged = Arc::clone(&self.handler);
         match self.layer {
             Some(layer) => layer(logged),
             None => logged,
@@ -193,7 +238,22 @@ impl Proxy {
         let mut servers = JoinSet::new();
         for listener in listeners {
             info!(target: "ipfsproxy", "IPFS Proxy: {} -> {}", listener.local_addr(), self.shared.node);
-            servers.spawn(conn::serve(listener, self.handler(), self.options, stop.clone()));
+            if self.is_open && !listen::is_local(&listener.local_addr()) {
+                warn!(
+                    target: "ipfsproxy",
+                    "{} needs no credentials, so everyone who can reach it controls the pinset and the IPFS daemon, \
+                     unless the daemon asks for a secret: set api.ipfsproxy.authorizations, basic_auth_credentials or \
+                     require_token",
+                    listener.local_addr()
+                );
+            }
+            servers.spawn(conn::serve_with_tls(
+                listener,
+                self.tls.clone(),
+                self.handler(),
+                self.options,
+                stop.clone(),
+            ));
         }
         stop.cancelled().await;
         self.shared.stop.cancel();
@@ -208,25 +268,22 @@ impl Shared {
         if let Some(redirect) = mux::clean_redirect_of(&request) {
             return boxed(async { redirect });
         }
-        let found = {
-            let path = mux::decoded_path(request.uri());
-            match self.mux.find(request.method(), &path) {
-                Found::Route(target, params) => Some((*target, params, path.into_owned())),
-                Found::NotFound | Found::MethodNotAllowed => None,
-            }
+        let found = match self.mux.find(request.method(), &mux::decoded_path(request.uri())) {
+            Found::Route(&(target, command), params) => Some((target, command, params)),
+            Found::NotFound | Found::MethodNotAllowed => None,
         };
         // most requests end here: their future is not as large as those of the intercepted paths
         match found {
             None => boxed(async move { self.forward.send(request, &peer).await }),
-            Some((target, params, path)) => boxed(self.intercept(target, params, path, request, peer)),
+            Some((target, command, params)) => boxed(self.intercept(target, command, params, request, peer)),
         }
     }
 
     async fn intercept(
         self: Arc<Self>,
         target: Intercepted,
+        command: &'static str,
         params: Params,
-        path: Vec<u8>,
         request: Request,
         peer: PeerAddr,
     ) -> Response {
@@ -241,18 +298,28 @@ impl Shared {
         {
             return self.forward.send(request, &peer).await;
         }
-        let headers = match self.headers.of(request.method(), &path, request.headers()).await {
+        // An image or a link of another site sends a GET without an origin, which would not reach Kubo's commands.
+        if request.method() == Method::GET
+            && !request.headers().contains_key(ORIGIN)
+            && is_cross_origin(request.headers())
+        {
+            return rpc_refusal(&Refusal::Forbidden(
+                "a web page of another origin may not call this command by GET".into(),
+            ));
+        }
+        let headers = match self.verdicts.check(Question::new(command, &request)).await {
             Ok(headers) => headers,
             Err(refusal) => return *refusal,
         };
+        let api = Caller::api_for(&request, &self.api);
         let response = match target {
-            Intercepted::PinAdd => pin::add(&*self.api, &query, request).await,
-            Intercepted::PinRm => pin::rm(&*self.api, &query, request).await,
-            Intercepted::PinLs => pin::ls(&*self.api, &query).await,
-            Intercepted::PinUpdate => update::update(&self, &query).await,
-            Intercepted::Add => add::add(&self, &query, request).await,
-            Intercepted::RepoStat => repo::stat(&self, &query, request.uri().query()).await,
-            Intercepted::RepoGc => repo::gc(&*self.api, &query).await,
+            Intercepted::PinAdd => pin::add(&*api, &query, request).await,
+            Intercepted::PinRm => pin::rm(&*api, &query, request).await,
+            Intercepted::PinLs => pin::ls(&*api, &query).await,
+            Intercepted::PinUpdate => update::update(&self, &api, &query).await,
+            Intercepted::Add => add::add(&self, &*api, &query, request).await,
+            Intercepted::RepoStat => repo::stat(&self, &query, request).await,
+            Intercepted::RepoGc => repo::gc(&*api, &query).await,
             Intercepted::BlockPut => put::block(self, query, request).await,
             Intercepted::DagPut => put::dag(self, query, request).await,
         };

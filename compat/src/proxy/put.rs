@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::forward::{Frames, add_accept_encoding, client_body};
 use super::lines::streamed;
 use super::{Shared, error, forward};
+use crate::access::Caller;
+use crate::api::ClusterApi;
 use crate::go::query::Query;
 use crate::go::quote::quote_char;
 use crate::http::conn::Request;
@@ -87,6 +89,7 @@ pub(super) async fn dag(shared: Arc<Shared>, mut query: Query, request: Request)
 }
 
 async fn put<T: Stored>(shared: Arc<Shared>, target: &str, request: Request) -> Response {
+    let api = Caller::api_for(&request, &shared.api);
     let (mut head, body) = request.into_parts();
     let uri = match shared.daemon.uri(target) {
         Ok(uri) => uri,
@@ -117,7 +120,7 @@ async fn put<T: Stored>(shared: Arc<Shared>, target: &str, request: Request) -> 
     }
     let (head, body) = answer.into_parts();
     let reader = Reader::<T> {
-        shared,
+        api,
         body: forward::frames(&head.headers, body, unpacks),
         buffer: BytesMut::new(),
         lines: Lines::default(),
@@ -159,7 +162,7 @@ async fn refused(status: StatusCode, mut frames: Frames) -> Response {
 
 /// Reads the daemon's objects, pins each, and collects what fails for the trailer.
 struct Reader<T> {
-    shared: Arc<Shared>,
+    api: Arc<dyn ClusterApi>,
     body: Frames,
     buffer: BytesMut,
     lines: Lines,
@@ -192,7 +195,7 @@ impl<T: Stored> Reader<T> {
 
     async fn pin(&mut self, cid: Cid) {
         let pin = Pin::with_options(cid, PinOptions::default());
-        if let Err(e) = self.shared.api.pin_stored_block(pin).await {
+        if let Err(e) = self.api.pin_stored_block(pin).await {
             tracing::error!(target: "ipfsproxy", %cid, "error pinning: {e}");
             self.fails(&e.message);
         }

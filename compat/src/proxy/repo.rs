@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream;
-use http::header::{CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT};
 use http_body::Frame;
 use http_body_util::{BodyExt, Limited};
 use tracing::error;
@@ -16,6 +16,7 @@ use crate::api::ClusterApi;
 use crate::go::json;
 use crate::go::query::Query;
 use crate::http::client::no_body;
+use crate::http::conn::Request;
 use crate::http::respond::{Lines, Response, X_STREAM_ERROR, header_safe};
 use crate::types::Cid;
 use crate::types::kubo::{Link, RemovedBlock, RepoDetails, RepoStat};
@@ -27,13 +28,19 @@ const MAX_STAT: usize = 1 << 20;
 const OWN_STAT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The sizes of all repositories together.
-pub(super) async fn stat(shared: &Arc<Shared>, query: &Query, raw_query: Option<&str>) -> Response {
+pub(super) async fn stat(shared: &Arc<Shared>, query: &Query, request: Request) -> Response {
+    let (head, _) = request.into_parts();
+    let (raw_query, secret) = (head.uri.query(), head.headers.get(AUTHORIZATION));
     let is_human = options::text(query, &["encoding", "enc"]) == "text";
     let raw_query = raw_query.filter(|_| !is_human);
     // Kubo counts no objects and names no path then; the cluster's own request does not get them either
     let wants_sizes_only = options::is_on(query, &["size-only", "s"]);
     let details = async {
-        if wants_sizes_only { RepoDetails::default() } else { details_of_daemon(shared, raw_query).await }
+        if wants_sizes_only {
+            RepoDetails::default()
+        } else {
+            details_of_daemon(shared, raw_query, secret).await
+        }
     };
     let (sum, details) = tokio::join!(shared.api.repo_stat(), details);
     match sum {
@@ -45,15 +52,20 @@ pub(super) async fn stat(shared: &Arc<Shared>, query: &Query, raw_query: Option<
 }
 
 /// What only this peer's daemon knows; nothing, if it does not answer.
-async fn details_of_daemon(shared: &Shared, raw_query: Option<&str>) -> RepoDetails {
+async fn details_of_daemon(
+    shared: &Shared,
+    raw_query: Option<&str>,
+    secret: Option<&HeaderValue>,
+) -> RepoDetails {
     let exchange = async {
         let target =
             format!("/api/v0/repo/stat{}", raw_query.map_or_else(String::new, |query| format!("?{query}")));
-        let request = http::Request::post(shared.daemon.uri(&target).map_err(|e| e.to_string())?)
+        let mut request = http::Request::post(shared.daemon.uri(&target).map_err(|e| e.to_string())?)
             .header(CONTENT_LENGTH, "0")
             .header(USER_AGENT, "Go-http-client/1.1")
             .body(no_body())
             .map_err(|e| e.to_string())?;
+        request.headers_mut().extend(secret.map(|secret| (AUTHORIZATION, secret.clone())));
         let answer = shared.daemon.send(request).await.map_err(|e| e.to_string())?;
         let body = Limited::new(answer.into_body(), MAX_STAT).collect().await.map_err(|e| e.to_string())?;
         serde_json::from_slice(&body.to_bytes()).map_err(|e| e.to_string())

@@ -21,7 +21,7 @@ const LOOK_EVERY_MAX: Duration = Duration::from_secs(5);
 const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 /// Pins `to` as an update of `from`; then unpins `from`, unless the client keeps it or both are the same.
-pub(super) async fn update(shared: &Arc<Shared>, query: &Query) -> super::Response {
+pub(super) async fn update(shared: &Shared, api: &Arc<dyn ClusterApi>, query: &Query) -> super::Response {
     let mut args = query.get_all("arg");
     let Some(from) = args.next() else {
         return reply::with_status(StatusCode::BAD_REQUEST, "argument \"from-path\" is required");
@@ -41,14 +41,19 @@ pub(super) async fn update(shared: &Arc<Shared>, query: &Query) -> super::Respon
         Ok(unpin) => unpin == Some(false),
         Err(message) => return reply::with_status(StatusCode::BAD_REQUEST, &message),
     };
-    match perform(shared, &from, &to, keeps).await {
+    match perform(shared, api, &from, &to, keeps).await {
         Ok((from, to)) => pin::pins(&[from, to]),
         Err(e) => reply::from_api(&e),
     }
 }
 
-async fn perform(shared: &Arc<Shared>, from: &str, to: &str, keeps: bool) -> crate::api::Result<(Cid, Cid)> {
-    let api = &shared.api;
+async fn perform(
+    shared: &Shared,
+    api: &Arc<dyn ClusterApi>,
+    from: &str,
+    to: &str,
+    keeps: bool,
+) -> crate::api::Result<(Cid, Cid)> {
     let from = api.resolve(from).await?;
     let options = PinOptions { pin_update: Some(from), ..PinOptions::default() };
     let pin = api.pin_path(to, options).await?;
@@ -62,12 +67,11 @@ async fn perform(shared: &Arc<Shared>, from: &str, to: &str, keeps: bool) -> cra
         }
         Some(false) => warn!(target: "ipfsproxy", %from, %to, "the updated pin failed: the old one stays"),
         None => {
-            let shared_later = Arc::clone(shared);
+            let (api, stop) = (Arc::clone(api), shared.stop.clone());
             shared.tasks.spawn(async move {
-                let stop = shared_later.stop.clone();
                 tokio::select! {
                     () = stop.cancelled() => warn!(target: "ipfsproxy", %from, %to, "stopped before the updated pin was there: the old one stays"),
-                    () = unpin_later(&*shared_later.api, from, to) => {}
+                    () = unpin_later(&*api, from, to) => {}
                 }
             });
         }

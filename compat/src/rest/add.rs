@@ -88,7 +88,8 @@ async fn buffered(mut outputs: Items<AddedOutput>, limit: usize) -> Answer {
             }
             Err(error) if error.kind == ErrorKind::BadRequest => return Err(error.into()),
             Err(error) => {
-                let status = StatusCode::INTERNAL_SERVER_ERROR;
+                let is_forbidden = error.status() == StatusCode::FORBIDDEN;
+                let status = if is_forbidden { error.status() } else { StatusCode::INTERNAL_SERVER_ERROR };
                 return Ok(respond::document(status, document(status, &error.message)));
             }
         }

@@ -40,7 +40,7 @@ impl Failure {
 
 impl From<api::Error> for Failure {
     fn from(error: api::Error) -> Self {
-        Self { status: error.kind.status(), message: error.message }
+        Self { status: error.status(), message: error.message }
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 use super::error::Failure;
 use super::{Answer, Call};
 use crate::go::quote::quote;
-use crate::http::respond::{self, Body};
+use crate::http::respond::{self, Body, Subscription};
 use crate::types::{Event, EventBatch, EventFilter, EventForm, EventKind};
 
 /// Longest silence of a stream.
@@ -67,6 +67,7 @@ pub(super) async fn events(call: Call) -> Answer {
     };
     let frames = stream::once(async move { first }).chain(stream::unfold(reader, Reader::next));
     let mut response = http::Response::new(Body::frames(frames.map(|bytes| Ok(Frame::data(bytes)))));
+    response.extensions_mut().insert(Subscription);
     let headers = response.headers_mut();
     let media_type = match form {
         EventForm::Sse => EVENT_STREAM,

@@ -20,6 +20,7 @@ mod peers;
 mod pins;
 mod query;
 mod status;
+mod tokens;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use futures::future::{BoxFuture, FutureExt};
 use http::StatusCode;
 
 use self::error::Failure;
+use crate::access::{Caller, Permission};
 use crate::api::ClusterApi;
 use crate::config::HttpApi;
 use crate::go::query::Query;
@@ -39,6 +41,7 @@ use crate::http::openapi;
 use crate::http::respond::{self, Response};
 pub use crate::http::server::Error;
 use crate::http::server::{self, Server, Site};
+use crate::types::Scope;
 
 /// What a handler gives.
 type Answer = Result<Response, Failure>;
@@ -109,10 +112,13 @@ enum Endpoint {
     EndMaintenance,
     Maintenance,
     SafeToStop,
+    Tokens,
+    CreateToken,
+    RevokeToken,
 }
 
 /// Every route, in the order that decides between 404 and 405.
-const ROUTES: [(&str, &str, Endpoint); 50] = [
+const ROUTES: [(&str, &str, Endpoint); 53] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -164,9 +170,28 @@ const ROUTES: [(&str, &str, Endpoint); 50] = [
     ("DELETE", "/peers/{peer}/maintenance", Endpoint::EndMaintenance),
     ("GET", "/peers/maintenance", Endpoint::Maintenance),
     ("GET", "/peers/{peer}/safe-to-stop", Endpoint::SafeToStop),
+    ("GET", "/tokens", Endpoint::Tokens),
+    ("POST", "/tokens", Endpoint::CreateToken),
+    ("DELETE", "/tokens/{token}", Endpoint::RevokeToken),
 ];
 
 impl Endpoint {
+    /// What a caller needs. The match has no default, so a new endpoint does not compile without a permission.
+    const fn permission(self) -> Permission {
+        use Endpoint::*;
+        Permission::Needs(match self {
+            Health => return Permission::Public,
+            Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph | Alerts
+            | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary | Fetching
+            | MissingPeers | Audit | Activity | Orphans | Drained | Events | About | Moves | Maintenance
+            | SafeToStop => Scope::Read,
+            Add | Pin | PinPath => Scope::Add,
+            Unpin | UnpinPath | Edit | Recover | RecoverAll | Move => Scope::Write,
+            PeerAdd | PeerRemove | RepoGc | RemoveOrphans | Drain | Undrain | Rebalance | CancelMoves
+            | BeginMaintenance | EndMaintenance | Token | Tokens | CreateToken | RevokeToken => Scope::Admin,
+        })
+    }
+
     fn answer(self, call: Call) -> BoxFuture<'static, Answer> {
         match self {
             Self::Id => peers::id(call).boxed(),
@@ -216,6 +241,9 @@ impl Endpoint {
             Self::EndMaintenance => moves::set_maintenance(call, false).boxed(),
             Self::Maintenance => moves::maintenance(call).boxed(),
             Self::SafeToStop => moves::safe_to_stop(call).boxed(),
+            Self::Tokens => tokens::list(call).boxed(),
+            Self::CreateToken => tokens::create(call).boxed(),
+            Self::RevokeToken => tokens::revoke(call).boxed(),
             Self::Events => events::events(call).boxed(),
             Self::About => events::about(call).boxed(),
             Self::OpenApi => async { Ok(respond::document(StatusCode::OK, openapi::REST.json())) }.boxed(),
@@ -230,15 +258,17 @@ pub struct Rest(Server);
 impl Rest {
     /// An API over `api`. `folder` is where relative files of `config` lie.
     pub fn new(config: &HttpApi, folder: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
+        let cluster = Some(Arc::clone(&api));
         let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {
             let server::Call { params, query, request } = call;
-            let answer = endpoint.answer(Call { api: Arc::clone(&api), params, query, request });
+            let answer =
+                endpoint.answer(Call { api: Caller::api_for(&request, &api), params, query, request });
             async move { answer.await.unwrap_or_else(Failure::into_response) }.boxed()
         });
         let front: Option<Layer> = config.ui.then_some(page::layer);
         let document = error::document;
         let site = Site { facility: Facility::RestApi, routes: &ROUTES, answer, document, front };
-        Ok(Self(Server::new(config, folder, site)?))
+        Ok(Self(Server::with_permissions(config, folder, site, cluster, Self::permissions())?))
     }
 }
 

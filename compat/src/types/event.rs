@@ -45,12 +45,14 @@ pub enum EventKind {
     PeerDown,
     /// A metric of a peer has stopped.
     Alert,
+    /// A request that may change something was accepted with a scoped token.
+    Write,
     /// A kind that this version does not know.
     Unknown,
 }
 
 /// Every kind with its name.
-const KINDS: [(EventKind, &str); 11] = [
+const KINDS: [(EventKind, &str); 12] = [
     (EventKind::Alive, "alive"),
     (EventKind::Started, "started"),
     (EventKind::Missed, "missed"),
@@ -62,6 +64,7 @@ const KINDS: [(EventKind, &str); 11] = [
     (EventKind::PeerUp, "peer_up"),
     (EventKind::PeerDown, "peer_down"),
     (EventKind::Alert, "alert"),
+    (EventKind::Write, "write"),
 ];
 
 impl EventKind {
@@ -123,7 +126,7 @@ pub struct Event {
         deserialize_with = "deserialize_cid"
     )]
     pub cid: Option<Cid>,
-    /// Name of the pin.
+    /// Name of the pin; for [`EventKind::Write`], the method and path of the request.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// The peer that it is about.
@@ -162,6 +165,9 @@ pub struct Event {
     /// The metric that has stopped.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub metric: String,
+    /// Name of the scoped token whose request to this peer caused it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub token: String,
 }
 
 fn write_cid<S: Serializer>(cid: &Option<Cid>, serializer: S) -> Result<S::Ok, S::Error> {
@@ -192,6 +198,7 @@ impl Event {
             allocations: None,
             before: None,
             metric: String::new(),
+            token: String::new(),
         }
     }
 
@@ -240,6 +247,11 @@ impl Event {
     /// A metric has stopped.
     pub fn alert(metric: &Metric) -> Self {
         Self { peer: metric.peer, metric: clipped(&metric.name), ..Self::new(EventKind::Alert) }
+    }
+
+    /// A token has sent a request that may change something.
+    pub fn write(token: &str, request: &str) -> Self {
+        Self { name: clipped(request), token: token.to_owned(), ..Self::new(EventKind::Write) }
     }
 
     /// The same about a peer.

@@ -28,6 +28,7 @@ mod query;
 mod raft;
 mod retention;
 mod status;
+mod token;
 mod why;
 
 pub mod kubo;
@@ -63,4 +64,5 @@ pub use self::query::{
 pub use self::raft::{RaftHealth, RaftMember};
 pub use self::retention::Retention;
 pub use self::status::TrackerStatus;
+pub use self::token::{CreatedToken, Scope, TOKEN_PREFIX, Token, TokenRequest, check_token_name};
 pub use self::why::{About, Choice, Fetching, MissingPeer, Summary, Why, WhyPeer};

@@ -3,8 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_compat::config::HttpApi;
 use cluster_compat::http::conn::{self, ConnOptions, Handler, Request, boxed};
 use cluster_compat::http::respond;
+use cluster_compat::rest::Rest;
+use cluster_compat::testing::cluster::FakeCluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -61,6 +64,30 @@ async fn where_all_places_are_taken_the_longest_idle_connection_gives_up_its_own
     assert!(rest.ends_with(b"{}\n"), "{}", rest.escape_ascii());
     let still = tokio::time::timeout(Duration::from_millis(100), busy.read(&mut [0; 1])).await;
     assert!(still.is_err(), "the one with a request keeps its place");
+}
+
+#[tokio::test]
+async fn subscribers_and_clients_that_never_read_give_up_their_slots() {
+    let endless: Handler = Arc::new(|_, _| {
+        let frames = futures::stream::repeat_with(|| Ok(http_body::Frame::data(vec![0; 1 << 16].into())));
+        boxed(async { http::Response::new(respond::Body::frames(frames)) })
+    });
+    let rest = Rest::new(&HttpApi::rest(), std::path::Path::new("."), Arc::new(FakeCluster::new())).unwrap();
+    for (handler, crowded) in [(endless, "/"), (rest.server().handler(), "/events")] {
+        let (listener, addr) = listen().await;
+        let options = ConnOptions { max_connections: 4, ..ConnOptions::default() };
+        let mut serving = JoinSet::new();
+        serving.spawn(conn::serve(listener, handler, options, CancellationToken::new()));
+        let mut clients = Vec::new();
+        for path in [crowded; 8].into_iter().chain(["/health"]) {
+            let mut client = TcpStream::connect(addr).await.unwrap();
+            client.write_all(format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).await.unwrap();
+            let mut status = [0; 11];
+            tokio::time::timeout(LIMIT, client.read_exact(&mut status)).await.expect("a slot").unwrap();
+            assert_eq!(&status, b"HTTP/1.1 20");
+            clients.push(client);
+        }
+    }
 }
 
 /// `CROWD=8000` makes it a crowd indeed, where so many files may be open twice.

@@ -186,10 +186,9 @@ async fn what_the_daemon_would_refuse_a_browser_is_refused() {
 
 #[tokio::test]
 async fn a_daemon_that_is_down_leaves_intercepted_paths_served() {
-    let kubo = kubo().await;
-    let addr = parse_multiaddr(kubo.multiaddr()).unwrap();
+    let (server, kubo) = with_kubo().await;
+    assert_eq!(post(&server, "/api/v0/pin/ls").await.status, 200);
     kubo.stop().await;
-    let server = serve(addr).await;
     let answer = post(&server, "/api/v0/pin/ls").await;
     assert_eq!((answer.status, text(&answer), header(&answer, "Vary")), (200, "{\"Keys\":{}}", None));
     for (method, target) in

@@ -59,6 +59,7 @@ pub fn clean(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
     Ok(kv::write(kv, |transaction| {
         members::clean(transaction)?;
         orders::clean(transaction)?;
+        crate::store::tokens::clean(transaction)?;
         index::clear(transaction)?;
         core::clean(transaction)
     })?)

@@ -1,8 +1,8 @@
 //! Kubo's RPC: one table of endpoints, and what they share.
 //!
 //! ```text
-//!  request ─ method ─ origin ─ token ─ table ─ arguments and options ─ endpoint ─▶ Answer ─ head, chunks, trailer
-//!             405       403     403     404         400                             500 if nothing was sent yet
+//!  request ─ token ─ method ─ origin ─ table ─ arguments and options ─ endpoint ─▶ Answer ─ head, chunks, trailer
+//!             403     405      403      404         400                             500 if nothing was sent yet
 //! ```
 //!
 //! The order of checks and their texts are those of `go-ipfs-cmds`.
@@ -29,13 +29,14 @@ mod table;
 
 use std::sync::Arc;
 
+use cluster_compat::access::{Guard, Secret, rpc_permission, rpc_refusal};
 use cluster_compat::http::conn::{Handler, PeerAddr, Request};
 use cluster_compat::http::mux;
 use cluster_compat::http::respond::Response;
 use futures::FutureExt as _;
 use http::header::{
-    ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION,
-    HeaderMap, HeaderValue, ORIGIN, REFERER, USER_AGENT,
+    ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD, HeaderMap,
+    HeaderValue, ORIGIN, REFERER, USER_AGENT,
 };
 use http::{Method, StatusCode};
 
@@ -66,11 +67,13 @@ impl Access {
 
 /// Answers the RPC.
 pub(super) fn handler(core: Arc<Core>, access: Access) -> Handler {
+    let guard = Guard::default().with_secrets(Secret::of_api_token(&access.token));
     let access = Arc::new(access);
-    Arc::new(move |request: Request, _peer: PeerAddr| {
+    let handler: Handler = Arc::new(move |request: Request, _peer: PeerAddr| {
         let (core, access) = (Arc::clone(&core), Arc::clone(&access));
         async move { answer(core, &access, request).await }.boxed()
-    })
+    });
+    guard.layer(handler, rpc_permission, Arc::new(|refusal| rpc_refusal(&refusal)))
 }
 
 async fn answer(core: Arc<Core>, access: &Access, request: Request) -> Response {
@@ -138,11 +141,6 @@ fn refuse(access: &Access, method: &Method, headers: &HeaderMap) -> Option<Respo
         response.headers_mut().insert(http::header::ALLOW, HeaderValue::from_static("OPTIONS, POST"));
         return Some(response);
     }
-    if !access.token.is_empty() && !shows(headers, &access.token) {
-        let message = "Kubo RPC Access Denied: Please provide a valid authorization token as defined in the \
-                     API.Authorizations configuration.";
-        return Some(plain(StatusCode::FORBIDDEN, message));
-    }
     let text = |name| headers.get(&name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
     let is_known = |origin: &str| access.origins.iter().any(|known| known == origin || known == "*");
     let (origin, referer) = (text(ORIGIN), text(REFERER));
@@ -157,20 +155,6 @@ fn refuse(access: &Access, method: &Method, headers: &HeaderMap) -> Option<Respo
         }
     };
     (!is_allowed).then(|| plain(StatusCode::FORBIDDEN, "403 - Forbidden"))
-}
-
-/// Whether a request shows the token, as bearer or as password of basic authentication.
-fn shows(headers: &HeaderMap, token: &str) -> bool {
-    use base64::Engine as _;
-    use sha2::Digest as _;
-    // digests are compared: how far they agree reveals nothing about the token
-    let hide = |text: &[u8]| sha2::Sha256::digest(text);
-    let shown = headers.get(AUTHORIZATION).map(|value| value.as_bytes()).unwrap_or_default();
-    let basic = base64::engine::general_purpose::STANDARD.encode(format!(":{token}"));
-    let basic_token = base64::engine::general_purpose::STANDARD.encode(token);
-    [format!("Bearer {token}"), format!("Basic {basic}"), format!("Basic {basic_token}")]
-        .iter()
-        .any(|expected| hide(expected.as_bytes()) == hide(shown))
 }
 
 /// Scheme and host of a URL.
@@ -204,4 +188,15 @@ fn clean(request: &Request) -> Option<Response> {
     let mut response = cluster_compat::http::respond::empty(StatusCode::TEMPORARY_REDIRECT);
     response.headers_mut().insert(http::header::LOCATION, location);
     Some(response)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_endpoint_declares_a_permission() {
+        let paths = super::table::ENDPOINTS.iter().map(|endpoint| endpoint.path);
+        let undeclared: Vec<&str> =
+            paths.filter(|path| cluster_compat::access::command_scope(path).is_none()).collect();
+        assert!(undeclared.is_empty(), "add these to compat/src/access/commands.rs: {undeclared:?}");
+    }
 }

@@ -3,6 +3,7 @@
 use futures::StreamExt;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::task::JoinSet;
 
 use super::*;
 use crate::api;

@@ -104,6 +104,7 @@ be asked, or refused).
             )),
             moves::rebalance_command(),
             moves::moves_command(),
+            super::tokens::command_group(),
             hidden(command(
                 "activity",
                 "[PEER]",
@@ -131,7 +132,7 @@ With --after it goes on where an earlier run has ended: each event has an id.
                 vec![
                     Flag::string(
                         "type",
-                        "comma-separated types of events: pinned, unpinned, reallocated, state, error, peer_up, peer_down, alert",
+                        "comma-separated types of events: pinned, unpinned, reallocated, state, error, peer_up, peer_down, alert, write",
                         "",
                     ),
                     Flag::string("cid", "comma-separated CIDs", ""),
@@ -198,9 +199,13 @@ requires authorization. implies --https, which you can disable with --force-http
         )
         .env("CLUSTER_CREDENTIALS"),
         Flag::bool("force-http, f", "force HTTP. only valid when using BasicAuth"),
-        Flag::string("token", "bearer token, as POST /token gives it. implies --https like --basic-auth", "")
-            .env("CLUSTER_TOKEN")
-            .hidden(),
+        Flag::string(
+            "token",
+            "bearer token, from \"token create\" or POST /token. implies --https like --basic-auth",
+            "",
+        )
+        .env("CLUSTER_TOKEN")
+        .hidden(),
     ]
 }
 

@@ -67,6 +67,7 @@ impl Text for Event {
             clean(&self.error).into_owned(),
             clean(&self.metric).into_owned(),
             names(self.allocations.as_ref()),
+            if self.token.is_empty() { String::new() } else { format!("token {}", clean(&self.token)) },
         ];
         // a string takes all of it
         let _ = write!(out, "{} | {} | {}", self.id, self.at, self.kind);
@@ -83,7 +84,10 @@ impl Text for Event {
                 Cell::Time(self.at),
                 Cell::text(self.kind.name()),
                 self.cid.map_or(Cell::Empty, Cell::Cid),
-                Cell::text(&self.name),
+                Cell::text(match self.kind {
+                    EventKind::Write => format!("{}: {}", self.token, self.name),
+                    _ => self.name.clone(),
+                }),
                 self.peer.map_or(Cell::Empty, Cell::Peer),
                 self.status.map_or(Cell::Empty, Cell::State),
                 Cell::error(if self.metric.is_empty() { &self.error } else { &self.metric }),

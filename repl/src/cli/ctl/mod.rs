@@ -30,6 +30,7 @@ mod silence;
 mod status;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod wait;
 
 use std::collections::BTreeMap;
@@ -122,6 +123,9 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["moves", "cancel"] => moves::cancel(&request, output).await,
         ["peers", "maintenance"] => maintenance::set(&request, output).await,
         ["peers", "safe-to-stop"] => maintenance::safe_to_stop(&request, output).await,
+        ["token", "create"] => tokens::create(&request, output).await,
+        ["token", "ls"] => tokens::ls(&request, output).await,
+        ["token", "revoke"] => tokens::revoke(&request, output).await,
         ["events"] => events::events(&request, output).await,
         ["why"] => {
             let cid = cid(&request.arg(0))?;
@@ -212,7 +216,7 @@ fn hex_secret(text: &str) -> Result<Vec<u8>, String> {
 fn commands() -> String {
     fn walk(parent: &str, commands: &[Command], out: &mut String) {
         let is_ours = |name| {
-            let session = ["sync", "member", "completion", "man", "why", "shell", "events"];
+            let session = ["sync", "member", "completion", "man", "why", "shell", "events", "token"];
             let repair = ["raft", "audit", "edit", "activity", "orphans"];
             session.contains(&name) || repair.contains(&name) || moves::NAMES.contains(&name)
         };

@@ -1,0 +1,121 @@
+//! The permissions of Kubo's RPC commands, for the IPFS proxy and the embedded node.
+
+use http::header::{
+    ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION, CONTENT_TYPE, ORIGIN, X_CONTENT_TYPE_OPTIONS,
+};
+use http::{HeaderValue, Method, StatusCode};
+
+use super::{Permission, Refusal};
+use crate::http::conn::Request;
+use crate::http::mux;
+use crate::http::respond::{Body, Response};
+use crate::types::Scope;
+
+/// Kubo's response to a missing or wrong secret. (Kubo 0.42.0, `core/corehttp/commands.go`)
+const ACCESS_DENIED: &str = "Kubo RPC Access Denied: Please provide a valid authorization token as defined in the \
+                             API.Authorizations configuration.";
+
+/// The commands of each scope, separated by spaces.
+const COMMANDS: [(Scope, &str); 4] = [
+    (
+        Scope::Read,
+        "bitswap/stat bitswap/wantlist block/get block/stat cat cid/base32 cid/bases cid/codecs cid/format cid/hashes \
+         commands dag/export dag/get dag/resolve dag/stat files/ls files/read files/stat get id ls name/pubsub/state \
+         name/resolve pin/ls pin/verify refs repo/stat repo/version resolve routing/findpeer routing/findprovs \
+         routing/get stats/bitswap stats/bw stats/repo swarm/addrs swarm/addrs/listen swarm/addrs/local swarm/peers \
+         version",
+    ),
+    (Scope::Add, "add block/put dag/import dag/put pin/add"),
+    (
+        Scope::Write,
+        "files/chcid files/chmod files/cp files/flush files/mkdir files/mv files/rm files/touch files/write \
+         name/publish object/patch/add-link object/patch/rm-link pin/rm pin/update routing/provide",
+    ),
+    (
+        Scope::Admin,
+        "block/rm config config/show key/gen key/import key/list key/ls key/rename key/rm ping refs/local repo/gc \
+         repo/verify routing/put routing/reprovide shutdown swarm/connect swarm/disconnect",
+    ),
+];
+
+/// The declared commands, such as `pin/add`, with the scope that each needs.
+pub fn rpc_commands() -> impl Iterator<Item = (&'static str, Scope)> {
+    COMMANDS
+        .into_iter()
+        .flat_map(|(scope, commands)| commands.split(' ').map(move |command| (command, scope)))
+}
+
+/// The scope that is declared for a command.
+pub fn command_scope(command: &str) -> Option<Scope> {
+    rpc_commands().find(|(known, _)| *known == command).map(|(_, scope)| scope)
+}
+
+/// What a request to Kubo's RPC needs. Every path that is not declared needs `admin`.
+pub fn rpc_permission(request: &Request) -> Permission {
+    // Only a browser's preflight is public. A proxy in front of this one asks by OPTIONS whether its client is allowed.
+    let has = |name| request.headers().contains_key(name);
+    if request.method() == Method::OPTIONS
+        && has(ORIGIN)
+        && has(ACCESS_CONTROL_REQUEST_METHOD)
+        && !has(AUTHORIZATION)
+    {
+        return Permission::Public;
+    }
+    let path = mux::lossy(&mux::decoded_path(request.uri()));
+    let scope = path.strip_prefix("/api/v0/").and_then(|command| {
+        // These commands take their argument from the path too. After any other, a further segment may be a subcommand.
+        let parent = command.rsplit_once('/').map(|(parent, _)| parent);
+        command_scope(
+            parent.filter(|parent| matches!(*parent, "pin/add" | "pin/rm" | "pin/ls")).unwrap_or(command),
+        )
+    });
+    Permission::Needs(scope.unwrap_or(Scope::Admin))
+}
+
+/// A refusal as Kubo sends it: 403 and a line of text, which Kubo's clients show.
+pub fn rpc_refusal(refusal: &Refusal) -> Response {
+    let message = match refusal {
+        Refusal::Missing | Refusal::WrongPassword | Refusal::BadToken | Refusal::WrongPath => {
+            ACCESS_DENIED.to_owned()
+        }
+        Refusal::BadScopedToken(_) | Refusal::Forbidden(_) => refusal.status_and_message().1,
+    };
+    let mut response = Response::new(Body::whole(message + "\n"));
+    *response.status_mut() = StatusCode::FORBIDDEN;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn needed(path: &str) -> Permission {
+        rpc_permission(&http::Request::post(path).body(bytes::Bytes::new().into()).unwrap())
+    }
+
+    #[test]
+    fn a_subcommand_does_not_inherit_the_scope_of_its_parent() {
+        assert_eq!(needed("/api/v0/version"), Permission::Needs(Scope::Read));
+        assert_eq!(needed("/api/v0/pin%2Frm"), Permission::Needs(Scope::Write));
+        assert_eq!(needed("/api/v0/pin/add/QmArgument"), Permission::Needs(Scope::Add));
+        for path in [
+            "/api/v0/version/check",
+            "/api/v0/cat/../key/rm",
+            "/api/v0/pin/ls/a/b",
+            "/api/v0/",
+            "/debug/pprof",
+        ] {
+            assert_eq!(needed(path), Permission::Needs(Scope::Admin), "{path}");
+        }
+    }
+
+    #[test]
+    fn no_command_is_declared_twice() {
+        let all: Vec<&str> = rpc_commands().map(|(command, _)| command).collect();
+        let distinct: std::collections::BTreeSet<&&str> = all.iter().collect();
+        assert_eq!(all.len(), distinct.len());
+        assert!(!all.contains(&""));
+    }
+}

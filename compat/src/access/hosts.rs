@@ -1,0 +1,101 @@
+//! `allowed_hosts`: the defence against DNS rebinding.
+//!
+//! A web page can point its own domain at this machine, and is then same-origin with the API. Its requests still carry
+//! that domain in the `Host` header. An IP address or `localhost` cannot be rebound, so these are always allowed.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use http::header::HOST;
+use http::uri::Authority;
+
+use super::{Refusal, Reject};
+use crate::go::quote::quote;
+use crate::http::conn::{Handler, PeerAddr, Request};
+
+/// Refuses entries that no `Host` header can match.
+pub(crate) fn check_allowed_hosts(section: &str, hosts: &[String]) -> Result<(), String> {
+    let is_valid = |host: &str| {
+        let name = host.strip_prefix("*.").unwrap_or(host);
+        name.parse::<IpAddr>().is_ok() || (name.parse::<Authority>().is_ok() && !name.contains(['*', '@']))
+    };
+    match hosts.iter().find(|host| !is_valid(host)) {
+        Some(host) => Err(format!(
+            "{section}.allowed_hosts: {} is not a host name; write it as cluster.example.org or *.example.org",
+            quote(host)
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Refuses requests over TCP that name another host. An empty list allows every host.
+pub(crate) fn host_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler {
+    if allowed.is_empty() {
+        return handler;
+    }
+    let allowed: Vec<String> = allowed.iter().map(|host| host.to_ascii_lowercase()).collect();
+    Arc::new(move |request, peer| {
+        let host = requested_host(&request);
+        if !matches!(peer, PeerAddr::Ip(_)) || is_allowed(&host, &allowed) {
+            return handler(request, peer);
+        }
+        let response =
+            reject(Refusal::Forbidden(format!("the host {} is not in allowed_hosts", quote(&host))));
+        Box::pin(async move { response })
+    })
+}
+
+fn requested_host(request: &Request) -> String {
+    let in_target = request.uri().authority().map(|authority| authority.as_str().as_bytes());
+    let host = in_target.or(request.headers().get(HOST).map(|host| host.as_bytes()));
+    String::from_utf8_lossy(host.unwrap_or_default()).to_ascii_lowercase()
+}
+
+/// An entry without a port matches every port. Browsers always name a host, so a request without one is allowed.
+fn is_allowed(host: &str, allowed: &[String]) -> bool {
+    let Ok(authority) = host.parse::<Authority>() else { return host.is_empty() };
+    let name = authority.host().trim_end_matches('.');
+    let matches = |entry: &String| {
+        [name, host]
+            .iter()
+            .any(|one| entry.strip_prefix('*').map_or(one == entry, |suffix| one.ends_with(suffix)))
+    };
+    name == "localhost"
+        || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        || allowed.iter().any(matches)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listed_names_and_addresses_are_allowed() {
+        let allowed = ["a.example", "*.b.example", "c.example:8443"].map(String::from);
+        assert_eq!(check_allowed_hosts("restapi", &allowed), Ok(()));
+        for host in [
+            "a.example:9094",
+            "a.example.",
+            "x.b.example",
+            "c.example:8443",
+            "localhost:1",
+            "[::1]:9",
+            "10.0.0.1",
+        ] {
+            assert!(is_allowed(host, &allowed), "{host}");
+        }
+        for host in
+            ["xa.example", "a.example.evil.test", "xb.example", "c.example", "localhost.evil.test", "a b"]
+        {
+            assert!(!is_allowed(host, &allowed), "{host}");
+        }
+    }
+
+    #[test]
+    fn entries_that_match_nothing_are_named() {
+        for host in ["https://a.example", "*", "", "a.*.example", "a.example/"] {
+            let refusal = check_allowed_hosts("restapi", &[host.to_owned()]).unwrap_err();
+            assert!(refusal.contains(&quote(host)), "{refusal}");
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The proxy's own access rules, and how a client that they admit appears to the daemon.
+//!
+//! ```text
+//!  request ── hosts ── origins ── guard ── the daemon's secret ── intercepted or forwarded
+//! ```
+//!
+//! The daemon knows neither the proxy's credentials nor its origins. If the proxy has checked one of them itself, it
+//! replaces or removes the headers concerned. All other headers reach the daemon, which then decides.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use http::header::{AUTHORIZATION, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT, WWW_AUTHENTICATE};
+use http::{Method, StatusCode};
+use tower::{Layer as _, ServiceExt as _, service_fn};
+use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
+use tracing::warn;
+
+use super::Daemon;
+use crate::access::{self, Caller, Guard, Permission, Refusal, Reject, Secret};
+use crate::api::ClusterApi;
+use crate::config;
+use crate::go::quote::quote;
+use crate::http::auth::{self, Credentials};
+use crate::http::conn::{Handler, PeerAddr, Request};
+use crate::http::cors::{Cors, CorsOptions};
+use crate::http::respond::Response;
+use crate::types::Scope;
+
+/// The response headers that Kubo lets scripts read.
+const EXPOSED_HEADERS: [&str; 4] =
+    ["x-stream-output", "x-chunked-output", "x-content-length", "x-stream-error"];
+
+/// The credentials that the proxy accepts.
+pub(super) fn guard(config: &config::Proxy, daemon: &Daemon, api: &Arc<dyn ClusterApi>) -> Guard {
+    let passwords = Some(config.basic_auth_credentials.clone()).filter(|users| !users.is_empty());
+    Guard::default()
+        .with_passwords(passwords.map(Credentials::new))
+        .with_secrets(config.authorizations.secrets())
+        .with_secrets(Secret::of_api_token(&daemon.api_token))
+        .with_tokens((!daemon.is_private).then(|| Arc::clone(api)), config.require_token)
+}
+
+/// Puts the access rules in front of `handler`.
+pub(super) fn layer(handler: Handler, config: &config::Proxy, daemon: &Daemon, guard: Guard) -> Handler {
+    let secret = daemon.secret.clone();
+    let reject = reject(!config.basic_auth_credentials.is_empty());
+    let with_secret: Handler = Arc::new(move |mut request, peer| {
+        if Caller::of(&request).is_some() {
+            let may_write = access::rpc_permission(&request) != Permission::Needs(Scope::Read);
+            if may_write && request.method() != Method::OPTIONS {
+                Caller::record_write(&request);
+            }
+            request.headers_mut().remove(AUTHORIZATION);
+            request.headers_mut().extend(secret.clone().map(|secret| (AUTHORIZATION, secret)));
+        }
+        handler(request, peer)
+    });
+    let handler = guard.layer(with_secret, access::rpc_permission, Arc::clone(&reject));
+    let handler = origin_layer(handler, &config.cors_allowed_origins, Arc::clone(&reject));
+    access::host_layer(handler, &config.allowed_hosts, reject)
+}
+
+/// Kubo's refusals. If there are passwords, a client without a valid one is asked for it, as on the other APIs.
+fn reject(has_passwords: bool) -> Reject {
+    Arc::new(move |refusal| {
+        let (status, message) = refusal.status_and_message();
+        warn!(target: "ipfsproxy", "refusing a request: {message}");
+        let mut response = access::rpc_refusal(&refusal);
+        if has_passwords && status == StatusCode::UNAUTHORIZED {
+            *response.status_mut() = status;
+            response.headers_mut().insert(WWW_AUTHENTICATE, auth::BASIC);
+        }
+        response
+    })
+}
+
+/// Admits the web pages of `allowed` origins and refuses all other origins. Without a list, the daemon decides.
+fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler {
+    if allowed.is_empty() {
+        return handler;
+    }
+    let origins = Cors::new(&CorsOptions { allowed_origins: allowed.to_vec(), ..CorsOptions::default() });
+    let cors = CorsLayer::new()
+        .allow_origin(AllowOrigin::mirror_request())
+        .allow_methods([Method::POST])
+        .allow_headers(AllowHeaders::mirror_request())
+        .expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static));
+    Arc::new(move |request, peer| {
+        let origin = request.headers().get(ORIGIN);
+        if origin.is_some_and(|origin| origins.allows_origin(origin)) {
+            let handler = Arc::clone(&handler);
+            let service = cors
+                .layer(service_fn(move |request| as_program(request, peer.clone(), Arc::clone(&handler))));
+            return Box::pin(async move {
+                let Ok(response) = service.oneshot(request).await;
+                response
+            });
+        }
+        if !access::is_cross_origin(request.headers()) {
+            return handler(request, peer);
+        }
+        let origin = quote(&String::from_utf8_lossy(origin.map_or(b"null", HeaderValue::as_bytes)));
+        let response =
+            reject(Refusal::Forbidden(format!("the origin {origin} is not in cors_allowed_origins")));
+        Box::pin(async move { response })
+    })
+}
+
+/// Handles a browser's request as if a program had sent it, and removes the daemon's own CORS headers from the response.
+async fn as_program(mut request: Request, peer: PeerAddr, handler: Handler) -> Result<Response, Infallible> {
+    for name in [ORIGIN, REFERER, USER_AGENT] {
+        request.headers_mut().remove(name);
+    }
+    let mut response = handler(request, peer).await;
+    let of_cors = |name: &&HeaderName| name.as_str().starts_with("access-control-");
+    let names: Vec<HeaderName> = response.headers().keys().filter(of_cors).cloned().collect();
+    for name in names {
+        response.headers_mut().remove(name);
+    }
+    Ok(response)
+}

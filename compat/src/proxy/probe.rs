@@ -1,0 +1,68 @@
+//! Small requests that the proxy sends to the daemon on its own account.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, HeaderMap, HeaderValue, USER_AGENT};
+use http::{Method, Request, Response};
+use http_body_util::{BodyExt as _, Limited};
+use tracing::error;
+
+use crate::http::client::{Client, no_body};
+
+/// Longest wait for a response.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Most that is read of a body. It is read so that its connection can be used again.
+const MAX_BODY_BYTES: usize = 64 << 10;
+
+/// Sends requests without a body, as Go's HTTP client would.
+#[derive(Clone)]
+pub(super) struct Prober {
+    daemon: Client,
+    pub(super) timeout: Duration,
+}
+
+impl Prober {
+    pub(super) const fn new(daemon: Client) -> Self {
+        Self { daemon, timeout: TIMEOUT }
+    }
+
+    /// The daemon's response, or `None` if there was none in time. A failure is logged.
+    pub(super) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        headers: HeaderMap,
+    ) -> Option<Response<Bytes>> {
+        let sent = self.try_send(method.clone(), path, headers).await;
+        sent.inspect_err(
+            |e| error!(target: "ipfsproxy", "error making {method} {path} request to the daemon: {e}"),
+        )
+        .ok()
+    }
+
+    /// As [`Prober::send`], but returns the failure.
+    pub(super) async fn try_send(
+        &self,
+        method: Method,
+        path: &str,
+        headers: HeaderMap,
+    ) -> Result<Response<Bytes>, String> {
+        let mut request = Request::new(no_body());
+        *request.uri_mut() = self.daemon.uri(path).map_err(|e| e.to_string())?;
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("Go-http-client/1.1"));
+        request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
+        if method == Method::POST {
+            request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+        }
+        request.headers_mut().extend(headers);
+        *request.method_mut() = method;
+        let exchange = async {
+            let (head, body) = self.daemon.send(request).await.map_err(|e| e.to_string())?.into_parts();
+            let body = Limited::new(body, MAX_BODY_BYTES).collect().await;
+            Ok(Response::from_parts(head, body.map(|body| body.to_bytes()).unwrap_or_default()))
+        };
+        let late = || Err(format!("no answer in {:?}", self.timeout));
+        tokio::time::timeout(self.timeout, exchange).await.unwrap_or_else(|_| late())
+    }
+}

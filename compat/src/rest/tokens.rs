@@ -1,0 +1,42 @@
+//! Scoped tokens: `/tokens`.
+
+use http::StatusCode;
+use http::header::{CACHE_CONTROL, HeaderValue};
+
+use super::error::Failure;
+use super::{Answer, Call};
+use crate::access::Caller;
+use crate::http::respond;
+use crate::types::TokenRequest;
+
+const OPEN_API: &str = "this API accepts requests without credentials, so a client can simply omit the token; set \
+                        basic_auth_credentials or require_token for each API that others can reach";
+
+/// `GET /tokens`
+pub(super) async fn list(call: Call) -> Answer {
+    Ok(respond::json(StatusCode::OK, &call.api.tokens().await?))
+}
+
+/// `POST /tokens`
+pub(super) async fn create(call: Call) -> Answer {
+    let query = &call.query;
+    // A misspelt `expire-in` must not yield a token that never expires.
+    if let Some((key, _)) = query.iter().find(|(key, _)| !["name", "scope", "expire-in"].contains(key)) {
+        return Err(Failure::bad_request(format!(
+            "unknown parameter {key:?}; there are name, scope and expire-in"
+        )));
+    }
+    let request = TokenRequest::parse(query.get("name"), query.get("scope"), query.get("expire-in"));
+    let mut created = call.api.create_token(request.map_err(Failure::bad_request)?).await?;
+    if Caller::of(&call.request).is_none() {
+        created.warning = OPEN_API.to_owned();
+    }
+    let mut response = respond::json(StatusCode::OK, &created);
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+/// `DELETE /tokens/{token}`
+pub(super) async fn revoke(call: Call) -> Answer {
+    Ok(respond::json(StatusCode::OK, &call.api.revoke_token(call.params.get("token")).await?))
+}

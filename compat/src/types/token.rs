@@ -1,0 +1,172 @@
+//! Scoped API tokens, as clients see them.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::go::quote::quote;
+use crate::go::time::{Duration, Time};
+
+/// What the secret of every scoped token begins with. It distinguishes them from passwords and JWTs.
+pub const TOKEN_PREFIX: &str = "ipfsc_";
+
+/// Longest name of a token.
+const MAX_NAME_BYTES: usize = 64;
+
+/// What a token may do. Each scope includes those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Scope {
+    /// Read pins, content and the state of the cluster.
+    Read,
+    /// Add content and create pins, but neither remove nor change an existing pin.
+    Add,
+    /// Change and remove pins.
+    Write,
+    /// Manage peers, tokens and the IPFS daemons.
+    Admin,
+}
+
+impl Scope {
+    /// All scopes, from the narrowest to the widest.
+    pub const ALL: [Self; 4] = [Self::Read, Self::Add, Self::Write, Self::Admin];
+
+    /// Its name in documents and on the command line.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Add => "add",
+            Self::Write => "write",
+            Self::Admin => "admin",
+        }
+    }
+
+    /// Reads the name of a scope.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|scope| scope.as_str() == text);
+        found.ok_or_else(|| format!("the scope must be read, add, write or admin, not {}", quote(text)))
+    }
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+/// A token without its secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    /// Identifies it for good; a name can be used again after a revocation.
+    pub id: String,
+    /// How logs and events call it.
+    pub name: String,
+    /// What it may do.
+    pub scope: Scope,
+    /// When it was created.
+    pub created_at: Time,
+    /// When it stops working, if ever.
+    pub expires_at: Option<Time>,
+    /// When it was revoked, if it was.
+    pub revoked_at: Option<Time>,
+}
+
+impl Token {
+    /// `active`, `expired` or `revoked`.
+    pub fn state(&self, now: Time) -> &'static str {
+        match self.revoked_at {
+            Some(_) => "revoked",
+            None if self.is_active(now) => "active",
+            None => "expired",
+        }
+    }
+
+    /// Whether it is neither revoked nor expired.
+    pub fn is_active(&self, now: Time) -> bool {
+        self.revoked_at.is_none() && self.expires_at.is_none_or(|at| now < at)
+    }
+}
+
+/// A token that has just been created. This is the only time that its secret is shown.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct CreatedToken {
+    /// The secret that clients send.
+    pub token: String,
+    /// Everything else about it.
+    #[serde(flatten)]
+    pub details: Token,
+    /// Something that its creator should know, or nothing.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub warning: String,
+}
+
+/// A valid request for a token.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TokenRequest {
+    /// See [`Token::name`].
+    pub name: String,
+    /// See [`Token::scope`].
+    pub scope: Scope,
+    /// How long it works; `None` is until it is revoked.
+    pub expire_in: Option<Duration>,
+}
+
+impl TokenRequest {
+    /// Reads what a user has typed. An empty `expire_in` means that the token does not expire.
+    pub fn parse(name: &str, scope: &str, expire_in: &str) -> Result<Self, String> {
+        check_token_name(name)?;
+        Ok(Self { name: name.to_owned(), scope: Scope::parse(scope)?, expire_in: parse_lifetime(expire_in)? })
+    }
+}
+
+/// Refuses names that could not stand unquoted in a log line, a path or a command.
+pub fn check_token_name(name: &str) -> Result<(), String> {
+    let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    if is_plain && name.len() <= MAX_NAME_BYTES {
+        return Ok(());
+    }
+    let shown: String = name.chars().take(2 * MAX_NAME_BYTES).collect();
+    Err(format!(
+        "the name of a token must have 1 to {MAX_NAME_BYTES} letters, digits, dots, dashes or underscores, and begin \
+         with a letter or digit, not {}",
+        quote(&shown)
+    ))
+}
+
+/// A Go duration, or a whole number of days such as `30d`.
+fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let n_days = text.strip_suffix('d').and_then(|days| days.parse::<u16>().ok());
+    let lifetime = n_days.map(|n| Duration::from_hours(24 * i64::from(n))).or(Duration::parse(text).ok());
+    let refusal = || format!("expire-in must be at least 1s, for example 12h or 30d, not {}", quote(text));
+    lifetime.filter(|lifetime| *lifetime >= Duration::from_secs(1)).map(Some).ok_or_else(refusal)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lifetime_is_a_duration_or_a_number_of_days() {
+        assert_eq!(parse_lifetime(""), Ok(None));
+        assert_eq!(parse_lifetime("30d"), Ok(Some(Duration::from_hours(720))));
+        assert_eq!(parse_lifetime("1h30m"), Ok(Some(Duration::from_mins(90))));
+        assert!(parse_lifetime("65535d").is_ok());
+        for text in ["0d", "0", "-1h", "-1d", "5ms", "d", "30", "soon", "99999999999d"] {
+            assert!(parse_lifetime(text).unwrap_err().contains(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_name_needs_no_quoting_anywhere() {
+        for name in ["ci", "web-1.example_org", &"a".repeat(64)] {
+            assert_eq!(check_token_name(name), Ok(()));
+        }
+        for name in ["", "..", "-x", "a b", "a\nb", "a/b", "ü", &"a".repeat(65)] {
+            assert!(check_token_name(name).is_err(), "{name}");
+        }
+    }
+}

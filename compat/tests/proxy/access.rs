@@ -1,0 +1,83 @@
+//! The proxy's own credentials, and the daemon's verdict about intercepted requests.
+
+use cluster_compat::config::{self, Config, Consensus, Engine, Env};
+use cluster_compat::testing::kubo::{FakeKubo, Rule};
+use cluster_compat::types::parse_multiaddr;
+use serde_json::{Value, json};
+
+use crate::harness::*;
+
+/// A proxy with these keys in its section.
+async fn configured(kubo: &FakeKubo, keys: Value) -> Served {
+    let folder = std::path::Path::new("/");
+    let mut document: Value =
+        serde_json::from_str(&Config::defaults(Consensus::Crdt, Engine::Lmdb, folder).to_json()).unwrap();
+    document["api"]["ipfsproxy"] = keys;
+    let section = Config::parse(&document.to_string(), folder, &Env::default()).unwrap().ipfsproxy.value;
+    Served::proxy(&config::Proxy { node_multiaddress: parse_multiaddr(kubo.multiaddr()).unwrap(), ..section })
+        .await
+}
+
+async fn status(server: &Served, command: &str, headers: &str) -> u16 {
+    ask(server, "POST", &format!("/api/v0/{command}?arg={ALPHA}"), headers, b"").await.status
+}
+
+#[tokio::test]
+async fn a_secret_opens_its_paths_and_does_not_reach_the_daemon() {
+    let kubo = kubo().await;
+    let authorizations =
+        json!({ "ci": { "AuthSecret": "bearer:s3cret", "AllowedPaths": ["/api/v0/pin/add"] } });
+    let server = configured(&kubo, json!({ "authorizations": authorizations })).await;
+    let secret = "Authorization: Bearer s3cret\r\n";
+    assert_eq!(status(&server, "pin/add", secret).await, 200);
+    assert_eq!(status(&server, "version", secret).await, 200);
+    for (command, headers) in
+        [("pin/rm", secret), ("id", secret), ("pin/add", ""), ("version", "Authorization: Bearer x\r\n")]
+    {
+        assert_eq!(status(&server, command, headers).await, 403, "{command} {headers}");
+    }
+    assert_eq!(status(&server, "pin/add/../rm", secret).await, 301);
+    assert_eq!(server.fake.pins().len(), 1);
+    assert!(kubo.requests().iter().all(|seen| !seen.head.contains("s3cret")));
+}
+
+#[tokio::test]
+async fn a_proxy_in_front_of_another_refuses_what_that_one_would() {
+    let kubo = kubo().await;
+    let authorizations = json!({ "ci": { "AuthSecret": "s3cret", "AllowedPaths": ["/api/v0/pin/add"] } });
+    let lower = configured(&kubo, json!({ "authorizations": authorizations })).await;
+    let upper = serve(parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{}", lower.addr.port())).unwrap()).await;
+    let secret = "Authorization: Bearer s3cret\r\n";
+    assert_eq!(status(&upper, "pin/add", "").await, 403);
+    assert_eq!(status(&upper, "pin/add", "Origin: http://page.example\r\n").await, 403);
+    assert_eq!(status(&upper, "pin/add", secret).await, 200);
+    assert_eq!(status(&upper, "pin/rm", secret).await, 403);
+}
+
+#[tokio::test]
+async fn a_gateway_that_lets_options_pass_does_not_open_the_proxy() {
+    let (server, kubo) = with_kubo().await;
+    kubo.set_rules(
+        [vec![Rule::reply("POST /api/v0/version", "401 Unauthorized", "")], header_rules()].concat(),
+    );
+    assert_eq!(status(&server, "pin/add", "").await, 401);
+    assert!(server.fake.pins().is_empty());
+}
+
+#[tokio::test]
+async fn without_the_daemon_only_its_last_verdict_counts() {
+    let (server, kubo) = with_kubo().await;
+    let never_asked = serve(parse_multiaddr(kubo.multiaddr()).unwrap()).await;
+    let (known, unknown) = ("Origin: http://localhost:5001\r\n", "Origin: http://page.example\r\n");
+    assert_eq!(status(&server, "pin/add", "").await, 200);
+    assert_eq!(status(&server, "pin/add", known).await, 200);
+    kubo.stop().await;
+    assert_eq!(status(&server, "pin/add", known).await, 200);
+    assert_eq!(status(&server, "pin/rm", unknown).await, 503);
+    assert_eq!(
+        status(&server, "pin/rm", "").await,
+        200,
+        "a daemon that allows anonymous programs has no rules"
+    );
+    assert_eq!(status(&never_asked, "pin/add", "").await, 503);
+}

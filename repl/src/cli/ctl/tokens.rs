@@ -1,0 +1,114 @@
+//! Scoped API tokens: `token create`, `token ls` and `token revoke`.
+
+use std::fmt::Write as _;
+
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{CreatedToken, TOKEN_PREFIX, Token, TokenRequest};
+
+use super::Request;
+use super::app::group;
+use super::format::Text;
+use super::output::{Failure, Output};
+use crate::answer::{Cell, Rows};
+use crate::cli::declare::{command, hidden};
+use crate::cli::table::{Command, Flag};
+
+/// The `token` command with its subcommands.
+pub(super) fn command_group() -> Command {
+    let create = command(
+        "create",
+        " ",
+        "Create a token and print its secret",
+        "
+The token works on the REST API, the IPFS proxy and the pinning service of every Rust
+peer that trusts the contacted one. Its secret is printed once and cannot be shown again.
+
+Each scope includes those above it:
+  read   read pins, content and the state of the cluster
+  add    add content and create pins, but neither remove nor change a pin
+  write  change and remove pins
+  admin  manage peers, tokens and the IPFS daemons
+",
+        vec![
+            Flag::string("name, n", "Name of the token in logs and events (required)", ""),
+            Flag::string("scope", "read, add, write or admin (required)", ""),
+            Flag::string("expire-in", "Lifetime, for example 12h or 30d. Default: until it is revoked", ""),
+        ],
+    );
+    let ls = command(
+        "ls",
+        " ",
+        "List the tokens",
+        "\nLists all tokens with their scopes and states, without their secrets.\n",
+        vec![],
+    );
+    let revoke = command(
+        "revoke",
+        "<name or id>",
+        "Revoke a token",
+        "\nThe token stops working on running peers within seconds, and on offline peers when they return.\n",
+        vec![],
+    );
+    hidden(group("token", "Manage scoped API tokens", vec![create, ls, revoke]))
+}
+
+/// `token create`
+pub(super) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let flag = |name: &str| request.flags.string(name);
+    if !request.args.is_empty() || flag("name").is_empty() || flag("scope").is_empty() {
+        return Err(Failure::new(
+            "",
+            "usage: token create --name NAME --scope read|add|write|admin [--expire-in 30d]",
+        ));
+    }
+    let wanted = TokenRequest::parse(flag("name"), flag("scope"), flag("expire-in"));
+    let created = request.client.create_token(&wanted.map_err(|cause| Failure::new("", cause))?).await?;
+    output.show(&created)?;
+    if !created.warning.is_empty() {
+        output.note(&format!("Warning: {}", created.warning));
+    }
+    Ok(())
+}
+
+/// `token ls`
+pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    if !request.args.is_empty() {
+        return Err(Failure::new("", "token ls takes no argument"));
+    }
+    output.list(Some(&request.client.tokens().await?))
+}
+
+/// `token revoke`
+pub(super) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let given = request.arg(0);
+    if request.args.len() != 1 || given.is_empty() {
+        return Err(Failure::new("", "token revoke takes the name or the id of one token"));
+    }
+    // A leaked secret contains its id. Only that is sent, because the path is logged.
+    let id_of_secret =
+        given.strip_prefix(TOKEN_PREFIX).and_then(|rest| rest.split_once('_')).map(|(id, _)| id);
+    output.list(Some(&request.client.revoke_token(id_of_secret.unwrap_or(&given)).await?))
+}
+
+fn expiry(token: &Token) -> String {
+    token.expires_at.map_or("never".to_owned(), |at| at.truncate_to_secs().to_string())
+}
+
+impl Text for Token {
+    fn text(&self, now: Time, out: &mut String) {
+        let Self { id, name, scope, .. } = self;
+        let _ = writeln!(out, "{id} | {name} | {scope} | {} | Expires: {}", self.state(now), expiry(self));
+    }
+
+    fn rows(&self, _: bool) -> Option<Rows> {
+        let cells = [&self.name, self.scope.as_str(), self.state(Time::now()), &expiry(self), &self.id];
+        Some(Rows::one(&["name", "scope", "state", "expires", "id"], cells.map(Cell::text).into()))
+    }
+}
+
+/// The secret alone, so that a script can capture it. It has no table, which might shorten it.
+impl Text for CreatedToken {
+    fn text(&self, _: Time, out: &mut String) {
+        let _ = writeln!(out, "{}", self.token);
+    }
+}

@@ -1,0 +1,122 @@
+//! Requests that come with a scoped token: what an `add` token may do to an existing pin, and whose write an event is.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use cluster_compat::api::{Error, Result};
+use cluster_compat::types::{Cid, EventKind, Pin, PinType, Token};
+use parking_lot::Mutex;
+
+/// How long a write may take to show up as an event. A CRDT batch can delay it.
+const MAX_EVENT_DELAY: Duration = Duration::from_secs(600);
+/// Most writes that wait for their event.
+const MAX_PENDING: usize = 100_000;
+
+/// Succeeds if `existing` already is what `wanted` asks for, so that an `add` token can repeat an upload without a write.
+/// Options that the request leaves out do not count.
+pub(super) fn check_unchanged(token: &Token, existing: &Pin, wanted: &Pin) -> Result<()> {
+    let (has, wants) = (&existing.options, &wanted.options);
+    // Shards can be shared with other pins, and have the name and metadata of the first.
+    let is_part = matches!(wanted.pin_type, PinType::Shard | PinType::ClusterDag);
+    let keeps_factor = |has: i64, wants: i64| wants == 0 || wants == has;
+    let has_entry =
+        |(key, value)| has.metadata.as_ref().and_then(|metadata| metadata.get(key)) == Some(value);
+    let checks = [
+        ("type", existing.pin_type == wanted.pin_type),
+        ("shards", wanted.pin_type != PinType::Meta || existing.reference == wanted.reference),
+        ("mode", existing.max_depth < 0 || existing.max_depth == wanted.max_depth),
+        ("name", is_part || wants.name.is_empty() || wants.name == has.name),
+        ("metadata", is_part || wants.metadata.iter().flatten().all(has_entry)),
+        (
+            "replication factors",
+            keeps_factor(has.replication_factor_min, wants.replication_factor_min)
+                && keeps_factor(has.replication_factor_max, wants.replication_factor_max),
+        ),
+        ("expiry", has.expire_at.unix() == wants.expire_at.unix()),
+    ];
+    match checks.iter().find(|(_, is_unchanged)| !is_unchanged) {
+        None => Ok(()),
+        Some((option, _)) => Err(Error::forbidden(format!(
+            "{} is pinned already, and the token {:?} may not change its {option}; that needs the scope write",
+            existing.cid, token.name
+        ))),
+    }
+}
+
+/// The tokens behind the writes of this peer whose events have not been recorded yet.
+#[derive(Default)]
+pub(super) struct Authors {
+    /// Never held over an await.
+    pending: Mutex<HashMap<(Cid, EventKind), (String, Instant)>>,
+}
+
+impl Authors {
+    /// Runs `write`, and remembers its token for the event of this kind that it causes.
+    pub(super) async fn attribute<T, E>(
+        &self,
+        key: (Cid, EventKind),
+        token: Option<&Token>,
+        write: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let Some(token) = token else {
+            self.take(key);
+            return write.await;
+        };
+        {
+            let mut pending = self.pending.lock();
+            if pending.len() >= MAX_PENDING {
+                pending.clear();
+            }
+            pending.insert(key, (token.name.clone(), Instant::now()));
+        }
+        write.await.inspect_err(|_| _ = self.take(key))
+    }
+
+    /// The name of the token behind an event, or nothing.
+    pub(super) fn take(&self, key: (Cid, EventKind)) -> String {
+        let mut pending = self.pending.lock();
+        let found = if pending.is_empty() { None } else { pending.remove(&key) };
+        found.filter(|(_, at)| at.elapsed() < MAX_EVENT_DELAY).map(|(name, _)| name).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_compat::go::query::Query;
+    use cluster_compat::go::time::Time;
+    use cluster_compat::types::{PinOptions, Scope};
+
+    use super::*;
+
+    fn check(existing: &str, wanted: &str) -> Result<()> {
+        let pin =
+            |query| Pin::with_options(Cid::default(), PinOptions::from_query(&Query::parse(query)).unwrap());
+        let (id, name) = (String::new(), "ci".to_owned());
+        let token =
+            Token { id, name, scope: Scope::Add, created_at: Time::ZERO, expires_at: None, revoked_at: None };
+        check_unchanged(&token, &pin(existing), &pin(wanted))
+    }
+
+    #[test]
+    fn a_request_that_would_change_nothing_is_accepted() {
+        for wanted in ["", "name=a", "meta-k=v", "replication=2", "mode=direct"] {
+            assert_eq!(check("name=a&meta-k=v&meta-l=w&replication=2", wanted), Ok(()), "{wanted}");
+        }
+    }
+
+    #[test]
+    fn a_request_that_would_change_an_option_is_refused_with_its_name() {
+        for (existing, wanted, option) in [
+            ("name=a", "name=b", "name"),
+            ("meta-k=v", "meta-k=w", "metadata"),
+            ("replication=2", "replication=1", "replication factors"),
+            ("mode=direct", "", "mode"),
+            ("", "expire-in=1h", "expiry"),
+            ("expire-in=1h", "", "expiry"),
+        ] {
+            let refusal = check(existing, wanted).unwrap_err();
+            assert_eq!(refusal.status(), 403);
+            assert!(refusal.message.contains(&format!("its {option};")), "{refusal}");
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! The scoped API tokens that a peer knows: rows of [`Table::Meta`].
+
+use std::ops::ControlFlow;
+
+use super::{Error, KvRead, KvWrite, Table};
+
+/// Precedes the id of a token. The row is its record, in the JSON that peers exchange.
+const TOKEN: &[u8] = b"token/";
+
+/// The records of all tokens.
+pub(crate) fn all(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
+    let mut rows = Vec::new();
+    view.scan(Table::Meta, TOKEN, None, &mut |_, row| {
+        rows.push(row.to_vec());
+        ControlFlow::Continue(())
+    })?;
+    Ok(rows)
+}
+
+/// Adds or replaces a record.
+pub(crate) fn put(transaction: &mut dyn KvWrite, id: &str, record: &[u8]) -> Result<(), Error> {
+    transaction.put(Table::Meta, &[TOKEN, id.as_bytes()].concat(), record)
+}
+
+/// Removes a record.
+pub(crate) fn remove(transaction: &mut dyn KvWrite, id: &str) -> Result<(), Error> {
+    transaction.delete(Table::Meta, &[TOKEN, id.as_bytes()].concat()).map(drop)
+}
+
+/// Removes all records. The peer may join another cluster next, which must not inherit them.
+pub(crate) fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
+    let mut keys = Vec::new();
+    transaction.scan(Table::Meta, TOKEN, None, &mut |key, _| {
+        keys.push(key.to_vec());
+        ControlFlow::Continue(())
+    })?;
+    keys.iter().try_for_each(|key| transaction.delete(Table::Meta, key).map(drop))
+}

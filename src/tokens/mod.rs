@@ -1,0 +1,178 @@
+//! Scoped API tokens: creation, revocation, verification, and replication among Rust peers.
+//!
+//! Tokens are not part of the pinset, so Go peers never see them and both consensus modes share this code. They need no
+//! quorum either: a token can be revoked on any trusted peer, even during a partition.
+//!
+//! - Only the hash of a secret is stored or sent.
+//! - A peer accepts records only from the peers whose writes to the pinset it accepts.
+//! - A change is durable on this peer before it is acknowledged.
+
+mod registry;
+mod set;
+mod sync;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::api::{Error, ErrorKind, Result};
+use cluster_compat::go::quote::quote;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{CreatedToken, PeerId, Token, TokenRequest};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::info;
+
+use self::registry::Registry;
+use self::set::{MAX_TOKENS, TokenSet};
+use self::sync::Syncer;
+use crate::consensus::Consensus;
+use crate::net::{Network, Stream};
+use crate::store::Kv;
+use crate::task::Tasks;
+use crate::wire::tokens::Record;
+
+/// How long a command waits for the other peers to get its change. They still get it afterwards.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long after its start a peer holds back requests with tokens, until it has heard of the revocations that it missed.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What the tokens of a peer are started with.
+pub(crate) struct TokensArgs<'a> {
+    pub(crate) kv: Arc<dyn Kv>,
+    pub(crate) network: Network,
+    pub(crate) consensus: Arc<dyn Consensus>,
+    /// A name that all peers of the cluster share.
+    pub(crate) cluster: String,
+    /// Whether the peer knows of others that may have revoked a token while it was offline.
+    pub(crate) knows_peers: bool,
+    /// The streams that other peers open for the token protocol.
+    pub(crate) streams: mpsc::Receiver<(PeerId, Stream)>,
+    pub(crate) tasks: &'a Tasks,
+}
+
+/// The tokens of a peer. Clones are handles to the same ones.
+#[derive(Clone)]
+pub(crate) struct Tokens {
+    registry: Registry,
+    syncer: Arc<Syncer>,
+    catch_up_until: Instant,
+}
+
+impl Tokens {
+    /// Reads the stored tokens and starts to exchange them.
+    pub(crate) fn start(args: TokensArgs<'_>) -> Result<Self, String> {
+        let TokensArgs { kv, network, consensus, cluster, knows_peers, streams, tasks } = args;
+        let registry = Registry::open(kv)?;
+        let is_current = watch::Sender::new(!knows_peers || registry.snapshot().set.records().len() == 0);
+        let syncer = Syncer {
+            registry: registry.clone(),
+            network,
+            consensus,
+            cluster,
+            is_current,
+            schedule: Default::default(),
+        };
+        let syncer = Arc::new(syncer);
+        syncer.start(streams, tasks);
+        Ok(Self { registry, syncer, catch_up_until: Instant::now() + CATCH_UP_TIMEOUT })
+    }
+
+    pub(crate) async fn create(&self, request: TokenRequest) -> Result<CreatedToken> {
+        let (record, secret) = set::issue(&request, std::array::from_fn(|_| rand::random()), Time::now());
+        let details = record.token.clone();
+        self.change(move |set| {
+            let name = &record.token.name;
+            if set.records().any(|other| other.token.name == *name && other.token.is_active(Time::now())) {
+                return Err(Error::bad_request(format!(
+                    "a token named {name} exists already; revoke it or choose another name"
+                )));
+            }
+            if set.records().len() >= MAX_TOKENS {
+                return Err(Error::bad_request(format!(
+                    "the cluster has {MAX_TOKENS} tokens, which is the limit"
+                )));
+            }
+            Ok(vec![record])
+        })
+        .await?;
+        info!(target: "cluster", "created the token {} with the scope {}", details.name, details.scope);
+        Ok(CreatedToken { token: secret, details, warning: String::new() })
+    }
+
+    /// All tokens, the oldest first.
+    pub(crate) fn list(&self) -> Vec<Token> {
+        let mut tokens: Vec<Token> =
+            self.registry.snapshot().set.records().map(|record| record.token.clone()).collect();
+        tokens.sort_by(|a, b| (a.created_at, &a.name).cmp(&(b.created_at, &b.name)));
+        tokens
+    }
+
+    /// Revokes every token with this name or id. Two peers can create the same name at the same time, so there can be several.
+    pub(crate) async fn revoke(&self, name_or_id: &str) -> Result<Vec<Token>> {
+        let wanted = name_or_id.to_owned();
+        let is_wanted = move |token: &Token| token.name == wanted || token.id == wanted;
+        let mut known = self.list();
+        known.retain(&is_wanted);
+        if known.is_empty() {
+            let shown: String = name_or_id.chars().take(24).collect();
+            let message = format!("no token has the name or id {}; `token ls` lists them", quote(&shown));
+            return Err(Error { kind: ErrorKind::NotFound, message });
+        }
+        let revoked_at = Some(Time::now().truncate_to_secs());
+        let revoke = move |record: &Record| Record {
+            token: Token { revoked_at, ..record.token.clone() },
+            ..record.clone()
+        };
+        let revoked = self.change(move |set| {
+            let wanted =
+                set.records().filter(|record| is_wanted(&record.token) && record.token.revoked_at.is_none());
+            Ok(wanted.map(revoke).collect())
+        });
+        let revoked: Vec<Token> = revoked.await?.into_iter().map(|record| record.token).collect();
+        for token in &revoked {
+            info!(target: "cluster", "revoked the token {}", token.name);
+        }
+        // A repeated revocation succeeds, so that a client can retry it.
+        Ok(if revoked.is_empty() { known } else { revoked })
+    }
+
+    /// The active token of a secret.
+    pub(crate) async fn verify(&self, secret: &str) -> Result<Token> {
+        if !*self.syncer.is_current.borrow() {
+            let mut is_current = self.syncer.is_current.subscribe();
+            let _ = timeout_at(self.catch_up_until, is_current.wait_for(|is_current| *is_current)).await;
+        }
+        let now = Time::now();
+        let message = match self.registry.snapshot().set.find(secret) {
+            Some(token) if token.is_active(now) => return Ok(token.clone()),
+            Some(token) => format!("the token {} is {}", quote(&token.name), token.state(now)),
+            None => "invalid token".to_owned(),
+        };
+        Err(Error { kind: ErrorKind::Unauthorized, message })
+    }
+
+    /// Returns when the token with this id is revoked or has expired.
+    pub(crate) async fn ended(self, id: String) {
+        let mut changes = self.registry.subscribe();
+        loop {
+            let now = Time::now();
+            let Some(token) =
+                changes.borrow_and_update().set.get(&id).filter(|token| token.is_active(now)).cloned()
+            else {
+                return;
+            };
+            let n_secs = token.expires_at.map_or(i64::MAX, |at| at.unix() - now.unix()).clamp(1, 3600);
+            let _ = timeout(Duration::from_secs(n_secs.unsigned_abs()), changes.changed()).await;
+        }
+    }
+
+    async fn change(
+        &self,
+        choose: impl FnOnce(&TokenSet) -> Result<Vec<Record>> + Send + 'static,
+    ) -> Result<Vec<Record>> {
+        let changed = self.registry.update(choose).await?;
+        let _ = timeout(PUBLISH_TIMEOUT, self.syncer.publish()).await;
+        Ok(changed)
+    }
+}

@@ -1,0 +1,85 @@
+//! How tokens and revocations travel between peers.
+
+use super::*;
+use crate::support::Members;
+
+/// A request of each API that a `read` token may send.
+const READS: [(&str, &str); 3] =
+    [("rest", "GET /version"), ("proxy", "POST /api/v0/pin/ls"), ("pinsvc", "GET /pins")];
+
+async fn becomes(peer: &Peer, authorization: &str, status: u16) {
+    for (socket, line) in READS {
+        let has_status = async || call(peer, socket, line, authorization).await.status == status;
+        eventually(&format!("{socket} responds with {status}"), has_status).await.unwrap();
+    }
+}
+
+async fn tokens_reach_all_members(mut members: Members) {
+    members.peers.iter().for_each(close_all_apis);
+    members.join(&[0, 1, 2]).await;
+    let (kept, revoked) = (
+        bearer(&members.peers[0], "name=kept&scope=read").await,
+        bearer(&members.peers[1], "name=gone&scope=read").await,
+    );
+    for peer in &members.peers {
+        becomes(peer, &kept, 200).await;
+        becomes(peer, &revoked, 200).await;
+    }
+    members.peers[2].kill();
+    assert_eq!(call(&members.peers[0], "rest", "DELETE /tokens/gone", ADMIN).await.status, 200);
+    becomes(&members.peers[1], &revoked, 401).await;
+    let data = ["lmdb/data.mdb", "raft/data.mdb"]
+        .map(|name| std::fs::read(members.peers[2].path(name)).unwrap_or_default())
+        .concat();
+    let key = kept.rsplit('_').next().unwrap();
+    assert!(
+        !data.is_empty() && memchr::memmem::find(&data, key.as_bytes()).is_none(),
+        "the secret is on disk"
+    );
+
+    std::fs::remove_file(members.peers[2].path("pinsvc")).unwrap();
+    let addr = members.peers[0].addr();
+    members.peers[2].start_with(&["--bootstrap", &addr]).await;
+    becomes(&members.peers[2], &revoked, 401).await;
+    becomes(&members.peers[2], &kept, 200).await;
+}
+
+#[tokio::test]
+async fn tokens_and_revocations_reach_crdt_members() {
+    tokens_reach_all_members(Members::init(3, |_, daemon| Peer::init_member(daemon, SECRET, |_| ())).await)
+        .await;
+}
+
+#[tokio::test]
+async fn tokens_and_revocations_reach_raft_members() {
+    tokens_reach_all_members(Members::init(3, |_, daemon| Peer::init_raft(daemon, SECRET, |_| ())).await)
+        .await;
+}
+
+#[tokio::test]
+async fn an_untrusted_member_issues_no_token_for_others_and_a_follower_grants_only_reads() {
+    let mut members = Members::init(3, |n, daemon| {
+        closed_peer(daemon, |config| config["cluster"]["follower_mode"] = (n == 2).into())
+    })
+    .await;
+    for peer in &members.peers {
+        peer.reconfigure(|config| config["consensus"]["crdt"]["trusted_peers"] = json!([members.ids[0]]));
+    }
+    members.join(&[0, 1, 2]).await;
+    let [trusted, untrusted, follower] = &members.peers[..] else { unreachable!() };
+    let forged = bearer(untrusted, "name=forged&scope=admin").await;
+    let admin = bearer(trusted, "name=admin&scope=admin").await;
+    becomes(untrusted, &admin, 200).await;
+    assert_eq!(call(untrusted, "rest", "DELETE /tokens/admin", ADMIN).await.status, 200);
+    // Another token reaches the untrusted peer only by a further exchange.
+    becomes(untrusted, &bearer(trusted, "name=later&scope=read").await, 200).await;
+    assert_eq!(call(trusted, "rest", "GET /version", &forged).await.status, 401);
+    assert_eq!(call(trusted, "rest", "GET /tokens", &admin).await.status, 200);
+
+    let is_accepted = async || call(follower, "rest", "GET /version", &admin).await.status == 200;
+    eventually("the follower knows the token", is_accepted).await.unwrap();
+    for line in ["POST /ipfs/gc?local=true", "GET /ipfs/orphans?local=true"] {
+        assert!(call(follower, "rest", line, &admin).await.text().contains("forbidden"), "{line}");
+    }
+    assert_eq!(call(follower, "proxy", "POST /api/v0/files/ls", &admin).await.status, 401);
+}

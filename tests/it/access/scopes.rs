@@ -1,0 +1,187 @@
+//! What each scope allows on each route.
+
+use cluster_compat::access::{Permission, rpc_commands};
+use cluster_compat::pinsvc::PinSvc;
+use cluster_compat::rest::Rest;
+use cluster_compat::types::Scope;
+
+use super::*;
+use crate::support::cid;
+
+/// The socket, a request and the declared permission of every route. Parameters are placeholders that name nothing.
+fn all_routes() -> Vec<(&'static str, String, Permission)> {
+    let line = |method: &str, pattern: &str| {
+        let fill = |segment| match segment {
+            "{keyType:ipfs|ipns|ipld}" => "ipfs",
+            _ if segment.starts_with('{') => "nothing",
+            _ => segment,
+        };
+        format!("{method} {}", pattern.split('/').map(fill).collect::<Vec<_>>().join("/"))
+    };
+    let rest = Rest::permissions().map(|(method, pattern, needs)| ("rest", line(method, pattern), needs));
+    let pinsvc =
+        PinSvc::permissions().map(|(method, pattern, needs)| ("pinsvc", line(method, pattern), needs));
+    let commands = rpc_commands().chain([("not/declared", Scope::Admin)]);
+    let proxy = commands
+        .map(|(command, scope)| ("proxy", format!("POST /api/v0/{command}"), Permission::Needs(scope)));
+    rest.chain(pinsvc).chain(proxy).collect()
+}
+
+#[test]
+fn only_health_checks_are_public_and_a_read_token_changes_nothing() {
+    for (socket, line, permission) in all_routes() {
+        assert_eq!(permission == Permission::Public, line == "GET /health", "{socket} {line}");
+        let is_write = socket != "proxy" && !line.starts_with("GET ");
+        assert!(!is_write || permission != Permission::Needs(Scope::Read), "{socket} {line}");
+        let removes = ["DELETE ", "PATCH ", "/rm", "/gc", "/update"].iter().any(|word| line.contains(word));
+        let is_for_writers = matches!(permission, Permission::Needs(Scope::Write | Scope::Admin));
+        assert!(!removes || is_for_writers, "{socket} {line}");
+    }
+}
+
+#[tokio::test]
+async fn every_route_admits_exactly_the_scopes_that_it_declares() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = closed_peer(&daemon, |_| ());
+    start(&mut peer).await;
+    let mut callers = vec![(None, String::new()), (None, "Bearer ipfsc_0_0".to_owned())];
+    for scope in Scope::ALL {
+        callers.push((Some(scope), bearer(&peer, &format!("name={scope}&scope={scope}")).await));
+    }
+    for (socket, line, permission) in all_routes() {
+        for (scope, authorization) in &callers {
+            // The body is not read, because that of `/events` has no end.
+            let status = request(&peer, socket, &line, authorization).send().await.unwrap().status().as_u16();
+            let expected = match (permission, scope) {
+                (Permission::Public, _) => None,
+                (_, None) => Some(401),
+                (Permission::Needs(needed), Some(scope)) if *scope < needed => Some(403),
+                // A JWT stands for a password, so no token can be exchanged for one.
+                _ if line == "POST /token" => Some(401),
+                _ => None,
+            };
+            assert_eq!(
+                Some(status).filter(|status| [401, 403].contains(status)),
+                expected,
+                "{socket} {line} {scope:?}"
+            );
+        }
+    }
+    let requests = daemon.requests();
+    assert!(requests.iter().all(|seen| !seen.head.contains("ipfsc_")), "a token has reached the daemon");
+    assert_eq!(daemon.saw("/api/v0/key/rm").len(), 1, "only the admin token is forwarded");
+}
+
+#[tokio::test]
+async fn an_add_token_can_repeat_an_add_but_changes_no_pin() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = closed_peer(&daemon, embed);
+    start(&mut peer).await;
+    let ci = bearer(&peer, "name=ci&scope=add").await;
+    let added = upload(&peer, "rest", "/add?name=site&meta-owner=web", ADMIN, b"content").await;
+    let site = added.documents()[0]["cid"].as_str().unwrap().to_owned();
+    let other = upload(&peer, "proxy", "/api/v0/add", &ci, b"other").await;
+    let other = other.documents()[0]["Hash"].as_str().unwrap().to_owned();
+    let before = pins(&peer).await;
+    assert_eq!(before.len(), 2);
+
+    let pinsvc =
+        async |body: Value| reply(request(&peer, "pinsvc", "POST /pins", &ci).body(body.to_string())).await;
+    for repeated in [
+        upload(&peer, "proxy", "/api/v0/add?stream-channels=false", &ci, b"content").await,
+        call(&peer, "proxy", &format!("POST /api/v0/pin/add?arg={site}"), &ci).await,
+        call(&peer, "rest", &format!("POST /pins/{site}?name=site"), &ci).await,
+        pinsvc(json!({ "cid": site })).await,
+    ] {
+        assert!(repeated.status < 300, "{}", repeated.text());
+    }
+    for changing in [
+        upload(&peer, "rest", "/add?stream-channels=false&expire-in=1h", &ci, b"content").await,
+        upload(&peer, "proxy", "/api/v0/add?stream-channels=false&pin-name=x", &ci, b"content").await,
+        call(&peer, "proxy", &format!("POST /api/v0/pin/add?arg={site}&name=x"), &ci).await,
+        call(&peer, "rest", &format!("POST /pins/{site}?expire-in=1s"), &ci).await,
+        call(&peer, "rest", &format!("POST /pins/ipfs/{site}?meta-owner=ci"), &ci).await,
+        call(&peer, "rest", &format!("POST /pins/{site}?pin-update={other}&name=x"), &ci).await,
+        pinsvc(json!({ "cid": site, "name": "x" })).await,
+    ] {
+        assert!(changing.status == 403 && changing.text().contains("pinned already"), "{changing:?}");
+    }
+    assert_eq!(pins(&peer).await, before);
+}
+
+#[tokio::test]
+async fn the_access_log_and_the_events_name_the_token_and_its_subscription_ends_with_it() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer =
+        closed_peer(&daemon, |config| config["api"]["restapi"]["http_log_file"] = "access.log".into());
+    start(&mut peer).await;
+    let deploy = bearer(&peer, "name=deploy&scope=write").await;
+    let mut events =
+        request(&peer, "rest", "GET /events?type=write,pinned,unpinned", &deploy).send().await.unwrap();
+    for (method, authorization) in [("POST", deploy.as_str()), ("DELETE", &deploy), ("POST", ADMIN)] {
+        assert_eq!(
+            call(&peer, "rest", &format!("{method} /pins/{}", cid(1)), authorization).await.status,
+            200
+        );
+    }
+    let mut text = String::new();
+    while text.matches("pinned\"").count() < 3 {
+        text.push_str(std::str::from_utf8(&events.chunk().await.unwrap().unwrap()).unwrap());
+    }
+    let documents = Reply { status: 200, body: text.into() }.documents();
+    let tokens_of = |kind: &str| -> Vec<&str> {
+        let of_kind = documents.iter().filter(|event| event["type"] == kind);
+        of_kind.map(|event| event["token"].as_str().unwrap_or("-")).collect()
+    };
+    assert_eq!(tokens_of("pinned"), ["deploy", "-"]);
+    assert_eq!(tokens_of("unpinned"), ["deploy"]);
+    assert_eq!(tokens_of("write"), ["deploy", "deploy"]);
+
+    assert_eq!(call(&peer, "rest", "DELETE /tokens/deploy", ADMIN).await.status, 200);
+    cluster_compat::testing::wait::within("the end of the subscription", events.bytes()).await.unwrap();
+    let log = std::fs::read_to_string(peer.path("access.log")).unwrap();
+    assert!(
+        log.lines().any(|line| line.contains(" - token:deploy [") && line.contains("\"DELETE /pins/")),
+        "{log}"
+    );
+}
+
+#[tokio::test]
+async fn ctl_creates_lists_and_revokes_a_token_and_an_open_api_checks_it_too() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init(&daemon, |_| ());
+    peer.start().await;
+    let ctl = |args: &[&str]| {
+        let mut ctl = std::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
+        let output = ctl
+            .arg("--host")
+            .arg(format!("/unix{}", peer.path("rest").display()))
+            .args(args)
+            .output()
+            .unwrap();
+        (
+            output.status.success(),
+            String::from_utf8(output.stdout).unwrap(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
+    };
+    let create = ["token", "create", "--name", "ci", "--scope", "add", "--expire-in", "30d"];
+    let (_, secret, warning) = ctl(&create);
+    assert!(warning.contains("without credentials"), "{warning}");
+    assert!(ctl(&create).1.contains("exists already"));
+    let listed = ctl(&["token", "ls"]).1;
+    assert!(
+        listed.contains("| ci | add | active | Expires: 2") && !listed.contains(secret.trim()),
+        "{listed}"
+    );
+    let with_token = |args: &[&str]| ctl(&[&["--force-http", "--token", secret.trim()], args].concat());
+    assert!(with_token(&["version"]).0);
+    assert!(with_token(&["token", "ls"]).1.contains("this request needs admin"));
+    assert!(ctl(&["token", "revoke", secret.trim()]).1.contains("| revoked |"));
+    assert!(with_token(&["version"]).1.contains("is revoked"));
+
+    let brief = bearer(&peer, "name=brief&scope=read&expire-in=1s").await;
+    let has_expired =
+        async || call(&peer, "rest", "GET /version", &brief).await.text().contains("is expired");
+    eventually("the token expires", has_expired).await.unwrap();
+}
