@@ -1,6 +1,6 @@
 //! `diff`: what two peers disagree on.
 
-use cluster_compat::types::GlobalPinInfo;
+use cluster_compat::types::{GlobalPinInfo, parse_peer_id};
 use futures::StreamExt as _;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
@@ -58,7 +58,7 @@ fn difference(info: &GlobalPinInfo, first: &str, second: &str, names: &Names) ->
     }
     let of = |peer: &str| info.peer_map.get(peer);
     let row = |peer: &str| {
-        let name = peer.parse().ok().and_then(|peer| names.get(&peer)).map_or(peer, String::as_str);
+        let name = parse_peer_id(peer).ok().and_then(|peer| names.get(&peer)).map_or(peer, String::as_str);
         let (state, error) = match of(peer) {
             Some(short) => (Cell::State(short.status), Cell::error(&short.error)),
             None => (Cell::text("unknown"), Cell::text("it has not got this pin yet")),

@@ -7,7 +7,7 @@ mod lookup;
 use std::collections::BTreeMap;
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus};
+use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus, parse_peer_id};
 use regex::Regex;
 
 use crate::parse::Word;
@@ -162,7 +162,7 @@ impl Filter {
             let is_known = test.field != Field::Peer
                 || names.is_empty()
                 || names.values().any(|name| name == text)
-                || text.parse::<PeerId>().is_ok();
+                || parse_peer_id(text).is_ok_and(|peer| peer.to_string() == *text);
             if !is_known {
                 found = Some(text.clone());
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cluster_compat::api::{Error, Result};
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Event, EventKind, MissingPeer, PeerId, parse_peer_id};
+use cluster_compat::types::{Event, EventKind, MissingPeer, PeerId, excerpt, parse_peer_id};
 use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -126,7 +126,7 @@ impl Membership {
         members.retain(|peer| self.name_of(peer) == text);
         match members[..] {
             [peer] => Ok(peer),
-            [] => Err(Error::bad_request(format!("no member has the name or id {text}"))),
+            [] => Err(Error::bad_request(format!("no member has the name or id {}", excerpt(text)))),
             _ => {
                 let ids: Vec<String> = members.iter().map(PeerId::to_string).collect();
                 let text =

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::quote::quote;
+use crate::types::{MAX_ID_BYTES, check_id_length, excerpt};
 
 /// `/ipfs/CID/a/b`, cleaned; a final slash is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,7 +18,7 @@ pub struct ContentPath<'a, R> {
 impl<'a, R> ContentPath<'a, R> {
     /// Reads a path whose root `read` understands. The error is boxo's text without `invalid path`.
     pub fn parse(text: &'a str, read: impl FnOnce(&str) -> Result<R, String>) -> Result<Self, String> {
-        let invalid = |why: &str| format!("{}: {why}", quote(text));
+        let invalid = |why: &str| format!("{}: {why}", quote(&excerpt(text)));
         let mut segments: Vec<&str> = Vec::new();
         for segment in text.split('/') {
             match segment {
@@ -28,6 +29,8 @@ impl<'a, R> ContentPath<'a, R> {
                 segment => segments.push(segment),
             }
         }
+        // The root is the second segment of a path, and the first one of a text that lacks the namespace.
+        segments.iter().take(2).try_for_each(check_id_length).map_err(|why| invalid(&why))?;
         let ([namespace, root, ..], true) = (&segments[..], text.starts_with('/')) else {
             return Err(invalid("path does not have enough components"));
         };
@@ -54,6 +57,8 @@ pub fn parse_below_ipfs<R>(
     read: impl Fn(&str) -> Result<R, String>,
 ) -> Result<String, String> {
     let path = |text: &str| ContentPath::parse(text, &read).map(|path| path.to_string());
+    // The second attempt would hide that the root of a path is too long.
+    let is_first = is_first || text.len() > MAX_ID_BYTES;
     let found = path(text).or_else(|first| {
         path(&format!("/ipfs/{text}")).map_err(|second| if is_first { first } else { second })
     });

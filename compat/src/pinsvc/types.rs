@@ -128,7 +128,11 @@ impl ListOptions {
             "" => Vec::new(),
             list => list
                 .split(',')
-                .map(|cid| parse_cid(cid).map_err(|error| format!("error decoding cid {cid}: {error}")))
+                .map(|cid| {
+                    parse_cid(cid).map_err(|error| {
+                        format!("error decoding cid {}: {error}", crate::types::excerpt(cid))
+                    })
+                })
                 .collect::<Result<_, _>>()?,
         };
         let name = query.get("name");

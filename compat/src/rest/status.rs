@@ -21,7 +21,9 @@ pub(super) async fn status_all(call: Call) -> Answer {
     }
     let other = call.query.get("differ");
     if !other.is_empty() {
-        let invalid = |error| Failure::bad_request(format!("invalid differ {}: {error}", quote(other)));
+        let invalid = |error| {
+            Failure::bad_request(format!("invalid differ {}: {error}", quote(&crate::types::excerpt(other))))
+        };
         let peer = parse_peer_id(other).map_err(invalid)?;
         return Ok(respond::stream(call.api.differing(peer), document).await);
     }

@@ -15,6 +15,7 @@ use multiaddr::Protocol;
 use super::PeerId;
 use super::base;
 use super::cid::{parse_cid, read_multihash};
+use super::length::{MAX_MULTIADDR_BYTES, check_length, excerpt};
 use super::memo::{Memo, memo, with_text};
 use super::peer::{parse_base58_hash, peer_text, unusable_hash};
 use crate::go::query::{escape, unescape};
@@ -25,8 +26,22 @@ const LIBP2P_KEY: u64 = 0x72;
 
 /// Parses a multiaddress; the error is go-multiaddr's text.
 pub fn parse_multiaddr(text: &str) -> Result<Multiaddr, String> {
+    check_multiaddr_length(text)?;
+    parse_any_length(text)
+}
+
+fn check_multiaddr_length(text: &str) -> Result<(), String> {
+    check_length(text.as_bytes(), MAX_MULTIADDR_BYTES).map_err(|error| parse_error(text, &error))
+}
+
+fn parse_error(text: &str, error: &str) -> String {
+    format!("failed to parse multiaddr {}: {error}", quote(&excerpt(text)))
+}
+
+/// Takes linear time, because the parts that are slow to decode have their own limit.
+fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
     let text = text.trim_end_matches('/');
-    let failed = |error: String| format!("failed to parse multiaddr {}: {error}", quote(text));
+    let failed = |error: String| parse_error(text, &error);
     let Some(rest) = text.strip_prefix('/') else {
         // what is left of slashes alone is the empty text
         return Err(failed(if text.is_empty() {
@@ -62,7 +77,7 @@ pub fn parse_multiaddr(text: &str) -> Result<Multiaddr, String> {
         }
         let name = if name == "ipfs" { "p2p" } else { name };
         let protocol = parse_value(name, first).map_err(|error| {
-            failed(format!("invalid value {} for protocol {name}: {error}", quote(first)))
+            failed(format!("invalid value {} for protocol {name}: {error}", quote(&excerpt(first))))
         })?;
         addr.push(protocol);
     }
@@ -189,7 +204,7 @@ fn parse_uint(value: &str, max: u64) -> Result<u64, String> {
 }
 
 fn parse_p2p(value: &str) -> Result<PeerId, String> {
-    let failed = |error: String| format!("failed to parse p2p addr: {value} {error}");
+    let failed = |error: String| format!("failed to parse p2p addr: {} {error}", excerpt(value));
     let hash = if value.starts_with("Qm") || value.starts_with('1') {
         parse_base58_hash(value).map_err(failed)?
     } else {
@@ -253,14 +268,17 @@ impl Serialize for AddrsJson<'_> {
     }
 }
 
-/// Reads a list of addresses or `null`.
+/// Reads a list of addresses or `null`. A valid address may have any length here: it can reach a peer in binary form, and
+/// must not make that peer's listings and exports unreadable.
 pub(super) fn deserialize_addrs<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Vec<Multiaddr>>, D::Error> {
     let texts = Option::<Vec<String>>::deserialize(deserializer)?;
-    texts
-        .map(|texts| texts.iter().map(|text| parse_multiaddr(text).map_err(D::Error::custom)).collect())
-        .transpose()
+    let parse = |text: &String| {
+        parse_any_length(text)
+            .map_err(|error| D::Error::custom(check_multiaddr_length(text).err().unwrap_or(error)))
+    };
+    texts.map(|texts| texts.iter().map(parse).collect()).transpose()
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 
+use super::length::check_id_length;
 use crate::go::quote::quote_char;
 
 /// The longest text of a CID or peer id: 96 bytes in base32, a prefix, and room to spare.
@@ -107,6 +108,7 @@ impl Deref for Text {
 
 /// Decodes multibase text; the error is go-multibase's.
 pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
+    check_id_length(text)?;
     let prefix = text.utf8_chunks().next().and_then(|chunk| chunk.valid().chars().next());
     let Some(prefix) = prefix else {
         return Err("selected encoding not supported".into());
@@ -132,7 +134,7 @@ pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Decodes base58 in Bitcoin's alphabet; the error is that of mr-tron/base58.
+/// Decodes base58 in Bitcoin's alphabet; the error is that of mr-tron/base58. The caller checks the length.
 pub(crate) fn decode_base58(text: &[u8]) -> Result<Vec<u8>, String> {
     decode_base58_with(text, BASE58_BTC)
 }
@@ -173,10 +175,15 @@ fn from_digits(
 ) -> Result<Vec<u8>, String> {
     // lowest limb first
     let mut limbs: Vec<u32> = Vec::with_capacity(text.len() / 4 + 1);
-    for &byte in text {
-        let mut carry = u64::from(digit(byte)?);
+    // five digits of base 58 or less fit one limb
+    for digits in text.chunks(5) {
+        let (mut carry, mut factor) = (0u64, 1u64);
+        for &byte in digits {
+            carry = carry * u64::from(base) + u64::from(digit(byte)?);
+            factor *= u64::from(base);
+        }
         for limb in &mut limbs {
-            let value = u64::from(*limb) * u64::from(base) + carry;
+            let value = u64::from(*limb) * factor + carry;
             *limb = value as u32;
             carry = value >> 32;
         }

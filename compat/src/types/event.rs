@@ -289,10 +289,12 @@ impl EventFilter {
             })
         };
         let cid = |text: &str| {
-            parse_cid(text).map_err(|cause| format!("error decoding Cid {}: {cause}", quote(text)))
+            parse_cid(text)
+                .map_err(|cause| format!("error decoding Cid {}: {cause}", quote(&super::excerpt(text))))
         };
         let peer = |text: &str| {
-            parse_peer_id(text).map_err(|cause| format!("error decoding peer {}: {cause}", quote(text)))
+            parse_peer_id(text)
+                .map_err(|cause| format!("error decoding peer {}: {cause}", quote(&super::excerpt(text))))
         };
         Ok(Self {
             kinds: items(kinds).map(kind).collect::<Result<_, _>>()?,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::addr::{AddrsJson, multiaddr_peer, multiaddr_text};
 use super::cid::CidJson;
 use super::peer::PeersJson;
-use super::{Cid, Multiaddr, PeerId, PinDepth, parse_cid, parse_multiaddr, parse_peer_id};
+use super::{Cid, Multiaddr, PeerId, PinDepth, check_id_length, parse_cid, parse_multiaddr, parse_peer_id};
 use crate::go::query::Query;
 use crate::go::time::{Duration, Time};
 
@@ -103,6 +103,10 @@ impl PinOptions {
         };
         let allocations = query.get("user-allocations");
         if !allocations.is_empty() {
+            allocations
+                .split(',')
+                .try_for_each(check_id_length)
+                .map_err(|error| format!("error decoding user-allocations: {error}"))?;
             let peers = allocations.split(',').filter_map(|peer| parse_peer_id(peer).ok());
             options.user_allocations = Some(peers.collect());
         }

@@ -7,6 +7,7 @@ pub use libp2p_identity::PeerId;
 
 use super::base::{self, Text};
 use super::cid::{inconsistent_length, parse_cid, read_multihash};
+use super::length::check_id_length;
 use super::memo::{Memo, memo, with_text};
 
 /// Codec of CIDs that stand for a key.
@@ -29,6 +30,7 @@ pub fn parse_peer_id(text: &str) -> Result<PeerId, String> {
 
 /// A multihash in base58, with the errors of go-multihash.
 pub(super) fn parse_base58_hash(text: &str) -> Result<multihash::Multihash<64>, String> {
+    check_id_length(text)?;
     let bytes =
         base::decode_base58(text.as_bytes()).map_err(|_| "input isn't valid multihash".to_string())?;
     let (hash, len) = read_multihash(&bytes)?;

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest, Sha256};
 
-use super::{Cid, GlobalPinInfo, PeerId, Pin, PinTypes, parse_peer_id};
+use super::{Cid, GlobalPinInfo, PeerId, Pin, PinTypes, excerpt, parse_peer_id};
 use crate::go::query::Query;
 use crate::go::quote::quote;
 use crate::go::time::Time;
@@ -301,9 +301,10 @@ impl PinQuery {
         };
         let peer = match query.get("peer") {
             "" => None,
-            text => {
-                Some(parse_peer_id(text).map_err(|cause| format!("invalid peer {}: {cause}", quote(text)))?)
-            }
+            text => Some(
+                parse_peer_id(text)
+                    .map_err(|cause| format!("invalid peer {}: {cause}", quote(&excerpt(text))))?,
+            ),
         };
         let is_everywhere = match query.get("everywhere") {
             "" | "false" => false,
