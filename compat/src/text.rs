@@ -31,6 +31,23 @@ pub fn to_utf8(mut bytes: Vec<u8>) -> Vec<u8> {
     text
 }
 
+/// Whether a character can control a terminal, end a line or change the writing direction: C0 and C1 controls, Unicode's
+/// line separators and its bidirectional controls. Joiners are not among them, because emoji and Persian need them.
+pub fn is_control(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes every [control character](is_control), so that untrusted text stays on its line.
+pub fn one_line(text: &str) -> Cow<'_, str> {
+    escaped(text, is_control)
+}
+
+/// Escapes every [control character](is_control) except line feeds and tabs.
+pub fn multiline(text: &str) -> Cow<'_, str> {
+    escaped(text, |c| is_control(c) && !matches!(c, '\n' | '\t'))
+}
+
 /// A text for a terminal, with the harmful characters written as `\u{1b}` or `\n`.
 pub fn escaped(text: &str, is_harmful: fn(char) -> bool) -> Cow<'_, str> {
     if !text.contains(is_harmful) {
@@ -249,5 +266,14 @@ mod tests {
         let halves = [0xfeff, 0xd83d, u16::from(b'a'), 0xdccc, 0xd83d, 0xd83d, 0xdccc, 0xd83d];
         let bytes: Vec<u8> = halves.into_iter().flat_map(u16::to_le_bytes).collect();
         assert_eq!(decode(bytes, "x"), "\u{fffd}a\u{fffd}\u{fffd}\u{1f4cc}\u{fffd}");
+    }
+
+    #[test]
+    fn control_characters_are_escaped_and_writing_is_not() {
+        let text = "a\x1b[2J\u{9b}\u{85}\r\n\t\u{202e}\u{2067}\u{2028}";
+        assert_eq!(one_line(text), r"a\u{1b}[2J\u{9b}\u{85}\r\n\t\u{202e}\u{2067}\u{2028}");
+        assert_eq!(multiline(text), one_line(text).replace(r"\n\t", "\n\t"));
+        let writing = "👩\u{200d}👧 می\u{200c}خواهم C:\\new";
+        assert_eq!(one_line(writing), writing);
     }
 }

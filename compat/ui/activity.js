@@ -1,7 +1,7 @@
 // @ts-check
 // Alerts, and what has happened since the page was opened.
 
-import { get } from './api.js';
+import { get, parse } from './api.js';
 import { badge, cidLink, el, fill, named, renewing, short, time } from './dom.js';
 
 /** @typedef {import('./types.js').ClusterEvent} ClusterEvent */
@@ -50,7 +50,7 @@ export function activity({ root, signal, onEvent }) {
 /** @param {{ peer: string, value: string }} alert */
 function nameOf({ peer, value }) {
   try {
-    return JSON.parse(value).peer_name || short(peer);
+    return parse(value).peer_name || short(peer);
   } catch {
     return short(peer);
   }

@@ -32,10 +32,18 @@ function broken(error) {
   throw error instanceof TypeError ? new Unreachable() : error;
 }
 
-/** A document of the peer. @param {string} text @returns {any} */
-function parse(text) {
+/** Bidirectional overrides, embeddings and isolates. They can disguise a name and reverse the sentence around it. */
+const BIDI_CONTROLS = /[\u202a-\u202e\u2066-\u2069]/g;
+
+/** Makes bidirectional controls in a string visible, as the shell does. @param {string} _key @param {unknown} value */
+function visible(_key, value) {
+  return typeof value === 'string' ? value.replace(BIDI_CONTROLS, (one) => `\\u{${one.charCodeAt(0).toString(16)}}`) : value;
+}
+
+/** A document of the peer, with its strings ready to be shown. @param {string} text @returns {any} */
+export function parse(text) {
   try {
-    return JSON.parse(text);
+    return JSON.parse(text, visible);
   } catch {
     throw new Error(`The peer has sent what this page cannot read: ${text.trim().slice(0, 100) || 'nothing'}`);
   }
@@ -67,7 +75,7 @@ export function address(path) {
 async function refusal(response) {
   const text = await response.text().catch(broken);
   try {
-    return new Refused(response.status, JSON.parse(text).message || response.statusText);
+    return new Refused(response.status, parse(text).message || response.statusText);
   } catch {
     // a proxy before the peer, perhaps
     return new Refused(response.status, `The answer is ${response.status}. ${text.trim().slice(0, 200) || response.statusText}`);

@@ -1,11 +1,15 @@
 //! What can stand at the cursor: from the table of commands, and from what is known of the cluster.
 
+use std::path::Path;
+
 use crate::cli::complete::SHELLS;
 use crate::cli::table::{App, Command, Flag, Kind};
 use crate::filter::FIELDS;
 use crate::live::Known;
+use crate::parse::{quote, unquote};
 use crate::pipe::{Format, STAGES};
 use crate::view::cut_middle;
+use cluster_compat::text::is_control;
 use cluster_compat::types::TrackerStatus;
 
 /// Candidates that the shell shows at once.
@@ -92,9 +96,31 @@ pub(crate) fn complete(line: &str, context: &Context<'_>) -> Found {
     found
 }
 
+/// Offers the names that begin with the last word. They are inserted quoted, because peers choose their own names.
 fn offer<'a>(found: &mut Found, last: &str, names: impl Iterator<Item = &'a str>) {
-    let fitting = names.filter(|name| name.starts_with(last));
-    found.candidates.extend(fitting.take(MAX_SHOWN).map(|name| (name.to_owned(), format!("{name} "))));
+    let start = unquote(last);
+    let fitting = names.filter(|name| name.starts_with(&start)).take(MAX_SHOWN);
+    found.candidates.extend(fitting.map(|name| (name.to_owned(), format!("{} ", quote(name)))));
+}
+
+/// Returns the paths that complete a word, each as it is shown and as it is inserted. Names with control characters are
+/// left out, because the line editor would pass them to the terminal.
+pub(crate) fn files(word: &str) -> Vec<(String, String)> {
+    let typed = unquote(word);
+    let (directory, start) = typed.split_at(typed.rfind('/').map_or(0, |at| at + 1));
+    let Ok(entries) = Path::new(".").join(directory).read_dir() else { return Vec::new() };
+    let candidate = |entry: std::fs::DirEntry| {
+        let name = entry.file_name().into_string().ok();
+        let name = name.filter(|name| name.starts_with(start) && !name.contains(is_control))?;
+        // A path that begins with a dash would be read as a flag.
+        let directory = if directory.is_empty() && name.starts_with('-') { "./" } else { directory };
+        let slash = if entry.path().is_dir() { "/" } else { "" };
+        let word = quote(&format!("{directory}{name}{slash}"));
+        Some((name, word))
+    };
+    let mut candidates: Vec<_> = entries.flatten().filter_map(candidate).collect();
+    candidates.sort_unstable();
+    candidates
 }
 
 fn command(found: &mut Found, typed: &Typed<'_>, context: &Context<'_>) {
@@ -365,5 +391,37 @@ mod tests {
         assert_eq!(hint("pin", &app).as_deref(), Some(" add|rm|update|ls|edit|move"));
         assert_eq!(hint("wh", &app), None);
         assert_eq!(hint("why x", &app), None);
+    }
+
+    #[test]
+    fn names_of_peers_are_inserted_quoted() {
+        let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt".parse().unwrap();
+        let names = Arc::new([(peer, "beta | !touch ran".to_owned())].into());
+        let (app, known) = (crate::commands::app(), Known { names, ..Known::default() });
+        for (line, before) in [
+            ("diff be", "diff "),
+            ("diff 'beta |", "diff "),
+            (r"diff beta\ \", "diff "),
+            ("pins where peer=", "pins where peer="),
+            ("pins where (peer=\"be", "pins where (peer="),
+        ] {
+            let found = complete(line, &Context { app: &app, known: &known, hosts: &[], most: MAX_SHOWN });
+            let completed = format!("{}{}", &line[..found.start], found.candidates[0].1);
+            assert_eq!(completed, format!(r"{before}beta\ \|\ \!touch\ ran "), "{line}");
+        }
+    }
+
+    #[test]
+    fn names_of_files_are_inserted_quoted() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["a'; !touch ran", "a\x1b[2J", "a\nb", "b"] {
+            std::fs::write(directory.path().join(name), "").unwrap();
+        }
+        std::fs::create_dir(directory.path().join("ab")).unwrap();
+        let path = quote(directory.path().to_str().unwrap());
+        for typed in [format!("{path}/a"), format!("'{}/a", directory.path().display())] {
+            let words: Vec<String> = files(&typed).into_iter().map(|(_, word)| word).collect();
+            assert_eq!(words, [format!(r"{path}/a\'\;\ \!touch\ ran"), format!("{path}/ab/")]);
+        }
     }
 }

@@ -121,9 +121,10 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
 
 /// A URL as it may be shown.
 fn without_password(text: &str) -> String {
-    match (text.find("://"), text.rfind('@')) {
-        (Some(scheme), Some(at)) if at > scheme => format!("{}{}", &text[..scheme + 3], &text[at + 1..]),
-        _ => text.to_owned(),
+    let Some((before, host)) = text.rsplit_once('@') else { return text.to_owned() };
+    match before.split_once("://") {
+        Some((scheme, _)) if !scheme.contains(':') => format!("{scheme}://{host}"),
+        _ => host.to_owned(),
     }
 }
 
@@ -153,6 +154,7 @@ mod tests {
         assert_eq!(found.credentials.as_deref(), Some("me:p@ss"));
         for (text, expected) in [
             ("ftp://u:secret@x", "ftp://x has the scheme ftp; there are http and https"),
+            ("me:secret@x:y", "x:y is no address: invalid port number"),
             ("/ip4/x", "/ip4/x is no address: "),
             ("http://", "http:// is no address: empty host"),
         ] {

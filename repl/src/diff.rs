@@ -1,5 +1,6 @@
 //! `diff`: what two peers disagree on.
 
+use cluster_compat::text::one_line;
 use cluster_compat::types::{GlobalPinInfo, parse_peer_id};
 use futures::StreamExt as _;
 
@@ -36,7 +37,7 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
         n_differing += 1;
         let text = rows.rows.iter().map(|row| {
             let cells: Vec<String> = row.iter().map(Cell::plain).collect();
-            format!("{}\n", cells.join(" | "))
+            format!("{}\n", one_line(&cells.join(" | ")))
         });
         let text = text.collect();
         let json = cluster_compat::go::json::to_string(&info);

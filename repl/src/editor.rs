@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crossterm::style::Stylize as _;
 use parking_lot::Mutex;
-use rustyline::completion::{Completer, FilenameCompleter, Pair};
+use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::{Hint, Hinter};
@@ -34,7 +34,6 @@ pub(crate) struct Surroundings {
 /// Completes, hints and validates.
 struct Assistant {
     app: crate::cli::table::App,
-    files: FilenameCompleter,
     /// Taken for a copy.
     around: Arc<Mutex<Surroundings>>,
     colour: bool,
@@ -67,10 +66,9 @@ impl Completer for Assistant {
         let context =
             Context { app: &self.app, known: &known, hosts: &around.hosts, most: completion::MAX_SHOWN };
         let found = completion::complete(&line[..at], &context);
-        if found.files {
-            return self.files.complete_path(line, at);
-        }
-        let pairs = found.candidates.into_iter().map(|(display, replacement)| Pair { display, replacement });
+        let candidates =
+            if found.files { completion::files(&line[found.start..at]) } else { found.candidates };
+        let pairs = candidates.into_iter().map(|(display, replacement)| Pair { display, replacement });
         Ok((found.start, pairs.collect()))
     }
 }
@@ -129,7 +127,6 @@ impl Line {
         let around = Arc::<Mutex<Surroundings>>::default();
         editor.set_helper(Some(Assistant {
             app: crate::commands::app(),
-            files: FilenameCompleter::new(),
             around: Arc::clone(&around),
             colour,
         }));
@@ -186,18 +183,45 @@ impl Line {
 }
 
 /// Words that stand beside secrets.
-const SECRET_WORDS: [&str; 8] =
-    ["basic-auth", "token", "secret", "passw", "credential", "authorization", "bearer", "private"];
+const SECRET_WORDS: [&str; 12] = [
+    "-auth",
+    "token",
+    "secret",
+    "passw",
+    "credential",
+    "authorization",
+    "bearer",
+    "private",
+    "apikey",
+    "api_key",
+    "api-key",
+    "--user",
+];
+
+/// Length of a cluster secret in hexadecimal.
+const SECRET_DIGITS: usize = 64;
 
 /// Whether a line may hold a secret: too many are forgotten rather than one too few.
 pub(crate) fn has_secret(line: &str) -> bool {
     let lower = line.to_lowercase();
+    // A password may contain any character, so a colon anywhere before an `@` counts, except that of a scheme.
+    let has_password =
+        line.rsplit_once('@').is_some_and(|(before, _)| before.replace("://", "").contains(':'));
+    // A key can also take the place of the user name.
     let has_user = line.split_whitespace().any(|word| {
-        word.split_once("://")
-            .is_some_and(|(_, rest)| rest.split('/').next().is_some_and(|host| host.contains('@')))
+        let address =
+            word.split_once("://").map(|(_, rest)| rest).or(lower.contains("connect").then_some(word));
+        address.and_then(|address| address.split('/').next()).is_some_and(|host| host.find('@') > Some(0))
     });
-    // a token of the REST API begins so
-    has_user || line.contains("eyJ") || SECRET_WORDS.iter().any(|word| lower.contains(word))
+    let has_curl_user = lower.contains("curl") && line.contains(" -u");
+    let has_key = line.split(|c: char| !c.is_ascii_hexdigit()).any(|digits| digits.len() >= SECRET_DIGITS);
+    // Every JWT begins with "eyJ".
+    has_password
+        || has_user
+        || has_curl_user
+        || has_key
+        || line.contains("eyJ")
+        || SECRET_WORDS.iter().any(|word| lower.contains(word))
 }
 
 /// Asks a question on the terminal; only yes is yes.
@@ -233,10 +257,28 @@ mod tests {
             "set apiToken x",
             "!ipfs-cluster-ctl --basic-auth a:b id",
             "set x eyJhbGciOi",
+            "connect me:pw@host",
+            "connect 'me:p w/@x@host:9094' as b",
+            "connect https://me:p/w@host",
+            "connect key@host",
+            "connect token:abc@host",
+            "connect host --token abc",
+            "set h me:pw@host",
+            "!ipfs-cluster-ctl --secret abc id",
+            "!ipfs --api-auth basic:a:b id",
+            "!curl -u me:pw host",
+            &format!("set s {}", "ab".repeat(32)),
         ] {
             assert!(has_secret(line), "{line}");
         }
-        for line in ["status", "connect https://host/a@b", "pins where name~x"] {
+        for line in [
+            "status",
+            "connect https://host/a@b",
+            "connect host; @all peers",
+            "connect host:9094",
+            "find me@example.org",
+            "pins where name~x",
+        ] {
             assert!(!has_secret(line), "{line}");
         }
     }

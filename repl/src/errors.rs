@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use cluster_compat::client::status_filter;
+use cluster_compat::text::one_line;
 use cluster_compat::types::{Cid, TrackerStatus};
 use futures::{StreamExt as _, stream};
 use regex::Regex;
@@ -12,6 +13,7 @@ use crate::answer::{Answer, Cell, Rows, Sink as _};
 use crate::cli::table::Run;
 use crate::commands::DRY_RUN;
 use crate::guard;
+use crate::parse::quote;
 use crate::pipe::Pipe;
 use crate::session::{Done, Fault, Session};
 use crate::view::{brief, relative};
@@ -110,7 +112,8 @@ fn show(groups: &[Group], pipe: &mut Pipe) -> Done {
                 Cell::error(&group.cause),
             ],
         );
-        let text = format!("{} | {} | {} | {}\n", group.n_pins, group.peer, group.status, group.cause);
+        let (peer, cause) = (one_line(&group.peer), one_line(&group.cause));
+        let text = format!("{} | {peer} | {} | {cause}\n", group.n_pins, group.status);
         let json = serde_json::json!({
             "group": at + 1,
             "pins": group.n_pins,
@@ -141,7 +144,8 @@ async fn gone(session: &Session, pipe: &mut Pipe) {
             continue;
         }
         let (name, since) = (pipe.view().peer(&peer), relative(pipe.view().now, alert.triggered_at));
-        pipe.note(&format!("{name} is gone, noticed {since}; pins where peer={name} shows what is for it"));
+        let condition = quote(&format!("peer={name}"));
+        pipe.note(&format!("{name} is gone, noticed {since}; pins where {condition} shows what is for it"));
     }
 }
 

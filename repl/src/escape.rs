@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use cluster_compat::text::escaped;
+use cluster_compat::text::{escaped, is_control};
 
 /// A text that does nothing but stand there: what could do more is written as `\u{1b}`, line ends and tabs as `\n`, `\t`.
 pub(crate) fn clean(text: &str) -> Cow<'_, str> {
@@ -11,8 +11,8 @@ pub(crate) fn clean(text: &str) -> Cow<'_, str> {
 
 /// Whether a character may do more on a terminal than stand there.
 fn is_harmful(c: char) -> bool {
-    c.is_control()
-        // marks and overrides of the writing direction, invisible separators, the byte order mark, tags
-        || matches!(c, '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}'
+    is_control(c)
+        // invisible separators and joiners, the byte order mark, tags
+        || matches!(c, '\u{200b}'..='\u{200d}' | '\u{2060}'..='\u{206f}'
             | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
 }

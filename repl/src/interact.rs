@@ -9,6 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::editor::{Line, Read, Surroundings};
+use crate::escape::clean;
 use crate::session::Session;
 use crate::{banner, guard, parse};
 
@@ -112,7 +113,7 @@ fn greet(runtime: &Handle, session: &mut Session, line: &mut Line) {
             session.background.spawn(async move {
                 match rx.recv().await {
                     Some(Ok(text)) => print(text),
-                    Some(Err(text)) => print(format!("{text}\n")),
+                    Some(Err(text)) => print(format!("{}\n", clean(&text))),
                     None => {}
                 }
             });

@@ -12,7 +12,8 @@
 //! - A cluster is queried through `RestClient` alone, also one in this process (`RestClient::over`): what `format json`
 //!   shows is what travels.
 //! - Answers are passed on as they come; code that has to hold them is bounded, and prints its limit.
-//! - Text of others gets to a terminal through `escape::clean` only.
+//! - Text of others gets to a terminal only through `escape::clean` or ctl's `Lines`, and into a command line only
+//!   through `parse::quote`.
 
 pub mod answer;
 mod banner;
@@ -21,6 +22,7 @@ pub mod cli;
 mod commands;
 mod completion;
 mod connect;
+mod csv;
 mod diff;
 mod editor;
 mod errors;

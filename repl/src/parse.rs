@@ -95,6 +95,42 @@ pub(crate) fn goes_on(line: &str) -> bool {
     matches!(statements(line, &|_| Some(String::new())), Err(Error::Quote(_)))
 }
 
+/// Writes a text as one word that this shell and a POSIX shell read back unchanged. The text must not contain control
+/// characters. It uses backslashes, so that the common prefix of several words never leaves a quote open.
+pub(crate) fn quote(text: &str) -> String {
+    let mut word = String::with_capacity(text.len());
+    for c in text.chars() {
+        // `=` is plain in `peer=alpha`, but elsewhere it could become part of an operator.
+        let is_plain = !c.is_ascii()
+            || c.is_ascii_alphanumeric()
+            || "-_./,:+@".contains(c)
+            || (c == '=' && word.ends_with(char::is_alphanumeric));
+        if !is_plain {
+            word.push('\\');
+        }
+        word.push(c);
+    }
+    word
+}
+
+/// Removes the quotes and backslashes from a word that may be incomplete.
+pub(crate) fn unquote(word: &str) -> String {
+    let (mut out, mut quote, mut is_escaped) = (String::new(), None, false);
+    for c in word.chars() {
+        match (quote, c) {
+            _ if is_escaped => {
+                out.push(c);
+                is_escaped = false;
+            }
+            (None | Some('"'), '\\') => is_escaped = true,
+            (None, '\'' | '"') => quote = Some(c),
+            (Some(open), _) if open == c => quote = None,
+            _ => out.push(c),
+        }
+    }
+    out
+}
+
 /// What may come next.
 enum Token {
     Word(Word),
@@ -386,5 +422,14 @@ mod tests {
     #[test]
     fn a_line_goes_on_after_a_backslash_and_within_quotes() {
         assert!(goes_on("a \\") && goes_on("a 'b") && !goes_on("a \\\\") && !goes_on("a 'b'"));
+    }
+
+    #[test]
+    fn a_quoted_text_is_read_back_as_one_word() {
+        let signs = (' '..='~').flat_map(|c| [format!("{c}a"), format!("a{c}"), format!("a {c} b")]);
+        for text in signs.chain(["beta | !touch ran".to_owned(), "$x '\"é".to_owned()]) {
+            assert_eq!(words(&format!("diff {} z", quote(&text))), ["diff", text.as_str(), "z"]);
+            assert_eq!(unquote(&quote(&text)), text);
+        }
     }
 }

@@ -8,7 +8,7 @@ use cluster_compat::types::{Cid, Metric, Pin, PinQuery, WhyPeer, parse_cid};
 use futures::{Stream, StreamExt as _, stream};
 
 use crate::answer::{Answer, Sink as _};
-use crate::cli::ctl::format::Text;
+use crate::cli::ctl::format::{Lines, Text};
 use crate::cli::table::Run;
 use crate::commands::DRY_RUN;
 use crate::filter::{Filter, Subject};
@@ -167,7 +167,7 @@ pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> D
     let wants = pipe.wants();
     let mut given = Answer { rows: answer.rows(false), ..Answer::default() };
     if wants.text || given.rows.is_none() {
-        answer.text(pipe.view().now, &mut given.text);
+        given.text = Lines::of(std::slice::from_ref(answer), pipe.view().now);
     }
     if wants.json {
         given.json = cluster_compat::go::json::to_string(answer);

@@ -14,6 +14,7 @@ use regex::{Regex, RegexBuilder};
 
 use crate::answer::{Answer, CARD, Cell, Rows, Sink, Wants};
 use crate::cli::exit;
+use crate::csv::field;
 use crate::escape::clean;
 use crate::parse::{Redirect, Word};
 use crate::screen::{Program, Screen};
@@ -396,7 +397,8 @@ impl Pipe {
     fn csv(&mut self, rows: Option<Rows>, text: &str) {
         let Some(rows) = rows else {
             for line in text.lines() {
-                self.text.push_str(&field(line));
+                let line = field(line);
+                self.text.push_str(&if self.is_shown { clean(&line) } else { line.into() });
                 self.text.push_str("\r\n");
             }
             return;
@@ -478,18 +480,6 @@ impl Sink for Pipe {
         self.table.flush(&self.view, &mut self.text);
         self.print()
     }
-}
-
-/// A field of CSV, quoted where it has to be.
-fn field(text: &str) -> String {
-    // a sheet would run a text that begins so
-    let text = if text.starts_with(['=', '@', '+']) || (text.starts_with('-') && text.parse::<f64>().is_err())
-    {
-        format!("'{text}")
-    } else {
-        text.to_owned()
-    };
-    if text.contains([',', '"', '\n', '\r']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
 }
 
 fn quoted(text: &str) -> String {

@@ -14,6 +14,7 @@ use regex::Regex;
 
 use crate::answer::Sink as _;
 use crate::cli::table::Run;
+use crate::escape::clean;
 use crate::news::News;
 use crate::parse::{Statement, Word};
 use crate::pipe::{Format, Pipe, PipeArgs};
@@ -89,7 +90,7 @@ pub(crate) async fn run(session: &mut Session, run: &Run, statement: &Statement)
         }
         let is_reached = until.is_some_and(|until| done.is_ok() && holds(&text, until));
         let shown = match &done {
-            Err(Fault::Message(cause)) => format!("{text}{cause}\n"),
+            Err(Fault::Message(cause)) => format!("{text}{}\n", clean(cause)),
             _ => text,
         };
         if let Some(Full(_, last)) = &mut full {

@@ -13,7 +13,7 @@ use cluster_compat::types::{Metric, PeerId, Pin, PinType, TrackerStatus, Why, Wh
 use serde::{Serialize, Serializer};
 
 use crate::answer::{Cell, Rows, essence};
-use crate::cli::ctl::format::Text;
+use crate::cli::ctl::format::{Lines, Text};
 use crate::cli::ctl::rows::copies;
 use crate::escape::clean;
 use crate::pipe::Pipe;
@@ -71,10 +71,10 @@ pub(crate) struct Explained {
 }
 
 impl Text for Explained {
-    fn text(&self, now: Time, out: &mut String) {
+    fn text(&self, now: Time, out: &mut Lines) {
         let plain = || View { width: None, colour: false, absolute: false, names: Default::default(), now };
         let view = View { colour: false, ..self.view.clone().unwrap_or_else(plain) };
-        out.push_str(&page(&self.why, &view));
+        page(&self.why, &view).lines().for_each(|line| out.line(line));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {

@@ -14,7 +14,7 @@ use cluster_compat::config::HttpApi;
 use cluster_compat::http::listen::Listener;
 use cluster_compat::rest::Rest;
 use cluster_compat::testing::cluster::FakeCluster;
-use cluster_compat::types::{Cid, Multiaddr, Pin, parse_cid};
+use cluster_compat::types::{Cid, Metric, Multiaddr, Pin, parse_cid};
 use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -266,4 +266,45 @@ async fn a_dumb_terminal_gets_no_escape_sequences() {
     terminal.press("status\r");
     terminal.shows("pinned");
     terminal.leaves();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn completing_the_name_of_a_peer_runs_no_program() {
+    let directory = tempfile::tempdir().unwrap();
+    let marker = directory.path().join("ran");
+    let cluster = with_a_pin();
+    cluster.insert_metric(Metric {
+        name: "ping".into(),
+        peer: "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M".parse().ok(),
+        value: serde_json::json!({ "peer_name": format!("beta | !touch {}", marker.display()) }).to_string(),
+        valid: true,
+        ..Metric::default()
+    });
+    let (host, _guard) = serve(&cluster, &any_port()).await;
+    let mut terminal = Terminal::start(&host, "xterm-256color");
+    terminal.prompts("cluster>");
+    // Names arrive in the background, and a Tab before that does nothing.
+    terminal.press("pins where peer=be");
+    let begun = Instant::now();
+    while !terminal.shows("peer=be").contains("peer=beta") {
+        assert!(begun.elapsed() < PATIENCE, "the name is not completed");
+        terminal.press("\t");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    terminal.shows(r"peer=beta\ \|\ \!touch\ ");
+    terminal.press("\r");
+    terminal.shows("Nightly backup");
+    terminal.leaves();
+    assert!(!marker.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_escapes_the_errors_of_the_peer() {
+    let cluster = with_a_pin();
+    cluster.fail("version", cluster_compat::api::Error::bad_request("one\x1b[2Jtwo"));
+    let (host, _guard) = serve(&cluster, &any_port()).await;
+    let mut terminal = Terminal::start(&host, "xterm-256color");
+    terminal.prompts("cluster>");
+    terminal.press("watch version\r");
+    terminal.shows(r"one\u{1b}[2Jtwo");
 }

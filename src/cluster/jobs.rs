@@ -66,7 +66,7 @@ impl Cluster {
         for addr in self.own_addrs() {
             listening.push_str(&format!("        {addr}\n"));
         }
-        info!(target: "cluster", "{listening}\n");
+        info!(target: "cluster", multiline = true, "{listening}\n");
         if !self.wait_for_consensus().await {
             return;
         }
@@ -101,7 +101,7 @@ impl Cluster {
             error!(target: "cluster", "{reason}");
         } else {
             error!(target: "cluster", "***** ipfs-cluster consensus start timed out (tips below) *****");
-            error!(target: "cluster", "{TIPS}");
+            error!(target: "cluster", multiline = true, "{TIPS}");
         }
         self.inner.end.send_replace(Some(End::NotReady));
         false

@@ -2,6 +2,9 @@
 //!
 //! A facility is the target of a `tracing` event. Events of libraries, whose targets are module paths, count for
 //! the facility that plays their part in the reference, else for their crate.
+//!
+//! Messages quote what users and other peers sent, so an event is one line and its control characters are escaped. An
+//! event with the field `multiline = true` keeps its line feeds; its message must not contain untrusted text.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -11,6 +14,7 @@ use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
 
 use cluster_compat::go::time::Time;
+use cluster_compat::text::{is_control, multiline, one_line};
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::Interest;
@@ -383,7 +387,8 @@ impl Lines {
             Format::Colour => write!(out, "{now}\t\x1b[{}m{level}\x1b[0m", colour(*metadata.level()))?,
             _ => write!(out, "{now}\t{level}")?,
         }
-        write!(out, "\t{facility}\t{caller}\t{}", harmless(&parts.message))?;
+        let message = if parts.is_multiline { multiline(&parts.message) } else { one_line(&parts.message) };
+        write!(out, "\t{facility}\t{caller}\t{message}")?;
         let mut separator = "\t{";
         for (key, value) in &self.labels {
             out.push_str(separator);
@@ -407,6 +412,7 @@ impl Lines {
 #[derive(Default)]
 struct Parts {
     message: String,
+    is_multiline: bool,
     fields: Vec<(&'static str, String)>,
 }
 
@@ -453,7 +459,11 @@ impl Visit for Parts {
     }
 
     fn record_bool(&mut self, field: &Field, value: bool) {
-        self.fields.push((field.name(), value.to_string()));
+        if field.name() == "multiline" {
+            self.is_multiline = value;
+        } else {
+            self.fields.push((field.name(), value.to_string()));
+        }
     }
 }
 
@@ -522,17 +532,12 @@ fn json_text(out: &mut String, text: &str) -> fmt::Result {
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
-            c if c < ' ' || c == '\x7f' => write!(out, "\\u{:04x}", u32::from(c))?,
+            c if is_control(c) => write!(out, "\\u{:04x}", u32::from(c))?,
             c => out.push(c),
         }
     }
     out.push('"');
     Ok(())
-}
-
-/// A message may quote what peers sent: no control character but tab and line feed reaches a terminal.
-fn harmless(message: &str) -> Cow<'_, str> {
-    cluster_compat::text::escaped(message, |c| c.is_control() && c != '\n' && c != '\t')
 }
 
 #[cfg(test)]

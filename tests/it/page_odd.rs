@@ -108,7 +108,7 @@ async fn names_and_errors_of_every_kind_are_shown_as_they_are_on_a_small_screen(
     browser.open(&format!("{address}/ui/#/pins"));
     browser.wait(&format!("document.querySelectorAll('tbody tr').length === {}", names.len()));
     for name in NAMES {
-        let shown = serde_json::json!(name);
+        let shown = serde_json::json!(name.replace('\u{202e}', r"\u{202e}"));
         let has_name =
             format!("[...document.querySelectorAll('tbody th')].some((one) => one.textContent === {shown})");
         assert_eq!(browser.eval(&has_name), true, "{name:?}");

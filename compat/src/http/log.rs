@@ -161,7 +161,7 @@ fn escape(line: &mut String, text: &[u8]) {
                 c if (c as u32) < 0x20 || c as u32 == 0x7f => {
                     let _ = write!(line, "\\x{:02x}", c as u32);
                 }
-                c if c.is_control() => {
+                c if crate::text::is_control(c) => {
                     let _ = write!(line, "\\u{:04x}", c as u32);
                 }
                 c => line.push(c),

@@ -256,8 +256,8 @@ impl Server {
     /// Logs where the API is served.
     pub fn log_listening(&self, how: &str) {
         match self.facility {
-            Facility::RestApi => info!(target: "restapi", "RESTAPI {how}"),
-            Facility::PinSvc => info!(target: "pinsvcapi", "PINSVCAPI {how}"),
+            Facility::RestApi => info!(target: "restapi", multiline = true, "RESTAPI {how}"),
+            Facility::PinSvc => info!(target: "pinsvcapi", multiline = true, "PINSVCAPI {how}"),
             Facility::Proxy => info!(target: "ipfsproxy", "IPFS Proxy {how}"),
         }
     }

@@ -222,8 +222,11 @@ fn bash(program: &str, levels: &[Level]) -> String {
     elif [[ $cur == -* ]]; then
         COMPREPLY=($(compgen -W "$flags" -- "$cur"))
     elif [[ -n $more ]]; then
-        local IFS=$'\n'
-        COMPREPLY=($(compgen -W "$(eval "$more")" -- "$cur"))
+        # compgen -W would expand the names, and run the commands in them
+        while IFS= read -r word; do
+            printf -v word %q "$word"
+            [[ $word == "$cur"* ]] && COMPREPLY+=("$word")
+        done < <(eval "$more")
     elif [[ -n $commands ]]; then
         COMPREPLY=($(compgen -W "$commands" -- "$cur"))
     else
@@ -515,5 +518,16 @@ mod tests {
         }
         let failure = script("prog", &levels(&app()), "csh").unwrap_err();
         assert_eq!(failure.line, "error printing completions: \"csh\" is none of bash, zsh and fish");
+    }
+
+    #[test]
+    fn bash_quotes_names_of_the_user_and_does_not_run_them() {
+        let lister = "echo 'a$(echo${IFS}ran>&2);b'";
+        let levels = levels_of_named(&App { commands: Vec::new(), ..app() }, &app(), lister);
+        let Some(offered) = offered(&script("prog", &levels, "bash").unwrap(), "_prog", &["prog", "a"])
+        else {
+            return;
+        };
+        assert_eq!(offered, r"a\$\(echo\$\{IFS\}ran\>\&2\)\;b");
     }
 }

@@ -4,6 +4,8 @@ use std::fmt::Display;
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use cluster_compat::text::multiline;
+
 use super::table::Done;
 
 /// Why a command ended early: a line for standard error, and the exit code.
@@ -39,9 +41,10 @@ pub fn print(text: &str) {
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
-/// Prints to standard error; a reader that left is no error.
+/// Prints to standard error, with control characters escaped except for line feeds and tabs. A reader that left is no
+/// error.
 pub fn print_error(text: &str) {
-    let _ = std::io::stderr().lock().write_all(text.as_bytes());
+    let _ = std::io::stderr().lock().write_all(multiline(text).as_bytes());
 }
 
 /// Prints the last message of a line that was only to be parsed.

@@ -11,6 +11,7 @@ use super::exit::{self, Failure};
 use super::table::{App, Flag, Kind};
 use crate::completion::{self, Context, Found, typed};
 use crate::live::{Known, MAX_PINS};
+use crate::parse::unquote;
 
 /// Longest wait for the peer: a person has pressed a key.
 const PATIENCE: Duration = Duration::from_millis(700);
@@ -41,13 +42,13 @@ fn offers(app: &App, line: &str, known: &dyn Fn(Vec<OsString>) -> Known) -> Opti
     while let [word, rest @ ..] = words
         && word.starts_with('-')
     {
-        globals.push(unquoted(word).into());
+        globals.push(unquote(word).into());
         words = rest;
         let valued = flag(app, word).filter(|flag| flag.kind != Kind::Bool && !word.contains('='));
         match (valued, words) {
             (None, _) => {}
             (Some(_), [value, rest @ ..]) => {
-                globals.push(unquoted(value).into());
+                globals.push(unquote(value).into());
                 words = rest;
             }
             (Some(flag), []) => return Some(of_global(flag, typed.last)),
@@ -87,24 +88,6 @@ fn of_global(flag: &Flag, typed: &str) -> Vec<(String, String)> {
     let values: &[&str] = if flag.name() == "encoding" { &["text", "json"] } else { &[] };
     let fitting = values.iter().filter(|value| value.starts_with(typed));
     fitting.map(|value| ((*value).to_owned(), String::new())).collect()
-}
-
-/// A word as the shell gives it to a program.
-fn unquoted(word: &str) -> String {
-    let (mut out, mut quote, mut is_escaped) = (String::new(), None, false);
-    for c in word.chars() {
-        match (quote, c) {
-            _ if is_escaped => {
-                out.push(c);
-                is_escaped = false;
-            }
-            (None | Some('"'), '\\') => is_escaped = true,
-            (None, '\'' | '"') => quote = Some(c),
-            (Some(open), _) if open == c => quote = None,
-            _ => out.push(c),
-        }
-    }
-    out
 }
 
 /// The pins and peers that the peer reports in time.

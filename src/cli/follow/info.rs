@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use cluster_compat::config::{Config, Consensus, Engine, Error, IpfsHttp, go_error};
+use cluster_compat::text::one_line;
 use cluster_compat::types::{Cid, PinInfoShort};
 use futures::StreamExt as _;
 
@@ -48,7 +49,7 @@ fn listing(names: &[String]) -> String {
              $ {NAME} <clusterName> info --help  - Help for the \"info\" subcommand (same for others).\n"
         );
     }
-    let lines: String = names.iter().map(|name| format!("{NAME} \"{name}\"\n")).collect();
+    let lines: String = names.iter().map(|name| format!("{NAME} \"{}\"\n", one_line(name))).collect();
     format!(
         "Configurations found for {} follower peers. For info and help, try running:\n\n{lines}\n\
          Tip: \"{NAME} --help\" for help and examples.\n",
@@ -72,9 +73,10 @@ pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
         Err(cause) => return Err(follower.unreadable(&cause)),
     };
     print(&format!(
-        "Information about follower peer for Cluster \"{}\":\n\nConfig folder: {}\nConfig source URL: {source}\n",
+        "Information about follower peer for Cluster \"{}\":\n\nConfig folder: {}\nConfig source URL: {}\n",
         follower.name,
-        follower.folder.display()
+        follower.folder.display(),
+        one_line(&source)
     ));
     let is_online = follower.client().await?.version().await.is_ok();
     print(&format!("Cluster Peer online: {is_online}\n"));
@@ -132,7 +134,7 @@ fn line(cid: Option<&Cid>, name: &str, view: Option<&PinInfoShort>) -> String {
 fn row(status: &str, cid: Option<&Cid>, name: &str, error: &str) -> String {
     let cid = cid.map(ToString::to_string).unwrap_or_default();
     let error = if error.is_empty() { String::new() } else { format!(" ({error})") };
-    format!("{status:<20} {cid} {name}{error}\n")
+    format!("{status:<20} {cid} {}{}\n", one_line(name), one_line(&error))
 }
 
 /// The pins on disk. The source is not queried: it may be a page of the very IPFS that is not running.
@@ -196,5 +198,11 @@ mod tests {
         let text = listing(&["a".into(), "b c".into()]);
         assert!(text.starts_with("Configurations found for 2 follower peers."));
         assert!(text.contains("\n\nipfs-cluster-follow \"a\"\nipfs-cluster-follow \"b c\"\n\nTip: "));
+    }
+
+    #[test]
+    fn names_and_errors_stay_on_their_row() {
+        let text = row("pin_error", None, "a\npinned\x1b[2J", "b\u{9b}\u{202e}");
+        assert_eq!(text, "pin_error             a\\npinned\\u{1b}[2J (b\\u{9b}\\u{202e})\n");
     }
 }

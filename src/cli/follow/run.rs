@@ -4,6 +4,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use cluster_compat::config::{Config, HttpApi, IpfsHttp, Metrics, Section, Tracing, go_error};
+use cluster_compat::text::one_line;
 
 use super::init::init_unless_there;
 use super::{Follower, caused, silent, start_log};
@@ -99,7 +100,8 @@ async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
         let mut n_looks = 0;
         loop {
             if n_looks % LOOKS_PER_LINE == 0 {
-                print(&format!("waiting for IPFS to become available on {}...\n", config.node_multiaddress));
+                let address = config.node_multiaddress.to_string();
+                print(&format!("waiting for IPFS to become available on {}...\n", one_line(&address)));
             }
             if client.id().await.is_ok() {
                 return;

@@ -347,7 +347,7 @@ async fn begin_log(
     let members: std::collections::BTreeSet<Member> =
         config.init_peerset.iter().copied().chain([peer]).map(Member).collect();
     let names: Vec<String> = members.iter().map(|member| format!("        {member}\n")).collect();
-    info!(target: "raft", "initializing raft cluster with the following voters:\n{}", names.concat());
+    info!(target: "raft", multiline = true, "initializing raft cluster with the following voters:\n{}", names.concat());
     let entry =
         Entry { log_id: LogId::default(), payload: Payload::Membership(Membership::new(vec![members], ())) };
     let begun = writes.commit(move |t| {

@@ -82,7 +82,8 @@ impl<'a> MakeWriter<'a> for Kept {
     }
 }
 
-fn printed(format: Format, labels: Vec<(String, String)>) -> String {
+/// Returns what `log` writes.
+fn logged(format: Format, labels: Vec<(String, String)>, log: impl FnOnce()) -> String {
     let kept = Kept::default();
     let (levels, _) = service("").unwrap();
     let layer = tracing_subscriber::fmt::layer()
@@ -90,13 +91,17 @@ fn printed(format: Format, labels: Vec<(String, String)>) -> String {
         .event_format(Lines { format, labels })
         .with_writer(kept.clone())
         .with_filter(levels);
-    tracing::subscriber::with_default(Registry::default().with(layer), || {
+    tracing::subscriber::with_default(Registry::default().with(layer), log);
+    let bytes = kept.0.lock().unwrap().clone();
+    String::from_utf8(bytes).unwrap()
+}
+
+fn printed(format: Format, labels: Vec<(String, String)>) -> String {
+    let text = logged(format, labels, || {
         tracing::info!(target: "cluster", "IPFS Cluster is ready");
         tracing::debug!(target: "cluster", "not shown");
         tracing::warn!(target: "pintracker", attempt = 2, share = 0.5, none = f64::NAN, cid = "Qm\"", "a\x1b[2Jb");
     });
-    let bytes = kept.0.lock().unwrap().clone();
-    let text = String::from_utf8(bytes).unwrap();
     // times and lines of this file differ from run to run
     text.lines()
         .map(|line| {
@@ -146,4 +151,27 @@ fn a_log_file_takes_the_place_of_stderr() {
     let missing = |name: &str| (name == "GOLOG_FILE").then(|| format!("{path}/no"));
     let error = Output::from_env(&missing, &mut Vec::new()).unwrap_err().to_string();
     assert!(error.starts_with(&format!("unable to open logging output: {path}/no: ")), "{error}");
+}
+
+#[test]
+fn untrusted_text_cannot_forge_a_line_or_a_column() {
+    let name = "beta\n2026-05-11T10:20:30.123Z\tERROR\r\u{85}\u{9b}2J\u{2028}\u{202e}";
+    let log = || tracing::info!(target: "cluster", name, "{name} is offline");
+    let text = logged(Format::Plain, vec![], log);
+    let columns: Vec<&str> = text.strip_suffix('\n').unwrap().split('\t').collect();
+    assert_eq!(columns.len(), 6, "{text:?}");
+    assert!(!columns.concat().contains(is_control), "{text:?}");
+
+    let json = logged(Format::Json, vec![], log);
+    assert!(!json.strip_suffix('\n').unwrap().contains(is_control), "{json:?}");
+    let event: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(event["name"], name);
+    assert_eq!(event["msg"], format!("{name} is offline"));
+}
+
+#[test]
+fn a_multiline_event_keeps_its_line_feeds() {
+    let log = || tracing::info!(target: "cluster", multiline = true, "listening on:\n  a\x1b");
+    assert!(logged(Format::Plain, vec![], log).ends_with("\tlistening on:\n  a\\u{1b}\n"));
+    assert!(!logged(Format::Json, vec![], log).contains("multiline"));
 }

@@ -1,12 +1,10 @@
 //! `activity`: what the members' IPFS daemons are fetching, and what waits for them.
 
-use std::fmt::Write as _;
-
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Activity, Waiting};
 
 use super::Request;
-use super::format::Text;
+use super::format::{Lines, Text, put, put_line};
 use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
 use crate::view::span;
@@ -29,25 +27,24 @@ fn seconds(from: Time, to: Time) -> u64 {
 }
 
 impl Text for Activity {
-    fn text(&self, now: Time, out: &mut String) {
+    fn text(&self, now: Time, out: &mut Lines) {
         let name = name(self);
-        // a string takes all of it
         if !self.error.is_empty() {
-            let _ = writeln!(out, "{name} | ERROR: {}", self.error);
+            put_line!(out, "{name} | ERROR: {}", self.error);
             return;
         }
         let Waiting { new, retries, unpins, failed } = self.waiting;
-        let _ = write!(
+        put!(
             out,
             "{name} | Fetching: {} | Waiting: {new} new, {retries} retries, {unpins} unpins | Failed: {failed}",
             self.fetching.len()
         );
-        let _ = match self.next_retry {
-            Some(at) => writeln!(out, " | Next attempt: {}", at.truncate_to_secs()),
-            None => writeln!(out),
-        };
+        if let Some(at) = self.next_retry {
+            put!(out, " | Next attempt: {}", at.truncate_to_secs());
+        }
+        out.end_line();
         for pin in &self.fetching {
-            let _ = writeln!(
+            put_line!(
                 out,
                 "  > {} | {} | {} blocks | {:.1} blocks/s | since {} | attempt {}",
                 pin.cid,

@@ -12,7 +12,7 @@ use serde::{Serialize, Serializer};
 use tokio::io::BufReader;
 
 use super::files::{Files, Rules, Stdin};
-use super::format::Text;
+use super::format::{Lines, Text};
 use super::output::{Failure, Output};
 use super::pin::{WAIT_EVERY, expire_at};
 use super::wait::wait;
@@ -38,12 +38,9 @@ struct Added {
 }
 
 impl Text for Added {
-    fn text(&self, now: Time, out: &mut String) {
+    fn text(&self, now: Time, out: &mut Lines) {
         match self.output.cid {
-            Some(cid) if self.quiet => {
-                out.push_str(&cid.to_string());
-                out.push('\n');
-            }
+            Some(cid) if self.quiet => out.line(cid),
             _ => self.output.text(now, out),
         }
     }

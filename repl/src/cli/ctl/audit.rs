@@ -1,13 +1,11 @@
 //! `audit`: pins that lack copies or have too many.
 
-use std::fmt::Write as _;
-
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{AuditPeer, AuditRow, PeerId};
 use futures::StreamExt as _;
 
 use super::Request;
-use super::format::Text;
+use super::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
 use crate::cli::exit;
@@ -94,10 +92,9 @@ fn peers(row: &AuditRow) -> String {
 }
 
 impl Text for AuditRow {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         let Self { cid, name, held, missing, surplus, .. } = self;
-        // a string takes all of it
-        let _ = writeln!(
+        put_line!(
             out,
             "{cid} | {name} | Wanted: {} | Held: {held} | Missing: {missing} | Surplus: {surplus} | Peers: [{}]{}",
             wanted(self),

@@ -1,16 +1,13 @@
 //! `events`: what happens in the cluster, as it happens.
 
-use std::fmt::Write as _;
-
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Event, EventFilter, EventKind, PeerId};
 use futures::{StreamExt as _, future};
 
 use super::Request;
-use super::format::Text;
+use super::format::{Lines, Text, put};
 use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
-use crate::escape::clean;
 use crate::view::brief;
 
 /// `events`
@@ -54,27 +51,26 @@ fn names(peers: Option<&Vec<PeerId>>) -> String {
 }
 
 impl Text for Event {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         let peer = match (self.peername.as_str(), self.peer) {
             ("", Some(peer)) => peer.to_string(),
-            (name, _) => clean(name).into_owned(),
+            (name, _) => name.to_owned(),
         };
         let parts = [
             self.cid.map(|cid| cid.to_string()).unwrap_or_default(),
-            clean(&self.name).into_owned(),
+            self.name.clone(),
             peer,
             self.status.map(|status| status.to_string()).unwrap_or_default(),
-            clean(&self.error).into_owned(),
-            clean(&self.metric).into_owned(),
+            self.error.clone(),
+            self.metric.clone(),
             names(self.allocations.as_ref()),
             if self.token.is_empty() { String::new() } else { format!("token {}", clean(&self.token)) },
         ];
-        // a string takes all of it
-        let _ = write!(out, "{} | {} | {}", self.id, self.at, self.kind);
+        put!(out, "{} | {} | {}", self.id, self.at, self.kind);
         for part in parts.iter().filter(|part| !part.is_empty()) {
-            let _ = write!(out, " | {part}");
+            put!(out, " | {part}");
         }
-        out.push('\n');
+        out.end_line();
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {

@@ -2,10 +2,11 @@
 //! `cmd/ipfs-cluster-ctl/formatters.go`)
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::fmt::Display;
 
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
+use cluster_compat::text::one_line;
 use cluster_compat::types::{
     AddedOutput, Alert, Bandwidth, GlobalPinInfo, GlobalRepoGc, Id, Metric, Multiaddr, PeerId, Pin, PinMode,
     RaftHealth, Version,
@@ -17,7 +18,7 @@ use crate::answer::{Cell, Rows};
 /// An answer that can be printed as text. Lines are complete.
 pub trait Text {
     /// Appends the lines; `now` is what relative times are counted from.
-    fn text(&self, now: Time, out: &mut String);
+    fn text(&self, now: Time, out: &mut Lines);
 
     /// The same as rows of a table; `None` where lines are all there is. Alone it may show more of itself.
     fn rows(&self, _is_alone: bool) -> Option<Rows> {
@@ -25,13 +26,50 @@ pub trait Text {
     }
 }
 
-/// Appends formatted text; a string takes all of it.
-macro_rules! put {
-    ($out:expr, $($arg:tt)*) => {{ let _ = write!($out, $($arg)*); }};
+/// Text output. Everything that is appended has its control characters escaped, line feeds included, so names and errors
+/// can neither control a terminal nor forge a line. Only [`Lines::line`] and [`Lines::end_line`] end a line.
+#[derive(Default)]
+pub struct Lines(String);
+
+impl Lines {
+    /// Returns the text of some answers.
+    pub(crate) fn of<T: Text>(answers: &[T], now: Time) -> String {
+        let mut lines = Self::default();
+        answers.iter().for_each(|answer| answer.text(now, &mut lines));
+        lines.0
+    }
+
+    /// Appends to the current line.
+    pub(crate) fn push(&mut self, text: impl Display) {
+        self.0.push_str(&one_line(&text.to_string()));
+    }
+
+    /// Appends to the current line and ends it.
+    pub(crate) fn line(&mut self, text: impl Display) {
+        self.push(text);
+        self.end_line();
+    }
+
+    /// Ends the current line.
+    pub(crate) fn end_line(&mut self) {
+        self.0.push('\n');
+    }
 }
 
+/// Like `write!`, for [`Lines`].
+macro_rules! put {
+    ($out:expr, $($arg:tt)*) => { $out.push(format_args!($($arg)*)) };
+}
+
+/// Like `writeln!`, for [`Lines`].
+macro_rules! put_line {
+    ($out:expr, $($arg:tt)*) => { $out.line(format_args!($($arg)*)) };
+}
+
+pub(super) use {put, put_line};
+
 impl<T: Text> Text for Option<T> {
-    fn text(&self, now: Time, out: &mut String) {
+    fn text(&self, now: Time, out: &mut Lines) {
         if let Some(answer) = self {
             answer.text(now, out);
         }
@@ -53,24 +91,25 @@ fn peer(id: Option<PeerId>) -> String {
 }
 
 impl Text for Id {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         let id = peer(self.id);
         if !self.error.is_empty() {
-            put!(out, "{id} | ERROR: {}\n", self.error);
+            put_line!(out, "{id} | ERROR: {}", self.error);
             return;
         }
         let others = self.cluster_peers.as_ref().map_or(0, Vec::len) as i64 - 1;
-        put!(out, "{id} | {} | Sees {others} other peers\n  > Addresses:\n", self.peername);
+        put_line!(out, "{id} | {} | Sees {others} other peers", self.peername);
+        out.line("  > Addresses:");
         for address in sorted(self.addresses.as_ref()) {
-            put!(out, "    - {address}\n");
+            put_line!(out, "    - {address}");
         }
         if !self.ipfs.error.is_empty() {
-            put!(out, "  > IPFS ERROR: {}\n", self.ipfs.error);
+            put_line!(out, "  > IPFS ERROR: {}", self.ipfs.error);
             return;
         }
-        put!(out, "  > IPFS: {}\n", peer(self.ipfs.id));
+        put_line!(out, "  > IPFS: {}", peer(self.ipfs.id));
         for address in sorted(self.ipfs.addresses.as_ref()) {
-            put!(out, "    - {address}\n");
+            put_line!(out, "    - {address}");
         }
     }
 
@@ -80,14 +119,14 @@ impl Text for Id {
 }
 
 impl Text for GlobalPinInfo {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         if let Some(cid) = self.cid {
-            put!(out, "{cid}");
+            out.push(cid);
         }
         if !self.name.is_empty() {
             put!(out, " | {}", self.name);
         }
-        out.push_str(":\n");
+        out.line(":");
         for (id, info) in self.peer_map.iter() {
             let name = if info.peername.is_empty() { id } else { &info.peername };
             put!(out, "    > {name:<20} : {}", info.status.to_string().to_uppercase());
@@ -99,7 +138,7 @@ impl Text for GlobalPinInfo {
             if let Some(retained) = &info.retained {
                 put!(out, " | Retained: {}", retained.describe(|peer| rows::name_in(self, peer)));
             }
-            out.push('\n');
+            out.end_line();
         }
     }
 
@@ -118,12 +157,12 @@ fn date_and_time(time: Time) -> String {
 }
 
 impl Text for Pin {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         let direct = if self.options.mode == PinMode::Direct { "-DIRECT" } else { "" };
         let kind = self.pin_type.as_str().to_uppercase();
         put!(out, "{} | {} | {kind}{direct} | ", self.cid, self.options.name);
         if self.is_pin_everywhere() {
-            out.push_str("Repl. Factor: -1 | Allocations: [everywhere]");
+            out.push("Repl. Factor: -1 | Allocations: [everywhere]");
         } else {
             let (min, max) = (self.options.replication_factor_min, self.options.replication_factor_max);
             let mut peers: Vec<String> = self.allocations.iter().flatten().map(PeerId::to_string).collect();
@@ -131,8 +170,8 @@ impl Text for Pin {
             put!(out, "Repl. Factor: {min}--{max} | Allocations: [{}]", peers.join(" "));
         }
         match self.max_depth {
-            0 => out.push_str(" | Direct"),
-            -1 => out.push_str(" | Recursive"),
+            0 => out.push(" | Direct"),
+            -1 => out.push(" | Recursive"),
             depth => put!(out, " | Recursive-{depth}"),
         }
         let has_metadata = self.options.metadata.as_ref().is_some_and(|metadata| !metadata.is_empty());
@@ -145,7 +184,7 @@ impl Text for Pin {
             unknown if unknown.is_zero() => "unknown".into(),
             time => date_and_time(time),
         };
-        put!(out, " | Exp: {expires} | Added: {added}\n");
+        put_line!(out, " | Exp: {expires} | Added: {added}");
     }
 
     fn rows(&self, is_alone: bool) -> Option<Rows> {
@@ -154,9 +193,9 @@ impl Text for Pin {
 }
 
 impl Text for AddedOutput {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         let cid = self.cid.map(|cid| cid.to_string()).unwrap_or_default();
-        put!(out, "added {cid} {}\n", self.name);
+        put_line!(out, "added {cid} {}", self.name);
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -165,14 +204,14 @@ impl Text for AddedOutput {
 }
 
 impl Text for Version {
-    fn text(&self, _: Time, out: &mut String) {
-        put!(out, "{}\n", self.version);
+    fn text(&self, _: Time, out: &mut Lines) {
+        out.line(&self.version);
     }
 }
 
 impl Text for String {
-    fn text(&self, _: Time, out: &mut String) {
-        put!(out, "{self}\n");
+    fn text(&self, _: Time, out: &mut Lines) {
+        out.line(self);
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -181,13 +220,13 @@ impl Text for String {
 }
 
 impl Text for Metric {
-    fn text(&self, now: Time, out: &mut String) {
+    fn text(&self, now: Time, out: &mut Lines) {
         let value = match u64::try_from(self.weight) {
             Ok(weight) if weight > 0 && self.name == "freespace" => size::bytes(weight),
             _ => self.value.clone(),
         };
         let expires = relative(now, Time::from_unix_nanos(self.expire));
-        put!(out, "{} | {}: {value} | Expires in: {expires}\n", peer(self.peer), self.name);
+        put_line!(out, "{} | {}: {value} | Expires in: {expires}", peer(self.peer), self.name);
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -196,12 +235,12 @@ impl Text for Metric {
 }
 
 impl Text for Alert {
-    fn text(&self, now: Time, out: &mut String) {
+    fn text(&self, now: Time, out: &mut Lines) {
         let metric = &self.metric;
         let expired = relative(now, Time::from_unix_nanos(metric.expire));
         let triggered = relative(now, self.triggered_at);
         let peer = peer(metric.peer);
-        put!(out, "{peer}: {}. Expired at: {expired}. Triggered at: {triggered}\n", metric.name);
+        put_line!(out, "{peer}: {}. Expired at: {expired}. Triggered at: {triggered}", metric.name);
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -210,11 +249,11 @@ impl Text for Alert {
 }
 
 impl Text for BTreeMap<String, Bandwidth> {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         for (protocol, stat) in self {
             let bytes = |total: i64| size::bytes(total as u64);
             put!(out, "{protocol:>25}: In: {:>7}. Out: {:>7}. ", bytes(stat.total_in), bytes(stat.total_out));
-            put!(out, "RateIn: {:.2}B/s. RateOut: {:.2}B/s\n", stat.rate_in, stat.rate_out);
+            put_line!(out, "RateIn: {:.2}B/s. RateOut: {:.2}B/s", stat.rate_in, stat.rate_out);
         }
     }
 
@@ -224,16 +263,17 @@ impl Text for BTreeMap<String, Bandwidth> {
 }
 
 impl Text for RaftHealth {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         let leader = self.leader.map_or_else(|| "none".into(), |leader| leader.to_string());
         let (applied, last) = (self.applied_index, self.last_index);
         put!(out, "{} | {} | Term: {} | Leader: {leader}", self.peer, self.state, self.term);
-        put!(out, " | Applied: {applied} of {last}\n  > Members:\n");
+        put_line!(out, " | Applied: {applied} of {last}");
+        out.line("  > Members:");
         for member in &self.members {
             put!(out, "    - {} | {} | {}", member.peer, member.peername, rows::role(self, member));
             match member.lag {
-                Some(lag) => put!(out, " | Behind: {lag}\n"),
-                None => out.push_str(" | Behind: unknown\n"),
+                Some(lag) => put_line!(out, " | Behind: {lag}"),
+                None => out.line(" | Behind: unknown"),
             }
         }
     }
@@ -244,19 +284,19 @@ impl Text for RaftHealth {
 }
 
 impl Text for GlobalRepoGc {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         for (id, item) in self.peer_map.iter() {
             let name = if item.peername.is_empty() { id } else { &item.peername };
             if item.error.is_empty() {
-                put!(out, "{name:<15}\n");
+                put_line!(out, "{name:<15}");
             } else {
-                put!(out, "{name:<15} | ERROR: {}\n", item.error);
+                put_line!(out, "{name:<15} | ERROR: {}", item.error);
             }
-            out.push_str("  > CIDs:\n");
+            out.line("  > CIDs:");
             for key in item.keys.iter().flatten() {
                 match key.key {
-                    Some(cid) if key.error.is_empty() => put!(out, "    - {cid}\n"),
-                    _ => put!(out, "    - ERROR: {}\n", key.error),
+                    Some(cid) if key.error.is_empty() => put_line!(out, "    - {cid}"),
+                    _ => put_line!(out, "    - ERROR: {}", key.error),
                 }
             }
         }
@@ -315,9 +355,8 @@ mod tests {
 
     #[track_caller]
     fn check<T: Text + serde::de::DeserializeOwned>(json: &str, expected: &str) {
-        let mut out = String::new();
-        serde_json::from_str::<T>(json).unwrap().text(Time::from_unix(NOW, 0), &mut out);
-        assert_eq!(out, expected);
+        let answer = serde_json::from_str::<T>(json).unwrap();
+        assert_eq!(Lines::of(&[answer], Time::from_unix(NOW, 0)), expected);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use cluster_compat::text::one_line;
 use cluster_compat::types::ConnectGraph;
 
 /// Colours and shape of a kind of node.
@@ -103,12 +104,20 @@ fn write_edge(out: &mut String, from: Option<&String>, to: Option<&String>, attr
 
 fn write_node(out: &mut String, node: &str, name: &str, short: &str, id: &str, look: &Look) {
     let Look { colour, shape, is_self } = look;
+    let (name, short) = (escape(name), escape(short));
+    // In a quoted attribute, a backslash could escape the closing quote.
+    let id = escape(id).replace('\\', "&#92;");
     let border = if *is_self { " peripheries=\"2\"" } else { "" };
     let _ = writeln!(
         out,
         "{node} [label=< <B> {name} </B> <BR/> <B> {short} </B> > group=\"{id}\" color=\"{colour}\" \
          style=\"filled\" colorscheme=\"x11\" fontcolor=\"black\" fontname=\"Arial\" shape=\"{shape}\"{border} ]"
     );
+}
+
+/// Escapes a text for an HTML-like label, where markup could add attributes or load a local file as an image.
+fn escape(text: &str) -> String {
+    one_line(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 /// First two and last six characters.
@@ -166,5 +175,13 @@ T1 -> I1 [ style=\"dotted\" ]
 }}"
         );
         assert_eq!(dot(&graph, false), expected);
+    }
+
+    #[test]
+    fn a_name_cannot_leave_its_label() {
+        let mut out = String::new();
+        write_node(&mut out, "C0", "</B>> ]\nx [image=\"f\"] &\x1b", "<", "\" x=\\", &OTHER);
+        let expected = r#"C0 [label=< <B> &lt;/B&gt;&gt; ]\nx [image=&quot;f&quot;] &amp;\u{1b} </B> <BR/> <B> &lt; </B> > group="&quot; x=&#92;" "#;
+        assert!(out.starts_with(expected), "{out}");
     }
 }

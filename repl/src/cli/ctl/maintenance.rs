@@ -1,13 +1,11 @@
 //! Stopping a peer on purpose: `peers maintenance` and `peers safe-to-stop`.
 
-use std::fmt::Write as _;
-
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Maintenance, PinAtRisk};
 use futures::StreamExt as _;
 
 use super::Request;
-use super::format::Text;
+use super::format::{Lines, Text, put_line};
 use super::moves::peer;
 use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
@@ -93,9 +91,8 @@ pub(super) fn line(maintenance: &Maintenance) -> String {
 }
 
 impl Text for Maintenance {
-    fn text(&self, _: Time, out: &mut String) {
-        out.push_str(&line(self));
-        out.push('\n');
+    fn text(&self, _: Time, out: &mut Lines) {
+        out.line(line(self));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -105,9 +102,9 @@ impl Text for Maintenance {
 }
 
 impl Text for PinAtRisk {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         let Self { cid, name, min, remaining } = self;
-        let _ = writeln!(out, "{cid} | {name} | Minimum: {min} | Remaining: {remaining}");
+        put_line!(out, "{cid} | {name} | Minimum: {min} | Remaining: {remaining}");
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {

@@ -7,7 +7,7 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Drain, MoveProgress, PinMove};
 
 use super::app::group;
-use super::format::Text;
+use super::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
 use super::{Request, cid};
 use crate::answer::{Cell, Rows};
@@ -216,9 +216,8 @@ fn progress(drain: &Drain) -> String {
 }
 
 impl Text for Drain {
-    fn text(&self, _: Time, out: &mut String) {
-        out.push_str(&line(self));
-        out.push('\n');
+    fn text(&self, _: Time, out: &mut Lines) {
+        out.line(line(self));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -237,11 +236,10 @@ impl Text for Drain {
 }
 
 impl Text for PinMove {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         let Self { cid, name, from, to, bytes } = self;
         let size = bytes.map(|bytes| format!(" | {}", size::bytes(bytes))).unwrap_or_default();
-        // a string takes all of it
-        let _ = writeln!(out, "{cid} | {name} | from {from} to {to}{size}");
+        put_line!(out, "{cid} | {name} | from {from} to {to}{size}");
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -259,17 +257,17 @@ impl Text for PinMove {
 }
 
 impl Text for MoveProgress {
-    fn text(&self, now: Time, out: &mut String) {
+    fn text(&self, now: Time, out: &mut Lines) {
         let Self { peer, peername, left, done, failed, cancelled, reason, moves } = self;
-        let _ = writeln!(
+        put_line!(
             out,
             "{peer} | {peername} | Left: {left} | Done: {done} | Failed: {failed} | Cancelled: {cancelled}"
         );
         if !reason.is_empty() {
-            let _ = writeln!(out, "  Last failure: {reason}");
+            put_line!(out, "  Last failure: {reason}");
         }
         for unfinished in moves {
-            out.push_str("  > ");
+            out.push("  > ");
             unfinished.text(now, out);
         }
     }

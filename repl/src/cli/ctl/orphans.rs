@@ -1,13 +1,11 @@
 //! `orphans`: pins of the IPFS daemons that the pinset does not have.
 
-use std::fmt::Write as _;
-
 use cluster_compat::go::time::Time;
 use cluster_compat::types::Orphan;
 use futures::{StreamExt as _, stream};
 
 use super::Request;
-use super::format::Text;
+use super::format::{Lines, Text, put};
 use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
 
@@ -38,20 +36,19 @@ pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result
 }
 
 impl Text for Orphan {
-    fn text(&self, _: Time, out: &mut String) {
+    fn text(&self, _: Time, out: &mut Lines) {
         let peer = if self.peername.is_empty() { self.peer.to_string() } else { self.peername.clone() };
-        // a string takes all of it
-        let _ = match &self.cid {
+        match &self.cid {
             Some(cid) => {
                 let origin = if self.from_cluster { "cluster" } else { "others" };
-                write!(out, "{cid} | {} | Peer: {peer} | Pinned by: {origin}", self.name)
+                put!(out, "{cid} | {} | Peer: {peer} | Pinned by: {origin}", self.name);
             }
-            None => write!(out, "{peer}"),
-        };
-        if !self.error.is_empty() {
-            let _ = write!(out, " | ERROR: {}", self.error);
+            None => out.push(peer),
         }
-        out.push('\n');
+        if !self.error.is_empty() {
+            put!(out, " | ERROR: {}", self.error);
+        }
+        out.end_line();
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {

@@ -7,11 +7,12 @@ use cluster_compat::api::split_reason;
 use cluster_compat::client::{self, WaitError};
 use cluster_compat::go::json;
 use cluster_compat::go::time::Time;
+use cluster_compat::text::one_line;
 use futures::{Stream, StreamExt};
 use indicatif::ProgressBar;
 use serde::Serialize;
 
-use super::format::Text;
+use super::format::{Lines, Text};
 use crate::answer::{Answer, Sink, essence};
 use crate::cli::exit;
 
@@ -106,7 +107,7 @@ impl<'a> Output<'a> {
     /// A line for people, on standard error.
     pub(super) fn note(&mut self, text: &str) {
         match &mut self.to {
-            To::Bytes(_) => exit::print_error(&format!("{text}\n")),
+            To::Bytes(_) => print_error_line(text),
             To::Sink(sink) => sink.note(text),
         }
     }
@@ -124,7 +125,7 @@ impl<'a> Output<'a> {
         let wants = sink.wants();
         let mut given = Answer { rows: answer.rows(is_alone && wants.cards), ..Answer::default() };
         if wants.text || given.rows.is_none() {
-            answer.text(Time::now(), &mut given.text);
+            given.text = Lines::of(std::slice::from_ref(answer), Time::now());
         }
         if wants.json {
             given.json = json::to_string(answer);
@@ -181,7 +182,7 @@ impl<'a> Output<'a> {
     pub(super) fn conclude(&mut self, line: &str) -> Result<(), Failure> {
         match &mut self.to {
             To::Bytes(_) if self.is_json => Ok(()),
-            To::Bytes(_) => self.raw(&format!("{line}\n")),
+            To::Bytes(_) => self.raw(&format!("{}\n", one_line(line))),
             To::Sink(sink) => {
                 sink.note(line);
                 Ok(())
@@ -189,7 +190,7 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Prints text as it is, in either encoding.
+    /// Prints text as it is, in either encoding. The caller escapes untrusted text in it.
     pub fn raw(&mut self, text: &str) -> Result<(), Failure> {
         match &mut self.to {
             To::Bytes(writer) => {
@@ -214,12 +215,7 @@ impl<'a> Output<'a> {
     }
 
     fn lines<T: Text>(&mut self, items: &[T]) -> Result<(), Failure> {
-        let mut text = String::new();
-        let now = Time::now();
-        for item in items {
-            item.text(now, &mut text);
-        }
-        self.raw(&text)
+        self.raw(&Lines::of(items, Time::now()))
     }
 
     /// Prints how a command ended; returns its exit code.
@@ -229,7 +225,7 @@ impl<'a> Output<'a> {
             Err(Failure::Gone) => 1,
             Err(Failure::Line(failure)) => {
                 if !failure.line.is_empty() {
-                    exit::print_error(&format!("{}\n", failure.line));
+                    print_error_line(&failure.line);
                 }
                 failure.code
             }
@@ -240,13 +236,19 @@ impl<'a> Output<'a> {
                 let _ = if self.is_json {
                     self.document(&Refusal { code: error.code, message })
                 } else {
+                    let message = one_line(message);
                     self.raw(&format!("An error occurred:\n  Code: {}\n  Message: {message}\n", error.code))
                 };
                 if !reason.is_empty() {
-                    exit::print_error(&format!("{}\n", essence(reason)));
+                    print_error_line(&essence(reason));
                 }
                 if error.code == 0 { 1 } else { 2 }
             }
         }
     }
+}
+
+/// Prints one line on standard error, whatever characters the text contains.
+fn print_error_line(text: &str) {
+    exit::print_error(&format!("{}\n", one_line(text)));
 }

@@ -10,7 +10,8 @@ use cluster_compat::config::HttpApi;
 use cluster_compat::http::listen::Listener;
 use cluster_compat::rest::Rest;
 use cluster_compat::testing::cluster::{FakeCluster, PEER};
-use cluster_compat::types::{Event, EventKind, Orphan, Pin, PinMove, parse_cid};
+use cluster_compat::text::is_control;
+use cluster_compat::types::{Event, EventKind, Id, Metric, Orphan, Pin, PinMove, parse_cid};
 use tokio_util::sync::CancellationToken;
 
 use super::output::Output;
@@ -316,4 +317,44 @@ async fn events_are_printed_as_they_come_and_the_end_shows_where_to_go_on() {
             && text.ends_with(&format!(" | pinned | {CID} | a\\u{{1b}}[2J\\nb | everywhere\n")),
         "{text}"
     );
+}
+
+#[tokio::test]
+async fn text_from_users_and_peers_cannot_control_the_terminal_or_forge_a_line() {
+    const TEXT: &str = "x\x1b[2J\u{9b}\u{202e}\r\nforged";
+    const SHOWN: &str = r"x\u{1b}[2J\u{9b}\u{202e}\r\nforged";
+    let cluster = FakeCluster::new();
+    let (cid, peer) = (parse_cid(CID).unwrap(), OTHER.parse().unwrap());
+    let mut pin = Pin::new(cid);
+    pin.options.name = TEXT.into();
+    cluster.insert_pin(pin);
+    cluster.insert_member(Id { id: Some(peer), peername: TEXT.into(), ..Id::default() });
+    let metric = Metric { name: "tag".into(), value: TEXT.into(), peer: Some(peer), ..Metric::default() };
+    cluster.insert_metric(metric.clone());
+    cluster.insert_metric(Metric { name: TEXT.into(), ..metric });
+    let (name, peername, error) = (TEXT.into(), TEXT.into(), TEXT.into());
+    cluster.insert_orphan(Orphan { cid: Some(cid), name, peer, peername, from_cluster: true, error });
+    cluster.set_moves(vec![PinMove { cid, name: TEXT.into(), from: peer, to: peer, bytes: None }]);
+    cluster.fail("recover", api::Error::bad_request(TEXT));
+    let (host, _guard) = served(&cluster).await;
+    for line in [
+        &["pin", "ls"][..],
+        &["status"],
+        &["why", CID],
+        &["peers", "ls"],
+        &["health", "metrics"],
+        &["health", "metrics", "tag"],
+        &["orphans", "ls"],
+        &["rebalance", "--dry-run"],
+        &["recover", CID],
+    ] {
+        let (_, text) = ctl(&host, line).await;
+        assert!(text.contains(SHOWN), "{line:?}: {text:?}");
+        assert!(
+            !text.replace('\n', "").contains(is_control) && !text.contains("\nforged"),
+            "{line:?}: {text:?}"
+        );
+    }
+    let (_, json) = ctl(&host, &["--enc", "json", "pin", "ls", CID]).await;
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap()["name"], TEXT);
 }
