@@ -64,7 +64,7 @@ impl Text for Event {
             self.error.clone(),
             self.metric.clone(),
             names(self.allocations.as_ref()),
-            if self.token.is_empty() { String::new() } else { format!("token {}", clean(&self.token)) },
+            if self.token.is_empty() { String::new() } else { format!("token {}", self.token) },
         ];
         put!(out, "{} | {} | {}", self.id, self.at, self.kind);
         for part in parts.iter().filter(|part| !part.is_empty()) {

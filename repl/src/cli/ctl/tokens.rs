@@ -1,13 +1,11 @@
 //! Scoped API tokens: `token create`, `token ls` and `token revoke`.
 
-use std::fmt::Write as _;
-
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{CreatedToken, TOKEN_PREFIX, Token, TokenRequest};
 
 use super::Request;
 use super::app::group;
-use super::format::Text;
+use super::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
 use crate::cli::declare::{command, hidden};
@@ -95,9 +93,9 @@ fn expiry(token: &Token) -> String {
 }
 
 impl Text for Token {
-    fn text(&self, now: Time, out: &mut String) {
+    fn text(&self, now: Time, out: &mut Lines) {
         let Self { id, name, scope, .. } = self;
-        let _ = writeln!(out, "{id} | {name} | {scope} | {} | Expires: {}", self.state(now), expiry(self));
+        put_line!(out, "{id} | {name} | {scope} | {} | Expires: {}", self.state(now), expiry(self));
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
@@ -108,7 +106,7 @@ impl Text for Token {
 
 /// The secret alone, so that a script can capture it. It has no table, which might shorten it.
 impl Text for CreatedToken {
-    fn text(&self, _: Time, out: &mut String) {
-        let _ = writeln!(out, "{}", self.token);
+    fn text(&self, _: Time, out: &mut Lines) {
+        put_line!(out, "{}", self.token);
     }
 }
