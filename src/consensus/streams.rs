@@ -3,30 +3,28 @@
 use std::sync::Arc;
 
 use cluster_compat::types::PeerId;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
-use crate::net::Stream;
+use crate::net::{Admission, Network, Stream};
 use crate::task::Tasks;
 
-/// Answers each stream in a task of its own under `name`, `n_places` at a time, until the tasks stop.
+/// Answers each stream in a task of its own under `name` once its peer is admitted, until the tasks stop. The network
+/// limits how many streams can wait.
 pub(super) async fn answer_each<F: Future<Output = ()> + Send + 'static>(
     mut streams: mpsc::Receiver<(PeerId, Stream)>,
     name: String,
-    n_places: usize,
+    (network, admission): (Network, Admission),
     tasks: Tasks,
     answer: impl Fn(PeerId, Stream) -> F,
 ) {
-    let stop = tasks.token();
-    let places = Arc::new(Semaphore::new(n_places));
-    let mut next = async || {
-        let place = Arc::clone(&places).acquire_owned().await.ok()?;
-        Some((streams.recv().await?, place))
-    };
-    while let Some(Some(((peer, stream), place))) = stop.run_until_cancelled(next()).await {
-        let answer = answer(peer, stream);
+    let (stop, admission) = (tasks.token(), Arc::new(admission));
+    while let Some(Some((peer, stream))) = stop.run_until_cancelled(streams.recv()).await {
+        let (answer, admission) = (answer(peer, stream), Arc::clone(&admission));
+        let is_trusted = network.has_trusted_quota(&peer);
         tasks.spawn_until_stopped(name.as_str(), async move {
-            answer.await;
-            drop(place);
+            if let Some(_permit) = admission.admit(peer, is_trusted, 1).await {
+                answer.await;
+            }
         });
     }
 }

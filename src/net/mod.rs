@@ -19,6 +19,7 @@
 //! before the validator of its topic accepts the signer. Not here: what the messages mean.
 
 mod addrs;
+mod admission;
 mod bandwidth;
 mod behaviour;
 mod bitswap;
@@ -57,6 +58,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, warn};
 
+pub use self::admission::{Admission, Permit, Quota, Trust};
 use self::bandwidth::Traffic;
 use self::bitswap::Bitswap;
 pub use self::bitswap::{Blocks, Digest, Fetched, Stat};
@@ -229,7 +231,6 @@ pub type Members = Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
     /// Who signed it.
-    /// Who signed it.
     pub source: PeerId,
     /// The connected peer that passed it on; the signer itself, or a peer between.
     pub from: PeerId,
@@ -291,6 +292,10 @@ enum Cmd {
     /// A peer that misbehaves: its connections end, now and for a while.
     Shun {
         peer: PeerId,
+    },
+    /// Exempts trusted peers from the connection limits.
+    Reserve {
+        peers: Vec<PeerId>,
     },
     /// Who has a block, by the key of its records.
     FindProviders {

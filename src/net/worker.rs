@@ -28,7 +28,7 @@ use self::dial::Dial;
 pub(super) use self::dial::reason;
 use self::reach::Reachability;
 use self::routing::Searches;
-use self::topics::Subscription;
+use self::topics::{RateLimit, Subscription};
 use super::behaviour::{Behaviour, BehaviourEvent};
 use super::bootstrap::{FIRST_PEERS, Round};
 use super::dht::Scope;
@@ -59,6 +59,7 @@ pub(super) struct Worker {
     nameless: Vec<Multiaddr>,
     listening: BTreeSet<Multiaddr>,
     subscriptions: HashMap<TopicHash, Subscription>,
+    untrusted_gossip: RateLimit,
     connections: Connections,
     /// Where the other side of each connection is.
     seen: HashMap<ConnectionId, Multiaddr>,
@@ -107,6 +108,7 @@ impl Worker {
             nameless,
             listening: BTreeSet::new(),
             subscriptions: HashMap::new(),
+            untrusted_gossip: RateLimit::new(Instant::now()),
             connections: Connections::default(),
             seen: HashMap::new(),
             unidentified: HashMap::new(),
@@ -146,6 +148,9 @@ impl Worker {
             Cmd::Dial { peer, respond_to } => self.on_dial(peer, respond_to),
             Cmd::Disconnect { peer, addr, respond_to } => self.on_disconnect(peer, addr.as_ref(), respond_to),
             Cmd::Shun { peer } => self.on_shun(peer),
+            Cmd::Reserve { peers } => {
+                peers.iter().for_each(|peer| self.swarm.behaviour_mut().limits.bypass_peer_id(peer));
+            }
             Cmd::FindProviders { key, found } => self.on_find_providers(&key, found),
             Cmd::PutValue { key, value, respond_to } => self.on_put_value(&key, &value, respond_to),
             Cmd::GetValues { key, found } => self.on_get_values(&key, found),

@@ -21,6 +21,9 @@ use crate::wire::call::{Response, ServiceId};
 /// Replies of a streaming method; after an error there is nothing more. Dropping them cancels the call.
 pub type Replies = BoxStream<'static, Result<Bytes, Error>>;
 
+/// Longest reply of an untrusted peer: the status of the largest pin that can be replicated.
+const MAX_UNTRUSTED_REPLY_BYTES: usize = 5 << 20;
+
 /// Calls other peers. Clones share the swarm.
 #[derive(Clone)]
 pub struct Client {
@@ -31,6 +34,11 @@ impl Client {
     /// Over a swarm.
     pub const fn new(network: Network) -> Self {
         Self { network }
+    }
+
+    fn method_for(&self, peer: &PeerId, call: Call) -> Method {
+        let is_trusted = self.network.has_trusted_quota(peer);
+        call.method().limited_to(if is_trusted { usize::MAX } else { MAX_UNTRUSTED_REPLY_BYTES })
     }
 
     /// One argument, one reply, within `limit` where there is one. Dropping the future cancels the call.
@@ -44,7 +52,7 @@ impl Client {
         let mut span = traced::span(Kind::Client, call.method(), &peer);
         let called = async {
             let stream = open(&self.network, peer).await?;
-            unary(stream.compat(), call.method(), &argument).await
+            unary(stream.compat(), &self.method_for(&peer, call), &argument).await
         };
         let reply = match limit {
             None => called.await,
@@ -58,12 +66,12 @@ impl Client {
 
     /// Any number of arguments and replies, both at once; arguments are taken as long as replies are requested.
     pub fn stream(&self, peer: PeerId, call: Call, arguments: BoxStream<'static, Bytes>) -> Replies {
-        let network = self.network.clone();
+        let (network, method) = (self.network.clone(), self.method_for(&peer, call));
         let mut span = traced::span(Kind::Client, call.method(), &peer);
         let is_traced = span.context().is_some();
         let opened = async move {
             match open(&network, peer).await {
-                Ok(stream) => streaming(stream.compat(), call.method(), arguments),
+                Ok(stream) => streaming(stream.compat(), &method, arguments),
                 Err(cause) => stream::iter([Err(cause)]).boxed(),
             }
         };
@@ -155,7 +163,7 @@ struct Streaming<S> {
     head: Option<Response>,
     /// The head of each reply as the reference writes it, and we do.
     success: Vec<u8>,
-    method: &'static Method,
+    method: Method,
     /// Sends the name, the arguments and the end; `None` once that is done.
     sending: Option<BoxFuture<'static, (WriteHalf<S>, std::io::Result<()>)>>,
     /// The other half of `incoming`, once everything is sent.
@@ -166,13 +174,13 @@ struct Streaming<S> {
 
 pub(super) fn streaming<S: Duplex>(
     stream: S,
-    method: &'static Method,
+    method: &Method,
     mut arguments: BoxStream<'static, Bytes>,
 ) -> Replies {
-    let (reader, mut writer) = tokio::io::split(stream);
+    let ((reader, mut writer), method) = (tokio::io::split(stream), *method);
     let sending = async move {
         let sent = async {
-            writer.write_all(&service_id(method).encode()).await?;
+            writer.write_all(&service_id(&method).encode()).await?;
             writer.flush().await?;
             while let Some(argument) = arguments.next().await {
                 writer.write_all(&argument).await?;
@@ -185,7 +193,7 @@ pub(super) fn streaming<S: Duplex>(
         (writer, sent)
     };
     let (incoming, sending) = (Incoming::new(reader), Some(sending.boxed()));
-    let success = Response { service: service_id(method), ..Response::default() }.encode();
+    let success = Response { service: service_id(&method), ..Response::default() }.encode();
     let state = Streaming { incoming, head: None, success, method, sending, writer: None, unsent: None };
     stream::unfold(Some(state), |state| async move { state?.next().await }).boxed()
 }
@@ -194,7 +202,7 @@ impl<S: Duplex> Streaming<S> {
     /// The next reply, and the rest of the call where there may be more.
     async fn next(mut self) -> Option<(Result<Bytes, Error>, Option<Self>)> {
         loop {
-            let next = pair(&mut self.incoming, &mut self.head, &self.success, self.method);
+            let next = pair(&mut self.incoming, &mut self.head, &self.success, &self.method);
             let reply = match &mut self.sending {
                 None => next.await,
                 Some(sending) => tokio::select! {

@@ -56,7 +56,7 @@ pub enum Call {
 }
 
 /// A row of the table.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub struct Method {
     /// What it is called in here.
     pub call: Call,
@@ -74,6 +74,10 @@ pub struct Method {
 
 /// Longest message of most methods. The largest that are sent are blocks, of 2 MiB at most.
 const MAX_BYTES: usize = 4 << 20;
+
+/// Longest message that carries a pin's name or metadata. Go peers have no limit, and may store larger pins than new
+/// ones may be.
+const MAX_PIN_BYTES: usize = 128 << 20;
 
 /// Longest report of a garbage collection: it names every removed block, about 50 bytes each.
 const MAX_GC_BYTES: usize = 256 << 20;
@@ -99,12 +103,12 @@ static METHODS: [Method; 27] = [
     row(Call::PeerAdd, "Cluster", "PeerAdd", Open, EMPTY),
     row(Call::PeerRemove, "Cluster", "PeerRemove", Trusted, EMPTY),
     row(Call::Peers, "Cluster", "Peers", Trusted, Streaming),
-    row(Call::RecoverAllLocal, "Cluster", "RecoverAllLocal", Trusted, Streaming),
-    row(Call::RecoverLocal, "Cluster", "RecoverLocal", Trusted, ROW),
+    with_pins(row(Call::RecoverAllLocal, "Cluster", "RecoverAllLocal", Trusted, Streaming)),
+    with_pins(row(Call::RecoverLocal, "Cluster", "RecoverLocal", Trusted, ROW)),
     Method { max_bytes: MAX_GC_BYTES, ..row(Call::RepoGcLocal, "Cluster", "RepoGCLocal", Trusted, GC) },
-    row(Call::Status, "PinTracker", "Status", Trusted, ROW),
-    row(Call::StatusAll, "PinTracker", "StatusAll", Trusted, Streaming),
-    row(Call::Recover, "PinTracker", "Recover", Trusted, ROW),
+    with_pins(row(Call::Status, "PinTracker", "Status", Trusted, ROW)),
+    with_pins(row(Call::StatusAll, "PinTracker", "StatusAll", Trusted, Streaming)),
+    with_pins(row(Call::Recover, "PinTracker", "Recover", Trusted, ROW)),
     row(Call::BlockStream, "IPFSConnector", "BlockStream", Trusted, Streaming),
     row(Call::RepoStat, "IPFSConnector", "RepoStat", Trusted, STAT),
     row(Call::SwarmPeers, "IPFSConnector", "SwarmPeers", Trusted, NIL),
@@ -113,13 +117,13 @@ static METHODS: [Method; 27] = [
     row(Call::AddPeer, "Consensus", "AddPeer", Trusted, EMPTY),
     row(Call::RmPeer, "Consensus", "RmPeer", Trusted, EMPTY),
     // between peers of this program alone; others answer that they cannot find it
-    row(Call::Why, "PinTracker", "Why", Trusted, EMPTY),
-    row(Call::Activity, "PinTracker", "Activity", Trusted, EMPTY),
-    row(Call::Orphans, "PinTracker", "Orphans", Trusted, Streaming),
+    with_pins(row(Call::Why, "PinTracker", "Why", Trusted, EMPTY)),
+    with_pins(row(Call::Activity, "PinTracker", "Activity", Trusted, EMPTY)),
+    with_pins(row(Call::Orphans, "PinTracker", "Orphans", Trusted, Streaming)),
     row(Call::Drain, "Cluster", "Drain", Trusted, EMPTY),
     row(Call::Directives, "Cluster", "Directives", Trusted, EMPTY),
-    row(Call::Moves, "Cluster", "Moves", Trusted, EMPTY),
-    row(Call::Edit, "Cluster", "Edit", Trusted, EMPTY),
+    with_pins(row(Call::Moves, "Cluster", "Moves", Trusted, EMPTY)),
+    with_pins(row(Call::Edit, "Cluster", "Edit", Trusted, EMPTY)),
     // One bit about a pin of the pinset, which an untrusted peer needs for the handover rule.
     row(Call::Holds, "PinTracker", "Holds", Open, EMPTY),
 ];
@@ -163,6 +167,20 @@ const fn row(call: Call, service: &'static str, name: &'static str, policy: Poli
     Method { call, service, name, policy, kind, max_bytes: MAX_BYTES }
 }
 
+const fn with_pins(method: Method) -> Method {
+    Method { max_bytes: MAX_PIN_BYTES, ..method }
+}
+
+/// The calls that no peer may make, trusted or not. The daemon of a follower also holds its owner's content, which the
+/// cluster must neither list nor collect. `follows` is set for `ipfs-cluster-follow`.
+pub const fn closed_calls(follows: bool, follower_mode: bool) -> &'static [Call] {
+    match (follows, follower_mode) {
+        (true, _) => &[Call::Orphans, Call::RepoGcLocal, Call::LogPin, Call::LogUnpin],
+        (false, true) => &[Call::Orphans],
+        (false, false) => &[],
+    }
+}
+
 /// What is known under a name.
 #[derive(Debug)]
 pub(super) enum Known {
@@ -190,6 +208,11 @@ pub fn method_names() -> Vec<String> {
 }
 
 impl Method {
+    /// The same method with messages of at most `max_bytes`.
+    pub(super) fn limited_to(&self, max_bytes: usize) -> Self {
+        Self { max_bytes: self.max_bytes.min(max_bytes), ..*self }
+    }
+
     /// `Service.Method`, as on the wire.
     pub fn full_name(&self) -> String {
         format!("{}.{}", self.service, self.name)

@@ -9,7 +9,8 @@
 //! of names, policies and kinds that both directions read; [`codec`] finds the values in the stream.
 //!
 //! Invariants: every value has a longest length, and memory grows with the bytes that came, not with what a length
-//! claims; a caller has a share of concurrent calls, and calls above it do not cost other callers; a call whose caller
+//! claims; a caller has a share of concurrent calls, and untrusted callers never take those of trusted ones;
+//! a call whose caller
 //! has reset its stream is dropped; whether a caller is trusted is looked up at each call. Not here: what the methods do. A
 //! peer never calls itself: who would, asks itself directly.
 
@@ -24,7 +25,7 @@ mod traced;
 use std::time::Duration;
 
 pub use self::client::{Client, Replies};
-pub use self::methods::{Call, method_names};
+pub use self::methods::{Call, closed_calls, method_names};
 pub use self::server::{Arguments, Failure, Handler, Outcome, Outcomes, Server};
 use crate::{net, wire};
 

@@ -1,6 +1,5 @@
 //! Answering: one task for each stream that another peer opens.
 
-use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -11,26 +10,30 @@ use bytes::{BufMut as _, Bytes};
 use cluster_compat::types::PeerId;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::compat::FuturesAsyncReadCompatExt as _;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, error, warn};
+use tracing::{debug, error};
 
 use super::codec::{self, Incoming};
 use super::methods::{self, Call, Kind, Known, Method, Policy};
 use super::traced::Served;
 use super::{MAX_HEAD_BYTES, TYPE_AUTHORIZATION, TYPE_SERVER};
+use crate::net::{Admission, Quota};
 use crate::wire::call::{Response, ServiceId};
 use crate::{net, wire};
 
-/// Calls of one peer that are worked on at once; the others of that peer wait.
-const MAX_RUNNING: usize = 64;
+/// Calls that are worked on at once. The others wait, and the network limits how many can.
+const TRUSTED_CALLS: Quota = Quota::each(64);
+const UNTRUSTED_CALLS: Quota = Quota { per_peer: 8, total: 64 };
 
-/// Streams of one peer that are open at once; one more is reset. An original peer asks hundreds of things at most.
-const MAX_OPEN: usize = 1024;
+/// Longest method name or argument from an untrusted peer. The open methods take a peer id or a CID at most.
+const MAX_UNTRUSTED_BYTES: usize = 4096;
+
+/// Longest call of an untrusted peer, from its admission until it has read the response.
+const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long the name of a method, and its argument, may take to arrive.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -89,19 +92,13 @@ pub trait Handler: Send + Sync + 'static {
 /// Answers the streams that come, until stopped.
 pub struct Server {
     handler: Arc<dyn Handler>,
-    /// Open streams and the permits for running calls, by caller; held for a look-up, never over an await.
-    callers: Arc<Mutex<HashMap<PeerId, Caller>>>,
-}
-
-struct Caller {
-    n_open: usize,
-    running: Arc<Semaphore>,
+    admission: Arc<Admission>,
 }
 
 impl Server {
     /// With the methods of `handler`.
     pub fn new(handler: Arc<dyn Handler>) -> Self {
-        Self { handler, callers: Arc::default() }
+        Self { handler, admission: Arc::new(Admission::new(TRUSTED_CALLS, UNTRUSTED_CALLS)) }
     }
 
     /// Answers the streams of a swarm until `stop` fires; then calls get a moment to end.
@@ -125,17 +122,8 @@ impl Server {
                 Some(ended) = calls.join_next() => on_end(ended),
                 stream = streams.recv() => {
                     let Some((peer, stream)) = stream else { break };
-                    let Some(place) = Place::take(&self.callers, peer) else {
-                        warn!(target: "p2p-gorpc", %peer, "more than {MAX_OPEN} calls at once: one is reset");
-                        continue;
-                    };
-                    let (handler, stream) = (Arc::clone(&self.handler), open(stream));
-                    calls.spawn(async move {
-                        let Ok(_permit) = Arc::clone(&place.running).acquire_owned().await else { return };
-                        if let Err(cause) = answer(stream, peer, &*handler).await {
-                            debug!(target: "p2p-gorpc", %peer, "call not answered: {cause}");
-                        }
-                    });
+                    let (handler, admission) = (Arc::clone(&self.handler), Arc::clone(&self.admission));
+                    calls.spawn(admit_and_answer(open(stream), peer, handler, admission));
                 }
             }
         }
@@ -156,36 +144,21 @@ fn on_end(ended: Result<(), tokio::task::JoinError>) {
     }
 }
 
-/// A place among the open streams of a caller, given back when dropped.
-struct Place {
-    callers: Arc<Mutex<HashMap<PeerId, Caller>>>,
-    peer: PeerId,
-    running: Arc<Semaphore>,
-}
-
-impl Place {
-    fn take(callers: &Arc<Mutex<HashMap<PeerId, Caller>>>, peer: PeerId) -> Option<Self> {
-        let mut known = callers.lock();
-        let caller = known
-            .entry(peer)
-            .or_insert_with(|| Caller { n_open: 0, running: Arc::new(Semaphore::new(MAX_RUNNING)) });
-        if caller.n_open >= MAX_OPEN {
-            return None;
+async fn admit_and_answer<S>(stream: S, peer: PeerId, handler: Arc<dyn Handler>, admission: Arc<Admission>)
+where
+    S: AsyncRead + AsyncWrite + Send + 'static,
+{
+    let is_trusted = handler.is_trusted(&peer);
+    let Some(_permit) = admission.admit(peer, is_trusted, 1).await else { return };
+    let answered = tokio::select! {
+        biased;
+        answered = answer(stream, peer, &*handler) => answered,
+        () = tokio::time::sleep(UNTRUSTED_TIMEOUT), if !is_trusted => {
+            Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into())
         }
-        caller.n_open += 1;
-        Some(Self { callers: Arc::clone(callers), peer, running: Arc::clone(&caller.running) })
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        let mut known = self.callers.lock();
-        if let Some(caller) = known.get_mut(&self.peer) {
-            caller.n_open -= 1;
-            if caller.n_open == 0 {
-                known.remove(&self.peer);
-            }
-        }
+    };
+    if let Err(cause) = answered {
+        debug!(target: "p2p-gorpc", %peer, "call not answered: {cause}");
     }
 }
 
@@ -197,7 +170,8 @@ where
     let (reader, writer) = tokio::io::split(stream);
     let (mut incoming, mut outgoing) =
         (Incoming::new(reader), Outgoing { writer, pending: Vec::new(), served: None });
-    let named = in_time(incoming.value(MAX_HEAD_BYTES)).await?;
+    let max_bytes = if handler.is_trusted(&peer) { usize::MAX } else { MAX_UNTRUSTED_BYTES };
+    let named = in_time(incoming.value(MAX_HEAD_BYTES.min(max_bytes))).await?;
     let service = match named {
         Ok(Some(data)) => ServiceId::decode(&data).map_err(|e| e.to_string()),
         Ok(None) => Err("EOF".to_owned()),
@@ -238,6 +212,7 @@ where
     };
     let served = Served::begin(method, &peer);
     outgoing.served.clone_from(&served);
+    let method = &method.limited_to(max_bytes);
     let answered = async {
         match method.kind {
             Kind::Unary { zero } => unary(incoming, outgoing, service, method, zero, handler).await,

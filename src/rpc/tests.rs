@@ -350,7 +350,7 @@ async fn one_callers_flood_leaves_others_their_answers() {
     let (greedy, modest) =
         (PeerId::random(), parse_peer_id("12D3KooWCzcBPSRVQGSdgtpVwPo1HaNKATUrMcRdcYmZbNpp7pqi").unwrap());
     let mut open = Vec::new();
-    for _ in 0..1100 {
+    for _ in 0..512 {
         let (ours, theirs) = tokio::io::duplex(256);
         tx.send((greedy, theirs)).await.unwrap();
         open.push(ours);
@@ -359,12 +359,6 @@ async fn one_callers_flood_leaves_others_their_answers() {
         let name = ServiceId { service: "Cluster".into(), method: "ID".into() }.encode();
         stream.write_all(&[&name[..], b"\x80"].concat()).await.unwrap();
     }
-    // the last ones were reset at once
-    let last = open.last_mut().unwrap();
-    assert_eq!(
-        tokio::time::timeout(LIMIT, last.read_u8()).await.unwrap().unwrap_err().kind(),
-        std::io::ErrorKind::UnexpectedEof
-    );
     let (ours, theirs) = tokio::io::duplex(256);
     tx.send((modest, theirs)).await.unwrap();
     let reply =
@@ -372,6 +366,25 @@ async fn one_callers_flood_leaves_others_their_answers() {
     assert!(reply.is_ok());
     stop.cancel();
     tasks.join(LIMIT).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_untrusted_caller_has_a_size_limit_and_a_deadline() {
+    let handler = Arc::new(Fake { trusts_none: true, ..Fake::default() });
+    handler.hangs.store(true, Ordering::SeqCst);
+    let (tx, rx) = mpsc::channel(8);
+    let tasks = Tasks::new();
+    tasks.spawn("server", Server::new(handler).serve(rx, |stream| stream, tasks.token()));
+    let call = async |call: Call, argument: &[u8]| {
+        let (ours, theirs) = tokio::io::duplex(1 << 16);
+        tx.send((PeerId::random(), theirs)).await.unwrap();
+        let called = client::unary(ours, call.method(), argument);
+        tokio::time::timeout(Duration::from_secs(100), called).await.unwrap().unwrap_err()
+    };
+    let error = call(Call::Holds, &[&b"\xda\x20\x00"[..], &[b'a'; 0x2000]].concat()).await;
+    assert!(error.to_string().contains("more than 4096 bytes"), "{error}");
+    assert!(matches!(call(Call::Id, NOTHING).await, Error::NoAnswer));
+    tasks.stop();
 }
 
 /// Bytes with a few of them changed, removed, doubled or cut off.

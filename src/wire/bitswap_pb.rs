@@ -13,6 +13,10 @@ use super::pb::{
 /// Longest message the reference reads.
 pub const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
+/// Longest block that fits into a message, after an empty wantlist, the field headers and a prefix of four bytes. Go
+/// peers have no other limit on blocks.
+pub const MAX_BLOCK_BYTES: usize = MAX_MESSAGE_BYTES - 18;
+
 /// Longest CID the reference answers.
 pub const MAX_CID_BYTES: usize = 168;
 

@@ -12,6 +12,19 @@ use super::pb::{
 };
 use super::pin_pb::parse_cid;
 
+/// Longest value that is written into a node. The rest of a bitswap message is left for the key, tombstones and links.
+pub const MAX_VALUE_BYTES: usize = super::bitswap_pb::MAX_MESSAGE_BYTES - (32 << 10);
+
+/// Refuses a value whose node Go peers could not fetch, which would stop their replication for good.
+pub fn check_value_size(n_bytes: usize) -> Result<(), String> {
+    if n_bytes <= MAX_VALUE_BYTES {
+        return Ok(());
+    }
+    Err(format!(
+        "the pin takes {n_bytes} bytes, and peers can replicate at most {MAX_VALUE_BYTES}: pin it again with less metadata"
+    ))
+}
+
 /// Multicodec of dag-pb.
 const DAG_PB: u64 = 0x70;
 

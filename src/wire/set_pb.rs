@@ -15,8 +15,12 @@ pub const PROTOCOL: &str = "/ipfs-cluster-rs/set/1.0.0";
 /// Longest request: some ten thousand ranges, and a key of any length that a node can have.
 pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 
-/// Longest frame: one row, which a node can have too, beyond what usual ones hold.
-pub const MAX_FRAME_BYTES: usize = 8 << 20;
+/// Longest frame or streamed node from a trusted peer. A row holds every living version of its pin, and stored pins may
+/// be larger than new ones.
+pub const MAX_FRAME_BYTES: usize = 256 << 20;
+
+/// Longest frame from an untrusted peer, which is asked only to compare pinsets.
+pub const MAX_UNTRUSTED_FRAME_BYTES: usize = 8 << 20;
 
 /// Longest name of a node: a multihash of 64 bytes, with room.
 const MAX_NODE_BYTES: usize = 96;

@@ -117,7 +117,7 @@ pub(super) trait Exchange: Send + Sync + 'static {
     /// Asks everyone, `likely` first, and waits until a peer sends the block.
     async fn block(&self, cid: Cid, likely: &[PeerId]) -> Result<Vec<u8>, String>;
 
-    /// Connected peers that stream nodes: those of `likely`; any, if none of `likely` is connected.
+    /// Connected trusted peers that stream nodes: those of `likely`; any, if none of `likely` is connected.
     fn streamers(&self, likely: &[PeerId]) -> Vec<PeerId>;
 
     /// Opens a stream of nodes.

@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
@@ -11,7 +12,7 @@ use tokio::time::timeout;
 use super::core::{self, share};
 use super::digests::Digests;
 use super::nodes::{PATIENCE, answer_each, read_request};
-use crate::net::{self, Network};
+use crate::net::{self, Admission, Network, Quota};
 use crate::store::{Db, kv};
 use crate::task::Tasks;
 use crate::wire::set_pb::{Frame, MAX_REQUEST_BYTES, PROTOCOL, Request};
@@ -20,7 +21,12 @@ use crate::wire::set_pb::{Frame, MAX_REQUEST_BYTES, PROTOCOL, Request};
 const WAITING_REQUESTS: usize = 16;
 
 /// Requests that are answered at the same time; each reads as fast as the disk and the asker allow.
-const MAX_REQUESTS: usize = 4;
+const TRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 8 };
+const UNTRUSTED_REQUESTS: Quota = Quota { per_peer: 1, total: 4 };
+
+/// How long an untrusted peer may take to read one response. The database cannot reuse pages while an extent is sent,
+/// and other followers may be waiting. A transfer of rows resumes where it was cut off.
+const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Bytes of keys and values read in one snapshot, and sent as one frame.
 const PAGE_BYTES: usize = 512 * 1024;
@@ -39,8 +45,14 @@ pub(super) fn serve(
     tasks: &Tasks,
 ) -> Result<(), net::Error> {
     let streams = network.accept(&[PROTOCOL], WAITING_REQUESTS)?;
-    let answer = move |stream| answer(stream, db.clone(), Arc::clone(&digests));
-    tasks.spawn("crdt sets", answer_each(streams, "set", MAX_REQUESTS, answer, tasks.clone()));
+    let admission = (network.clone(), Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS));
+    let network = network.clone();
+    let answer = move |peer, stream| {
+        let answered = answer(stream, db.clone(), Arc::clone(&digests));
+        let is_trusted = network.has_trusted_quota(&peer);
+        async move { if is_trusted { answered.await } else { timeout(UNTRUSTED_TIMEOUT, answered).await? } }
+    };
+    tasks.spawn("crdt sets", answer_each(streams, "set", admission, answer, tasks.clone()));
     Ok(())
 }
 

@@ -85,7 +85,7 @@ use crate::store::{self, Db};
 use crate::task::Tasks;
 use crate::wire::{crdt_pb, key, pin_pb, set_pb};
 
-/// Fetched nodes that wait for the worker, of up to 2 MiB each; more make the fetches wait.
+/// Fetched nodes that wait for the worker, of up to 4 MiB each as a rule; more make the fetches wait.
 const WAITING_NODES: usize = 32;
 
 /// Writes that may wait for the worker; more make their callers wait. Filled while a group is written.
@@ -154,6 +154,12 @@ impl Crdt {
     /// Reads the state and starts its worker.
     pub fn start(args: CrdtArgs) -> Result<Arc<Self>, Error> {
         let CrdtArgs { config, peer, db, network, members, events, tasks, trusted } = args;
+        let trust =
+            Arc::new(Trust::new(peer, config.trust_all, config.trusted_peers.iter().copied().chain(trusted)));
+        if let Some(network) = &network {
+            let (named, trust) = (trust.named().unwrap_or_default(), Arc::clone(&trust));
+            network.reserve_for(Arc::new(move |peer| trust.is_trusted(peer)), named);
+        }
         let batching = batching(&config);
         let capacity = match batching {
             Some(_) => usize::try_from(config.batching.max_queue_size).unwrap_or(1).max(1),
@@ -203,8 +209,6 @@ impl Crdt {
             info!(target: "crdt", "'crdt batching' enabled: {size} items / {age}");
             tasks.spawn("crdt batch age", watch_age(due, commands.clone()));
         }
-        let trust =
-            Arc::new(Trust::new(peer, config.trust_all, config.trusted_peers.iter().copied().chain(trusted)));
         let mut listeners = watch::channel(0).1;
         let (way, known_digests) = (network.clone(), Arc::clone(&digests));
         if let Some(network) = &network {
@@ -288,6 +292,7 @@ impl Crdt {
 
     async fn write(&self, key: String, value: Option<Vec<u8>>) -> Result<(), Error> {
         let late = || Error::Message(SHUTTING_DOWN.into());
+        value.as_deref().map_or(Ok(()), check_size)?;
         let (respond_to, answer) = oneshot::channel();
         let command = Cmd::Write { key, value, respond_to };
         if self.is_batching {
@@ -327,7 +332,8 @@ impl Consensus for Crdt {
     }
 
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error> {
-        let items = replacements.into_iter().map(OwnReplacement::from).collect();
+        let items: Vec<_> = replacements.into_iter().map(OwnReplacement::from).collect();
+        items.iter().try_for_each(|item| check_size(&item.value))?;
         self.command(|respond_to| Cmd::Replace { items, respond_to }).await
     }
 
@@ -335,7 +341,8 @@ impl Consensus for Crdt {
         let expire_at = replacement.read.pin.options.expire_at;
         // A member that has missed the edit may expire the pin, and only a plain add survives that.
         let survives_deletes = !expire_at.is_zero() && expire_at != replacement.pin.options.expire_at;
-        let item = replacement.into();
+        let item = OwnReplacement::from(replacement);
+        check_size(&item.value)?;
         Ok(self.command(|respond_to| Cmd::Edit { item, survives_deletes, respond_to }).await? == [true])
     }
 
@@ -410,6 +417,10 @@ impl Consensus for Crdt {
         self.unfetched.wait(self.listeners.clone()).await;
         Ok(())
     }
+}
+
+fn check_size(value: &[u8]) -> Result<(), Error> {
+    crdt_pb::check_value_size(value.len()).map_err(Error::Message)
 }
 
 fn batching(config: &config::Crdt) -> Option<Batching> {

@@ -15,17 +15,19 @@ use tracing::{debug, error};
 use super::super::streams;
 use super::fetch::{Exchange, Nodes};
 use super::unfetched::Unfetched;
-use crate::net::{self, Network};
+use crate::net::{self, Admission, Network, Quota};
 use crate::store::{self, Db, KvRead, blocks, kv};
 use crate::task::Tasks;
 use crate::wire::crdt_pb;
 use crate::wire::nodes_pb::{MAX_REQUEST_BYTES, PROTOCOL, Request};
+use crate::wire::set_pb::MAX_FRAME_BYTES;
 
 /// Requests that wait for their turn.
 const WAITING_REQUESTS: usize = 64;
 
 /// Requests that are answered at the same time.
-const MAX_REQUESTS: usize = 16;
+const TRUSTED_REQUESTS: Quota = Quota { per_peer: 8, total: 32 };
+const UNTRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 16 };
 
 /// Blocks read from the store at once, and held until they are sent.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -33,37 +35,35 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// Nodes of one answer, and what an answer remembers of: a hundred bytes each. A peer that wants more asks again.
 const MAX_NODES: usize = 32 * 1024;
 
-/// Longest block taken: what the reference's bitswap takes (boxo, `maxBlockSize` 2 MiB).
-const MAX_BLOCK_BYTES: usize = 2 << 20;
-
 /// Longest wait for a request, or for an asker to take what it requested.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Answers requests for nodes.
 pub(super) fn serve(network: &Network, stored: Stored, tasks: &Tasks) -> Result<(), net::Error> {
     let streams = network.accept(&[PROTOCOL], WAITING_REQUESTS)?;
-    let answer = move |stream| answer(stream, stored.clone());
-    tasks.spawn("crdt nodes", answer_each(streams, "nodes", MAX_REQUESTS, answer, tasks.clone()));
+    let answer = move |_, stream| answer(stream, stored.clone());
+    let admission = (network.clone(), Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS));
+    tasks.spawn("crdt nodes", answer_each(streams, "nodes", admission, answer, tasks.clone()));
     Ok(())
 }
 
-/// Answers each stream in a task of its own, `n_places` at a time.
+/// Answers each stream in a task of its own once its peer is admitted.
 pub(super) async fn answer_each<F: Future<Output = io::Result<()>> + Send + 'static>(
     requests: mpsc::Receiver<(PeerId, net::Stream)>,
     what: &'static str,
-    n_places: usize,
-    answer: impl Fn(net::Stream) -> F,
+    admission: (Network, Admission),
+    answer: impl Fn(PeerId, net::Stream) -> F,
     tasks: Tasks,
 ) {
     let answer = |peer, stream| {
-        let answered = answer(stream);
+        let answered = answer(peer, stream);
         async move {
             if let Err(cause) = answered.await {
                 debug!(target: "crdt", %peer, "request for {what}: {cause}");
             }
         }
     };
-    streams::answer_each(requests, format!("crdt {what} request"), n_places, tasks, answer).await;
+    streams::answer_each(requests, format!("crdt {what} request"), admission, tasks, answer).await;
 }
 
 /// Reads a request, up to the end of what the asker sends.
@@ -154,7 +154,9 @@ impl Exchange for Network {
         let connected = self.connected_peers();
         let is_any = !likely.iter().any(|peer| connected.contains(peer));
         let candidates: &[PeerId] = if is_any { &connected } else { likely };
-        candidates.iter().filter(|peer| self.speaks(peer, PROTOCOL)).copied().collect()
+        // Streams are tried one after another, so a silent untrusted peer would delay the node. Bitswap still asks it.
+        let is_streamer = |peer: &&PeerId| self.speaks(peer, PROTOCOL) && self.has_trusted_quota(peer);
+        candidates.iter().filter(is_streamer).copied().collect()
     }
 
     async fn stream(&self, peer: PeerId, request: Request) -> Result<Box<dyn Nodes>, String> {
@@ -180,7 +182,7 @@ impl<S: AsyncRead + Unpin + Send> Nodes for Reading<S> {
 
 impl<S: AsyncRead + Unpin> Reading<S> {
     async fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
-        read_length_prefixed(&mut self.0, MAX_BLOCK_BYTES).await
+        read_length_prefixed(&mut self.0, MAX_FRAME_BYTES).await
     }
 }
 
@@ -193,8 +195,11 @@ pub(super) async fn read_length_prefixed(
     if length > max_bytes {
         return Err(io::Error::other(format!("{length} bytes where {max_bytes} are the most")));
     }
-    let mut data = vec![0; length];
-    stream.read_exact(&mut data).await?;
+    // Memory grows with the bytes that arrive, not with the announced length.
+    let mut data = Vec::with_capacity(length.min(4 * CHUNK_BYTES));
+    if stream.take(length as u64).read_to_end(&mut data).await? < length {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
     Ok(Some(data))
 }
 

@@ -44,6 +44,9 @@ fn write_some(state: &mut State, sorted: &mut Sorted, transaction: &mut dyn KvWr
         };
         n_bytes += key.len() + value.len();
         let key = std::str::from_utf8(key).map_err(message)?;
+        if value.len() > super::core::MAX_BATCHED_VALUE_BYTES {
+            handle(state, Event::Commit, transaction)?;
+        }
         handle(state, Event::Queue { key, value: Some(value), is_journalled: false }, transaction)?;
     }
     Ok(false)

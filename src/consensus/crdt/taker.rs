@@ -24,7 +24,9 @@ use super::nodes::{PATIENCE, read_length_prefixed};
 use super::trust::Trust;
 use crate::net::{Network, Stream};
 use crate::store::{Db, Table};
-use crate::wire::set_pb::{Digest, Entry, Extent, Frame, MAX_FRAME_BYTES, PROTOCOL, Request};
+use crate::wire::set_pb::{
+    Digest, Entry, Extent, Frame, MAX_FRAME_BYTES, MAX_UNTRUSTED_FRAME_BYTES, PROTOCOL, Request,
+};
 
 /// How long a walk may take before a set is requested. Most are over sooner.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_secs(2);
@@ -287,7 +289,10 @@ pub(super) async fn digests_of(network: &Network, peer: PeerId) -> Result<Vec<Di
 }
 
 /// The frames of an answer.
-pub(super) struct Answer(BufReader<Stream>);
+pub(super) struct Answer {
+    stream: BufReader<Stream>,
+    max_frame_bytes: usize,
+}
 
 impl Answer {
     pub(super) async fn of(network: &Network, peer: PeerId, request: &Request) -> Result<Self, String> {
@@ -297,11 +302,13 @@ impl Answer {
             stream.close().await
         };
         sent.await.map_err(|cause| cause.to_string())?;
-        Ok(Self(BufReader::with_capacity(256 * 1024, stream)))
+        let max_frame_bytes =
+            if network.has_trusted_quota(&peer) { MAX_FRAME_BYTES } else { MAX_UNTRUSTED_FRAME_BYTES };
+        Ok(Self { stream: BufReader::with_capacity(256 * 1024, stream), max_frame_bytes })
     }
 
     pub(super) async fn next(&mut self) -> Result<Frame, String> {
-        let read = timeout(PATIENCE, read_length_prefixed(&mut self.0, MAX_FRAME_BYTES)).await;
+        let read = timeout(PATIENCE, read_length_prefixed(&mut self.stream, self.max_frame_bytes)).await;
         let message =
             read.map_err(|_| format!("silent for {PATIENCE:?}"))?.map_err(|cause| cause.to_string())?;
         let message = message.ok_or("the stream ended before the answer")?;

@@ -320,3 +320,30 @@ async fn a_batch_left_over_is_committed_when_batching_is_off() {
     assert_eq!(peer.pins().await, 1);
     peer.stop().await;
 }
+
+#[tokio::test]
+async fn batches_and_replacements_of_large_pins_make_nodes_that_go_peers_can_fetch() {
+    let folder = TempDir::new().unwrap();
+    let peer = Peer::start(folder.path(), batching(3, GoDuration::from_secs(3600)));
+    for (n, n_bytes) in [(0, 900 << 10), (1, 3500 << 10), (2, 900 << 10)] {
+        peer.crdt.log_pin(pin(n, &"a".repeat(n_bytes))).await.unwrap();
+    }
+    let replacements = (0..3).map(|n| {
+        let read = peer.crdt.pinset().stored(&cid(n)).unwrap().unwrap();
+        let pin = Pin { allocations: Some(vec![PeerId::random()]), ..read.pin.clone() };
+        Replacement { read, pin }
+    });
+    assert_eq!(peer.crdt.replace(replacements.collect()).await.unwrap(), [true; 3]);
+    let error = peer.crdt.log_pin(pin(3, &"a".repeat(5 << 20))).await.unwrap_err();
+    assert!(error.to_string().contains("at most 4161536"), "{error}");
+    let mut largest = 0;
+    store::kv::read(&peer.db, |view| {
+        view.scan(Table::Blocks, b"", None, &mut |_, row| {
+            largest = largest.max(row.len());
+            std::ops::ControlFlow::Continue(())
+        })
+    })
+    .unwrap();
+    assert!((3500 << 10..3600 << 10).contains(&largest), "the largest node has {largest} bytes");
+    peer.stop().await;
+}

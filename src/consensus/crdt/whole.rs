@@ -162,3 +162,43 @@ async fn a_fresh_peer_holds_a_large_pinset_in_time_that_follows_its_size() {
     eprintln!("{n_pins} pins on a fresh peer after {took:.1?}, {per_pin} bytes a pin");
     assert_eq!(second.peer.db.len(Table::Values).unwrap(), n_pins);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
+    use futures::AsyncWriteExt as _;
+    let server = Member::start(trusting(&[PeerId::random()]), &[]).await;
+    let (id, mut held) = (server.network.local_peer(), Vec::new());
+    for _ in 0..5 {
+        let stranger = Member::start(config::Crdt::default(), &[&server]).await;
+        let mut streams = Vec::new();
+        // One after another, these would keep four places busy for much longer than the test waits.
+        for _ in 0..16 {
+            let (mut stream, _) = stranger.network.open(id, &[set_pb::PROTOCOL]).await.unwrap();
+            stream.flush().await.unwrap();
+            streams.push(stream);
+        }
+        held.push((stranger, streams));
+    }
+    let trusted = Member::start(config::Crdt::default(), &[&server]).await;
+    server.peer.crdt.trust(trusted.network.local_peer());
+    assert_eq!(taker::digests_of(&trusted.network, id).await.unwrap().len(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_pins_reach_a_member_as_nodes_and_in_a_snapshot() {
+    let first = Member::start(config::Crdt::default(), &[]).await;
+    let second = Member::start(config::Crdt::default(), &[&first]).await;
+    // All three versions stay alive, and are one row of the snapshot.
+    for letter in ["a", "b", "c"] {
+        first.peer.crdt.log_pin(pin(1, &letter.repeat(3_000_000))).await.unwrap();
+    }
+    first.pin(2).await;
+    agree(&[&first, &second]).await;
+    second.stop().await;
+    first.forget_history().await;
+    let third = Member::start(config::Crdt::default(), &[&first]).await;
+    agree(&[&first, &third]).await;
+    third.unpin(1).await;
+    agree(&[&first, &third]).await;
+    assert_eq!(first.peer.pins().await, 1);
+}

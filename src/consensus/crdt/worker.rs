@@ -319,6 +319,10 @@ impl Worker {
             };
             let mut common = HashSet::new();
             for command in group {
+                if matches!(command, Cmd::Write { value: Some(value), .. } if value.len() > core::MAX_BATCHED_VALUE_BYTES)
+                {
+                    handle(Event::Commit, &mut done)?;
+                }
                 match (command, batching) {
                     // a write that waited alone is a node of its own, as in the reference
                     (Cmd::Write { key, value: Some(value), .. }, None) if group.len() == 1 => {
@@ -355,7 +359,10 @@ impl Worker {
                     }
                     (Cmd::Replace { items, .. }, _) => {
                         let items: Vec<_> = items.iter().map(OwnReplacement::borrowed).collect();
-                        let replaced = handle(Event::Replace(&items), &mut done)?;
+                        let mut replaced = Vec::new();
+                        for items in core::split_into_nodes(&items) {
+                            replaced.extend(handle(Event::Replace(items), &mut done)?);
+                        }
                         done.replaced.push(replaced);
                     }
                     (Cmd::Edit { item, survives_deletes, .. }, _) => {

@@ -19,7 +19,7 @@ use super::gate::Gate;
 use super::image::PassingFile;
 use super::link::CHUNK_BYTES;
 use super::member::Local;
-use crate::net::{self, Network, Stream};
+use crate::net::{self, Admission, Network, Quota, Stream};
 use crate::task::Tasks;
 use crate::wire::raft::{
     MAX_FRAME_BYTES, PROTOCOL, SNAPSHOT_PROTOCOL, decode_head, decode_request, encode_reply,
@@ -27,6 +27,9 @@ use crate::wire::raft::{
 
 /// Streams that wait to be taken in; a member has one, and one more for a snapshot.
 const WAITING_STREAMS: usize = 256;
+
+/// Streams that are served at the same time. Streams of broken connections may linger beside a member's current one.
+const STREAMS: Quota = Quota { per_peer: 16, total: 256 };
 
 /// Requests of one member that are worked on at the same time; more are read when one is done.
 const MAX_REQUESTS: usize = 1024;
@@ -47,17 +50,20 @@ pub(super) fn start(
 ) -> Result<(), net::Error> {
     let requests = network.accept(&[PROTOCOL], WAITING_STREAMS)?;
     let snapshots = network.accept(&[SNAPSHOT_PROTOCOL], MAX_SNAPSHOTS)?;
+    // Under Raft, every peer that has the secret is trusted.
+    let limited = |quota| (network.clone(), Admission::new(quota, Quota::each(0)));
     let (member, admission) = (Arc::clone(local), Arc::clone(gate));
     let serve =
         move |peer, stream| logged(peer, talk(stream, peer, Arc::clone(&member), Arc::clone(&admission)));
-    let answers = answer_each(requests, "raft stream".into(), WAITING_STREAMS, tasks.clone(), serve);
+    let answers = answer_each(requests, "raft stream".into(), limited(STREAMS), tasks.clone(), serve);
     tasks.spawn("raft requests", answers);
     let (member, admission) = (Arc::clone(local), Arc::clone(gate));
     let serve = move |peer, stream| {
         let file = PassingFile::new(&folder);
         logged(peer, receive(stream, peer, Arc::clone(&member), Arc::clone(&admission), file))
     };
-    let answers = answer_each(snapshots, "raft stream".into(), MAX_SNAPSHOTS, tasks.clone(), serve);
+    let quota = Quota { per_peer: MAX_SNAPSHOTS, total: MAX_SNAPSHOTS };
+    let answers = answer_each(snapshots, "raft stream".into(), limited(quota), tasks.clone(), serve);
     tasks.spawn("raft snapshots", answers);
     Ok(())
 }

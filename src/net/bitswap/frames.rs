@@ -4,16 +4,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_compat::types::PeerId;
 use futures::io::BufReader;
 use futures::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Stream;
 use crate::net::streams::Activity;
+use crate::net::{Admission, Permit, Quota};
 use crate::wire::bitswap_pb::MAX_MESSAGE_BYTES;
 
-/// Bytes of one peer's messages that are read and not yet digested.
-const MAX_PEER_BYTES: usize = 4 * MAX_MESSAGE_BYTES;
+/// Bytes of messages that are read and not yet digested.
+const TRUSTED_BYTES: Quota = Quota::each(4 * MAX_MESSAGE_BYTES);
+const UNTRUSTED_BYTES: Quota = Quota { per_peer: MAX_MESSAGE_BYTES, total: 4 * MAX_MESSAGE_BYTES };
+
+/// Messages up to this size are not counted, so a follower's wantlist never waits for other untrusted peers.
+const SMALL_MESSAGE_BYTES: usize = 4096;
 
 /// Longest wait for the rest of a message; the pause between two messages may be any.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -24,29 +29,37 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 /// What a stream is read through; messages that fit need one read.
 const BUFFER_BYTES: usize = 4096;
 
-/// How much of one peer may be in memory.
+/// How much of one peer's messages may be in memory.
 #[derive(Clone)]
-pub(super) struct Allowance(Arc<Semaphore>);
+pub(super) struct Allowance {
+    pub(super) admission: Arc<Admission>,
+    pub(super) peer: PeerId,
+    pub(super) is_trusted: bool,
+}
 
 /// The part of an [`Allowance`] that a message takes until it is digested.
 pub(super) struct Budget {
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<Permit>,
+}
+
+/// The bytes that all readers of a swarm share.
+pub(super) fn admission() -> Arc<Admission> {
+    Arc::new(Admission::new(TRUSTED_BYTES, UNTRUSTED_BYTES))
 }
 
 impl Allowance {
+    /// The allowance of a trusted peer that is alone.
+    #[cfg(test)]
     pub(super) fn new() -> Self {
-        Self(Arc::new(Semaphore::new(MAX_PEER_BYTES)))
-    }
-
-    /// Whether it has no other user.
-    pub(super) fn is_unused(&self) -> bool {
-        Arc::strong_count(&self.0) == 1
+        Self { admission: admission(), peer: PeerId::random(), is_trusted: true }
     }
 
     async fn take(&self, n_bytes: usize) -> io::Result<Budget> {
-        let n_bytes = u32::try_from(n_bytes).map_err(io::Error::other)?;
-        let permit = Arc::clone(&self.0).acquire_many_owned(n_bytes).await.map_err(io::Error::other)?;
-        Ok(Budget { _permit: permit })
+        if n_bytes <= SMALL_MESSAGE_BYTES {
+            return Ok(Budget { _permit: None });
+        }
+        let permit = self.admission.admit(self.peer, self.is_trusted, n_bytes).await;
+        Ok(Budget { _permit: Some(permit.ok_or(io::ErrorKind::QuotaExceeded)?) })
     }
 }
 
@@ -119,7 +132,7 @@ pub(super) async fn write(stream: &mut Stream, message: &[u8]) -> io::Result<()>
 
 #[cfg(test)]
 mod tests {
-    use futures::TryStreamExt as _;
+    use futures::{FutureExt as _, TryStreamExt as _};
 
     use super::*;
 
@@ -160,6 +173,6 @@ mod tests {
                 assert_eq!(end.unwrap_err().kind(), io::ErrorKind::TimedOut);
             }
         }
-        assert!(allowance.is_unused());
+        assert!(allowance.take(TRUSTED_BYTES.per_peer).now_or_never().is_some());
     }
 }

@@ -14,13 +14,13 @@ use tracing::{debug, error, warn};
 use super::serve::{Item, Outcome, Wantlist};
 use super::{Blocks, Error, Network, PROTOCOLS, Stream, frames, prefix};
 use crate::task::Tasks;
-use crate::wire::bitswap_pb::{Builder, Entry, Message, Want};
+use crate::wire::bitswap_pb::{Builder, Entry, MAX_BLOCK_BYTES, Message, Want};
 
 /// Blocks of one message, about; the rest goes into the next one.
 const GOAL_BYTES: usize = 512 << 10;
 
-/// Longest block that is sent, alone in its message if need be; an original reads messages of twice this.
-pub(super) const MAX_BLOCK_BYTES: usize = 2 << 20;
+/// A block that would take a message beyond this size is sent in a message of its own.
+const MAX_SHARED_BYTES: usize = 2 << 20;
 
 /// A peer that asks whether we have a block this small gets it at once.
 const MAX_REPLACED_BYTES: usize = 1024;
@@ -246,7 +246,7 @@ fn read(blocks: &dyn Blocks, items: &[Item]) -> Vec<(Item, Answer)> {
                     warn!(target: "bitswap", cid = %item.cid, n_bytes = block.len(), "block too large to be sent");
                     Answer::HasNot
                 }
-                Some(block) if n_bytes > 0 && n_bytes + block.len() > MAX_BLOCK_BYTES => break,
+                Some(block) if !answers.is_empty() && n_bytes + block.len() > MAX_SHARED_BYTES => break,
                 Some(block) => {
                     n_bytes += block.len();
                     Answer::Block(block)

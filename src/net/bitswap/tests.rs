@@ -181,7 +181,7 @@ async fn a_chain_of_blocks_is_fetched_one_after_another_and_many_at_once() {
     assert_eq!(fetched(&b, cid, &[]).await, large);
 }
 
-const MAX_TEST_BLOCK: usize = 2 << 20;
+const MAX_TEST_BLOCK: usize = crate::wire::bitswap_pb::MAX_BLOCK_BYTES;
 
 #[tokio::test]
 async fn a_block_that_comes_later_is_sent_to_waiting_peers_and_to_many_waiting_here() {

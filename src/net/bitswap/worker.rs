@@ -12,8 +12,8 @@ use tracing::{debug, warn};
 
 use super::super::PeerEvent;
 use super::fetch::{Effect, Wants};
-use super::frames::{Allowance, Reader};
-use super::peer::{self, MAX_BLOCK_BYTES, Outbox};
+use super::frames::{self, Allowance, Reader};
+use super::peer::{self, Outbox};
 use super::{Asker, Fetched, Named};
 use super::{Error, Event, Network, PROTOCOLS, Received, Stream, name};
 use crate::task::Tasks;
@@ -261,7 +261,7 @@ async fn until(at: Option<Instant>) {
 /// Starts a reader for each stream.
 async fn accept(mut streams: mpsc::Receiver<(PeerId, Stream)>, network: Network, tasks: Tasks) {
     let stop = tasks.token();
-    let mut allowances: HashMap<PeerId, Allowance> = HashMap::new();
+    let admission = frames::admission();
     loop {
         let (peer, stream) = tokio::select! {
             biased;
@@ -271,10 +271,8 @@ async fn accept(mut streams: mpsc::Receiver<(PeerId, Stream)>, network: Network,
                 None => return,
             },
         };
-        if !allowances.contains_key(&peer) {
-            allowances.retain(|_, allowance| !allowance.is_unused());
-        }
-        let allowance = allowances.entry(peer).or_insert_with(Allowance::new).clone();
+        let is_trusted = network.has_trusted_quota(&peer);
+        let allowance = Allowance { admission: Arc::clone(&admission), peer, is_trusted };
         let (network, of_reader, stop) = (network.clone(), tasks.clone(), stop.clone());
         tasks.spawn("bitswap reader", async move {
             let activity = network.shared.streams.activity(&peer);
@@ -310,17 +308,15 @@ async fn read(
                 Part::Block { prefix, data } => {
                     n_data_bytes += data.len();
                     match name(bitswap.digest, prefix, data) {
-                        Some(cid) if data.len() <= MAX_BLOCK_BYTES => {
-                            blocks.push(Named { cid, other: None, data: owned(&bytes, data) });
-                        }
-                        _ => n_unnamed += 1,
+                        Some(cid) => blocks.push(Named { cid, other: None, data: owned(&bytes, data) }),
+                        None => n_unnamed += 1,
                     }
                 }
                 Part::OldBlock(data) => {
                     n_data_bytes += data.len();
                     let mut names = OLD_PREFIXES.iter().map(|prefix| name(bitswap.digest, prefix, data));
                     match (names.next().flatten(), names.next().flatten()) {
-                        (Some(cid), other) if data.len() <= MAX_BLOCK_BYTES => {
+                        (Some(cid), other) => {
                             blocks.push(Named { cid, other, data: owned(&bytes, data) });
                         }
                         _ => n_unnamed += 1,

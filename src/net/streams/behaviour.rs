@@ -27,7 +27,8 @@ use tracing::debug;
 
 use super::super::addrs;
 use super::{
-    Activity, Answer, Link, NEGOTIATION_TIMEOUT, Peer, PeerEvent, Refusal, Request, Stream, Streams,
+    Activity, Answer, GUARANTEED_INBOUND, Link, NEGOTIATION_TIMEOUT, Peer, PeerEvent, Refusal, Request,
+    Stream, Streams,
 };
 
 /// Keeps [`Streams`] up to date about connections.
@@ -163,7 +164,17 @@ impl Handler {
             debug!(target: "swarm2", peer = %self.peer, protocol, "too many streams of one peer: reset");
             return;
         };
-        let stream = Stream::new((inner, protocol), share, self.requests.clone(), &self.activity);
+        let n_open = self.streams.max_inbound_per_peer - self.inbound.available_permits();
+        let mut untrusted = None;
+        if n_open > GUARANTEED_INBOUND && !self.streams.has_trusted_quota(&self.peer) {
+            untrusted = self.streams.untrusted.try_admit(self.peer);
+            if untrusted.is_none() {
+                debug!(target: "swarm2", peer = %self.peer, protocol, "too many streams of untrusted peers: reset");
+                return;
+            }
+        }
+        let stream =
+            Stream::new((inner, protocol), (share, untrusted), self.requests.clone(), &self.activity);
         let Some(acceptor) = self.streams.read().acceptors.get(protocol).cloned() else { return };
         let same = |known: &&mut Waiting| {
             known.acceptor.get_ref().is_some_and(|known| known.same_channel(&acceptor))
@@ -252,7 +263,8 @@ impl ConnectionHandler for Handler {
                 protocol: (inner, protocol),
                 info: Answer { respond_to, share },
             }) => {
-                let stream = Stream::new((inner, protocol), share, self.requests.clone(), &self.activity);
+                let stream =
+                    Stream::new((inner, protocol), (share, None), self.requests.clone(), &self.activity);
                 let _ = respond_to.send(Ok((stream, protocol)));
             }
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {

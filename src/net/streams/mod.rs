@@ -11,7 +11,7 @@
 //! Invariants: no stream is lost because a reader was busy, it waits; a peer that has more than its share of streams
 //! gets further ones reset and no other peer notices; a full queue holds up no other protocol; an [`Network::open`]
 //! ends within its time limit whatever happens to dials and connections. Dropping a [`Stream`] that was not closed
-//! resets it.
+//! resets it. Untrusted peers have a smaller share, and a common limit on top of it.
 
 mod behaviour;
 #[cfg(test)]
@@ -21,7 +21,7 @@ mod transfer;
 use std::collections::{HashMap, HashSet};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -34,10 +34,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, mpsc, oneshot};
 pub(super) use self::behaviour::Behaviour;
 pub(super) use self::transfer::Activity;
 use self::transfer::{Transfer, is_long_lived};
-use super::{Error, Network};
+use super::admission::Pool;
+use super::{Error, Network, Permit, Quota, Trust};
 
 /// Streams that one peer may have open or waiting here: what an original opens to one peer at most.
 const MAX_INBOUND_PER_PEER: usize = 512;
+
+/// Streams that an untrusted peer can always open. Each may buffer 256 KiB, and the connection limit assumes 1 MiB.
+const GUARANTEED_INBOUND: usize = 4;
+
+/// Further streams of untrusted peers, of all protocols together.
+const UNTRUSTED_INBOUND: Quota = Quota { per_peer: 60, total: 256 };
 
 /// Streams that we have open to one peer; more wait for their turn. An original resets the 257th, and its other
 /// protocols count too.
@@ -81,6 +88,7 @@ pub struct Stream {
 pub(super) struct Open {
     stream: libp2p::Stream,
     _share: OwnedSemaphorePermit,
+    _untrusted: Option<Permit>,
 }
 
 /// What the handles, the behaviour and the handlers share.
@@ -89,6 +97,8 @@ pub(super) struct Streams {
     open_timeout: Duration,
     max_inbound_per_peer: usize,
     max_outbound_per_peer: usize,
+    pub(super) trust: OnceLock<Trust>,
+    untrusted: Pool,
     /// Taken for a moment by all of them, never over an await.
     state: RwLock<State>,
     events: broadcast::Sender<PeerEvent>,
@@ -154,6 +164,8 @@ impl Streams {
             open_timeout: dial_timeout + NEGOTIATION_TIMEOUT,
             max_inbound_per_peer: MAX_INBOUND_PER_PEER,
             max_outbound_per_peer: MAX_OUTBOUND_PER_PEER,
+            trust: OnceLock::new(),
+            untrusted: Pool::new(UNTRUSTED_INBOUND),
             state: RwLock::default(),
             events,
         }
@@ -163,6 +175,10 @@ impl Streams {
     pub(super) const fn with_inbound(mut self, max_inbound_per_peer: usize) -> Self {
         self.max_inbound_per_peer = max_inbound_per_peer;
         self
+    }
+
+    pub(super) fn has_trusted_quota(&self, peer: &PeerId) -> bool {
+        self.trust.get().is_none_or(|is_trusted| is_trusted(peer))
     }
 
     /// Reports events of peers to their subscribers.
@@ -354,11 +370,11 @@ impl Network {
 impl Stream {
     fn new(
         (stream, protocol): (libp2p::Stream, &'static str),
-        share: OwnedSemaphorePermit,
+        (share, untrusted): (OwnedSemaphorePermit, Option<Permit>),
         requests: mpsc::Sender<Request>,
         activity: &Arc<Activity>,
     ) -> Self {
-        let inner = Some(Open { stream, _share: share });
+        let inner = Some(Open { stream, _share: share, _untrusted: untrusted });
         let transfer = (!is_long_lived(protocol)).then(|| activity.begin());
         Self { inner, requests, is_closed: false, is_read: false, _transfer: transfer }
     }

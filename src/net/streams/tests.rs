@@ -191,3 +191,29 @@ async fn a_peer_with_thousands_of_streams_pays_alone() {
     again.flush().await.unwrap();
     assert_eq!(within("the stream", slow.recv()).await.unwrap().0, hostile.id());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn untrusted_peers_share_one_limit_and_each_keeps_a_few_streams() {
+    let (target, trusted) = (TestPeer::start().await, TestPeer::start().await);
+    let trusted_id = trusted.id();
+    target.network.reserve_for(Arc::new(move |peer| *peer == trusted_id), vec![trusted_id]);
+    let mut streams = target.network.accept(&[SLOW], 1024).unwrap();
+    let (mut peers, mut kept) = (Vec::new(), Vec::new());
+    for n_expected in [64, 64, 64, 64, 20, 4] {
+        let peer = RawPeer::connect(&target).await;
+        for _ in 0..n_expected {
+            let opened = within("a stream", peer.open(target.id(), SLOW)).await;
+            kept.push((opened, within("its arrival", streams.recv()).await));
+        }
+        if let Some(mut excess) = within("one more stream", peer.open(target.id(), SLOW)).await {
+            assert_eq!(within("its reset", excess.read(&mut [0])).await.unwrap_or(0), 0);
+        }
+        assert!(streams.try_recv().is_err(), "more than {n_expected} streams were admitted");
+        peers.push(peer);
+    }
+    trusted.knows(&target);
+    for _ in 0..100 {
+        let (opened, _) = trusted.network.open(target.id(), &[SLOW]).await.unwrap();
+        kept.push((Some(opened), within("a trusted stream", streams.recv()).await));
+    }
+}

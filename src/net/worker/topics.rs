@@ -1,7 +1,8 @@
 //! Gossip: subscriptions, messages out and in.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use cluster_compat::types::PeerId;
 use libp2p::gossipsub::{self, MessageAcceptance, PublishError, TopicHash};
@@ -9,8 +10,42 @@ use tokio::sync::mpsc;
 use tracing::{debug, error, warn};
 
 use super::Worker;
-use crate::net::{Message, Topic, Validator};
+use crate::net::{MAX_MESSAGES, Message, Quota, Topic, Validator};
 use crate::observe::metrics;
+
+/// Bytes of gossip that untrusted signers may send in one second. The rest is neither delivered nor forwarded.
+const UNTRUSTED_BYTES: Quota = Quota { per_peer: 64 << 10, total: 1 << 20 };
+
+/// A message counts as at least this long, which also limits the number of messages.
+const MIN_MESSAGE_BYTES: usize = 512;
+
+/// What untrusted signers have sent in the current second.
+pub(super) struct RateLimit {
+    started_at: Instant,
+    n_bytes: usize,
+    by_signer: HashMap<PeerId, usize>,
+}
+
+impl RateLimit {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { started_at: now, n_bytes: 0, by_signer: HashMap::new() }
+    }
+
+    /// Counts a message if it is within the limits.
+    fn admits(&mut self, signer: PeerId, n_bytes: usize, now: Instant) -> bool {
+        if now.duration_since(self.started_at) >= Duration::from_secs(1) {
+            *self = Self::new(now);
+        }
+        let n_bytes = n_bytes.max(MIN_MESSAGE_BYTES);
+        let of_signer = self.by_signer.get(&signer).unwrap_or(&0) + n_bytes;
+        if of_signer > UNTRUSTED_BYTES.per_peer || self.n_bytes + n_bytes > UNTRUSTED_BYTES.total {
+            return false;
+        }
+        self.by_signer.insert(signer, of_signer);
+        self.n_bytes += n_bytes;
+        true
+    }
+}
 
 /// A subscribed topic, as the worker sees it.
 pub(super) struct Subscription {
@@ -76,11 +111,19 @@ impl Worker {
         }
     }
 
-    fn deliver(&self, from: PeerId, message: gossipsub::Message) -> MessageAcceptance {
+    fn deliver(&mut self, from: PeerId, message: gossipsub::Message) -> MessageAcceptance {
         let (Some(source), Some(subscription)) = (message.source, self.subscriptions.get(&message.topic))
         else {
             return MessageAcceptance::Ignore;
         };
+        // Half of the subscriber's queue is reserved for trusted signers.
+        let is_admitted = self.shared.streams.has_trusted_quota(&source)
+            || subscription.messages.capacity() > MAX_MESSAGES / 2
+                && self.untrusted_gossip.admits(source, message.data.len(), Instant::now());
+        if !is_admitted {
+            metrics::GOSSIP_REFUSED.inc();
+            return MessageAcceptance::Ignore;
+        }
         if !(subscription.validator)(&source, &message.data) {
             metrics::GOSSIP_REFUSED.inc();
             return MessageAcceptance::Reject;
@@ -108,5 +151,21 @@ impl Subscription {
         if self.peers.remove(peer) {
             self.topic.subscribers.send_replace(self.peers.len());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn untrusted_gossip_is_limited_for_each_signer_and_for_all_together() {
+        let now = Instant::now();
+        let (mut limit, greedy) = (RateLimit::new(now), PeerId::random());
+        assert_eq!((0..1000).filter(|_| limit.admits(greedy, 1, now)).count(), 128);
+        assert_eq!((0..5000).filter(|_| limit.admits(PeerId::random(), 1, now)).count(), 2048 - 128);
+        let later = now + Duration::from_secs(1);
+        assert!(!limit.admits(greedy, UNTRUSTED_BYTES.per_peer + 1, later));
+        assert!(limit.admits(greedy, UNTRUSTED_BYTES.per_peer, later));
     }
 }

@@ -10,6 +10,9 @@ use crate::wire::crdt_pb::{Delta, Element};
 /// Size of a delta above which it becomes a node at once: the reference's `MaxBatchDeltaSize`.
 const MAX_DELTA_BYTES: usize = 1024 * 1024;
 
+/// A longer value must not be added to a batch that has other items, or their node could become too large to fetch.
+pub const MAX_BATCHED_VALUE_BYTES: usize = 512 * 1024;
+
 /// A journal row of a write: this, the length of the key in four bytes, the key, the value.
 const WRITE: u8 = 1;
 
@@ -126,6 +129,7 @@ impl Batch {
         // nothing to delete has no other names either
         if self.tombstones.last().is_some_and(|(dying, _)| dying == key) {
             for id in root::aliases(key, view)? {
+                self.delta_bytes += Element { key, id: &id, value: b"" }.encoded_len();
                 self.tombstones.push((key.to_owned(), id));
             }
         }

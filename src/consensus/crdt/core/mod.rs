@@ -42,6 +42,7 @@ use cluster_compat::types::Cid;
 
 pub use self::adds::Add;
 use self::batch::Batch;
+pub use self::batch::MAX_BATCHED_VALUE_BYTES;
 use self::compact::Compacting;
 pub use self::context::is_merged;
 use self::fill::Fill;
@@ -50,7 +51,7 @@ use self::repair::{Dirt, Repair};
 use self::root::Rooting;
 pub use self::root::is_needed as needs_root;
 pub use self::set::Row;
-pub use self::stand_in::{Replacement, unsettled};
+pub use self::stand_in::{Replacement, split_into_nodes, unsettled};
 use self::take::{Step, Taking};
 use self::walk::Walk;
 use crate::store::{self, KvRead, KvWrite, Table, blocks};

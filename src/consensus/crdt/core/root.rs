@@ -20,7 +20,7 @@ use cluster_compat::types::Cid;
 
 use super::{Effects, Error, Row, State, adds, keys, set, share};
 use crate::store::{self, KvRead, Table, blocks};
-use crate::wire::crdt_pb::{self, Delta, Element, Node};
+use crate::wire::crdt_pb::{self, Delta, Element, MAX_VALUE_BYTES, Node};
 use crate::wire::key::{spell, unspell};
 
 /// The key that marks nodes of a root.
@@ -41,7 +41,7 @@ const PLACE: &[u8] = b"crdt/root/place/";
 /// Before the name and the height of a root's chunks.
 const NAME: &[u8] = b"crdt/root/name/";
 
-/// Bytes of keys and values in a chunk, without what goes around them: nodes have a megabyte at most.
+/// Bytes of keys and values in a chunk, without what goes around them. A larger value gets a chunk of its own.
 const CHUNK_BYTES: usize = 600 * 1024;
 
 /// Heights of the chunks, and of those with what was written while they were made.
@@ -208,7 +208,10 @@ impl State {
     /// Makes the next chunk, or the top.
     pub(super) fn root_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let Some(mut rooting) = self.rooting.take() else { return Ok(()) };
-        let rows = share::rows(view, "", &rooting.after, CHUNK_BYTES)?;
+        let mut rows = share::rows(view, "", &rooting.after, CHUNK_BYTES)?;
+        if rows.len() > 1 {
+            rows.pop_if(|last| last.size() > CHUNK_BYTES);
+        }
         if let Some(last) = rows.last() {
             rooting.after.clone_from(&last.key);
             let rows: Vec<_> = rows.into_iter().filter_map(|row| winner_of(row.key, row.adds)).collect();
@@ -237,10 +240,12 @@ impl State {
     }
 }
 
-/// What a chunk holds of a key: the key, the ids of its adds, its value.
+/// What a chunk holds of a key: the key, the ids of its adds, its value. A value that Go peers could not fetch is left
+/// out, because they would wait for its chunk forever.
 fn winner_of(key: String, adds: Vec<adds::Add>) -> Option<(String, String, Vec<u8>)> {
     let ids = adds.iter().map(adds::Add::id).collect();
-    Some((key, ids, adds::best(adds)?.value))
+    let value = adds::best(adds)?.value;
+    (value.len() <= MAX_VALUE_BYTES).then_some((key, ids, value))
 }
 
 impl Rooting {
@@ -268,20 +273,28 @@ impl Rooting {
     fn add_changed(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let changed: Vec<String> = std::mem::take(&mut self.changed).into_iter().collect();
         let (mut written, mut deleted, mut n_bytes) = (Vec::new(), Vec::new(), 0);
-        for (at, key) in changed.iter().enumerate() {
-            if Row::read(key, view)?.is_some() {
-                written.extend(winner_of(key.clone(), adds::living(key, view)?));
-            } else {
-                deleted.extend(aliases(key, view)?.into_iter().map(|id| (key, id)));
-            }
-            n_bytes += key.len() + written.last().map_or(0, |(_, _, value)| value.len()) + 64;
-            if n_bytes < CHUNK_BYTES && at + 1 < changed.len() {
-                continue;
-            }
+        let mut flush = |written: &[(String, String, Vec<u8>)], deleted: &[(&String, String)]| {
             let elements = written.iter().map(|(key, id, value)| Element { key, id, value }).collect();
             let tombstones = deleted.iter().map(|(key, id)| Element { key, id, value: b"" }).collect();
             self.chunk(elements, tombstones, HEIGHTS[1], effects);
-            (written, deleted, n_bytes) = (Vec::new(), Vec::new(), 0);
+        };
+        for key in &changed {
+            let (winner, ids) = match Row::read(key, view)? {
+                Some(_) => (winner_of(key.clone(), adds::living(key, view)?), Vec::new()),
+                None => (None, aliases(key, view)?),
+            };
+            let size = (key.len() + 64) * ids.len().max(1)
+                + winner.as_ref().map_or(0, |(_, ids, value)| ids.len() + value.len());
+            if n_bytes > 0 && n_bytes + size > CHUNK_BYTES {
+                flush(&written, &deleted);
+                (written, deleted, n_bytes) = (Vec::new(), Vec::new(), 0);
+            }
+            n_bytes += size;
+            written.extend(winner);
+            deleted.extend(ids.into_iter().map(|id| (key, id)));
+        }
+        if n_bytes > 0 {
+            flush(&written, &deleted);
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ use super::adds::{Add, best, living};
 use super::set::{self, Row};
 use super::{Effects, Error, State};
 use crate::store::{self, KvRead, KvWrite, Table};
-use crate::wire::crdt_pb::{Delta, Element};
+use crate::wire::crdt_pb::{Delta, Element, MAX_VALUE_BYTES};
 
 /// Before the key of one whose value may have to be written or deleted again, in [`Table::Meta`].
 const UNSETTLED: &[u8] = b"crdt/unsettled";
@@ -37,6 +37,21 @@ pub struct Replacement<'a> {
     pub read: &'a [u8],
     /// The new one.
     pub value: &'a [u8],
+}
+
+/// Splits replacements into runs that are small enough for one node each.
+pub fn split_into_nodes<'a, 'b>(items: &'a [Replacement<'b>]) -> impl Iterator<Item = &'a [Replacement<'b>]> {
+    let mut rest = items;
+    std::iter::from_fn(move || {
+        let mut n_bytes = 0;
+        let fitting = rest.iter().take_while(|item| {
+            n_bytes += item.key.len() + item.value.len();
+            n_bytes <= super::MAX_BATCHED_VALUE_BYTES
+        });
+        let run;
+        (run, rest) = rest.split_at_checked(fitting.count().max(1))?;
+        Some(run)
+    })
 }
 
 impl State {
@@ -83,6 +98,7 @@ impl State {
         match judge(key, view)? {
             Verdict::Right => Ok(()),
             Verdict::Dead => self.on_delete(key, view, effects),
+            Verdict::Undone(add) if add.value.len() > MAX_VALUE_BYTES => Ok(()),
             Verdict::Undone(add) => {
                 let id = name_after(&add, 0);
                 let elements = vec![Element { key, id: &id, value: &add.value }];

@@ -480,3 +480,24 @@ fn a_set_that_does_not_come_whole_changes_nothing_that_matters() {
     to.feed(Event::Take(Step::Rows { range: "", after: "", to: None, rows: &[] }));
     assert_eq!(to.values().len(), 1);
 }
+
+#[test]
+fn no_chunk_of_a_checkpoint_is_too_large_for_go_peers() {
+    use crate::wire::bitswap_pb::MAX_BLOCK_BYTES;
+    let mut replica = Replica::new();
+    let sizes = [500 << 10, crdt_pb::MAX_VALUE_BYTES, 1, 5 << 20, 1];
+    for (n, size) in sizes.into_iter().enumerate() {
+        replica.feed(Event::Put { key: &format!("/K{n}"), value: &vec![7; size] });
+    }
+    replica.feed(Event::Root);
+    let block_of = |cid: &Cid| blocks::load(&replica.kv, cid).unwrap().unwrap();
+    let top = block_of(replica.made.last().unwrap());
+    let mut keys = Vec::new();
+    for chunk in crdt_pb::decode_node(&top).unwrap().links.iter().map(block_of) {
+        assert!(chunk.len() <= MAX_BLOCK_BYTES, "a chunk of {} bytes", chunk.len());
+        let node = crdt_pb::decode_node(&chunk).unwrap();
+        keys.extend(node.delta.elements.iter().map(|element| element.key.to_owned()));
+    }
+    keys.sort();
+    assert_eq!(keys, ["/K0", "/K1", "/K2", "/K4"]);
+}
