@@ -11,6 +11,9 @@ use super::window::{Window, is_expired};
 /// Failures of one metric after which it may alert again: 75 minutes of checks every 15 s.
 const N_FAILURES_UNTIL_AGAIN: u32 = 300;
 
+/// Alerts about untrusted peers in one round. The others come in later rounds.
+const MAX_UNTRUSTED_ALERTS: usize = 32;
+
 /// How often each metric of each peer was found expired since it was last good.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
@@ -30,7 +33,7 @@ impl Checker {
         self.failures.retain(|(failed, _), _| failed != peer);
     }
 
-    /// One round. With `members` only theirs are looked at. `emit` takes an alert, or answers false when there is
+    /// One round, trusted peers first. With `members` only theirs are looked at. `emit` takes an alert, or answers false when there is
     /// no room: then the round ends, and the alert comes in the next.
     pub(super) fn check(
         &mut self,
@@ -39,7 +42,15 @@ impl Checker {
         now: Time,
         mut emit: impl FnMut(Alert) -> bool,
     ) {
-        for (name, peer, window) in peers.windows() {
+        self.failures.retain(|(peer, name), _| peers.latest_of(name, peer).is_some());
+        let mut n_untrusted = 0;
+        let mut emit = |alert: Alert| {
+            n_untrusted += usize::from(alert.metric.peer.is_some_and(|peer| peers.is_untrusted(&peer)));
+            n_untrusted <= MAX_UNTRUSTED_ALERTS && emit(alert)
+        };
+        let windows_of =
+            |untrusted| peers.windows().filter(move |(_, peer, _)| peers.is_untrusted(peer) == untrusted);
+        for (name, peer, window) in windows_of(false).chain(windows_of(true)) {
             if !is_expired(window.latest(), now.unix_nanos()) || !window.is_received() {
                 continue;
             }

@@ -10,7 +10,7 @@
 //! [`checker`] are pure: the time is an argument. Expiry is by the sender's clock; one that is off is named ([`clock`]).
 //!
 //! Absences: nothing is stored on disk; no peer gets a request; a metric that names another peer than its
-//! signer is dropped.
+//! signer is dropped. Untrusted peers have quotas of their own in the table and among the alerts.
 
 mod checker;
 mod clock;
@@ -44,6 +44,9 @@ pub const PING: &str = "ping";
 /// Alerts that may wait to be handled (Go: `monitor/metrics/checker.go`, AlertChannelCap): the capacity for the
 /// channel given to [`MonitorArgs`].
 pub const ALERTS_CAPACITY: usize = 256;
+
+/// Untrusted peers whose metrics are kept, and that can therefore be members at the same time.
+pub const MAX_UNTRUSTED_PEERS: usize = 1024;
 
 /// Why the monitor could not start.
 #[derive(Debug, thiserror::Error)]
@@ -93,6 +96,8 @@ struct Known {
     checker: Checker,
     /// Of each peer that pings.
     clocks: HashMap<PeerId, Clock>,
+    /// Whether a dropped metric was logged since the last check. One line is enough for a flood.
+    has_warned: bool,
 }
 
 impl Monitor {
@@ -170,6 +175,15 @@ impl Shared {
         self.known.lock()
     }
 
+    fn is_trusted(&self, peer: &PeerId) -> bool {
+        self.network.as_ref().is_none_or(|network| network.has_trusted_quota(peer))
+    }
+
+    /// Whether to log that a metric of a peer was dropped.
+    fn should_warn(&self, peer: &PeerId) -> bool {
+        self.is_trusted(peer) || !std::mem::replace(&mut self.lock().has_warned, true)
+    }
+
     fn store(&self, mut metric: Metric, is_received: bool, now: Time) {
         metric.received_at = now.unix_nanos();
         let Some(peer) = metric.peer else {
@@ -177,10 +191,13 @@ impl Shared {
         };
         let (name, expire) = (metric.name.clone(), metric.expire);
         let is_good = !is_discarded(&metric, metric.received_at);
+        let add = if self.is_trusted(&peer) { Peers::add } else { Peers::add_untrusted };
         let mut known = self.lock();
-        if let Err(refusal) = known.peers.add(metric, is_received) {
+        if let Err(refusal) = add(&mut known.peers, metric, is_received) {
             drop(known);
-            warn!(target: "monitor", name, "{refusal}");
+            if self.should_warn(&peer) {
+                warn!(target: "monitor", %peer, name, "{refusal}");
+            }
             return;
         }
         if is_good {
@@ -199,6 +216,8 @@ impl Shared {
     fn check(&self, now: Time) {
         let members = self.members.as_ref().map(|members| members());
         let known = &mut *self.lock();
+        known.has_warned = false;
+        known.clocks.retain(|peer, _| known.peers.latest_of(PING, peer).is_some());
         known.checker.check(&known.peers, members.as_deref(), now, |alert| {
             match self.alerts.try_send(alert) {
                 Ok(()) => true,

@@ -68,12 +68,16 @@ pub(super) fn subscribe(shared: &Arc<Shared>, tasks: &Tasks) -> Result<(), Error
 pub(super) fn on_message(shared: &Shared, message: &net::Message) {
     let metric = match wire::metric::decode(&message.data) {
         Ok(metric) => metric,
+        Err(_) if !shared.should_warn(&message.source) => return,
         Err(e) => return error!(target: "monitor", source = %message.source, "{e}"),
     };
     if message.source == shared.peer {
         return;
     }
     if metric.peer != Some(message.source) {
+        if !shared.should_warn(&message.source) {
+            return;
+        }
         let claimed = metric.peer.map(|peer| peer.to_string()).unwrap_or_default();
         return warn!(target: "monitor", source = %message.source, name = metric.name, claimed, "dropping a metric that its signer made for another peer");
     }

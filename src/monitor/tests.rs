@@ -174,3 +174,42 @@ fn metrics_of_invented_names_are_bounded() {
     assert!(peers.add(metric(&"n".repeat(2000), 1, NOW), true).is_err());
     assert!(peers.add(Metric { value: "v".repeat(70_000), ..metric("m1", 1, NOW) }, true).is_err());
 }
+
+fn metric_of(peer: PeerId, name: &str, at: Time) -> Metric {
+    let expires = at.add(Duration::from_secs(30));
+    Metric { peer: Some(peer), received_at: at.unix_nanos(), ..metric(name, 0, expires) }
+}
+
+#[test]
+fn an_untrusted_peer_has_a_quota_in_which_its_ping_fits_and_expired_metrics_make_space() {
+    let mut peers = Peers::default();
+    let mut add = |name: &str, at| peers.add_untrusted(metric_of(peer(1), name, at), true).is_ok();
+    assert_eq!((0..1000).filter(|n| add(&format!("old{n}"), NOW)).count(), 47);
+    assert!(add(PING, NOW) && add("old0", NOW) && !add("new", NOW));
+    assert!(add("new", later(31)));
+    assert_eq!(peers.names(), ["new"]);
+}
+
+#[test]
+fn any_number_of_untrusted_peers_leaves_space_for_trusted_ones_and_is_evicted_when_silent() {
+    for (n_bytes, n_expected) in [(0, MAX_UNTRUSTED_PEERS), (60_000, 274)] {
+        let mut peers = Peers::default();
+        let ping = |at| Metric { value: "v".repeat(n_bytes), ..metric_of(PeerId::random(), PING, at) };
+        assert_eq!((0..1100).filter(|_| peers.add_untrusted(ping(NOW), true).is_ok()).count(), n_expected);
+        assert_eq!(peers.add(ping(NOW), true), Ok(()));
+        assert_eq!(peers.add_untrusted(ping(later(120)), true), Ok(()));
+        assert_eq!(peers.windows().count(), n_expected + 1);
+    }
+}
+
+#[test]
+fn alerts_about_trusted_peers_come_first_and_those_about_untrusted_ones_are_limited() {
+    let (shared, mut alerted) = shared(256, None);
+    for _ in 0..300 {
+        shared.lock().peers.add_untrusted(metric_of(PeerId::random(), "a", NOW), true).unwrap();
+    }
+    shared.store(metric(PING, 1, NOW), true, NOW);
+    shared.check(later(60));
+    assert_eq!(alerted.len(), 33);
+    assert_eq!(alerted.try_recv().unwrap().metric.peer, Some(peer(1)));
+}
