@@ -163,7 +163,10 @@ impl Context {
 
     /// Whether a member that is online retains a replica of a CID.
     pub(super) async fn is_retained_anywhere(&self, cid: &Cid) -> bool {
-        let statuses = self.statuses(cid, &self.reports.senders(|report| report.retained > 0)).await;
+        let mut peers = self.reports.senders(|report| report.retained > 0);
+        // Any untrusted peer could claim to retain replicas, and then delay every pin by responding slowly.
+        peers.retain(|peer| counts_untrusted(&self.config) || self.consensus.is_trusted(peer));
+        let statuses = self.statuses(cid, &peers).await;
         self.tracker.retained(cid).is_some()
             || statuses.iter().flatten().any(|short| short.retained.is_some())
     }

@@ -207,6 +207,7 @@ impl Controller {
             }
             let before = read.pin.allocations.clone().unwrap_or_default();
             let pin = Pin { allocations: Some(peers.clone()), ..read.pin.clone() };
+            crate::wire::crdt_pb::check_value_size(crate::wire::pin_pb::encode(&pin).len())?;
             if !self.writer.replace(Replacement { read, pin }).await {
                 attempt.pause().await;
                 continue;

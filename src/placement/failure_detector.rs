@@ -3,7 +3,7 @@
 //! It reads no clock; the time is an argument. Silence counts from the last ping or from this peer's own start, whichever
 //! is later. After a restart or a freeze of this peer, all others therefore get their full grace period again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use cluster_compat::types::PeerId;
@@ -53,8 +53,10 @@ pub(super) struct FailureDetector {
     grace: Duration,
     awake_since: Uptime,
     ticked_at: Uptime,
-    /// When a peer went missing or came last.
+    /// When a trusted member or its daemon last failed or came back.
     changed_at: Uptime,
+    /// When untrusted peers began to change. Their further changes do not move it until a scan has been due.
+    untrusted_changed_at: Option<Uptime>,
     peers: BTreeMap<PeerId, Life>,
 }
 
@@ -62,7 +64,15 @@ impl FailureDetector {
     /// No `grace` is four intervals of pings.
     pub(super) fn new(ping_every: Duration, grace: Duration, now: Uptime) -> Self {
         let grace = if grace.is_zero() { ping_every * N_PINGS_OF_GRACE } else { grace };
-        Self { ping_every, grace, awake_since: now, ticked_at: now, changed_at: now, peers: BTreeMap::new() }
+        Self {
+            ping_every,
+            grace,
+            awake_since: now,
+            ticked_at: now,
+            changed_at: now,
+            untrusted_changed_at: None,
+            peers: BTreeMap::new(),
+        }
     }
 
     /// A peer that has been a member before.
@@ -93,7 +103,9 @@ impl FailureDetector {
         }
         self.ticked_at = now;
         let mut changes = Changes::default();
+        let mut pinged = HashSet::new();
         for (peer, stamp, is_member) in pings {
+            pinged.insert(peer);
             let life = self.peers.entry(peer).or_default();
             life.is_member = is_member;
             if life.stamp == stamp {
@@ -114,6 +126,8 @@ impl FailureDetector {
             }
             life.last_seen_at = Some(now);
         }
+        // The monitor limits how many untrusted peers it remembers.
+        self.peers.retain(|peer, life| life.is_member || pinged.contains(peer));
         let (awake_since, limit) = (self.awake_since, self.ping_every * N_PINGS_OF_LIFE);
         for (peer, life) in &mut self.peers {
             let since = life.last_seen_at.unwrap_or_default().max(awake_since);
@@ -122,10 +136,17 @@ impl FailureDetector {
                 changes.went.push(*peer);
             }
         }
-        if !changes.is_empty() {
-            self.changed_at = now;
-        }
+        changes.came.iter().chain(&changes.went).for_each(|peer| self.note_change(peer, now));
         changes
+    }
+
+    /// Only trusted members postpone repair. Otherwise an untrusted peer could do so forever by coming and going.
+    fn note_change(&mut self, peer: &PeerId, now: Uptime) {
+        if self.peers.get(peer).is_some_and(|life| life.is_member) {
+            self.changed_at = now;
+        } else if self.untrusted_changed_at.is_none_or(|at| now > at + self.grace * 2) {
+            self.untrusted_changed_at = Some(now);
+        }
     }
 
     /// Notes whether the daemon of a peer works, and returns whether that has changed.
@@ -134,7 +155,7 @@ impl FailureDetector {
         let is_news = works == life.daemon_lost_at.is_some();
         if is_news {
             life.daemon_lost_at = (!works).then_some(now);
-            self.changed_at = now;
+            self.note_change(peer, now);
         }
         is_news
     }
@@ -167,18 +188,21 @@ impl FailureDetector {
         self.grace
     }
 
-    /// A peer that comes and goes gets more time each time.
+    /// A trusted member that comes and goes gets more time each time.
     fn grace(&self, peer: &PeerId) -> Duration {
         let grace = self.grace;
         match self.peers.get(peer) {
-            Some(life) if self.ticked_at.saturating_sub(life.returned_at) <= calm(self.ping_every) => {
+            Some(life)
+                if life.is_member
+                    && self.ticked_at.saturating_sub(life.returned_at) <= calm(self.ping_every) =>
+            {
                 grace * 2_u32.pow(life.n_returns.min(MAX_DOUBLED))
             }
             _ => grace,
         }
     }
 
-    /// When pins get peers that had found too few: once the members have been the same for a while.
+    /// When pins get peers that had found too few: once the trusted members have been the same for a while.
     pub(super) fn settled_at(&self) -> Uptime {
         self.changed_at.max(self.awake_since) + self.grace * 2
     }
@@ -186,7 +210,8 @@ impl FailureDetector {
     /// The next moment after `at` at which something becomes due.
     pub(super) fn next_due(&self, at: Uptime) -> Option<Uptime> {
         let of_peers = self.peers.keys().filter_map(|peer| self.due(peer)).flat_map(|(a, b)| [a, b]);
-        of_peers.chain([self.settled_at()]).filter(|due| *due > at).min()
+        let of_untrusted = self.untrusted_changed_at.map(|at| at + self.grace * 2);
+        of_peers.chain([self.settled_at()]).chain(of_untrusted).filter(|due| *due > at).min()
     }
 
     /// The mass-failure guard: half of the members or more failed at the same time, either their peers or their daemons.
@@ -233,9 +258,9 @@ impl FailureDetector {
         self.peers.keys()
     }
 
-    /// When a peer or a daemon last failed or came back.
-    pub(super) const fn changed_at(&self) -> Uptime {
-        self.changed_at
+    /// When a peer or a daemon last failed or came back. Untrusted peers count once in two grace periods.
+    pub(super) fn changed_at(&self) -> Uptime {
+        self.changed_at.max(self.untrusted_changed_at.unwrap_or_default())
     }
 
     /// Whether a peer pings.
@@ -254,12 +279,6 @@ fn calm(ping_every: Duration) -> Duration {
 pub(super) struct Changes {
     pub(super) came: Vec<PeerId>,
     pub(super) went: Vec<PeerId>,
-}
-
-impl Changes {
-    pub(super) fn is_empty(&self) -> bool {
-        self.came.is_empty() && self.went.is_empty()
-    }
 }
 
 #[cfg(test)]
@@ -366,5 +385,21 @@ mod tests {
         scene.detector.note_daemon(&peer, true, at(140));
         assert_eq!(scene.due(0), None);
         assert_eq!(scene.detector.mass_failure(|_| false), None);
+    }
+
+    #[test]
+    fn an_untrusted_peer_that_comes_and_goes_postpones_no_repair() {
+        let (member, stranger) = (PeerId::random(), PeerId::random());
+        let mut detector = FailureDetector::new(PING, Duration::ZERO, at(0));
+        for now in (5..=1040).step_by(5) {
+            let stamp = i64::try_from(now).unwrap();
+            // The stranger pings once in 50 seconds, and is missing in between.
+            detector.tick(at(now), [(member, stamp, true), (stranger, stamp / 50 + 1, false)]);
+        }
+        assert_eq!(detector.settled_at(), at(5 + 120));
+        assert_eq!(detector.due(&stranger), Some((at(1060), at(1120))));
+        assert!(detector.changed_at() > at(800), "it still causes scans");
+        detector.tick(at(1045), [(member, 1045, true)]);
+        assert_eq!(detector.peers().collect::<Vec<_>>(), [&member]);
     }
 }

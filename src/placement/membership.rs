@@ -114,7 +114,7 @@ impl Membership {
         self.pinged_name(peer).or_else(|| self.registry.name_of(peer)).unwrap_or_default()
     }
 
-    /// A peer by its id, or the one member of a name.
+    /// A peer by its id, or the one member of a name. An untrusted peer cannot make the name of a trusted one ambiguous.
     pub async fn member_named(&self, text: &str) -> Result<PeerId> {
         if let Ok(peer) = parse_peer_id(text) {
             return Ok(peer);
@@ -124,6 +124,9 @@ impl Membership {
         members.sort_unstable();
         members.dedup();
         members.retain(|peer| self.name_of(peer) == text);
+        if members.iter().any(|peer| self.consensus.is_trusted(peer)) {
+            members.retain(|peer| self.consensus.is_trusted(peer));
+        }
         match members[..] {
             [peer] => Ok(peer),
             [] => Err(Error::bad_request(format!("no member has the name or id {}", excerpt(text)))),

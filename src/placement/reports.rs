@@ -37,6 +37,16 @@ pub(super) struct Report {
     pub(super) retained: u64,
 }
 
+impl Report {
+    /// What an untrusted sender is believed: that it is leaving, and that it retains replicas. A successor would get its
+    /// pins and could not be drained, so the sender cannot name one.
+    fn about_itself(self, sender: PeerId) -> Self {
+        let own = self.drains.into_iter().find(|drain| drain.id == sender);
+        let drains = own.map(|drain| Drain { to: None, ..drain }).into_iter().collect();
+        Self { drains, retained: self.retained, ..Self::default() }
+    }
+}
+
 /// This peer's report and those of the others. No lock is held across an await.
 pub(super) struct Reports {
     peer: PeerId,
@@ -85,8 +95,7 @@ impl Reports {
             report.drains.truncate(MAX_DRAINS);
             report.drains.iter_mut().for_each(|drain| drain.moved_by = sender);
             if !consensus.is_trusted(&sender) {
-                report.drains.retain(|drain| drain.id == sender);
-                report = Report { drains: report.drains, retained: report.retained, ..Report::default() };
+                report = report.about_itself(sender);
             }
             received.insert(sender, report);
         }
@@ -118,5 +127,21 @@ impl Reports {
         let received = self.received.lock();
         let foreign = received.values().filter(|report| report.digest.is_none());
         foreign.flat_map(|report| report.drains.iter().cloned()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_untrusted_peer_can_neither_drain_another_nor_name_a_successor() {
+        let (sender, trusted) = (PeerId::random(), PeerId::random());
+        let drain = |id, to| format!(r#"{{"id":"{id}","to":"{to}","moved_by":"{sender}"}}"#);
+        let text =
+            format!(r#"{{"drains":[{},{}],"moves":1}}"#, drain(trusted, sender), drain(sender, trusted));
+        let report = serde_json::from_str::<Report>(&text).unwrap().about_itself(sender);
+        let drains: Vec<_> = report.drains.iter().map(|drain| (drain.id, drain.to)).collect();
+        assert_eq!((drains, report.moves), (vec![(sender, None)], 0));
     }
 }
