@@ -9,6 +9,9 @@ use super::Cluster;
 /// Alerts kept in memory; the next one empties the list. (Go: `cluster.go`, `maxAlerts`)
 const MAX_ALERTS: usize = 1000;
 
+/// Alerts about untrusted peers that are kept besides those. The next one replaces the oldest.
+const MAX_UNTRUSTED_ALERTS: usize = 256;
+
 impl Cluster {
     /// Remembers alerts as they come; a follower ignores them. Repairs do not wait for them ([`super::repair`]).
     pub(super) fn spawn_alerts(&self, mut alerts: mpsc::Receiver<Alert>) {
@@ -39,9 +42,18 @@ impl Cluster {
             event = event.of(peer, &self.last_ping(&peer).peer_name);
         }
         self.inner.feed.record(event);
+        let is_untrusted =
+            |alert: &Alert| alert.metric.peer.is_some_and(|peer| !self.inner.consensus.is_trusted(&peer));
         let mut alerts = self.inner.alerts.lock();
-        if alerts.len() > MAX_ALERTS {
-            alerts.clear();
+        let n_untrusted = alerts.iter().filter(|alert| is_untrusted(alert)).count();
+        if !is_untrusted(&alert) {
+            if alerts.len() - n_untrusted > MAX_ALERTS {
+                alerts.clear();
+            }
+        } else if n_untrusted >= MAX_UNTRUSTED_ALERTS
+            && let Some(oldest) = alerts.iter().position(is_untrusted)
+        {
+            alerts.remove(oldest);
         }
         alerts.push(alert);
     }

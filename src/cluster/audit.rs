@@ -12,13 +12,16 @@ use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use parking_lot::Mutex;
 
 use super::Cluster;
-use super::members::ANSWER_LIMIT;
+use super::members::{ANSWER_LIMIT, WaitBudget};
 use crate::rpc::Call;
 use crate::wire;
 use crate::wire::orphan::Wanted;
 
 /// Pins whose replicas on unallocated peers one audit counts, at about 150 bytes each.
 const MAX_STRAYS: usize = 1_000_000;
+
+/// The waiting time that untrusted members earn with each direct pin that they report on.
+const TIME_PER_DIRECT_PIN: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// One run of the audit.
 struct Audit {
@@ -130,14 +133,17 @@ impl Cluster {
         let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
         let infos = self.gathered_lists(own.boxed(), Call::StatusAll, vec![filter]);
         let cluster = self.clone();
+        let budget = Arc::new(Mutex::new(WaitBudget::new(TIME_PER_DIRECT_PIN)));
         let with_pin = move |mut info: GlobalPinInfo| {
-            let cluster = cluster.clone();
+            let (cluster, budget) = (cluster.clone(), Arc::clone(&budget));
             async move {
                 let Some(pin) = info.cid.map(|cid| cluster.stored(&cid)).transpose()?.flatten() else {
                     return Ok(None);
                 };
                 if pin.max_depth == 0 {
-                    cluster.correct_direct_pin(&pin.cid, &mut info).await;
+                    let mut left = *budget.lock();
+                    cluster.correct_direct_pin(&pin.cid, &mut info, &mut left).await;
+                    *budget.lock() = left;
                 }
                 Ok(Some((pin, info)))
             }
@@ -147,12 +153,18 @@ impl Cluster {
     }
 
     /// Go peers list every direct pin as lost, and report it correctly if they are asked for it alone.
-    async fn correct_direct_pin(&self, cid: &Cid, info: &mut GlobalPinInfo) {
+    async fn correct_direct_pin(&self, cid: &Cid, info: &mut GlobalPinInfo, untrusted: &mut WaitBudget) {
         let lost =
             info.peer_map.iter().filter(|(_, short)| short.status == TrackerStatus::UNEXPECTEDLY_UNPINNED);
         let peers: Vec<PeerId> = lost.filter_map(|(id, _)| parse_peer_id(id).ok()).collect();
         for peer in peers.into_iter().filter(|peer| *peer != self.inner.peer) {
-            if let Ok(row) = self.row_there(peer, Call::Status, cid).await {
+            let row = self.row_there(peer, Call::Status, cid);
+            let row = if self.inner.consensus.is_trusted(&peer) {
+                Some(row.await)
+            } else {
+                untrusted.wait(row).await
+            };
+            if let Some(Ok(row)) = row {
                 info.add_view(&peer, row.short);
             }
         }

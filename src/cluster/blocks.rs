@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 use super::Cluster;
+use super::members::{ANSWER_LIMIT, WaitBudget};
 use crate::adder::{Batch, Error, Hold};
 use crate::observe::metrics;
 use crate::rpc::{self, Call};
@@ -26,6 +27,10 @@ const BATCHES_AHEAD: usize = 2;
 /// How long a destination may take no block while the others wait for it, and how long it may take to end after
 /// another has.
 const TAKE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The waiting time that an untrusted destination earns with each batch while a trusted one takes the blocks too. One
+/// that is cut off fetches the content through IPFS later.
+const TIME_PER_BATCH: Duration = Duration::from_millis(100);
 
 /// The reason for a destination that was too slow.
 const TAKES_NO_MORE: &str = "takes no more blocks";
@@ -73,6 +78,7 @@ impl Cluster {
             let ended = self.send_to_own(hold, blocks).await;
             return ended.map_err(|cause| self.no_destination(&[(self.inner.peer, cause)]));
         }
+        let is_trusted = |peer: &PeerId| self.inner.consensus.is_trusted(peer);
         let mut queues = Vec::new();
         let mut ends = FuturesUnordered::new();
         for peer in destinations {
@@ -84,7 +90,7 @@ impl Cluster {
                 let (tx, rx) = mpsc::channel(BATCHES_AHEAD);
                 (Queue::Other(tx), self.send_to(*peer, rx).right_future())
             };
-            queues.push((*peer, queue, cut.clone()));
+            queues.push((*peer, queue, cut.clone(), WaitBudget::new(TIME_PER_BATCH)));
             ends.push(async move {
                 let ended = cut.run_until_cancelled_owned(end).await;
                 (*peer, ended.unwrap_or_else(|| Err(TAKES_NO_MORE.to_owned())))
@@ -93,15 +99,27 @@ impl Cluster {
         // Blocks without a destination are read and thrown away, so that the upload ends in its own time.
         let feed = async {
             while let Some(batch) = blocks.recv().await {
-                let needs_bytes = queues.iter().any(|(_, queue, _)| matches!(queue, Queue::Other(_)));
+                let needs_bytes = queues.iter().any(|(_, queue, ..)| matches!(queue, Queue::Other(_)));
                 let encoded: Vec<Bytes> = match needs_bytes {
                     true => batch.iter().map(|block| wire::add::encode(block).into()).collect(),
                     false => Vec::new(),
                 };
                 let is_alone = queues.len() == 1;
-                let takes = queues.iter().map(|(_, queue, _)| queue.push(&batch, &encoded, is_alone));
+                let has_trusted = queues.iter().any(|(peer, ..)| is_trusted(peer));
+                let mut takes = Vec::new();
+                for (peer, queue, _, budget) in &mut queues {
+                    let (pushed, is_optional) =
+                        (queue.push(&batch, &encoded, is_alone), has_trusted && !is_trusted(peer));
+                    takes.push(async move {
+                        if is_optional {
+                            budget.wait(pushed).await.unwrap_or(Taken::TooLate)
+                        } else {
+                            pushed.await
+                        }
+                    });
+                }
                 let mut taken = join_all(takes).await.into_iter();
-                queues.retain(|(peer, _, cut)| match taken.next() {
+                queues.retain(|(peer, _, cut, _)| match taken.next() {
                     Some(Taken::Yes) => true,
                     Some(Taken::TooLate) => {
                         error!(target: "adder", "{peer} {TAKES_NO_MORE}");
@@ -137,16 +155,28 @@ impl Cluster {
                 0
             }
         };
+        let mut n_trusted = destinations.iter().filter(|peer| is_trusted(peer)).count();
         for end in ended {
+            n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
             n_good += count(end);
         }
+        // All untrusted destinations share one deadline, which starts when no trusted one is left.
+        let mut deadline = None;
         loop {
-            let next = match n_good > 0 {
-                true => tokio::time::timeout(TAKE_TIMEOUT, ends.next()).await,
-                false => Ok(ends.next().await),
+            let next = match (n_trusted, n_good) {
+                (0, _) => {
+                    let limit = if n_good > 0 { ANSWER_LIMIT } else { TAKE_TIMEOUT };
+                    let at = deadline.get_or_insert_with(|| tokio::time::Instant::now() + limit);
+                    tokio::time::timeout_at(*at, ends.next()).await
+                }
+                (_, 0) => Ok(ends.next().await),
+                _ => tokio::time::timeout(TAKE_TIMEOUT, ends.next()).await,
             };
             match next {
-                Ok(Some(end)) => n_good += count(end),
+                Ok(Some(end)) => {
+                    n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
+                    n_good += count(end);
+                }
                 Ok(None) => break,
                 Err(_) => {
                     error!(target: "adder", "{} destinations of blocks do not end and are given up", ends.len());

@@ -2,7 +2,7 @@
 
 use cluster_compat::api::Result;
 use cluster_compat::types::{GlobalRepoGc, IpfsRepoStat, PeerId, RepoGc, TrackerStatus};
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, future, stream};
 use tracing::{debug, error};
 
 use super::members::{MAX_ASKED, NOTHING};
@@ -11,25 +11,27 @@ use crate::rpc::{self, Call};
 use crate::wire;
 
 impl Cluster {
-    /// Collects on the daemons of all members, one after another. A member that fails is a row of the answer.
+    /// Collects on the daemons of the trusted members one after another, and on the others at the same time.
+    /// A member that fails is a row of the answer.
     pub(super) async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
         let own = self.inner.peer;
         if local {
             return Ok(GlobalRepoGc { peer_map: [(own.to_string(), self.collect_here().await?)].into() });
         }
+        let members = self.inner.consensus.peers().await.map_err(failed)?;
+        let (trusted, untrusted): (Vec<_>, Vec<_>) =
+            members.into_iter().partition(|peer| self.inner.consensus.is_trusted(peer));
+        let in_turn = async {
+            let mut collected = Vec::new();
+            for peer in trusted {
+                collected.push(self.collect_on(peer).await);
+            }
+            collected
+        };
+        let at_once: Vec<_> = untrusted.into_iter().map(|peer| self.collect_on(peer)).collect();
+        let (trusted, untrusted) = tokio::join!(in_turn, future::join_all(at_once));
         let mut all = GlobalRepoGc::default();
-        for peer in self.inner.consensus.peers().await.map_err(failed)? {
-            let collected = if peer == own {
-                self.collect_here().await.map_err(|cause| cause.message)
-            } else {
-                match self.collect_there(peer).await {
-                    Err(cause) if cause.is_refusal() => {
-                        debug!(target: "cluster", %peer, "{cause}");
-                        continue;
-                    }
-                    collected => collected.map_err(|cause| cause.to_string()),
-                }
-            };
+        for (peer, collected) in trusted.into_iter().chain(untrusted).flatten() {
             let row = collected.unwrap_or_else(|error| {
                 error!(target: "cluster", "{own}: error in broadcast response from {peer}: {error}");
                 let peername = if peer == own {
@@ -42,6 +44,20 @@ impl Cluster {
             all.peer_map.insert(peer.to_string(), row);
         }
         Ok(all)
+    }
+
+    /// Collects on the daemon of one member. Returns `None` if the member refuses.
+    async fn collect_on(&self, peer: PeerId) -> Option<(PeerId, Result<RepoGc, String>)> {
+        if peer == self.inner.peer {
+            return Some((peer, self.collect_here().await.map_err(|cause| cause.message)));
+        }
+        match self.collect_there(peer).await {
+            Err(cause) if cause.is_refusal() => {
+                debug!(target: "cluster", %peer, "{cause}");
+                None
+            }
+            collected => Some((peer, collected.map_err(|cause| cause.to_string()))),
+        }
     }
 
     /// Collects on this peer's daemon.
@@ -59,11 +75,7 @@ impl Cluster {
     }
 
     async fn collect_there(&self, peer: PeerId) -> Result<RepoGc, rpc::Error> {
-        // as long as it takes: a collection may need hours, but not of a peer that is gone
-        let reply = tokio::select! {
-            reply = self.ask(peer, Call::RepoGcLocal, NOTHING, None) => reply?,
-            () = self.is_gone(&peer) => return Err(rpc::Error::Gone),
-        };
+        let reply = self.ask(peer, Call::RepoGcLocal, NOTHING, None).await?;
         Ok(wire::gc::decode(&reply, peer)?)
     }
 
@@ -99,10 +111,7 @@ impl Cluster {
             return self.inner.ipfs.repo_stat().await.map_err(|cause| cause.to_string());
         }
         let requests = async {
-            let reply = tokio::select! {
-                reply = self.ask(peer, Call::RepoStat, NOTHING, None) => reply?,
-                () = self.is_gone(&peer) => return Err(rpc::Error::Gone),
-            };
+            let reply = self.ask(peer, Call::RepoStat, NOTHING, None).await?;
             Ok(wire::gc::decode_stat(&reply)?)
         };
         requests.await.map_err(|cause: rpc::Error| cause.to_string())

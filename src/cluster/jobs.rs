@@ -33,6 +33,9 @@ pub(super) const MET_PEER_LIFETIME: Duration = Duration::from_secs(30);
 /// Pause of an informer that has no valid metric to go by: half of the 30 s that metrics live by default.
 const INFORMER_PAUSE: Duration = Duration::from_secs(15);
 
+/// Addresses of an untrusted member's daemon that this peer's daemon is asked to connect to.
+const MAX_UNTRUSTED_ADDRESSES: usize = 32;
+
 /// What may keep a peer from its cluster. (Go: `cluster.go`)
 const TIPS: &str = "
 **************************************************
@@ -174,15 +177,27 @@ impl Cluster {
         });
     }
 
+    /// Connects to the daemons of trusted members first, because an untrusted one may name addresses that never respond.
     async fn connect_swarms(&self) {
-        let mut members = self.peers();
-        while let Some(member) = members.next().await {
-            let addresses = member.ok().filter(|id| id.error.is_empty()).and_then(|id| id.ipfs.addresses);
-            for addr in addresses.unwrap_or_default() {
-                if let Err(cause) = self.inner.ipfs.swarm_connect(&addr).await {
-                    debug!(target: "ipfshttp", "connecting the daemon to {addr}: {cause}");
-                }
+        let connect = |addr: Multiaddr| async move {
+            if let Err(cause) = self.inner.ipfs.swarm_connect(&addr).await {
+                debug!(target: "ipfshttp", "connecting the daemon to {addr}: {cause}");
             }
+        };
+        let (mut members, mut untrusted) = (self.peers(), Vec::new());
+        while let Some(member) = members.next().await {
+            let Some(member) = member.ok().filter(|id| id.error.is_empty()) else { continue };
+            let addresses = member.ipfs.addresses.unwrap_or_default();
+            if member.id.is_some_and(|peer| self.inner.consensus.is_trusted(&peer)) {
+                for addr in addresses {
+                    connect(addr).await;
+                }
+            } else {
+                untrusted.extend(addresses.into_iter().take(MAX_UNTRUSTED_ADDRESSES));
+            }
+        }
+        for addr in untrusted {
+            connect(addr).await;
         }
     }
 

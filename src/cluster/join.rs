@@ -52,11 +52,7 @@ impl Cluster {
         self.meet_members_of(peer).await;
         // it asks back who we are, by the address it sees us come from
         let own = Writer::one(|out| out.peer(&inner.peer));
-        let added = tokio::select! {
-            added = self.ask(peer, Call::PeerAdd, &own, None) => added,
-            () = tokio::time::sleep(JOIN_LIMIT) => Err(crate::rpc::Error::Deadline(JOIN_LIMIT)),
-        };
-        added.map_err(failed)?;
+        self.ask(peer, Call::PeerAdd, &own, Some(JOIN_LIMIT)).await.map_err(failed)?;
         inner.monitor.assume_alive(peer, MET_PEER_LIFETIME);
         self.inform_all().await;
         self.ping().await;
@@ -96,7 +92,9 @@ impl Cluster {
         if missing.is_empty() {
             return;
         }
-        for member in known.into_iter().take(MAX_GUIDES) {
+        for member in
+            known.into_iter().filter(|member| self.inner.consensus.is_trusted(member)).take(MAX_GUIDES)
+        {
             self.meet_by(member, |addr| multiaddr_peer(addr).is_some_and(|peer| missing.contains(&peer)))
                 .await;
         }
@@ -148,7 +146,7 @@ impl Cluster {
 /// How long after this peer others may have joined that did not know of it.
 const TOGETHER: std::time::Duration = std::time::Duration::from_secs(3);
 
-/// Members that are asked where others are.
+/// Trusted members that are asked where others are.
 const MAX_GUIDES: usize = 3;
 
 /// Addresses that are tried, of which a member may have several; others are found in the DHT.

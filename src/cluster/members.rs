@@ -6,12 +6,14 @@ use bytes::Bytes;
 use cluster_compat::api::Result;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Multiaddr, PeerId, PinInfoShort, TrackerStatus, parse_multiaddr, parse_peer_id};
+use futures::{StreamExt as _, stream};
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use super::allocate::PING;
 use super::{Cluster, failed};
 pub(super) use crate::rpc::NOTHING;
-use crate::rpc::{self, Call};
+use crate::rpc::{self, Call, Replies};
 
 /// How long a member may take to answer a question of one value. (Go: `cluster.go`, 15 s in three places)
 pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(15);
@@ -23,8 +25,60 @@ const N_PINGS_OF_LIFE: u32 = 4;
 /// Pause between looks at the pings of a peer that owes an answer.
 const LIFE_CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Members that are queried at once; in larger clusters the others wait their turn.
-pub(super) const MAX_ASKED: usize = 256;
+/// Members that are queried at once. Untrusted members cannot fill this, so their deadlines run at the same time and no
+/// trusted member waits for them.
+pub(super) const MAX_ASKED: usize = 256 + crate::monitor::MAX_UNTRUSTED_PEERS;
+
+/// Rows that an untrusted member may list beyond the number of pins.
+const MAX_EXTRA_ROWS: usize = 4096;
+
+/// The waiting time that an untrusted member earns with each row.
+const TIME_PER_ROW: Duration = Duration::from_millis(2);
+
+/// How long this peer still waits for an untrusted member. The member starts with [`ANSWER_LIMIT`] and earns a little
+/// back with each step, so it can neither stall nor trickle.
+#[derive(Clone, Copy)]
+pub(super) struct WaitBudget {
+    left: Duration,
+    per_step: Duration,
+}
+
+impl WaitBudget {
+    pub(super) const fn new(per_step: Duration) -> Self {
+        Self { left: ANSWER_LIMIT, per_step }
+    }
+
+    /// Waits for one step. Returns `None` if the budget is used up.
+    pub(super) async fn wait<T>(&mut self, step: impl Future<Output = T>) -> Option<T> {
+        if self.left.is_zero() {
+            return None;
+        }
+        let begun = Instant::now();
+        let Ok(done) = tokio::time::timeout(self.left, step).await else {
+            self.left = Duration::ZERO;
+            return None;
+        };
+        // If much more time has passed than was left, this peer was not polling because its own client was slow.
+        let was_polling = begun.elapsed() < self.left + Duration::from_secs(1);
+        let left = if was_polling { self.left.saturating_sub(begun.elapsed()) } else { self.left };
+        self.left = (left + self.per_step).min(ANSWER_LIMIT);
+        Some(done)
+    }
+}
+
+/// The replies of an untrusted member. They end with an error if they are too slow or too many.
+fn limited(replies: Replies, max_rows: usize) -> Replies {
+    let start = Some((replies, WaitBudget::new(TIME_PER_ROW), 0));
+    stream::unfold(start, move |state| async move {
+        let (mut replies, mut budget, n_rows) = state?;
+        match budget.wait(replies.next()).await {
+            None => Some((Err(rpc::Error::Deadline(ANSWER_LIMIT)), None)),
+            Some(Some(_)) if n_rows == max_rows => Some((Err(rpc::Error::TooMuch("rows", max_rows)), None)),
+            Some(reply) => Some((reply?, Some((replies, budget, n_rows + 1)))),
+        }
+    })
+    .boxed()
+}
 
 impl Cluster {
     /// All members, this peer included; a follower shows itself alone.
@@ -35,7 +89,8 @@ impl Cluster {
         self.inner.consensus.peers().await.map_err(failed)
     }
 
-    /// Asks a member one thing.
+    /// Asks a member one thing. Without a `limit`, a trusted member may take its time as long as it pings, and an
+    /// untrusted one has [`ANSWER_LIMIT`].
     pub(super) async fn ask(
         &self,
         peer: PeerId,
@@ -43,7 +98,34 @@ impl Cluster {
         argument: &[u8],
         limit: Option<Duration>,
     ) -> Result<Bytes, rpc::Error> {
-        self.inner.rpc.call(peer, call, argument.to_vec(), limit).await
+        let limit = limit.or_else(|| (!self.inner.consensus.is_trusted(&peer)).then_some(ANSWER_LIMIT));
+        tokio::select! {
+            biased;
+            reply = self.inner.rpc.call(peer, call, argument.to_vec(), limit) => reply,
+            () = self.is_gone(&peer), if limit.is_none() => Err(rpc::Error::Gone),
+        }
+    }
+
+    /// Asks a member for a list about its pins. A trusted member may take its time as long as it pings. An untrusted one
+    /// must keep within a [`WaitBudget`], and cannot send many more rows than there are pins.
+    pub(super) fn ask_for_list(&self, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Replies {
+        let arguments = stream::iter(arguments.into_iter().map(Into::into)).boxed();
+        let replies = self.inner.rpc.stream(peer, call, arguments);
+        if !self.inner.consensus.is_trusted(&peer) {
+            let n_pins =
+                self.inner.consensus.pinset().len().map_or(0, |n| usize::try_from(n).unwrap_or(usize::MAX));
+            return limited(replies, n_pins.saturating_add(MAX_EXTRA_ROWS));
+        }
+        stream::unfold(Some((self.clone(), replies)), move |state| async move {
+            let (cluster, mut replies) = state?;
+            let reply = tokio::select! {
+                biased;
+                reply = replies.next() => reply?,
+                () = cluster.is_gone(&peer) => return Some((Err(rpc::Error::Gone), None)),
+            };
+            Some((reply, Some((cluster, replies))))
+        })
+        .boxed()
     }
 
     /// Resolves when a peer that owes an answer has given no sign of life: its pings have run out, by its clock or by
@@ -135,5 +217,23 @@ mod tests {
         for odd in ["", "not json", "[]", r#"{"ipfs_id":null}"#] {
             assert_eq!(Ping::parse(odd), Ping::default(), "{odd}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_untrusted_list_ends_if_it_stalls_trickles_or_never_ends() {
+        let list = async |pause: Duration| {
+            let rows = stream::repeat(()).then(move |()| async move {
+                tokio::time::sleep(pause).await;
+                Ok(Bytes::new())
+            });
+            let mut rows: Vec<_> = limited(rows.boxed(), 20_000).collect().await;
+            (rows.pop().unwrap().unwrap_err().to_string(), rows.len())
+        };
+        assert_eq!(list(Duration::from_secs(3600)).await, ("context deadline exceeded".into(), 0));
+        assert_eq!(list(Duration::from_secs(2)).await, ("context deadline exceeded".into(), 7));
+        assert_eq!(
+            list(Duration::from_millis(1)).await,
+            ("an answer of more than 20000 rows".into(), 20_000)
+        );
     }
 }

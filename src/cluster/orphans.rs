@@ -3,7 +3,7 @@
 use cluster_compat::api::Items;
 use cluster_compat::types::{Orphan, PeerId};
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, TryStreamExt as _, future};
 
 use super::Cluster;
 use super::activity::ORIGINAL;
@@ -50,8 +50,11 @@ impl Cluster {
         let rows = match peer == self.inner.peer {
             true => self.inner.tracker.orphans(wanted).map_err(|cause| cause.to_string()).left_stream(),
             false => {
-                let argument = wire::orphan::encode_wanted(&wanted).into();
-                let replies = self.inner.rpc.stream(peer, Call::Orphans, stream::iter([argument]).boxed());
+                let replies =
+                    self.ask_for_list(peer, Call::Orphans, vec![wire::orphan::encode_wanted(&wanted)]);
+                // A member that refuses, as followers do, has no rows.
+                let replies =
+                    replies.filter(|reply| future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal)));
                 let rows = replies.map(move |reply| match reply {
                     Ok(reply) => {
                         wire::orphan::decode(&reply, peer, &peername).map_err(|cause| cause.to_string())

@@ -53,7 +53,16 @@ impl Handler for Cluster {
                 Ok(wire::gc::encode(&self.collect_here().await.map_err(method)?))
             }
             Call::Status => Ok(wire::status::encode(&inner.tracker.status(&cid(&argument)?).await)),
-            Call::Why => Ok(wire::why::encode(&self.known_here(&cid(&argument)?).await)),
+            Call::Why => {
+                let mut known = self.known_here(&cid(&argument)?).await;
+                // What else a follower's daemon holds is its owner's business.
+                if inner.config.follower_mode
+                    && matches!(known.row.short.status, TrackerStatus::REMOTE | TrackerStatus::UNPINNED)
+                {
+                    known.held = None;
+                }
+                Ok(wire::why::encode(&known))
+            }
             Call::Activity => {
                 nothing(&argument)?;
                 Ok(wire::activity::encode(&inner.tracker.activity().await))

@@ -17,6 +17,9 @@ use crate::{tracker, wire};
 /// How long a status waits to learn whether a member retains a replica.
 const RETAINED_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
+/// What a row in an untrusted member's list may take besides its pin: addresses and an error.
+const MAX_ROW_BYTES: usize = 16 << 10;
+
 impl Cluster {
     pub(super) async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
         self.status_with(cid, local, self.inner.tracker.status(&cid)).await
@@ -148,28 +151,37 @@ impl Cluster {
         stream::once(list).flatten().boxed()
     }
 
-    /// A member's rows as they come. It may take its time as long as it pings.
+    /// A member's rows as they come. They end after the first error.
     pub(super) fn rows_there(&self, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Rows {
-        let arguments = stream::iter(arguments.into_iter().map(Into::into)).boxed();
-        let replies = self.inner.rpc.stream(peer, call, arguments);
+        let replies = self.ask_for_list(peer, call, arguments);
         stream::unfold(Some((self.clone(), replies)), move |state| async move {
             let (cluster, mut replies) = state?;
             loop {
-                let reply = tokio::select! {
-                    biased;
-                    reply = replies.next() => reply?,
-                    () = cluster.is_gone(&peer) => Err(rpc::Error::Gone),
-                };
-                return match reply.map(|reply| wire::status::decode(&reply, peer)) {
-                    Ok(Ok(row)) => Some((Ok(row), Some((cluster, replies)))),
+                let reply = replies.next().await?;
+                return match reply.map(|reply| (wire::status::decode(&reply, peer), reply.len())) {
+                    Ok((Ok(row), n_bytes)) if cluster.is_padded(&row, n_bytes) => {
+                        let error =
+                            format!("a row of {n_bytes} bytes exceeds its pin by more than {MAX_ROW_BYTES}");
+                        Some((Err(Ended::Failed(error)), None))
+                    }
+                    Ok((Ok(row), _)) => Some((Ok(row), Some((cluster, replies)))),
                     // a row about nothing
-                    Ok(Err(wire::Error::RowWithoutCid)) => continue,
-                    Ok(Err(cause)) => Some((Err(Ended::Failed(cause.to_string())), None)),
+                    Ok((Err(wire::Error::RowWithoutCid), _)) => continue,
+                    Ok((Err(cause), _)) => Some((Err(Ended::Failed(cause.to_string())), None)),
                     Err(cause) => Some((Err(ended(cause)), None)),
                 };
             }
         })
         .boxed()
+    }
+
+    /// Whether an untrusted member's row is much larger than its pin. Rows wait in memory for those of other members.
+    fn is_padded(&self, row: &PinInfo, n_bytes: usize) -> bool {
+        let pin_bytes =
+            || self.stored(&row.cid).ok().flatten().map_or(0, |pin| wire::pin::encode(&pin).len());
+        n_bytes > MAX_ROW_BYTES
+            && !self.inner.consensus.is_trusted(&row.peer)
+            && n_bytes > MAX_ROW_BYTES + pin_bytes()
     }
 
     /// The cluster's answer for a CID out of the pinset: every member is `unpinned`, without a request.

@@ -182,7 +182,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
         daemon_seen,
         memory: Memory::new(config.cluster.memory_limit - config.cluster.memory_limit / QUEUES_PART),
         calls,
-        closed: if args.follows { &[rpc::Call::RepoGcLocal] } else { &[] },
+        closed: rpc::closed_calls(args.follows, config.cluster.follower_mode),
         tasks: jobs.clone(),
     });
 

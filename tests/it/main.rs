@@ -79,3 +79,4 @@ mod soak;
 mod support;
 mod terminal;
 mod tracked;
+mod untrusted;

@@ -1,0 +1,97 @@
+//! Collaborative clusters: an untrusted member cannot hurt a trusted one, and a follower keeps its owner's pins private.
+
+use std::time::Duration;
+
+use cluster_compat::testing::kubo::{Part, Rule};
+use serde_json::{Value, json};
+
+use crate::support::{Members, Peer, SECRET, cid, eventually};
+
+/// Three peers that trust the first two. `change` configures the third.
+async fn cluster(change: impl FnOnce(&mut Value)) -> Members {
+    let members = Members::init(3, |n, daemon| {
+        Peer::init_member(daemon, SECRET, |config| config["cluster"]["peername"] = format!("peer{n}").into())
+    })
+    .await;
+    for peer in &members.peers {
+        peer.reconfigure(|config| config["consensus"]["crdt"]["trusted_peers"] = json!(members.ids[..2]));
+    }
+    members.peers[2].reconfigure(change);
+    members.introduce();
+    members
+}
+
+async fn sees_ping_of(members: &Members, other: usize) {
+    let is_known = async || {
+        members.peers[0].rest("GET", "/monitor/metrics/ping").await.text().contains(&members.ids[other])
+    };
+    eventually("the member's ping arrives", is_known).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_untrusted_member_with_a_frozen_daemon_costs_only_its_own_rows() {
+    let mut members = cluster(|_| {}).await;
+    members.bring(&[0, 1, 2]).await;
+    let (peer, frozen) = (&members.peers[0], members.ids[2].as_str());
+    assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
+    eventually("the pin arrives", async || !members.daemons[2].pins().is_empty()).await.unwrap();
+    // The daemon still tells its id, so the member continues to ping.
+    let rules = ["pin/ls", "repo/gc"].map(|path| Rule::new(path, vec![Part::Hang]));
+    members.daemons[2].set_rules(rules.into());
+    let requests = async {
+        tokio::join!(
+            peer.rest("GET", "/ipfs/orphans"),
+            peer.rest("GET", "/pins"),
+            peer.rest("POST", "/ipfs/gc")
+        )
+    };
+    let (orphans, pins, collected) = tokio::time::timeout(Duration::from_secs(90), requests).await.unwrap();
+    let orphans = orphans.documents();
+    assert_eq!((orphans.len(), &orphans[0]["peer"]), (1, &json!(frozen)));
+    assert_eq!(orphans[0]["error"], "context deadline exceeded");
+    for reply in [pins, collected] {
+        let rows = &reply.documents()[0]["peer_map"];
+        assert_eq!(rows[frozen]["error"], "context deadline exceeded", "{rows}");
+        assert!(rows[&members.ids[0]].is_object(), "{rows}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_untrusted_member_can_neither_fill_the_metrics_nor_take_the_name_of_a_trusted_one() {
+    let mut members = cluster(|config| {
+        config["cluster"]["peername"] = "peer1".into();
+        config["informer"]["tags"]["metric_ttl"] = "4s".into();
+        config["informer"]["tags"]["tags"] = (0..100).map(|n| (format!("t{n}"), json!("x"))).collect();
+    })
+    .await;
+    members.bring(&[0, 1]).await;
+    members.peers[2].start().await;
+    let peer = &members.peers[0];
+    let is_refused = async || !peer.logged("an untrusted peer may keep").is_empty();
+    eventually("metrics are dropped", is_refused).await.unwrap();
+    sees_ping_of(&members, 2).await;
+    let names = peer.rest("GET", "/monitor/metrics").await.documents().remove(0);
+    assert!(names.as_array().unwrap().len() < 60, "{names}");
+    let drained = peer.rest("POST", "/peers/peer1/drain").await;
+    assert_eq!(drained.documents()[0]["id"], members.ids[1], "{}", drained.text());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_does_not_reveal_the_pins_of_its_owner() {
+    let mut members = cluster(|config| config["cluster"]["follower_mode"] = true.into()).await;
+    let private = cid(7).to_string();
+    members.daemons[2].set_pinned(&private, "recursive");
+    members.bring(&[0, 2]).await;
+    let (operator, follower) = (&members.peers[0], &members.peers[2]);
+    assert_eq!(operator.rest("GET", "/ipfs/orphans").await.text(), "");
+    assert_eq!(operator.rest("DELETE", &format!("/ipfs/orphans/{private}")).await.text(), "");
+    let held = async |peer: &Peer| {
+        let why = peer.rest("GET", &format!("/pins/{private}/why")).await.documents().remove(0);
+        why["peers"].as_array().unwrap().iter().find(|row| row["peer"] == members.ids[2]).unwrap()["held"]
+            .clone()
+    };
+    assert_eq!(held(operator).await, Value::Null);
+    // The owner still sees them.
+    assert_eq!(held(follower).await, true);
+    assert!(follower.rest("GET", "/ipfs/orphans").await.text().contains(&private));
+}
