@@ -35,7 +35,7 @@ pub(super) fn numbered_links(node: &[u8]) -> Result<Vec<(u64, Cid)>, String> {
         let key = String::from_utf8_lossy(&key);
         let number = key.parse().map_err(|_| format!("key {key:?} of the map is no number"))?;
         match value {
-            Value::Link(cid) => Ok((number, cid)),
+            Value::Link(cid) => Ok((number, *cid)),
             _ => Err(format!("entry {key} of the map is no link")),
         }
     };

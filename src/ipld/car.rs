@@ -47,7 +47,7 @@ fn invalid(text: impl Into<String>) -> Error {
 /// The header of a file with these roots, which is the body of its first section.
 pub(crate) fn header(roots: &[Cid]) -> Vec<u8> {
     encode_cbor(&Value::Map(vec![
-        ("roots".into(), Value::List(roots.iter().copied().map(Value::Link).collect())),
+        ("roots".into(), Value::List(roots.iter().map(|root| Value::link(*root, None)).collect())),
         ("version".into(), Value::Int(1)),
     ]))
 }
@@ -272,7 +272,7 @@ fn read_header(bytes: &[u8]) -> Result<Header, String> {
                 };
                 for root in roots {
                     let Value::Link(root) = root else { return Err("roots are links".into()) };
-                    header.roots.push(root);
+                    header.roots.push(*root);
                 }
             }
             _ => {}

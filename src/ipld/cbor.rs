@@ -3,7 +3,8 @@
 
 use cluster_compat::types::Cid;
 
-use super::{MAX_DEPTH, Value, repeated, sorted};
+use super::sink::{MapBuilder, Sink};
+use super::{MAX_DEPTH, Value, sorted};
 
 /// The tag of links.
 pub(crate) const LINK_TAG: u64 = 42;
@@ -13,8 +14,13 @@ const EOF: &str = "unexpected EOF";
 const INDEFINITE: &str = "indefinite lengths are not allowed in DAG-CBOR";
 
 /// Reads a block. `links` is whether tag 42 has its meaning.
-pub(crate) fn decode(mut bytes: &[u8], links: bool) -> Result<Value, String> {
-    let value = item(&mut bytes, links, 0)?;
+pub(crate) fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
+    read(bytes, links, Sink::Values(0))
+}
+
+/// Reads a block into a sink.
+pub(super) fn read(mut bytes: &[u8], links: bool, mut sink: Sink<'_>) -> Result<Value, String> {
+    let value = item(&mut bytes, links, &mut sink, 0)?;
     ended(bytes).map(|()| value)
 }
 
@@ -131,7 +137,7 @@ fn string(bytes: &mut &[u8], major: u8, len: u64) -> Result<Vec<u8>, String> {
     Ok(whole)
 }
 
-fn item(bytes: &mut &[u8], links: bool, depth: usize) -> Result<Value, String> {
+fn item(bytes: &mut &[u8], links: bool, sink: &mut Sink<'_>, depth: usize) -> Result<Value, String> {
     if depth == MAX_DEPTH {
         return Err(format!("CBOR is nested more than {MAX_DEPTH} levels deep"));
     }
@@ -142,27 +148,28 @@ fn item(bytes: &mut &[u8], links: bool, depth: usize) -> Result<Value, String> {
         2 => Value::Bytes(string(bytes, major, argument)?),
         3 => Value::Text(string(bytes, major, argument)?),
         4 => {
-            let mut items = Vec::new();
-            while has_next(bytes, items.len() as u64, argument)? {
-                items.push(item(bytes, links, depth + 1)?);
+            let (mut items, mut n_items) = (Vec::new(), 0);
+            while has_next(bytes, n_items, argument)? {
+                let next = item(bytes, links, sink, depth + 1)?;
+                sink.push(&mut items, next)?;
+                n_items += 1;
             }
+            items.shrink_to_fit();
             Value::List(items)
         }
         5 => {
-            let mut entries: Vec<(Vec<u8>, Value)> = Vec::new();
-            while has_next(bytes, entries.len() as u64, argument)? {
+            let mut map = MapBuilder::default();
+            while has_next(bytes, map.n_entries() as u64, argument)? {
                 let (3, _, len) = head(bytes)? else { return Err("keys of maps are texts".into()) };
                 let key = string(bytes, 3, len)?;
-                entries.push((key, item(bytes, links, depth + 1)?));
+                let value = item(bytes, links, sink, depth + 1)?;
+                sink.insert(&mut map, key, value)?;
             }
-            if let Some(key) = repeated(&entries) {
-                return Err(format!("duplicate map key {key:?}"));
-            }
-            Value::Map(entries)
+            Value::Map(map.finish().map_err(|key| format!("duplicate map key {key:?}"))?)
         }
-        6 if argument == LINK_TAG && links => link(bytes)?,
+        6 if argument == LINK_TAG && links => link(bytes, sink)?,
         6 if argument == LINK_TAG => return Err(format!("unhandled cbor tag {argument}")),
-        6 => item(bytes, links, depth + 1)?,
+        6 => item(bytes, links, sink, depth + 1)?,
         _ => match short {
             20 => Value::Bool(false),
             21 => Value::Bool(true),
@@ -175,8 +182,8 @@ fn item(bytes: &mut &[u8], links: bool, depth: usize) -> Result<Value, String> {
     })
 }
 
-fn link(bytes: &mut &[u8]) -> Result<Value, String> {
-    super::inline::read(link_bytes(bytes)?).map(|(cid, long)| Value::link(cid, long))
+fn link(bytes: &mut &[u8], sink: &mut Sink<'_>) -> Result<Value, String> {
+    super::inline::read(link_bytes(bytes)?).and_then(|(cid, long)| sink.link(cid, long))
 }
 
 /// Takes the CID behind the tag of a link.

@@ -3,6 +3,7 @@
 use cluster_compat::types::Cid;
 use multihash::Multihash;
 
+use super::sink::check_count;
 use super::{GIT_RAW, Value};
 
 const SHA1: u64 = 0x11;
@@ -32,7 +33,7 @@ fn split(bytes: &[u8], at: u8) -> Result<(&[u8], &[u8]), String> {
 
 fn link(sha: &[u8]) -> Result<Value, String> {
     let hash = Multihash::wrap(SHA1, sha).map_err(|cause| cause.to_string())?;
-    Ok(Value::Link(Cid::new_v1(GIT_RAW, hash)))
+    Ok(Value::link(Cid::new_v1(GIT_RAW, hash), None))
 }
 
 fn link_of_hex(text: &[u8]) -> Result<Value, String> {
@@ -47,23 +48,28 @@ fn tree(mut body: &[u8]) -> Result<Value, String> {
         let (sha, rest) = rest.split_at_checked(20).ok_or(EOF)?;
         let entry = vec![(b"mode".to_vec(), Value::Text(mode.to_vec())), (b"hash".to_vec(), link(sha)?)];
         entries.push((name.to_vec(), Value::Map(entry)));
+        check_count(entries.len() * 6)?;
         body = rest;
     }
     Ok(Value::Map(entries))
 }
 
 /// The lines of a header, and the message behind the empty line that ends it.
-fn header(mut body: &[u8]) -> (Vec<&[u8]>, Option<&[u8]>) {
+type Header<'a> = (Vec<&'a [u8]>, Option<&'a [u8]>);
+
+fn header(mut body: &[u8]) -> Result<Header<'_>, String> {
     let mut lines = Vec::new();
     while !body.is_empty() {
         let (line, rest) = split(body, b'\n').unwrap_or((body, &[]));
         if line.is_empty() {
-            return (lines, Some(rest));
+            return Ok((lines, Some(rest)));
         }
         lines.push(line);
+        // A line that names a person becomes a key, a map and four entries.
+        check_count(lines.len() * 10)?;
         body = rest;
     }
-    (lines, None)
+    Ok((lines, None))
 }
 
 fn text(bytes: &[u8]) -> Value {
@@ -73,7 +79,7 @@ fn text(bytes: &[u8]) -> Value {
 fn commit(body: &[u8]) -> Result<Value, String> {
     let (mut fields, mut parents, mut others) = (Vec::new(), Vec::new(), Vec::new());
     let (mut merged, mut signature) = (Vec::new(), None::<Vec<u8>>);
-    let (lines, message) = header(body);
+    let (lines, message) = header(body)?;
     for line in lines {
         let (key, value) = split(line, b' ').unwrap_or((line, &[]));
         match key {
@@ -113,7 +119,7 @@ fn commit(body: &[u8]) -> Result<Value, String> {
 
 fn tag(body: &[u8]) -> Result<Value, String> {
     let mut fields = Vec::new();
-    let (lines, message) = header(body);
+    let (lines, message) = header(body)?;
     for line in lines {
         let (key, value) = split(line, b' ').unwrap_or((line, &[]));
         match key {

@@ -4,7 +4,7 @@ use cluster_compat::types::Cid;
 
 use super::build::{Link, Node, with_links};
 use super::cids::CidBuilder;
-use super::pb::PbLink;
+use super::pb::{self, PbLink};
 use super::unixfs;
 
 /// Two names of one directory have the same 64-bit hash.
@@ -109,7 +109,7 @@ pub(crate) fn build(links: Vec<Link>, cids: CidBuilder) -> Result<Vec<Node>, Too
 
 /// Hexadecimal digits in front of each name.
 pub(crate) fn prefix_len(fanout: u64) -> usize {
-    format!("{:X}", fanout.saturating_sub(1)).len()
+    fanout.saturating_sub(1).checked_ilog(16).map_or(1, |log| log as usize + 1)
 }
 
 /// Bits of the hash that one level uses.
@@ -138,19 +138,19 @@ pub(crate) fn listed(mut link: PbLink, fanout: u64) -> Result<Listed, &'static s
 }
 
 /// The search for one name, from the root down.
-pub(crate) struct Lookup<'a> {
-    name: &'a [u8],
+pub(crate) struct Lookup {
+    name: Vec<u8>,
     hash: u64,
     n_bits_used: u32,
 }
 
-impl<'a> Lookup<'a> {
-    pub(crate) fn new(name: &'a [u8]) -> Self {
-        Self { name, hash: hash(name), n_bits_used: 0 }
+impl Lookup {
+    pub(crate) fn new(name: &[u8]) -> Self {
+        Self { name: name.to_vec(), hash: hash(name), n_bits_used: 0 }
     }
 
     /// The entry among the links of the next node, or the node to go on with; `None` if the directory lacks the name.
-    pub(crate) fn step(&mut self, links: &[PbLink], fanout: u64) -> Result<Option<Listed>, &'static str> {
+    pub(crate) fn step(&mut self, node: &[u8], fanout: u64) -> Result<Option<Listed>, String> {
         let n_bits = bits(fanout).ok_or("hamt size should be a power of two")?;
         if self.n_bits_used + n_bits > 64 {
             return Ok(None);
@@ -158,8 +158,8 @@ impl<'a> Lookup<'a> {
         let slot = self.hash << self.n_bits_used >> (64 - n_bits);
         self.n_bits_used += n_bits;
         let prefix = format!("{slot:0width$X}", width = prefix_len(fanout)).into_bytes();
-        let Some(link) = links.iter().find(|link| link.name.starts_with(&prefix)) else { return Ok(None) };
-        Ok(match listed(link.clone(), fanout)? {
+        let Some(link) = pb::find_link(node, |name| name.starts_with(&prefix))? else { return Ok(None) };
+        Ok(match listed(link, fanout)? {
             Listed::Entry(other) if other.name != self.name => None,
             found => Some(found),
         })

@@ -9,7 +9,7 @@ use cluster_compat::types::{Block, Cid};
 use multihash_codetable::{Code, MultihashDigest as _};
 
 use super::names::IDENTITY;
-use super::{RAW, links};
+use super::{RAW, check_cid_length, each_link};
 
 /// Longest block that a CID may hold.
 const MAX_BYTES: usize = 128;
@@ -26,16 +26,17 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
         Err(cause) => cause,
     };
     match Long::try_from(bytes) {
-        Ok(long) if long.hash().code() == IDENTITY => Ok((stand_in(&long), Some(bytes.into()))),
+        Ok(long) if long.hash().code() == IDENTITY => Ok((stand_in(&long), Some(long.to_bytes().into()))),
         _ => Err(format!("invalid cid: {cause}")),
     }
 }
 
 /// Reads a long CID from text; the block that it holds, and its bytes.
 pub(crate) fn parse(text: &str) -> Option<(Block, LongCid)> {
+    check_cid_length(text).ok()?;
     let (_, bytes) = multibase::decode(text).ok()?;
     let long = Long::try_from(&bytes[..]).ok().filter(|long| long.hash().code() == IDENTITY)?;
-    Some((inlined(&long), bytes.into()))
+    Some((inlined(&long), long.to_bytes().into()))
 }
 
 /// Takes the CID in front of a block; `None` where the CID is a long one and its block needs no place of its own.
@@ -63,33 +64,30 @@ fn inlined(long: &Long) -> Block {
 
 /// The blocks that the long CIDs of a block hold, which have to be stored with it.
 pub(crate) fn stored_apart(block: &Block) -> Vec<Block> {
-    let mut found = if block.cid.codec() == RAW { Vec::new() } else { likely(&block.data) };
-    if found.is_empty() {
-        return found;
+    if block.cid.codec() == RAW || !may_have_long_cid(&block.data) {
+        return Vec::new();
     }
-    let links = links(&block.cid, &block.data).unwrap_or_default();
-    found.retain(|inlined| links.iter().any(|link| link.cid == inlined.cid));
-    let beneath: Vec<Block> = found.iter().flat_map(stored_apart).collect();
-    found.extend(beneath);
-    found
+    let mut found = Vec::new();
+    let decoded = each_link(&block.cid, &block.data, &mut |link| {
+        if let Some(Ok(long)) = link.long_cid.as_deref().map(Long::try_from) {
+            let inner = inlined(&long);
+            found.extend(stored_apart(&inner));
+            found.push(inner);
+        }
+        Ok(())
+    });
+    decoded.map(|()| found).unwrap_or_default()
 }
 
-/// What looks like a long CID in a block; most blocks have nothing that does, and need not be read for it.
-fn likely(data: &[u8]) -> Vec<Block> {
-    let mut found = Vec::new();
-    for (at, _) in data.iter().enumerate().filter(|(_, byte)| **byte == 1) {
-        let mut rest = &data[at..];
+/// Whether something in a block looks like a long CID. Most blocks have nothing that does, and need not be decoded.
+fn may_have_long_cid(data: &[u8]) -> bool {
+    memchr::memchr_iter(1, data).any(|at| {
+        let rest = &data[at..];
         // behind the version stand the codec, the code of the hash, which is 0, and the length
-        let is_likely = rest.get(1..4).is_some_and(|next| next.contains(&0));
-        if is_likely
-            && let Ok(long) = Long::read_bytes(&mut rest)
-            && long.hash().code() == IDENTITY
-            && long.hash().digest().len() > 64
-        {
-            found.push(inlined(&long));
-        }
-    }
-    found
+        rest.get(1..4).is_some_and(|next| next.contains(&0))
+            && Long::read_bytes(rest)
+                .is_ok_and(|long| long.hash().code() == IDENTITY && long.hash().digest().len() > 64)
+    })
 }
 
 #[cfg(test)]
@@ -120,7 +118,7 @@ mod tests {
                 data: node.clone().into(),
                 is_spare: false,
             };
-            let found = links(&block.cid, &node).unwrap();
+            let found = pb::Node::decode(&node).unwrap().links;
             let apart = stored_apart(&block);
             assert_eq!(apart.len(), usize::from(len > 64), "{len}");
             if let Some(inlined) = apart.first() {
@@ -131,10 +129,18 @@ mod tests {
         assert!(read(&holding(129)).is_err());
     }
 
+    /// Both directions of base 58 take quadratic time.
+    #[test]
+    fn a_long_cid_has_no_trailing_bytes() {
+        let padded = [holding(100), vec![7; 10_000]].concat();
+        assert_eq!(read(&padded).unwrap().1.unwrap().len(), holding(100).len());
+        assert!(parse(&multibase::encode(multibase::Base::Base32Lower, padded)).is_none());
+    }
+
     #[test]
     fn a_file_that_has_such_bytes_by_chance_has_nothing_apart() {
         let node = [b"\x0a\x80\x02".as_slice(), &holding(100), &[9; 152]].concat();
-        assert_eq!(likely(&node).len(), 1);
+        assert!(may_have_long_cid(&node));
         let cid = Cid::new_v1(DAG_PB, Code::Sha2_256.digest(&node));
         assert!(pb::Node::decode(&node).is_ok());
         assert_eq!(stored_apart(&Block { cid, data: node.into(), is_spare: false }), []);

@@ -45,7 +45,7 @@ pub(crate) fn decode(block: &[u8]) -> Result<Value, String> {
     let Value::Map(mut entries) = convert(&value, JWS, &to_text)? else { return Err(INVALID.into()) };
     let payload = entries.iter().find(|(key, _)| key == b"payload").ok_or(INVALID)?;
     let link = payload_link(&payload.1)?;
-    entries.insert(0, (b"link".to_vec(), Value::Link(link)));
+    entries.insert(0, (b"link".to_vec(), Value::link(link, None)));
     Ok(Value::Map(entries))
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn encode(value: &Value) -> Result<Vec<u8>, String> {
     } else if let Some(payload) = value.step("payload") {
         let link = payload_link(payload)?;
         match value.step("link") {
-            Some(Value::Link(shown)) if *shown != link => return Err("cid mismatch".into()),
+            Some(Value::Link(shown)) if **shown != link => return Err("cid mismatch".into()),
             Some(Value::Link(_)) | None => {}
             Some(other) => return Err(format!("the field \"link\" is a {}, not a link", other.kind())),
         }

@@ -5,11 +5,17 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use cluster_compat::types::parse_cid;
 use multibase::Base;
 
-use super::{MAX_DEPTH, Value, inline, repeated, sorted};
+use super::sink::{MapBuilder, Sink};
+use super::{MAX_DEPTH, Value, check_cid_length, inline, sorted};
 
 /// Reads a document. `links` is whether the key `/` has its meaning.
 pub(crate) fn decode(text: &[u8], links: bool) -> Result<Value, String> {
-    let mut reader = Reader { bytes: text, at: 0, links };
+    read(text, links, Sink::Values(0))
+}
+
+/// Reads a document into a sink.
+pub(super) fn read(text: &[u8], links: bool, sink: Sink<'_>) -> Result<Value, String> {
+    let mut reader = Reader { bytes: text, at: 0, links, sink };
     let value = reader.value(0)?;
     reader.blank();
     match reader.peek() {
@@ -18,13 +24,14 @@ pub(crate) fn decode(text: &[u8], links: bool) -> Result<Value, String> {
     }
 }
 
-struct Reader<'a> {
+struct Reader<'a, 's> {
     bytes: &'a [u8],
     at: usize,
     links: bool,
+    sink: Sink<'s>,
 }
 
-impl Reader<'_> {
+impl Reader<'_, '_> {
     fn peek(&self) -> Option<u8> {
         self.bytes.get(self.at).copied()
     }
@@ -103,7 +110,8 @@ impl Reader<'_> {
             return Ok(Value::List(items));
         }
         loop {
-            items.push(self.value(depth + 1)?);
+            let item = self.value(depth + 1)?;
+            self.sink.push(&mut items, item)?;
             self.blank();
             match self.peek() {
                 Some(b',') => self.at += 1,
@@ -113,16 +121,17 @@ impl Reader<'_> {
             }
         }
         self.at += 1;
+        items.shrink_to_fit();
         Ok(Value::List(items))
     }
 
     fn map(&mut self, depth: usize) -> Result<Value, String> {
         self.at += 1;
-        let mut entries: Vec<(Vec<u8>, Value)> = Vec::new();
+        let mut map = MapBuilder::default();
         self.blank();
         if self.peek() == Some(b'}') {
             self.at += 1;
-            return Ok(Value::Map(entries));
+            return Ok(Value::Map(Vec::new()));
         }
         loop {
             self.blank();
@@ -138,7 +147,8 @@ impl Reader<'_> {
                 None => return Err("unexpected EOF".into()),
                 Some(other) => return Err(format!("expect colon, got {:?}", char::from(other))),
             }
-            entries.push((key.into_bytes(), self.value(depth + 1)?));
+            let value = self.value(depth + 1)?;
+            self.sink.insert(&mut map, key.into_bytes(), value)?;
             self.blank();
             match self.peek() {
                 Some(b',') => self.at += 1,
@@ -148,9 +158,12 @@ impl Reader<'_> {
             }
         }
         self.at += 1;
-        if let Some(key) = repeated(&entries) {
-            return Err(format!("cannot repeat map key {key:?}"));
-        }
+        self.finish_map(map)
+    }
+
+    /// A map, or the link or bytes that it stands for.
+    fn finish_map(&mut self, map: MapBuilder) -> Result<Value, String> {
+        let entries = map.finish().map_err(|key| format!("cannot repeat map key {key:?}"))?;
         if !self.links || entries.first().is_none_or(|(key, _)| key != b"/") {
             return Ok(Value::Map(entries));
         }
@@ -160,10 +173,14 @@ impl Reader<'_> {
         match &entries[0].1 {
             Value::Text(cid) => {
                 let text = String::from_utf8_lossy(cid);
-                parse_cid(&text).map(Value::Link).or_else(|cause| match inline::parse(&text) {
-                    Some((block, long)) => Ok(Value::LongLink(block.cid, long)),
-                    None => Err(cause),
-                })
+                check_cid_length(&text).map_err(|cause| format!("invalid cid: {cause}"))?;
+                match parse_cid(&text) {
+                    Ok(cid) => self.sink.link(cid, None),
+                    Err(cause) => {
+                        let (block, long) = inline::parse(&text).ok_or(cause)?;
+                        self.sink.link(block.cid, Some(long))
+                    }
+                }
             }
             Value::Map(inner) => match &inner[..] {
                 [(key, Value::Text(text))] if key == b"bytes" => {

@@ -14,11 +14,15 @@ mod jose;
 mod json;
 pub(crate) mod names;
 pub(crate) mod pb;
+mod sink;
 pub(crate) mod unixfs;
 
 use std::collections::BTreeMap;
 
 use cluster_compat::types::Cid;
+
+use self::pb::PbLink;
+use self::sink::{LinkVisitor, Sink};
 
 /// Codecs of blocks.
 pub(crate) const RAW: u64 = 0x55;
@@ -33,6 +37,8 @@ pub(crate) const GIT_RAW: u64 = 0x78;
 
 /// Deepest nesting that is read.
 const MAX_DEPTH: usize = 256;
+/// Longest text of a CID or peer ID. The longest CID, written in base 2, has about 1,200 characters.
+const MAX_CID_TEXT_BYTES: usize = 2048;
 
 pub(crate) use self::cbor::{decode as decode_cbor, encode as encode_cbor};
 pub(crate) use self::inline::{LongCid, parse as parse_long_cid, stored_apart, take as take_cid};
@@ -51,14 +57,16 @@ pub(crate) enum Value {
     List(Vec<Value>),
     /// In the order of the block.
     Map(Vec<(Vec<u8>, Value)>),
-    Link(Cid),
+    /// Boxed, because a CID is three times as large as any other value.
+    Link(Box<Cid>),
     /// A CID that holds its block and is longer than ours: the one that stands for it, and its bytes.
-    LongLink(Cid, LongCid),
+    LongLink(Box<Cid>, LongCid),
 }
 
 impl Value {
     /// A link, whose CID may stand for a longer one.
-    fn link(cid: Cid, long: Option<LongCid>) -> Self {
+    pub(crate) fn link(cid: Cid, long: Option<LongCid>) -> Self {
+        let cid = Box::new(cid);
         match long {
             None => Self::Link(cid),
             Some(long) => Self::LongLink(cid, long),
@@ -76,51 +84,34 @@ impl Value {
         }
     }
 
-    /// All links in it, in order.
-    pub(crate) fn links(&self, out: &mut Vec<Link>) {
-        let link = |cid: &Cid, long_cid| Link { name: String::new(), cid: *cid, size: 0, long_cid };
+    /// Visits all links in it, in order.
+    pub(crate) fn each_link(&self, visit: LinkVisitor<'_>) -> Result<(), String> {
         match self {
-            Self::Link(cid) => out.push(link(cid, None)),
-            Self::LongLink(cid, long) => out.push(link(cid, Some(long.clone()))),
-            Self::List(items) => items.iter().for_each(|item| item.links(out)),
-            Self::Map(entries) => entries.iter().for_each(|(_, value)| value.links(out)),
-            _ => {}
+            Self::Link(cid) => visit(PbLink::unnamed(**cid, None)),
+            Self::LongLink(cid, long) => visit(PbLink::unnamed(**cid, Some(long.clone()))),
+            Self::List(items) => items.iter().try_for_each(|item| item.each_link(visit)),
+            Self::Map(entries) => entries.iter().try_for_each(|(_, value)| value.each_link(visit)),
+            _ => Ok(()),
         }
     }
 }
 
-/// A link of a block with what its format has about it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Link {
-    pub(crate) name: String,
-    pub(crate) cid: Cid,
-    pub(crate) size: u64,
-    /// The CID as it is written, where `cid` stands for a longer one.
-    pub(crate) long_cid: Option<LongCid>,
+/// Refuses text that is too long for a CID or peer ID. Call it before decoding: base 58 takes quadratic time.
+pub(crate) fn check_cid_length(text: &str) -> Result<(), String> {
+    if text.len() > MAX_CID_TEXT_BYTES {
+        return Err(format!("the text has {} bytes, the limit is {MAX_CID_TEXT_BYTES}", text.len()));
+    }
+    Ok(())
 }
 
-/// What a block links to. (Go: `go-ipld-legacy`: formats without links are leaves, unknown ones errors.)
-pub(crate) fn links(cid: &Cid, block: &[u8]) -> Result<Vec<Link>, String> {
+/// Visits the links of a block in order. (Go: `go-ipld-legacy`: formats without links are leaves, unknown ones errors.)
+pub(crate) fn each_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), String> {
     match cid.codec() {
-        RAW => Ok(Vec::new()),
-        DAG_PB => {
-            let node = pb::Node::decode(block)?;
-            Ok(node
-                .links
-                .into_iter()
-                .map(|link| Link {
-                    name: String::from_utf8_lossy(&link.name).into_owned(),
-                    cid: link.cid,
-                    size: link.tsize,
-                    long_cid: link.long_cid,
-                })
-                .collect())
-        }
-        _ => {
-            let mut found = Vec::new();
-            value(cid, block)?.links(&mut found);
-            Ok(found)
-        }
+        RAW => Ok(()),
+        DAG_PB => pb::each_link(block, visit).map(drop),
+        codec @ (DAG_CBOR | CBOR) => cbor::read(block, codec == DAG_CBOR, Sink::Links(visit)).map(drop),
+        codec @ (DAG_JSON | JSON) => json::read(block, codec == DAG_JSON, Sink::Links(visit)).map(drop),
+        _ => value(cid, block)?.each_link(visit),
     }
 }
 
@@ -128,7 +119,7 @@ pub(crate) fn links(cid: &Cid, block: &[u8]) -> Result<Vec<Link>, String> {
 pub(crate) fn value(cid: &Cid, block: &[u8]) -> Result<Value, String> {
     match cid.codec() {
         RAW | LIBP2P_KEY => Ok(Value::Bytes(block.to_vec())),
-        DAG_PB => Ok(pb::Node::decode(block)?.to_value()),
+        DAG_PB => Ok(pb::Node::decode(block)?.into_value()),
         DAG_CBOR => decode_cbor(block, true),
         CBOR => decode_cbor(block, false),
         DAG_JOSE => jose::decode(block),
@@ -166,17 +157,8 @@ pub(crate) fn encode(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
     }
 }
 
-/// A key that stands twice.
-fn repeated(entries: &[(Vec<u8>, Value)]) -> Option<std::borrow::Cow<'_, str>> {
-    let mut keys: Vec<&[u8]> = entries.iter().map(|(key, _)| key.as_slice()).collect();
-    keys.sort_unstable();
-    keys.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| String::from_utf8_lossy(pair[0]))
-}
-
 fn has_link(value: &Value) -> bool {
-    let mut found = Vec::new();
-    value.links(&mut found);
-    !found.is_empty()
+    value.each_link(&mut |_| Err(String::new())).is_err()
 }
 
 impl Value {

@@ -2,12 +2,17 @@
 
 use cluster_compat::types::Cid;
 
-use super::{Value, inline};
+use super::sink::MAX_VALUES;
+use super::{LongCid, Value, inline};
 use crate::protobuf::{
     Fields, Value as Field, bytes_field_len, put_bytes, put_bytes_head, put_number, varint_len,
 };
 
-/// A link of a node.
+/// Most links of a [`Node`], where each takes 150 bytes, and seven values in the data model. With SHA-256, a block of
+/// 4 MiB holds about 110,000. [`each_link`] has no limit.
+const MAX_LINKS: usize = MAX_VALUES / 8;
+
+/// A link of a node. Links of other codecs have no name and no size.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PbLink {
     pub(crate) name: Vec<u8>,
@@ -17,6 +22,26 @@ pub(crate) struct PbLink {
     has_tsize: bool,
     /// The CID as it is written, where `cid` stands for a longer one.
     pub(crate) long_cid: Option<Box<[u8]>>,
+}
+
+impl PbLink {
+    /// A link that is only a CID.
+    pub(crate) fn unnamed(cid: Cid, long_cid: Option<LongCid>) -> Self {
+        Self { name: Vec::new(), cid, tsize: 0, has_name: false, has_tsize: false, long_cid }
+    }
+
+    /// Decodes the CID of a link.
+    pub(crate) fn decode(link: &RawLink<'_>) -> Result<Self, String> {
+        let (cid, long_cid) = inline::read(link.hash)?;
+        Ok(Self {
+            cid,
+            has_name: link.name.is_some(),
+            has_tsize: link.tsize.is_some(),
+            name: link.name.unwrap_or_default().to_vec(),
+            tsize: link.tsize.unwrap_or_default(),
+            long_cid,
+        })
+    }
 }
 
 /// A node.
@@ -29,8 +54,8 @@ pub(crate) struct Node {
 /// A link as its node has it.
 pub(crate) struct RawLink<'a> {
     pub(crate) hash: &'a [u8],
-    pub(super) name: Option<&'a [u8]>,
-    pub(super) tsize: Option<u64>,
+    pub(crate) name: Option<&'a [u8]>,
+    pub(crate) tsize: Option<u64>,
 }
 
 impl RawLink<'_> {
@@ -72,6 +97,26 @@ pub(crate) fn read<'a>(
     Ok(data)
 }
 
+/// Visits the links of a node without collecting them, and returns its data.
+pub(crate) fn each_link(
+    node: &[u8],
+    mut visit: impl FnMut(PbLink) -> Result<(), String>,
+) -> Result<Option<&[u8]>, String> {
+    read(node, |link| visit(PbLink::decode(&link)?))
+}
+
+/// The first link whose name is wanted.
+pub(crate) fn find_link(node: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Result<Option<PbLink>, String> {
+    let mut found = None;
+    read(node, |link| {
+        if found.is_none() && is_wanted(link.name.unwrap_or_default()) {
+            found = Some(PbLink::decode(&link)?);
+        }
+        Ok(())
+    })?;
+    Ok(found)
+}
+
 /// Whether a block is a dag-pb node.
 pub(super) fn check(node: &[u8]) -> Result<(), String> {
     read(node, |link| Cid::try_from(link.hash).map(drop).map_err(|error| format!("invalid cid: {error}")))
@@ -105,16 +150,13 @@ impl Node {
     /// Reads a node.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let mut links = Vec::new();
-        let data = read(bytes, |link| {
-            let (cid, long_cid) = inline::read(link.hash)?;
-            links.push(PbLink {
-                cid,
-                has_name: link.name.is_some(),
-                has_tsize: link.tsize.is_some(),
-                name: link.name.unwrap_or_default().to_vec(),
-                tsize: link.tsize.unwrap_or_default(),
-                long_cid,
-            });
+        let data = each_link(bytes, |link| {
+            if links.len() == MAX_LINKS {
+                return Err(format!(
+                    "the node exceeds the limit of {MAX_LINKS} links; read it as a raw block"
+                ));
+            }
+            links.push(link);
             Ok(())
         })?;
         Ok(Self { links, data: data.map(<[u8]>::to_vec) })
@@ -135,21 +177,17 @@ impl Node {
         out
     }
 
-    /// The link of a name.
-    pub(crate) fn link(&self, name: &str) -> Option<&PbLink> {
-        self.links.iter().find(|link| link.name == name.as_bytes())
-    }
-
     /// Its view in the data model.
-    pub(super) fn to_value(&self) -> Value {
+    pub(super) fn into_value(self) -> Value {
         let mut entries = Vec::new();
-        if let Some(data) = &self.data {
-            entries.push(("Data".into(), Value::Bytes(data.clone())));
+        if let Some(data) = self.data {
+            entries.push(("Data".into(), Value::Bytes(data)));
         }
-        let links = self.links.iter().map(|link| {
-            let mut entry = vec![("Hash".into(), Value::link(link.cid, link.long_cid.clone()))];
+        let links = self.links.into_iter().map(|link| {
+            let mut entry = Vec::with_capacity(1 + usize::from(link.has_name) + usize::from(link.has_tsize));
+            entry.push(("Hash".into(), Value::link(link.cid, link.long_cid)));
             if link.has_name {
-                entry.push(("Name".into(), Value::Text(link.name.clone())));
+                entry.push(("Name".into(), Value::Text(link.name)));
             }
             if link.has_tsize {
                 entry.push(("Tsize".into(), Value::Int(i128::from(link.tsize))));
@@ -192,8 +230,8 @@ fn link_of(value: &Value) -> Result<PbLink, String> {
     let (mut cid, mut name, mut tsize, mut long_cid) = (None, None, None, None);
     for (key, value) in entries {
         match (key.as_slice(), value) {
-            (b"Hash", Value::Link(link)) => cid = Some(*link),
-            (b"Hash", Value::LongLink(link, long)) => (cid, long_cid) = (Some(*link), Some(long.clone())),
+            (b"Hash", Value::Link(link)) => cid = Some(**link),
+            (b"Hash", Value::LongLink(link, long)) => (cid, long_cid) = (Some(**link), Some(long.clone())),
             (b"Name", Value::Text(text)) => name = Some(text.clone()),
             (b"Tsize", Value::Int(size)) => tsize = u64::try_from(*size).ok(),
             (key, _) => return Err(no_field(key, "PBLink")),

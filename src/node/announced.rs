@@ -8,10 +8,10 @@ use tracing::warn;
 
 use super::lease::key;
 use super::repo::{PinKind, Repo};
-use super::{Error, gc};
+use super::walk::Fingerprint;
+use super::{Error, gc, unixfs};
 use crate::ipld;
-use crate::ipld::pb::Node;
-use crate::ipld::unixfs::{Kind, UnixFs};
+use crate::ipld::unixfs::Kind;
 
 /// CIDs of one page.
 const PAGE: usize = 1024;
@@ -128,15 +128,17 @@ impl Walk {
         if self.is_by_entity && cid.codec() == ipld::DAG_PB && is_file(&block) {
             return Vec::new();
         }
-        let links = ipld::links(cid, &block).unwrap_or_default();
-        links.into_iter().map(|link| link.cid).collect()
+        let (mut links, mut distinct) = (Vec::new(), HashSet::new());
+        let decoded = ipld::each_link(cid, &block, &mut |link| {
+            links.extend(distinct.insert(Fingerprint::of(&link.cid)).then_some(link.cid));
+            Ok(())
+        });
+        decoded.map(|()| links).unwrap_or_default()
     }
 }
 
 fn is_file(block: &[u8]) -> bool {
-    let node = Node::decode(block).unwrap_or_default();
-    let unixfs = node.data.as_deref().and_then(|data| UnixFs::decode(data).ok());
-    unixfs.is_some_and(|unixfs| matches!(unixfs.kind, Kind::File | Kind::Raw))
+    unixfs::message(block).is_ok_and(|unixfs| matches!(unixfs.kind, Kind::File | Kind::Raw))
 }
 
 impl Iterator for Walk {

@@ -1,6 +1,5 @@
 //! CAR version 1, written: a DAG or a part of it, block by block. (<https://ipld.io/specs/transport/car/carv1/>)
 
-use std::collections::HashSet;
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
@@ -8,11 +7,12 @@ use cluster_compat::types::Cid;
 use futures::{Stream, StreamExt as _, stream};
 use sha2::{Digest as _, Sha256};
 
-use super::source::Source;
+use super::source::{Source, compute};
+use super::walk::{Fingerprint, LinkList, Visited};
 use super::{Error, repo};
 use crate::ipld;
 use crate::ipld::car::{MAX_LENGTH_BYTES, header, put_section};
-use crate::ipld::pb::Node;
+use crate::ipld::pb;
 use crate::ipld::unixfs::{Kind, UnixFs};
 
 /// How much is wanted of what a block leads to.
@@ -42,37 +42,42 @@ pub(super) struct Wanted {
     pub(super) repeats_inline: bool,
     /// Write a block as often as it is reached.
     pub(super) repeats: bool,
+    /// Most distinct blocks.
+    pub(super) max_blocks: usize,
 }
 
 /// Blocks on their way into a CAR, depth first.
 pub(super) struct Walk {
     source: Source,
-    todo: Vec<(Cid, Reach)>,
-    /// Marks of the blocks that were reached.
-    seen: HashSet<u128>,
-    /// The same of those with links, and of how much of them was wanted.
-    followed: HashSet<u128>,
+    /// The blocks of the way and the beginning of the rest, which are not yet in `pending`.
+    starts: std::vec::IntoIter<(Cid, Reach)>,
+    pending: LinkList<Reach>,
+    /// The blocks that were reached.
+    seen: Visited,
+    /// Those with links, together with how much of them was wanted.
+    followed: Visited,
     wanted: Wanted,
 }
 
 impl Walk {
-    pub(super) fn new(source: Source, wanted: Wanted) -> Self {
-        let way = wanted.way.iter().rev().map(|cid| (*cid, Reach::Block));
-        let todo = wanted.rest.clone().into_iter().chain(way).collect();
-        Self { source, todo, seen: HashSet::new(), followed: HashSet::new(), wanted }
+    pub(super) fn new(source: Source, mut wanted: Wanted) -> Self {
+        let way = std::mem::take(&mut wanted.way).into_iter().map(|cid| (cid, Reach::Block));
+        let starts = way.chain(wanted.rest.take()).collect::<Vec<_>>().into_iter();
+        let [seen, followed] = [(); 2].map(|()| Visited::with_limit(wanted.max_blocks));
+        Self { source, starts, pending: LinkList::new(), seen, followed, wanted }
     }
 
     /// The next block; `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, Error> {
-        while let Some((cid, reach, is_new)) = self.pop() {
+        while let Some((cid, reach, is_new)) = self.pop().await? {
             let block = match self.source.block(cid).await {
                 Ok(block) => block,
                 Err(Error::NotFound(_)) if self.wanted.skips => continue,
                 Err(cause) => return Err(cause),
             };
-            self.follow(cid, &block, &reach)?;
+            self.follow(cid, block.clone(), reach).await?;
             let is_left_out = repo::inline(&cid).is_some() && !self.wanted.repeats_inline;
-            if !is_left_out && (is_new || self.wanted.repeats) {
+            if !is_left_out && is_new {
                 return Ok(Some((cid, block)));
             }
         }
@@ -82,11 +87,12 @@ impl Walk {
     /// Whether the first `n_blocks` blocks can be had; those without links are not read.
     pub(super) async fn is_here(&mut self, n_blocks: usize) -> bool {
         for _ in 0..n_blocks {
-            let Some((cid, reach, _)) = self.pop() else { return true };
+            let Ok(next) = self.pop().await else { return false };
+            let Some((cid, reach, _)) = next else { return true };
             let is_here = match cid.codec() {
                 ipld::RAW => self.source.size(cid).await.is_ok(),
                 _ => match self.source.block(cid).await {
-                    Ok(block) => self.follow(cid, &block, &reach).is_ok(),
+                    Ok(block) => self.follow(cid, block, reach).await.is_ok(),
                     Err(_) => false,
                 },
             };
@@ -97,78 +103,76 @@ impl Walk {
         true
     }
 
-    /// Takes the next block that has something new; whether it was not reached before.
-    fn pop(&mut self) -> Option<(Cid, Reach, bool)> {
-        while let Some((cid, reach)) = self.todo.pop() {
-            let is_new = self.seen.insert(mark(&cid, &Reach::Block));
-            // a block of the way may be the one where the rest begins
-            let may_lead_on =
-                cid.codec() != ipld::RAW && reach != Reach::Block && self.followed.insert(mark(&cid, &reach));
-            if is_new || may_lead_on || self.wanted.repeats {
-                return Some((cid, reach, is_new));
+    /// Takes the next block that has something new; and whether the block itself is to be written.
+    async fn pop(&mut self) -> Result<Option<(Cid, Reach, bool)>, Error> {
+        loop {
+            let next = self.pending.pop()?.map(|(link, reach)| (link.cid, reach));
+            let Some((cid, reach)) = next.or_else(|| self.starts.next()) else { return Ok(None) };
+            if self.wanted.repeats {
+                return Ok(Some((cid, reach, true)));
             }
+            let is_new = self.seen.insert(Fingerprint::of(&cid), ())?;
+            // a block of the way may be the one where the rest begins
+            let may_lead_on = cid.codec() != ipld::RAW
+                && reach != Reach::Block
+                && self.followed.insert(fingerprint(&cid, &reach), ())?;
+            if is_new || may_lead_on {
+                return Ok(Some((cid, reach, is_new)));
+            }
+            tokio::task::coop::consume_budget().await;
         }
-        None
     }
 
     /// Puts what a block leads to before everything else that is to come.
-    fn follow(&mut self, cid: Cid, block: &Bytes, reach: &Reach) -> Result<(), Error> {
-        let next: Vec<(Cid, Reach)> = match reach {
-            Reach::Block => Vec::new(),
-            Reach::All => {
-                let links = ipld::links(&cid, block).map_err(Error::message)?;
-                links.into_iter().map(|link| (link.cid, Reach::All)).collect()
-            }
-            Reach::Entity(range) => entity(cid, block, range)?,
-        };
-        self.todo.extend(next.into_iter().rev());
-        Ok(())
+    async fn follow(&mut self, cid: Cid, block: Bytes, reach: Reach) -> Result<(), Error> {
+        if cid.codec() == ipld::RAW {
+            return Ok(());
+        }
+        let next = compute(block.len(), move || match reach {
+            Reach::Block => Ok(LinkList::new()),
+            Reach::All => LinkList::of_block(&cid, &block, Reach::All),
+            Reach::Entity(range) => entity(cid, &block, &range).map_err(Error::message),
+        });
+        self.pending.push_reversed(next.await?)
     }
 }
 
-/// Stands for a CID and a reach: a DAG may have millions of them, and a CID takes six times as much.
-fn mark(cid: &Cid, reach: &Reach) -> u128 {
-    // one walk wants everything or entities, so that these stand for nothing else in it
-    let (from, to) = match reach {
-        Reach::All => (2, 1),
-        Reach::Block => (1, 0),
-        Reach::Entity(range) => (range.start, range.end),
-    };
-    let digest = Sha256::new_with_prefix(cid.to_bytes())
-        .chain_update(from.to_be_bytes())
-        .chain_update(to.to_be_bytes())
-        .finalize();
-    digest.first_chunk::<16>().map_or(0, |bytes| u128::from_be_bytes(*bytes))
+/// Stands for a CID and a reach. One walk wants either everything or entities.
+fn fingerprint(cid: &Cid, reach: &Reach) -> Fingerprint {
+    let mut hasher = Sha256::new_with_prefix(cid.to_bytes());
+    if let Reach::Entity(range) = reach {
+        hasher.update(range.start.to_be_bytes());
+        hasher.update(range.end.to_be_bytes());
+    }
+    Fingerprint::from_hasher(hasher)
 }
 
 /// What belongs to an entry besides a block of it. What is no UnixFS is one block.
-fn entity(cid: Cid, block: &Bytes, range: &Range<u64>) -> Result<Vec<(Cid, Reach)>, Error> {
+fn entity(cid: Cid, block: &[u8], range: &Range<u64>) -> Result<LinkList<Reach>, String> {
+    let mut next = LinkList::new();
     if cid.codec() != ipld::DAG_PB {
-        return Ok(Vec::new());
+        return Ok(next);
     }
-    let node = Node::decode(block).map_err(Error::message)?;
-    let Some(Ok(unixfs)) = node.data.as_deref().map(UnixFs::decode) else { return Ok(Vec::new()) };
-    let mut next = Vec::new();
-    match unixfs.kind {
+    let Some(Ok(unixfs)) = pb::read(block, |_| Ok(()))?.map(UnixFs::decode) else { return Ok(next) };
+    let mut start = unixfs.data.len() as u64;
+    let mut sizes = unixfs.block_sizes.iter();
+    pb::each_link(block, |link| match unixfs.kind {
         // what has no name but its place in the tree is a part of the directory
-        Kind::Hamt => {
-            let width = ipld::hamt::prefix_len(unixfs.fanout);
-            let parts = node.links.iter().filter(|link| link.name.len() == width);
-            next.extend(parts.map(|link| (link.cid, Reach::Entity(0..u64::MAX))));
+        Kind::Hamt if link.name.len() == ipld::hamt::prefix_len(unixfs.fanout) => {
+            next.push(&link, Reach::Entity(0..u64::MAX))
         }
         Kind::File => {
-            let mut start = unixfs.data.len() as u64;
-            for (link, size) in node.links.iter().zip(&unixfs.block_sizes) {
-                let end = start.saturating_add(*size);
-                if start < range.end && end > range.start {
-                    let within = range.start.saturating_sub(start)..(range.end - start).min(*size);
-                    next.push((link.cid, Reach::Entity(within)));
-                }
-                start = end;
+            let Some(size) = sizes.next() else { return Ok(()) };
+            let end = start.saturating_add(*size);
+            if start < range.end && end > range.start {
+                let within = range.start.saturating_sub(start)..(range.end - start).min(*size);
+                next.push(&link, Reach::Entity(within))?;
             }
+            start = end;
+            Ok(())
         }
-        Kind::Raw | Kind::Directory | Kind::Symlink | Kind::Metadata => {}
-    }
+        _ => Ok(()),
+    })?;
     Ok(next)
 }
 

@@ -59,6 +59,8 @@ use super::{Core, Error, ipns, names, tar};
 const CACHED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Blocks that are looked for before an answer from what is here begins.
 const MAX_CHECKED: usize = 10_000;
+/// Longest query of a URL.
+const MAX_QUERY_BYTES: usize = 16 << 10;
 const IMMUTABLE: HeaderValue = HeaderValue::from_static("public, max-age=29030400, immutable");
 const X_IPFS_PATH: HeaderName = HeaderName::from_static("x-ipfs-path");
 const X_IPFS_ROOTS: HeaderName = HeaderName::from_static("x-ipfs-roots");
@@ -155,7 +157,9 @@ impl ContentRequest<'_> {
         if format == Format::Car {
             self.car.name_in(&mut query);
         }
-        HeaderValue::try_from(format!("{}?{}", headers::escape(self.place), query.encode())).ok()
+        // two slashes would begin the name of a host
+        let place = headers::escape(self.place.trim_start_matches('/'));
+        HeaderValue::try_from(format!("/{place}?{}", query.encode())).ok()
     }
 }
 
@@ -173,7 +177,16 @@ impl Gateway {
         let place = mux::decoded_path(&head.uri);
         let refused = |message: &str| Refusal::new(StatusCode::BAD_REQUEST, message);
         let place = std::str::from_utf8(&place).map_err(|_| refused("the path is not UTF-8"))?;
-        let query = Query::parse(head.uri.query().unwrap_or_default());
+        let raw_query = head.uri.query().unwrap_or_default();
+        for (what, text, limit) in
+            [("path", place, path::MAX_PATH_BYTES), ("query", raw_query, MAX_QUERY_BYTES)]
+        {
+            if text.len() > limit {
+                let message = format!("the {what} has {} bytes, the limit is {limit}", text.len());
+                return Err(Refusal::new(StatusCode::URI_TOO_LONG, message));
+            }
+        }
+        let query = Query::parse(raw_query);
         if let Some(place) = of_protocol(place, &query)? {
             return moved(StatusCode::MOVED_PERMANENTLY, &place);
         }
@@ -202,7 +215,7 @@ impl Gateway {
                          https://specs.ipfs.tech/http-gateways/trustless-gateway/";
             return Err(Refusal::new(StatusCode::NOT_ACCEPTABLE, message));
         }
-        let (raw_query, is_head) = (head.uri.query().unwrap_or_default(), head.method == Method::HEAD);
+        let is_head = head.method == Method::HEAD;
         let headers = &head.headers;
         let request =
             ContentRequest { text, path, place, origin, raw_query, query, headers, is_head, format, car };
@@ -271,7 +284,7 @@ async fn find(source: &Source, request: &ContentRequest<'_>) -> Result<Found, Re
         return Ok(Found::Nowhere(*root));
     }
     if request.format.is_none() && request.origin != Origin::Shared {
-        match website::instead(source, &path, request).await? {
+        match website::instead(&source.silent(), &path, request).await? {
             Some(website::Instead::Answer(response)) => return Ok(Found::Answer(response)),
             Some(website::Instead::Path(other)) => {
                 let resolved = path::resolve(source, &other).await;

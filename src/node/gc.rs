@@ -12,9 +12,10 @@ use tracing::warn;
 use super::Error;
 use super::lease::key;
 use super::repo::{PinKind, Repo};
+use super::walk::Fingerprint;
 use crate::ipld;
 
-/// Blocks looked at in one snapshot.
+/// Blocks that are marked together.
 const CHUNK: usize = 64;
 
 /// Removes what no pin holds. `removed` gets each block as a CID of raw bytes, as Kubo names it, and returns whether
@@ -78,22 +79,24 @@ fn mark(repo: &Repo, roots: &[Cid]) -> Result<(), Error> {
 }
 
 /// Marks everything beneath `root` that was not walked before.
-fn walk(repo: &Repo, root: Cid, seen: &mut HashSet<Cid>, is_whole: bool) -> Result<(), Error> {
-    let mut todo = vec![root];
+fn walk(repo: &Repo, root: Cid, seen: &mut HashSet<Fingerprint>, is_whole: bool) -> Result<(), Error> {
+    let mut todo = Vec::from_iter(seen.insert(Fingerprint::of(&root)).then_some(root));
     while !todo.is_empty() {
         let mut chunk = todo.split_off(todo.len().saturating_sub(CHUNK));
-        chunk.retain(|cid| seen.insert(*cid));
         repo.leases().mark(&chunk);
         chunk.retain(|cid| cid.codec() != ipld::RAW);
-        for (cid, block) in chunk.iter().zip(repo.get_all(&chunk)?) {
-            match block {
-                Some(block) => match ipld::links(cid, &block) {
-                    Ok(links) => todo.extend(links.into_iter().map(|link| link.cid)),
+        for cid in &chunk {
+            match repo.get(cid)? {
+                Some(block) => {
+                    let decoded = ipld::each_link(cid, &block, &mut |link| {
+                        todo.extend(seen.insert(Fingerprint::of(&link.cid)).then_some(link.cid));
+                        Ok(())
+                    });
                     // a block of a format that is not known has no links that could be followed
-                    Err(cause) => {
-                        warn!(target: "node", %cid, "a pinned block cannot be read: {cause}")
+                    if let Err(cause) = decoded {
+                        warn!(target: "node", %cid, "a pinned block cannot be read: {cause}");
                     }
-                },
+                }
                 None if is_whole => {
                     return Err(Error::message(format!(
                         "could not walk {root}, which is pinned: ipld: could not find {cid}"

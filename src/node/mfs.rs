@@ -12,14 +12,19 @@ use multihash_codetable::{Code, MultihashDigest as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::blocking;
+use super::directory::{self, Child, Entries};
 use super::lease::Lease;
 use super::source::Source;
-use super::{EMPTY_DIRECTORY, Error, gc, sharded_directory};
+use super::{EMPTY_DIRECTORY, Error, gc, unixfs};
 use crate::adder::{self, DirectoryEntry};
 use crate::ipld::names::hash_label;
-use crate::ipld::pb::{Node, PbLink};
+use crate::ipld::pb::Node;
 use crate::ipld::unixfs::{Kind, UnixFs};
 use crate::ipld::{self, DAG_PB, RAW};
+
+/// Most memory for the entries of all directories on the path of a change, which are rewritten as a whole. About
+/// 400,000 entries fit.
+const MAX_ENTRY_BYTES: usize = 64 << 20;
 
 const MISSING: &str = "file does not exist";
 const EXISTS: &str = "file already exists";
@@ -127,27 +132,26 @@ pub(super) async fn is_directory(source: &Source, cid: Cid) -> Result<bool, Erro
     if cid.codec() == RAW {
         return Ok(false);
     }
-    let (_, unixfs) = read(source, cid).await?;
+    let unixfs = read(source, cid).await?;
     Ok(matches!(unixfs.kind, Kind::Directory | Kind::Hamt))
 }
 
 /// The entry of a directory.
 pub(super) async fn child(source: &Source, cid: Cid, name: &str) -> Result<Option<Cid>, Error> {
-    let (node, unixfs) = read(source, cid).await?;
-    match unixfs.kind {
-        Kind::Hamt => sharded_directory::find(source, &node, &unixfs, name).await,
-        _ => Ok(node.link(name).map(|link| link.cid)),
-    }
+    check_codec(&cid)?;
+    Ok(match directory::child(source, cid, name).await? {
+        Child::Found(link) => Some(link.cid),
+        Child::Missing | Child::InFile => None,
+    })
 }
 
-async fn read(source: &Source, cid: Cid) -> Result<(Node, UnixFs), Error> {
-    if cid.codec() != DAG_PB {
-        return Err(Error::message("unrecognized node type in cache node"));
-    }
-    let block = source.block(cid).await?;
-    let node = Node::decode(&block).map_err(Error::message)?;
-    let unixfs = UnixFs::decode(node.data.as_deref().unwrap_or_default()).map_err(Error::message)?;
-    Ok((node, unixfs))
+async fn read(source: &Source, cid: Cid) -> Result<UnixFs, Error> {
+    check_codec(&cid)?;
+    source.decode(cid, |block| unixfs::message(&block)).await
+}
+
+fn check_codec(cid: &Cid) -> Result<(), Error> {
+    if cid.codec() == DAG_PB { Ok(()) } else { Err(Error::message("unrecognized node type in cache node")) }
 }
 
 /// A node with the bytes of its DAG.
@@ -155,26 +159,28 @@ pub(super) async fn item(source: &Source, cid: Cid) -> Result<Item, Error> {
     if cid.codec() == RAW {
         return Ok(Item { cid, tsize: source.size(cid).await? });
     }
-    let block = source.block(cid).await?;
-    let node = Node::decode(&block).map_err(Error::message)?;
-    let tsize = node.links.iter().fold(block.len() as u64, |sum, link| sum.saturating_add(link.tsize));
+    let (_, tsize) = source.decode(cid, |block| unixfs::measure(&block)).await?;
     Ok(Item { cid, tsize })
 }
 
 impl Directory {
-    async fn read(source: &Source, cid: Cid) -> Result<Self, Error> {
-        let (node, unixfs) = read(source, cid).await?;
-        let (mode, mtime) = (unixfs.mode, unixfs.mtime);
-        let entries = match unixfs.kind {
-            Kind::Hamt => {
-                let mut entries = Vec::new();
-                sharded_directory::entries(source, node, unixfs.fanout, 0, usize::MAX, &mut entries).await?;
-                entries
+    /// Reads all entries, and adds the memory that they take to `n_bytes`.
+    async fn read(source: &Source, cid: Cid, n_bytes: &mut usize) -> Result<Self, Error> {
+        let UnixFs { mode, mtime, .. } = read(source, cid).await?;
+        let listed = Entries::open(source, cid).await?;
+        let mut listed = listed.ok_or_else(|| Error::message(format!("{cid} is not a directory")))?;
+        let mut entries = Vec::new();
+        while let Some(link) = listed.next().await? {
+            *n_bytes += size_of::<DirectoryEntry>() + link.name.len();
+            if *n_bytes > MAX_ENTRY_BYTES {
+                return Err(Error::message(format!(
+                    "the directories on this path are too large to change: their entries exceed the limit of {} MiB",
+                    MAX_ENTRY_BYTES >> 20
+                )));
             }
-            _ => node.links,
-        };
-        let entry = |link: PbLink| DirectoryEntry { name: link.name, cid: link.cid, tsize: link.tsize };
-        Ok(Self { cid, entries: entries.into_iter().map(entry).collect(), mode, mtime })
+            entries.push(DirectoryEntry { name: link.name, cid: link.cid, tsize: link.tsize });
+        }
+        Ok(Self { cid, entries, mode, mtime })
     }
 
     fn set(&mut self, name: &str, item: Option<Item>) {
@@ -242,19 +248,23 @@ impl Edit {
             return self.write(blocks, item.cid).await;
         };
         let mut cid = root(&self.source).await?;
-        let mut open = vec![Directory::read(&self.source, cid).await?];
+        let mut n_bytes = 0;
+        let mut open = Vec::new();
         for name in above {
+            open.push((Directory::read(&self.source, cid, &mut n_bytes).await?, (*name).to_owned()));
             cid = child(&self.source, cid, name).await?.ok_or_else(|| Error::message(MISSING))?;
-            open.push(Directory::read(&self.source, cid).await?);
         }
-        let mut name = *name;
-        let mut item = item;
-        while let Some(mut directory) = open.pop() {
-            directory.set(name, item);
-            let form = Form::of(&directory.cid);
-            item = Some(directory.write(&form, &mut blocks)?);
-            name = if open.is_empty() { "" } else { above[open.len() - 1] };
-        }
+        open.push((Directory::read(&self.source, cid, &mut n_bytes).await?, (*name).to_owned()));
+        let rewritten = blocking(move || {
+            let mut item = item;
+            while let Some((mut directory, name)) = open.pop() {
+                directory.set(&name, item);
+                let form = Form::of(&directory.cid);
+                item = Some(directory.write(&form, &mut blocks)?);
+            }
+            Ok((item, blocks))
+        });
+        let (item, blocks) = rewritten.await?;
         match item {
             Some(root) => self.write(blocks, root.cid).await,
             None => Ok(()),
@@ -374,16 +384,14 @@ impl Edit {
             // a raw block has no place for them; the node around it is of the first form, as in Kubo
             let like = empty_directory();
             let node = Node { links: Vec::new(), data: Some(UnixFs::file(&block)) };
-            with_meta(&dag_pb(&like, &node)?, mode, mtime)?
+            blocking(move || with_meta(&dag_pb(&like, &node)?, mode, mtime)).await?
         } else {
-            let (_, unixfs) = read(&self.source, cid).await?;
+            let unixfs = read(&self.source, cid).await?;
             (mode, mtime) = (unixfs.mode, unixfs.mtime);
             change(&mut mode, &mut mtime);
-            with_meta(&Block { cid, data: block, is_spare: false }, mode, mtime)?
+            blocking(move || with_meta(&Block { cid, data: block, is_spare: false }, mode, mtime)).await?
         };
-        let node = Node::decode(&block.data).map_err(Error::message)?;
-        let below = node.links.iter().fold(0u64, |sum, link| sum.saturating_add(link.tsize));
-        let item = Item { cid: block.cid, tsize: below.saturating_add(block.data.len() as u64) };
+        let item = Item { cid: block.cid, tsize: unixfs::measure(&block.data)?.1 };
         self.put(path, Some(item), vec![block]).await
     }
 
@@ -393,8 +401,9 @@ impl Edit {
         if !is_directory(&self.source, cid).await? {
             return Err(Error::message("can only update directories"));
         }
+        let (directory, form) = (Directory::read(&self.source, cid, &mut 0).await?, form.clone());
         let mut blocks = Vec::new();
-        let item = Directory::read(&self.source, cid).await?.write(form, &mut blocks)?;
+        let (item, blocks) = blocking(move || Ok((directory.write(&form, &mut blocks)?, blocks))).await?;
         self.put(path, Some(item), blocks).await
     }
 }

@@ -17,6 +17,7 @@
 
 mod announced;
 mod car;
+mod directory;
 mod dnslink;
 mod fetch;
 mod gateway;
@@ -32,13 +33,13 @@ mod private;
 mod providers;
 mod repo;
 mod rpc;
-mod sharded_directory;
 mod source;
 mod swarm;
 mod tar;
 #[cfg(test)]
 mod testing;
 mod unixfs;
+mod walk;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};

@@ -4,15 +4,13 @@ pub(super) mod text;
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use cluster_compat::go::quote::quote;
 use cluster_compat::types::Cid;
 
-pub(super) use self::text::{Namespace, Path, parse};
+pub(super) use self::text::{MAX_PATH_BYTES, Namespace, Path, check_limits, parse};
+use super::Error;
+use super::directory::{self, Child};
 use super::source::Source;
-use super::{Error, sharded_directory};
-use crate::ipld::pb::Node;
-use crate::ipld::unixfs::{Kind, UnixFs};
 use crate::ipld::{self, LongCid, Value};
 
 /// What a path leads to.
@@ -87,22 +85,28 @@ pub(super) async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Er
     let mut roots = vec![root];
     let mut at = 0;
     while at < segments.len() {
-        let block = source.block(cid).await?;
         let found = match (namespace, cid.codec()) {
             (Namespace::Ipfs, ipld::DAG_PB) => {
-                let (next, long) = link(source, cid, block, &segments[at]).await?;
-                at += 1;
-                Found::Link(next, long)
+                let name = &segments[at];
+                match directory::child(source, cid, name).await? {
+                    Child::Found(link) => Found::Link(link.cid, link.long_cid, 1),
+                    Child::Missing => return Err(no_link(name, cid)),
+                    Child::InFile => return Err(wrong_kind("data.Bytes", "bytes")),
+                }
             }
-            _ => within(cid, &block, segments, &mut at)?,
+            _ => {
+                let rest = segments[at..].to_vec();
+                source.decode(cid, move |block| within(cid, &block, &rest)).await?
+            }
         };
         match found {
-            Found::Link(next, long) => {
+            Found::Link(next, long, n_segments) => {
+                at += n_segments;
                 (cid, long_cid) = (next, long);
                 roots.push(next);
             }
-            Found::Value(start) => {
-                let remainder = segments[start..].to_vec();
+            Found::Value => {
+                let remainder = segments[at..].to_vec();
                 return Ok(Resolved { namespace, cid, long_cid, remainder, roots, fresh });
             }
         }
@@ -111,10 +115,10 @@ pub(super) async fn resolve(source: &Source, path: &Path) -> Result<Resolved, Er
 }
 
 enum Found {
-    /// With the CID as it is written, where ours stands for a longer one.
-    Link(Cid, Option<LongCid>),
-    /// Something in the block; where the way within it begins.
-    Value(usize),
+    /// With the CID as it is written, where ours stands for a longer one, and the number of segments that lead to it.
+    Link(Cid, Option<LongCid>, usize),
+    /// Something in the block.
+    Value,
 }
 
 fn no_link(name: &str, cid: Cid) -> Error {
@@ -142,45 +146,27 @@ fn wrong_kind(node: &str, kind: &str) -> Error {
 }
 
 /// Follows segments through the data model of one block until a link or the end.
-fn within(cid: Cid, block: &[u8], segments: &[String], at: &mut usize) -> Result<Found, Error> {
+fn within(cid: Cid, block: &[u8], segments: &[String]) -> Result<Found, Error> {
     let value = ipld::value(&cid, block).map_err(Error::message)?;
-    let start = *at;
     let mut place = &value;
-    while let Some(segment) = segments.get(*at) {
+    for (at, segment) in segments.iter().enumerate() {
         place = place.step(segment).ok_or_else(|| no_step(place, segment, cid))?;
-        *at += 1;
         match place {
-            Value::Link(next) => return Ok(Found::Link(*next, None)),
-            Value::LongLink(next, long) => return Ok(Found::Link(*next, Some(long.clone()))),
+            Value::Link(next) => return Ok(Found::Link(**next, None, at + 1)),
+            Value::LongLink(next, long) => return Ok(Found::Link(**next, Some(long.clone()), at + 1)),
             _ => {}
         }
     }
-    Ok(Found::Value(start))
-}
-
-/// The entry of a directory, or the link of another dag-pb node, that has a name.
-async fn link(source: &Source, cid: Cid, block: Bytes, name: &str) -> Result<(Cid, Option<LongCid>), Error> {
-    let node = Node::decode(&block).map_err(Error::message)?;
-    let unixfs = node.data.as_deref().and_then(|data| UnixFs::decode(data).ok());
-    let found = match unixfs {
-        Some(unixfs) if unixfs.kind == Kind::Hamt => {
-            sharded_directory::find(source, &node, &unixfs, name).await?.map(|found| (found, None))
-        }
-        Some(unixfs) if matches!(unixfs.kind, Kind::File | Kind::Raw) => {
-            return Err(wrong_kind("data.Bytes", "bytes"));
-        }
-        _ => node.link(name).map(|link| (link.cid, link.long_cid.clone())),
-    };
-    found.ok_or_else(|| no_link(name, cid))
+    Ok(Found::Value)
 }
 
 /// The value that the remainder of a path leads to.
-pub(super) fn value_at(value: &Value, remainder: &[String]) -> Result<Value, Error> {
+pub(super) fn value_at<'a>(value: &'a Value, remainder: &[String]) -> Result<&'a Value, Error> {
     let mut place = value;
     for segment in remainder {
         place = place
             .step(segment)
             .ok_or_else(|| Error::message(format!("no such path segment {}", quote(segment))))?;
     }
-    Ok(place.clone())
+    Ok(place)
 }

@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
 use cluster_compat::types::Cid;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -13,11 +12,16 @@ use futures::stream::FuturesUnordered;
 use super::Error;
 use super::blocking;
 use super::repo::{Pin, PinKind};
-use super::source::Source;
-use crate::ipld;
+use super::source::{Source, compute};
+use super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
+use crate::ipld::{self, pb::PbLink};
 
 /// Blocks looked at together.
 const CHUNK: usize = 64;
+/// Bytes of blocks after which the rest of a chunk is left for later.
+const MAX_CHUNK_BYTES: usize = 4 << 20;
+/// Most memory for the pending links of a pin. Its walk follows many nodes at once, so it needs more than others.
+const MAX_PENDING_BYTES: usize = 512 << 20;
 /// Blocks of one walk requested at a time; the fetcher bounds the bytes of all walks together.
 const MAX_WANTS: usize = 512;
 
@@ -40,78 +44,99 @@ impl Progress {
     }
 }
 
-/// What is at hand of a block: leaves need not be read.
-enum Here {
-    Leaf(u64),
-    Block(Bytes),
+/// What a step of a walk has found out about a block.
+enum Found {
+    /// Its size and its links.
+    Block(u64, LinkList<()>),
     Missing,
+    /// It was not looked at.
+    Postponed,
+}
+
+impl Found {
+    fn decode(cid: &Cid, block: &[u8]) -> Result<Self, Error> {
+        Ok(Self::Block(block.len() as u64, LinkList::of_block(cid, block, ())?))
+    }
 }
 
 /// A step of a walk that is over.
-enum Done {
-    /// What is here of the CIDs that were looked for.
-    Looked(Vec<(Cid, Here)>),
-    Fetched(Cid, Bytes),
+struct Step {
+    blocks: Vec<(Cid, Found)>,
+    /// Whether it looked in the repository, and did not fetch.
+    was_local: bool,
 }
 
 /// Gets everything beneath `root`. Depth first, so that what waits stays small; what is missing is requested while the
 /// rest is looked for, so that one slow block holds up none but those beneath it.
 pub(super) async fn walk(source: &Source, root: Cid, progress: &Progress) -> Result<(), Error> {
-    let mut seen = HashSet::from([root]);
-    let mut todo = vec![root];
-    let mut steps: FuturesUnordered<BoxFuture<'_, Result<Done, Error>>> = FuturesUnordered::new();
+    let mut seen = Visited::with_limit(MAX_VISITED);
+    let mut todo = LinkList::with_limit(MAX_PENDING_BYTES);
+    seen.insert(Fingerprint::of(&root), ())?;
+    todo.push_cid(&root, ())?;
+    let mut steps: FuturesUnordered<BoxFuture<'_, Result<Step, Error>>> = FuturesUnordered::new();
     let mut is_looking = false;
     loop {
         // one look at a time: a later one finds more to do together
-        if !is_looking && !todo.is_empty() && steps.len() + CHUNK <= MAX_WANTS {
-            let chunk = todo.split_off(todo.len().saturating_sub(CHUNK));
-            steps.push(Box::pin(async { look(source, chunk).await.map(Done::Looked) }));
+        if !is_looking && todo.len() > 0 && steps.len() + CHUNK <= MAX_WANTS {
+            let mut chunk = Vec::new();
+            while chunk.len() < CHUNK
+                && let Some((link, ())) = todo.pop()?
+            {
+                chunk.push(link.cid);
+            }
+            steps.push(Box::pin(look(source, chunk)));
             is_looking = true;
         }
-        let Some(done) = steps.next().await else { return Ok(()) };
-        let mut below = Vec::new();
-        let mut take = |cid: &Cid, block: &Bytes| {
-            progress.add(block.len() as u64);
-            let links = ipld::links(cid, block).map_err(Error::message)?;
-            below.extend(links.into_iter().map(|link| link.cid).filter(|cid| seen.insert(*cid)));
-            Ok::<_, Error>(())
-        };
-        match done? {
-            Done::Fetched(cid, block) => take(&cid, &block)?,
-            Done::Looked(found) => {
-                is_looking = false;
-                for (cid, here) in found {
-                    match here {
-                        Here::Leaf(size) => progress.add(size),
-                        Here::Block(block) => take(&cid, &block)?,
-                        Here::Missing => steps.push(Box::pin(async move {
-                            source.fetch(cid).await.map(|block| Done::Fetched(cid, block))
-                        })),
+        let Some(step) = steps.next().await.transpose()? else { return Ok(()) };
+        is_looking &= !step.was_local;
+        let mut below = LinkList::with_limit(MAX_PENDING_BYTES);
+        for (cid, found) in step.blocks {
+            match found {
+                Found::Missing => steps.push(Box::pin(fetch(source, cid))),
+                Found::Postponed => below.push_cid(&cid, ())?,
+                Found::Block(size, links) => {
+                    progress.add(size);
+                    for link in links.into_links() {
+                        let cid = link?.0.cid;
+                        if seen.insert(Fingerprint::of(&cid), ())? {
+                            below.push_cid(&cid, ())?;
+                        }
+                        tokio::task::coop::consume_budget().await;
                     }
                 }
             }
         }
-        below.reverse();
-        todo.extend(below);
+        todo.push_reversed(below)?;
     }
 }
 
-async fn look(source: &Source, cids: Vec<Cid>) -> Result<Vec<(Cid, Here)>, Error> {
+async fn fetch(source: &Source, cid: Cid) -> Result<Step, Error> {
+    let block = source.fetch(cid).await?;
+    let n_decoded = if cid.codec() == ipld::RAW { 0 } else { block.len() };
+    let found = compute(n_decoded, move || Found::decode(&cid, &block)).await?;
+    Ok(Step { blocks: vec![(cid, found)], was_local: false })
+}
+
+/// Looks for blocks in the repository. Leaves need not be read.
+async fn look(source: &Source, cids: Vec<Cid>) -> Result<Step, Error> {
     let repo = source.repo().clone();
     blocking(move || {
         repo.leases().mark(&cids);
-        let (leaves, nodes): (Vec<Cid>, Vec<Cid>) = cids.iter().partition(|cid| cid.codec() == ipld::RAW);
-        let mut blocks = repo.get_all(&nodes)?.into_iter();
-        let mut sizes = leaves.iter().map(|cid| repo.size(cid));
-        let here = cids.iter().map(|cid| {
-            if cid.codec() == ipld::RAW {
-                let size = sizes.next().transpose()?.flatten();
-                Ok((*cid, size.map_or(Here::Missing, Here::Leaf)))
+        let (mut blocks, mut n_bytes) = (Vec::with_capacity(cids.len()), 0);
+        for cid in cids {
+            let found = if cid.codec() == ipld::RAW {
+                repo.size(&cid)?.map_or(Found::Missing, |size| Found::Block(size, LinkList::new()))
+            } else if n_bytes > MAX_CHUNK_BYTES {
+                Found::Postponed
+            } else if let Some(block) = repo.get(&cid)? {
+                n_bytes += block.len();
+                Found::decode(&cid, &block)?
             } else {
-                Ok((*cid, blocks.next().flatten().map_or(Here::Missing, Here::Block)))
-            }
-        });
-        here.collect()
+                Found::Missing
+            };
+            blocks.push((cid, found));
+        }
+        Ok(Step { blocks, was_local: true })
     })
     .await
 }
@@ -175,21 +200,25 @@ pub(super) fn above(repo: &super::repo::Repo, wanted: &HashSet<Cid>) -> Result<V
 pub(super) fn below(
     repo: &super::repo::Repo,
     root: Cid,
-    seen: &mut HashSet<Cid>,
-    visit: &mut dyn FnMut(&ipld::Link),
+    seen: &mut HashSet<Fingerprint>,
+    visit: &mut dyn FnMut(&PbLink),
 ) -> Result<(), Error> {
     let mut todo = vec![root];
     while !todo.is_empty() {
         let chunk = todo.split_off(todo.len().saturating_sub(CHUNK));
-        let nodes: Vec<Cid> = chunk.into_iter().filter(|cid| cid.codec() != ipld::RAW).collect();
-        for (cid, block) in nodes.iter().zip(repo.get_all(&nodes)?) {
-            let Some(block) = block else { return Err(Error::NotFound(*cid)) };
-            for link in ipld::links(cid, &block).map_err(Error::message)? {
-                if seen.insert(link.cid) {
+        for cid in chunk {
+            if cid.codec() == ipld::RAW {
+                continue;
+            }
+            let block = repo.get(&cid)?.ok_or(Error::NotFound(cid))?;
+            let decoded = ipld::each_link(&cid, &block, &mut |link| {
+                if seen.insert(Fingerprint::of(&link.cid)) {
                     visit(&link);
                     todo.push(link.cid);
                 }
-            }
+                Ok(())
+            });
+            decoded.map_err(Error::message)?;
         }
     }
     Ok(())

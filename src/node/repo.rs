@@ -218,17 +218,6 @@ impl Repo {
         self.read(|view| Ok(view.get(Table::Blocks, &key(cid))?.map(Bytes::copy_from_slice)))
     }
 
-    /// Blocks, in one look.
-    pub(super) fn get_all(&self, cids: &[Cid]) -> Result<Vec<Option<Bytes>>, Error> {
-        self.read(|view| {
-            let get = |cid: &Cid| match inline(cid) {
-                Some(block) => Ok(Some(block)),
-                None => Ok(view.get(Table::Blocks, &key(cid))?.map(Bytes::copy_from_slice)),
-            };
-            cids.iter().map(get).collect()
-        })
-    }
-
     /// The size of a block, without reading it.
     pub(super) fn size(&self, cid: &Cid) -> Result<Option<u64>, Error> {
         if let Some(block) = inline(cid) {

@@ -5,11 +5,27 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cluster_compat::types::{Block, Cid};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use super::dnslink::Followed;
 use super::names::Names;
 use super::repo::Repo;
 use super::{Error, blocking};
+
+/// Largest input that is decoded, hashed or compressed on a thread of the runtime.
+const MAX_INLINE_BYTES: usize = 32 << 10;
+
+/// Runs CPU work on an input of `n_bytes`, on a blocking thread unless the input is small.
+pub(super) async fn compute<R: Send + 'static>(
+    n_bytes: usize,
+    job: impl FnOnce() -> Result<R, Error> + Send + 'static,
+) -> Result<R, Error> {
+    if n_bytes > MAX_INLINE_BYTES {
+        return blocking(job).await;
+    }
+    tokio::task::coop::consume_budget().await;
+    job()
+}
 
 /// Where a block is looked for that is not in the repository.
 #[async_trait::async_trait]
@@ -29,12 +45,14 @@ pub(super) struct Source {
     way: Option<Arc<Mutex<Vec<Cid>>>>,
     /// Blocks that the caller's CIDs hold; stored only when they are pinned. Taken for a moment.
     known: Arc<Mutex<Vec<Block>>>,
+    /// One large block is decoded at a time, because decoding can take many times the size of a block.
+    decoding: Arc<Semaphore>,
 }
 
 impl Source {
     /// Blocks of the repository, and those `remote` gets.
     pub(super) fn new(repo: Repo, remote: Option<Arc<dyn Remote>>, names: Option<(Names, bool)>) -> Self {
-        Self { repo, remote, names, way: None, known: Arc::default() }
+        Self { repo, remote, names, way: None, known: Arc::default(), decoding: Arc::new(Semaphore::new(1)) }
     }
 
     /// The same blocks; from now on it is noted which.
@@ -89,6 +107,24 @@ impl Source {
                 None => self.fetch(cid).await,
             },
         }
+    }
+
+    /// Gets a block and decodes it without holding up the runtime.
+    pub(super) async fn decode<R: Send + 'static>(
+        &self,
+        cid: Cid,
+        decode: impl FnOnce(Bytes) -> Result<R, Error> + Send + 'static,
+    ) -> Result<R, Error> {
+        let block = self.block(cid).await?;
+        if block.len() <= MAX_INLINE_BYTES {
+            return decode(block);
+        }
+        let turn = Arc::clone(&self.decoding).acquire_owned().await.map_err(|_| Error::Stopped)?;
+        blocking(move || {
+            let _turn = turn;
+            decode(block)
+        })
+        .await
     }
 
     /// A block that is not here, and will be.

@@ -1,14 +1,18 @@
 //! A tree as a tar archive: POSIX headers, with a PAX record in front where a header cannot hold a value.
 
+mod paths;
+
 use bytes::Bytes;
 use cluster_compat::types::Cid;
 use futures::stream::{BoxStream, Stream};
 use futures::{StreamExt as _, stream};
 
+use self::paths::Symlinks;
 use super::Error;
+use super::directory::Entries;
 use super::source::Source;
 use super::unixfs::{self, Entry, EntryKind};
-use crate::ipld::hamt::Listed;
+use super::walk::MAX_LINK_BYTES;
 
 /// Archives are made of blocks of this size.
 const BLOCK: usize = 512;
@@ -16,40 +20,57 @@ const BLOCK: usize = 512;
 const MAX_OCTAL: u64 = 0o77_777_777_777;
 /// Deepest tree that is packed.
 const MAX_DEPTH: usize = 1024;
-/// Longest name of an entry, with those of the directories above it.
-const MAX_NAME_BYTES: usize = 64 << 10;
-/// (Go: boxo `files/tarwriter.go`)
-const OUTSIDE: &str = "relative UnixFS paths outside the root are not allowed, use CAR instead";
+/// Longest path of an entry, and longest target of a symbolic link.
+const MAX_PATH_BYTES: usize = 64 << 10;
+/// Bytes of a name that an error shows.
+const MAX_SHOWN_BYTES: usize = 255;
 
-/// Packs what stands at `entry` under `name`. `now` is the time of files without one.
+/// Packs what stands at `entry` under `name`, or under its CID if `name` is no file name. `now` is the time of files
+/// without one.
 pub(super) fn pack(
     source: Source,
     entry: Entry,
     name: Vec<u8>,
     now: i64,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
-    let (root, todo) = (name.clone(), vec![Step::Entry(entry.cid, name)]);
-    let state = State { source, root, todo, body: None, left: 0, padding: 0, is_done: false, now };
+    let is_valid = paths::check_name(&name, 0).is_ok() && paths::depth(&name) == 0;
+    let name = if is_valid { name } else { entry.cid.to_string().into_bytes() };
+    let state = State {
+        source,
+        root: Some((entry.cid, name)),
+        open: Vec::new(),
+        path: Vec::new(),
+        symlinks: Symlinks::default(),
+        body: None,
+        left: 0,
+        padding: 0,
+        is_done: false,
+        now,
+    };
     stream::try_unfold(state, |mut state| async move {
         let piece = state.next().await?;
         Ok(piece.map(|piece| (piece, state)))
     })
 }
 
-/// What is still to be packed.
-enum Step {
-    /// An entry and its name.
-    Entry(Cid, Vec<u8>),
-    /// One more node of the directory that has the name.
-    Node(Cid, Vec<u8>),
+/// A directory that is being packed.
+struct OpenDirectory {
+    cid: Cid,
+    entries: Entries,
+    /// The path of its parent: the number of bytes that both paths share, and the rest. A whole path for each level
+    /// would take quadratic memory.
+    parent_path: (usize, Vec<u8>),
 }
 
 struct State {
     source: Source,
-    /// The name that all others begin with.
-    root: Vec<u8>,
-    /// The next one last.
-    todo: Vec<Step>,
+    /// The first entry and its name, until it is packed.
+    root: Option<(Cid, Vec<u8>)>,
+    /// The innermost directory is the last one.
+    open: Vec<OpenDirectory>,
+    /// The path of the innermost directory.
+    path: Vec<u8>,
+    symlinks: Symlinks,
     /// The file being packed.
     body: Option<BoxStream<'static, Result<Bytes, Error>>>,
     /// Bytes that it still has, by its header.
@@ -77,25 +98,16 @@ impl State {
                 return Ok(Some(Bytes::from(vec![0; std::mem::take(&mut self.padding)])));
             }
         }
-        let (cid, name) = loop {
-            match self.todo.pop() {
-                Some(Step::Entry(cid, name)) => break (cid, name),
-                Some(Step::Node(cid, name)) => self.open(cid, &name).await?,
-                None if self.is_done => return Ok(None),
-                None => {
-                    self.is_done = true;
-                    return Ok(Some(Bytes::from(vec![0; 2 * BLOCK])));
-                }
-            }
+        let Some((cid, path)) = self.next_entry().await? else {
+            let was_done = std::mem::replace(&mut self.is_done, true);
+            return Ok((!was_done).then(|| Bytes::from(vec![0; 2 * BLOCK])));
         };
         let entry = unixfs::stat(&self.source, cid).await?;
+        self.check(&entry, &path)
+            .map_err(|why| Error::message(format!("the entry {:?} cannot be packed: {why}", shown(&path))))?;
+        let header = header(&entry, &path, self.now);
         match &entry.kind {
-            EntryKind::Directory => {
-                if name.split(|byte| *byte == b'/').count() > MAX_DEPTH {
-                    return Err(Error::message("the tree is nested too deep"));
-                }
-                self.open(cid, &name).await?;
-            }
+            EntryKind::Directory => self.enter(cid, path).await?,
             EntryKind::File => {
                 self.padding = (BLOCK - (entry.size % BLOCK as u64) as usize) % BLOCK;
                 self.left = entry.size;
@@ -103,46 +115,70 @@ impl State {
             }
             EntryKind::Symlink(_) => {}
         }
-        Ok(Some(Bytes::from(header(&entry, &name, self.now))))
+        Ok(Some(Bytes::from(header)))
     }
 
-    /// Puts what one node of a directory has before everything else that is to come.
-    async fn open(&mut self, cid: Cid, directory: &[u8]) -> Result<(), Error> {
-        for listed in unixfs::list_node(&self.source, cid).await?.into_iter().rev() {
-            let link = match listed {
-                Listed::Node(cid) => {
-                    self.todo.push(Step::Node(cid, directory.to_vec()));
-                    continue;
-                }
-                Listed::Entry(link) => link,
-            };
-            let name = below(&self.root, directory, &link.name).ok_or_else(|| {
-                let name = String::from_utf8_lossy(&link.name);
-                Error::message(format!("the entry {name:?} of {cid} cannot be packed: {OUTSIDE}"))
-            })?;
-            if name.len() > MAX_NAME_BYTES {
-                return Err(Error::message(format!("an entry of {cid} has a name of {} bytes", name.len())));
+    /// The CID and the path of the next entry, depth first.
+    async fn next_entry(&mut self) -> Result<Option<(Cid, Vec<u8>)>, Error> {
+        while let Some(directory) = self.open.last_mut() {
+            if let Some(link) = directory.entries.next().await? {
+                let path = paths::join(&self.path, &link.name);
+                return Ok(Some((link.cid, path.map_err(|why| bad_name(&directory.cid, &link.name, why))?)));
             }
-            self.todo.push(Step::Entry(link.cid, name));
+            let (n_shared, rest) = &directory.parent_path;
+            self.path.truncate(*n_shared);
+            self.path.extend_from_slice(rest);
+            self.open.pop();
         }
+        Ok(self.root.take())
+    }
+
+    /// Checks an entry against the limits and against the symbolic links before it.
+    fn check(&mut self, entry: &Entry, path: &[u8]) -> Result<(), String> {
+        let target = match &entry.kind {
+            EntryKind::Symlink(target) => Some(&target[..]),
+            _ => None,
+        };
+        for (what, text) in [("path", path), ("target", target.unwrap_or_default())] {
+            if text.len() > MAX_PATH_BYTES {
+                return Err(format!("its {what} has {} bytes, the limit is {MAX_PATH_BYTES}", text.len()));
+            }
+        }
+        if target.is_some_and(|target| target.contains(&0)) {
+            return Err("its target has a NUL byte".into());
+        }
+        // Names with `..` or `/` make the two depths differ.
+        if entry.kind == EntryKind::Directory && self.open.len().max(paths::depth(path)) >= MAX_DEPTH {
+            return Err(format!("the tree is nested too deep, the limit is {MAX_DEPTH} levels"));
+        }
+        self.symlinks.admit(path, target)
+    }
+
+    /// Makes a directory the innermost one.
+    async fn enter(&mut self, cid: Cid, path: Vec<u8>) -> Result<(), Error> {
+        let max_bytes = self.open.last().map_or(MAX_LINK_BYTES, |parent| parent.entries.unused_bytes());
+        let entries = Entries::open_within(&self.source, cid, max_bytes).await?;
+        let entries = entries.ok_or_else(|| Error::message(format!("{cid} is no directory")))?;
+        // Checking now lets a bad name in the root directory fail the request before the response begins.
+        let depth = paths::depth(&path);
+        for name in entries.known_names() {
+            paths::check_name(name, depth).map_err(|why| bad_name(&cid, name, why))?;
+        }
+        let n_shared = self.path.iter().zip(&path).take_while(|(one, other)| one == other).count();
+        let parent_path = (n_shared, self.path[n_shared..].to_vec());
+        self.path = path;
+        self.open.push(OpenDirectory { cid, entries, parent_path });
         Ok(())
     }
 }
 
-/// The name of an entry of a directory, without steps up and down; `None` where it is not below the root.
-fn below(root: &[u8], directory: &[u8], entry: &[u8]) -> Option<Vec<u8>> {
-    let mut steps: Vec<&[u8]> = Vec::new();
-    let inside = directory.strip_prefix(root)?;
-    for step in inside.split(|byte| *byte == b'/').chain(entry.split(|byte| *byte == b'/')) {
-        match step {
-            b"" | b"." => {}
-            b".." => {
-                steps.pop()?;
-            }
-            step => steps.push(step),
-        }
-    }
-    (!steps.is_empty()).then(|| [root, b"/", &steps.join(&b'/')].concat())
+fn bad_name(directory: &Cid, name: &[u8], why: &str) -> Error {
+    Error::message(format!("the entry {:?} of {directory} cannot be packed: {why}", shown(name)))
+}
+
+/// The end of a name, for an error.
+fn shown(name: &[u8]) -> std::borrow::Cow<'_, str> {
+    String::from_utf8_lossy(&name[name.len().saturating_sub(MAX_SHOWN_BYTES)..])
 }
 
 /// The header of an entry, with the record in front of it that it may need.
@@ -191,7 +227,11 @@ fn ustar(name: &[u8], kind: u8, mode: u32, size: u64, target: &[u8], mtime: i64)
         let len = bytes.len().min(width);
         header[at..at + len].copy_from_slice(&bytes[..len]);
     };
+    // An extractor that ignores PAX records sees the name cut off, which must not turn `..x` into `..`.
     put(0, 100, name);
+    if name.len() > 100 && name[..100].ends_with(b"..") {
+        put(99, 1, b"_");
+    }
     put(100, 8, format!("{mode:07o}").as_bytes());
     put(108, 8, b"0000000");
     put(116, 8, b"0000000");
@@ -225,18 +265,5 @@ mod tests {
         assert_eq!(entry.size, 1000);
         let packed = pack(source, entry, b"file".to_vec(), 0).try_collect::<Vec<_>>().await;
         assert_eq!(packed.unwrap_err().to_string(), "a file has 995 bytes less than it says");
-    }
-
-    #[test]
-    fn no_entry_is_packed_outside_of_its_tree() {
-        let below = |directory: &[u8], entry: &[u8]| {
-            below(b"root", directory, entry).map(|name| String::from_utf8(name).unwrap())
-        };
-        assert_eq!(below(b"root/a", b"b").unwrap(), "root/a/b");
-        assert_eq!(below(b"root/a/b", b"../c").unwrap(), "root/a/c");
-        assert_eq!(below(b"root/a", b"..b").unwrap(), "root/a/..b");
-        for entry in ["../x", "..", ".", "", "/", "a/../../x", "../root/x", "../rootless"] {
-            assert_eq!(below(b"root", entry.as_bytes()), None, "{entry}");
-        }
     }
 }

@@ -21,7 +21,7 @@ pub(super) fn block(data: &[u8]) -> Block {
 
 /// A DAG-CBOR list of links.
 pub(super) fn node(links: &[Cid]) -> Block {
-    let value = Value::List(links.iter().map(|cid| Value::Link(*cid)).collect());
+    let value = Value::List(links.iter().map(|cid| Value::link(*cid, None)).collect());
     named(ipld::DAG_CBOR, &ipld::encode_cbor(&value))
 }
 

@@ -1,24 +1,27 @@
-//! Files: their bytes, their directories, and both as an archive.
+//! UnixFS nodes: what they are, and the bytes of files.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
 use cluster_compat::types::Cid;
-use futures::stream::{BoxStream, Stream};
+use futures::future::BoxFuture;
+use futures::stream::{FuturesOrdered, Stream};
 use futures::{StreamExt as _, stream};
 
 use super::Error;
-use super::sharded_directory;
-use super::source::Source;
-use crate::ipld::hamt::{self, Listed};
-use crate::ipld::pb::{Node, PbLink};
+use super::source::{Source, compute};
+use super::walk::LinkList;
+use crate::ipld::pb;
 use crate::ipld::unixfs::{Kind, UnixFs};
 use crate::ipld::{DAG_PB, RAW};
 
-/// Blocks of one node of a file that are got ahead.
+/// Blocks of a file that are fetched ahead.
 const AHEAD: usize = 8;
 /// Deepest DAG of a file that is followed.
 const MAX_DEPTH: usize = 128;
+/// Most consecutive blocks of a file without content. A few blocks that link each other repeatedly can have billions.
+const MAX_EMPTY_BLOCKS: usize = 1024;
 
 /// What stands at a CID.
 #[derive(Debug, Clone)]
@@ -46,156 +49,158 @@ pub(super) async fn stat(source: &Source, cid: Cid) -> Result<Entry, Error> {
         let size = source.size(cid).await?;
         return Ok(Entry { cid, kind: EntryKind::File, size, total: size, mode: None, mtime: None });
     }
-    let (node, unixfs) = node(source, cid).await?;
-    let kind = match unixfs.kind {
-        Kind::File | Kind::Raw => EntryKind::File,
-        Kind::Directory | Kind::Hamt => EntryKind::Directory,
-        Kind::Symlink => EntryKind::Symlink(unixfs.data.clone()),
-        Kind::Metadata => return Err(Error::message("unrecognized object in IPFS")),
-    };
-    let size = unixfs.size();
-    let total = match kind {
-        EntryKind::Directory => {
-            node.links.iter().fold(node.encode().len() as u64, |total, link| total.saturating_add(link.tsize))
-        }
-        _ => size,
-    };
-    Ok(Entry { cid, kind, size, total, mode: unixfs.mode, mtime: unixfs.mtime })
+    check_codec(&cid)?;
+    let entry = source.decode(cid, move |block| {
+        let unixfs = message(&block)?;
+        let size = unixfs.size();
+        let (kind, total) = match unixfs.kind {
+            Kind::File | Kind::Raw => (EntryKind::File, size),
+            Kind::Directory | Kind::Hamt => (EntryKind::Directory, measure(&block)?.1),
+            Kind::Symlink => (EntryKind::Symlink(unixfs.data), size),
+            Kind::Metadata => return Err(Error::message("unrecognized object in IPFS")),
+        };
+        Ok(Entry { cid, kind, size, total, mode: unixfs.mode, mtime: unixfs.mtime })
+    });
+    entry.await
 }
 
-async fn node(source: &Source, cid: Cid) -> Result<(Node, UnixFs), Error> {
-    if cid.codec() != DAG_PB {
-        return Err(Error::message("unrecognized node type"));
-    }
-    let block = source.block(cid).await?;
-    let node = Node::decode(&block).map_err(Error::message)?;
-    let data =
-        node.data.as_deref().ok_or_else(|| Error::message("proto: required field \"Type\" not set"))?;
-    let unixfs = UnixFs::decode(data).map_err(Error::message)?;
-    Ok((node, unixfs))
+/// Refuses a CID that cannot name a UnixFS node.
+pub(super) fn check_codec(cid: &Cid) -> Result<(), Error> {
+    if cid.codec() == DAG_PB { Ok(()) } else { Err(Error::message("unrecognized node type")) }
 }
 
-/// The entries of a directory in the order of their nodes; `None` if it is none.
-pub(super) async fn list(source: &Source, cid: Cid) -> Result<Option<Vec<PbLink>>, Error> {
-    Ok(list_first(source, cid, usize::MAX).await?.map(|(links, _)| links))
+/// The UnixFS message of a dag-pb block.
+pub(super) fn message(block: &[u8]) -> Result<UnixFs, Error> {
+    let data = pb::read(block, |_| Ok(())).map_err(Error::message)?;
+    UnixFs::decode(data.unwrap_or_default()).map_err(Error::message)
 }
 
-/// The first `n_entries` entries, and whether there are more. Nodes behind them are not read.
-pub(super) async fn list_first(
-    source: &Source,
-    cid: Cid,
-    n_entries: usize,
-) -> Result<Option<(Vec<PbLink>, bool)>, Error> {
-    if cid.codec() == RAW {
-        return Ok(None);
-    }
-    let (node, unixfs) = node(source, cid).await?;
-    let mut links = match unixfs.kind {
-        Kind::Directory => node.links,
-        Kind::Hamt => {
-            let (mut links, one_more) = (Vec::new(), n_entries.saturating_add(1));
-            sharded_directory::entries(source, node, unixfs.fanout, 0, one_more, &mut links).await?;
-            links
-        }
-        _ => return Ok(None),
-    };
-    let has_more = links.len() > n_entries;
-    links.truncate(n_entries);
-    Ok(Some((links, has_more)))
+/// The number of links of a dag-pb block, and the size of its DAG according to them.
+pub(super) fn measure(block: &[u8]) -> Result<(usize, u64), Error> {
+    let (mut n_links, mut tsize) = (0, block.len() as u64);
+    let counted = pb::read(block, |link| {
+        n_links += 1;
+        tsize = tsize.saturating_add(link.tsize.unwrap_or_default());
+        Ok(())
+    });
+    counted.map_err(Error::message)?;
+    Ok((n_links, tsize))
 }
 
-/// One node of a directory, in its order: a directory may be larger than memory.
-pub(super) async fn list_node(source: &Source, cid: Cid) -> Result<Vec<Listed>, Error> {
-    let (node, unixfs) = node(source, cid).await?;
-    match unixfs.kind {
-        Kind::Directory => Ok(node.links.into_iter().map(Listed::Entry).collect()),
-        Kind::Hamt => node
-            .links
-            .into_iter()
-            .map(|link| hamt::listed(link, unixfs.fanout).map_err(Error::message))
-            .collect(),
-        _ => Err(Error::message(format!("{cid} is no directory"))),
-    }
-}
-
-/// A part of a file on its way.
-struct Part {
-    cid: Cid,
-    /// Where it begins in the file.
-    start: u64,
-    block: Bytes,
-}
-
-/// Bytes of a file, as blocks come. Reads nothing outside of `range`.
+/// Bytes of a file, as blocks come. Reads nothing outside of `range`, and never gives more bytes than `range` has,
+/// whatever sizes the nodes state.
 pub(super) fn bytes(
     source: Source,
     cid: Cid,
     range: Range<u64>,
 ) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
-    let first = parts(source.clone(), vec![(cid, 0)]);
-    let state = (vec![first], source, range);
-    stream::try_unfold(state, |(mut levels, source, range)| async move {
-        loop {
-            let Some(level) = levels.last_mut() else { return Ok(None) };
-            let Some(part) = level.next().await else {
-                levels.pop();
-                continue;
-            };
-            let part = part?;
-            if part.start >= range.end {
-                return Ok(None);
+    let mut reader = FileReader {
+        source,
+        n_bytes_left: range.end.saturating_sub(range.start),
+        range,
+        pending: LinkList::new(),
+        ahead: VecDeque::new(),
+        blocks: FuturesOrdered::new(),
+    };
+    reader.request(cid, Position { start: 0, depth: 1 });
+    stream::try_unfold(
+        reader,
+        |mut reader| async move { Ok(reader.next().await?.map(|piece| (piece, reader))) },
+    )
+}
+
+/// Where a node is in its file.
+#[derive(Clone, Copy)]
+struct Position {
+    start: u64,
+    depth: usize,
+}
+
+struct FileReader {
+    source: Source,
+    range: Range<u64>,
+    n_bytes_left: u64,
+    pending: LinkList<Position>,
+    /// The nodes that come before the pending ones, and their blocks.
+    ahead: VecDeque<(Cid, Position)>,
+    blocks: FuturesOrdered<BoxFuture<'static, Result<Bytes, Error>>>,
+}
+
+impl FileReader {
+    async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        if self.n_bytes_left == 0 {
+            return Ok(None);
+        }
+        for _ in 0..MAX_EMPTY_BLOCKS {
+            while self.ahead.len() < AHEAD
+                && let Some((link, position)) = self.pending.pop()?
+            {
+                self.request(link.cid, position);
             }
-            let (data, children) = open(&part)?;
-            if !children.is_empty() {
-                if levels.len() == MAX_DEPTH {
-                    return Err(Error::message(format!("{} is nested too deep", part.cid)));
-                }
-                let wanted: Vec<(Cid, u64)> = children
-                    .into_iter()
-                    .filter(|(_, start, size)| start + size > range.start && *start < range.end)
-                    .map(|(cid, start, _)| (cid, start))
-                    .collect();
-                levels.push(parts(source.clone(), wanted));
-            }
-            let piece = cut(&data, part.start, &range);
+            let Some((cid, position)) = self.ahead.pop_front() else { return Ok(None) };
+            let Some(block) = self.blocks.next().await else { return Ok(None) };
+            let data = if cid.codec() == RAW { block? } else { self.descend(cid, position, block?).await? };
+            let mut piece = cut(&data, position.start, &self.range);
+            piece.truncate(usize::try_from(self.n_bytes_left).unwrap_or(usize::MAX));
             if !piece.is_empty() {
-                return Ok(Some((piece, (levels, source, range))));
+                self.n_bytes_left -= piece.len() as u64;
+                return Ok(Some(piece));
             }
         }
-    })
-}
-
-fn parts(source: Source, wanted: Vec<(Cid, u64)>) -> BoxStream<'static, Result<Part, Error>> {
-    let get = move |(cid, start)| {
-        let source = source.clone();
-        async move { Ok(Part { cid, start, block: source.block(cid).await? }) }
-    };
-    stream::iter(wanted).map(get).buffered(AHEAD).boxed()
-}
-
-/// Bytes of a node itself, and its children with their place in the file and their sizes.
-#[allow(clippy::type_complexity, reason = "used once")]
-fn open(part: &Part) -> Result<(Bytes, Vec<(Cid, u64, u64)>), Error> {
-    if part.cid.codec() == RAW {
-        return Ok((part.block.clone(), Vec::new()));
+        Err(Error::message(format!(
+            "the file exceeds the limit of {MAX_EMPTY_BLOCKS} consecutive blocks without content"
+        )))
     }
-    let node = Node::decode(&part.block).map_err(Error::message)?;
-    let data = node.data.as_deref().unwrap_or_default();
-    let unixfs = UnixFs::decode(data).map_err(Error::message)?;
+
+    fn request(&mut self, cid: Cid, position: Position) {
+        let source = self.source.clone();
+        self.ahead.push_back((cid, position));
+        self.blocks.push_back(Box::pin(async move { source.block(cid).await }));
+    }
+
+    /// Puts the children of a node before everything else, and returns the bytes of the node itself.
+    async fn descend(&mut self, cid: Cid, position: Position, block: Bytes) -> Result<Bytes, Error> {
+        let range = self.range.clone();
+        let (data, children) = compute(block.len(), move || open(&cid, position, &block, &range)).await?;
+        if children.len() > 0 {
+            // Blocks that were fetched ahead are in the repository. Holding them would take memory at every level.
+            self.blocks = FuturesOrdered::new();
+            while let Some((cid, position)) = self.ahead.pop_back() {
+                self.pending.push_cid(&cid, position)?;
+            }
+            self.pending.push_reversed(children)?;
+        }
+        Ok(data)
+    }
+}
+
+/// Bytes of a node itself, and those of its children that lie in `range`.
+fn open(
+    cid: &Cid,
+    position: Position,
+    block: &[u8],
+    range: &Range<u64>,
+) -> Result<(Bytes, LinkList<Position>), Error> {
+    let unixfs = message(block)?;
     if !matches!(unixfs.kind, Kind::File | Kind::Raw) {
         return Err(Error::message("this dag node is a directory"));
     }
-    if unixfs.block_sizes.len() < node.links.len() {
-        return Err(Error::message(format!("{} does not say how large its parts are", part.cid)));
-    }
-    let mut start = part.start.saturating_add(unixfs.data.len() as u64);
-    let mut children = Vec::with_capacity(node.links.len());
-    for (link, size) in node.links.iter().zip(&unixfs.block_sizes) {
-        children.push((link.cid, start, *size));
-        start = start
-            .checked_add(*size)
-            .ok_or_else(|| Error::message(format!("{} has more bytes than there are", part.cid)))?;
-    }
+    let mut start = position.start.saturating_add(unixfs.data.len() as u64);
+    let mut sizes = unixfs.block_sizes.iter();
+    let mut children = LinkList::new();
+    let visited = pb::each_link(block, |link| {
+        if position.depth == MAX_DEPTH {
+            return Err(format!("{cid} is nested too deep: the limit for a file is {MAX_DEPTH} levels"));
+        }
+        let size = sizes.next().ok_or_else(|| format!("{cid} does not say how large its parts are"))?;
+        let end = start.checked_add(*size).ok_or_else(|| format!("{cid} has more bytes than there are"))?;
+        if end > range.start && start < range.end {
+            children.push(&link, Position { start, depth: position.depth + 1 })?;
+        }
+        start = end;
+        Ok(())
+    });
+    visited.map_err(Error::message)?;
     Ok((Bytes::from(unixfs.data), children))
 }
 

@@ -46,6 +46,7 @@ mod node_formats;
 mod node_gateway;
 mod node_interop;
 mod node_lan;
+mod node_limits;
 mod node_websites;
 mod nodes;
 mod observe;

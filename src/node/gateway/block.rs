@@ -12,6 +12,7 @@ use super::format::{Format, shows_pages};
 use super::headers::{self, Disposition};
 use super::ranges::{self, Part};
 use super::{ContentRequest, listing, pages, preview};
+use crate::ipld;
 use crate::node::path::Resolved;
 use crate::node::source::Source;
 
@@ -73,8 +74,9 @@ pub(super) async fn document(
     if !request.place.ends_with('/') {
         return moved(StatusCode::MOVED_PERMANENTLY, &request.with_slash());
     }
-    let block = source.block(resolved.cid).await?;
-    let mut response = pages::response(preview::page(&resolved.cid, form, &block, request));
+    let cid = resolved.cid;
+    let (size, value) = source.decode(cid, move |block| Ok((block.len(), ipld::value(&cid, &block)))).await?;
+    let mut response = pages::response(preview::page(&cid, form, size, value, request));
     if let Ok(etag) = HeaderValue::from_str(&preview::etag(&resolved.cid)) {
         response.headers_mut().insert(ETAG, etag);
     }

@@ -20,6 +20,9 @@ use crate::node::{Error, unixfs};
 /// The CID that holds nothing: the root of a CAR whose path leads nowhere. (Go: boxo `gateway`, `emptyRoot`)
 const NOWHERE: &str = "bafkqaaa";
 
+/// Most distinct blocks of a CAR without duplicates: 850 GiB in chunks of the default size.
+const MAX_BLOCKS: usize = 3_500_000;
+
 /// What a request for a CAR asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Options {
@@ -100,7 +103,15 @@ impl Options {
             Scope::Block => Reach::Block,
         };
         let rest = Some((end, reach));
-        Wanted { root: end, way, rest, skips: false, repeats_inline: false, repeats: self.repeats }
+        Wanted {
+            root: end,
+            way,
+            rest,
+            skips: false,
+            repeats_inline: false,
+            repeats: self.repeats,
+            max_blocks: MAX_BLOCKS,
+        }
     }
 
     /// Whether the size of the file matters.

@@ -29,6 +29,8 @@ use crate::node::names::peer_of;
 
 /// Longest label in DNS. (RFC 1034, 3.1)
 const MAX_LABEL: usize = 63;
+/// Longest `Host`. A domain has at most 253 bytes; links on pages repeat the host.
+const MAX_HOST_BYTES: usize = 512;
 /// What subdomains may stand for; the last two as in Kubo.
 const NAMESPACES: [&str; 4] = ["ipfs", "ipns", "p2p", "ipld"];
 
@@ -75,6 +77,7 @@ impl Hosts {
     /// Finds out what a request means. `path` is decoded.
     pub(super) async fn route(&self, links: &DnsLinks, head: &Parts, path: &str) -> Result<Route, Refusal> {
         let host = host_of(head);
+        check_host(&host).map_err(|message| Refusal::new(StatusCode::BAD_REQUEST, message))?;
         let website = |host: &str, has_files| Route::Content {
             path: format!("/ipns/{}{path}", without_port(host)),
             origin: Origin::Website(host.to_owned()),
@@ -172,6 +175,17 @@ fn host_of(head: &Parts) -> String {
     };
     let requested = || head.uri.authority().map(ToString::to_string).or_else(|| text(HOST.as_str()));
     text("x-forwarded-host").or_else(requested).unwrap_or_default()
+}
+
+/// Refuses a host that is too long, or that would lead to another host in a URL, as `localhost:@example.com` does.
+fn check_host(host: &str) -> Result<(), String> {
+    if host.len() > MAX_HOST_BYTES {
+        return Err(format!("the host has {} bytes, the limit is {MAX_HOST_BYTES}", host.len()));
+    }
+    if host.contains(['/', '\\', '@', '?', '#']) {
+        return Err(format!("{host:?} is not a host name"));
+    }
+    Ok(())
 }
 
 /// A host without its port, and an address of IPv6 without its brackets.

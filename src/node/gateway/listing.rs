@@ -14,12 +14,15 @@ use super::{ContentRequest, file, headers, pages};
 use crate::ipld;
 use crate::ipld::pb::PbLink;
 use crate::node::Error;
+use crate::node::directory::Entries;
 use crate::node::path::{self, Namespace, Path, Resolved};
 use crate::node::source::Source;
 use crate::node::unixfs::{self, Entry, EntryKind};
 
 /// Names of a directory that are shown; more make a page too long to read.
 const MAX_LISTED: usize = 10_000;
+/// Most bytes of the rows of a page. Each row repeats the path of the directory.
+const MAX_ROWS_BYTES: usize = 8 << 20;
 /// How long a page that lists a directory is good for; its looks may change.
 const LISTING_AGE: Duration = Duration::from_secs(604_800);
 /// How long such a page may still be shown while a new one is got.
@@ -66,11 +69,7 @@ pub(super) async fn serve(
     }
     let mut response = match request.is_head {
         true => respond::empty(StatusCode::OK),
-        false => {
-            let (links, has_more) =
-                unixfs::list_first(source, entry.cid, MAX_LISTED).await?.unwrap_or_default();
-            pages::response(page(entry, links, has_more, request))
-        }
+        false => pages::response(page(source, entry, request).await?),
     };
     if request.is_head {
         let html = HeaderValue::from_static("text/html; charset=utf-8");
@@ -85,11 +84,28 @@ pub(super) async fn serve(
     Ok(response)
 }
 
-fn page(entry: &Entry, mut links: Vec<PbLink>, has_more: bool, request: &ContentRequest<'_>) -> String {
-    // those of a large directory come in the order of their hashes
-    links.sort_by(|one, other| one.name.cmp(&other.name));
+async fn page(source: &Source, entry: &Entry, request: &ContentRequest<'_>) -> Result<String, Error> {
     let here = headers::escape(&format!("/{}", request.place.trim_matches('/')));
     let here = if here == "/" { here } else { format!("{here}/") };
+    let here = pages::escape(&here);
+    let (mut rows, mut n_bytes, mut has_more) = (Vec::new(), 0, false);
+    if let Some(mut entries) = Entries::open(source, entry.cid).await? {
+        while let Some(mut link) = entries.next().await? {
+            has_more = rows.len() == MAX_LISTED || n_bytes > MAX_ROWS_BYTES;
+            if has_more {
+                break;
+            }
+            // No path can reach a longer name.
+            if link.name.len() > path::MAX_PATH_BYTES {
+                link.name = [&link.name[..path::MAX_PATH_BYTES], "\u{2026}".as_bytes()].concat();
+            }
+            let row = row(&link, &here, request);
+            n_bytes += row.len();
+            rows.push((link.name, row));
+        }
+    }
+    // those of a large directory come in the order of their hashes
+    rows.sort_by(|one, other| one.0.cmp(&other.0));
     let mut body = format!(
         "<h1>Index of {}</h1>\n<p><code translate=\"no\">{}</code> &middot; {}</p>\n<table>\n\
          <tr><th>Name</th><th>CID</th><th>Size</th></tr>\n",
@@ -98,38 +114,39 @@ fn page(entry: &Entry, mut links: Vec<PbLink>, has_more: bool, request: &Content
         size::bytes(entry.total)
     );
     if request.is_below_root() {
-        let up = pages::escape(&here);
-        writeln!(body, "<tr><td><a href=\"{up}..\">..</a></td><td></td><td></td></tr>").unwrap_or_default();
+        writeln!(body, "<tr><td><a href=\"{here}..\">..</a></td><td></td><td></td></tr>").unwrap_or_default();
     }
-    for link in &links {
-        let name = String::from_utf8_lossy(&link.name);
-        let place = query::path_escape(&name);
-        let cid = link.long_cid.as_deref().map_or_else(
-            || link.cid.to_string(),
-            |long| multibase::encode(multibase::Base::Base32Lower, long),
-        );
-        // the name is escaped twice, as on Kubo's pages
-        let filename = format!("?filename={}", query::escape(&headers::escape(&name)));
-        writeln!(
-            body,
-            "<tr><td><a href=\"{}{}\">{}</a></td><td>{}</td><td>{}</td></tr>",
-            pages::escape(&here),
-            pages::escape(&place),
-            pages::escape(&name),
-            pages::link(request, &cid, &filename, &short(&cid)),
-            size::bytes(link.tsize)
-        )
-        .unwrap_or_default();
-    }
+    body.extend(rows.iter().map(|(_, row)| row.as_str()));
     body.push_str("</table>\n");
     if has_more {
         writeln!(
             body,
-            "<p>Only {MAX_LISTED} names are shown. The others are there too: a path with the name leads to each.</p>"
+            "<p>Only {} names are shown: the limit of a page is {MAX_LISTED} names and {} MiB. \
+             The others are there too: a path with the name leads to each.</p>",
+            rows.len(),
+            MAX_ROWS_BYTES >> 20
         )
         .unwrap_or_default();
     }
-    pages::page(&request.text, &body)
+    Ok(pages::page(&request.text, &body))
+}
+
+/// The row of an entry. `here` is the directory's URL, escaped for HTML.
+fn row(link: &PbLink, here: &str, request: &ContentRequest<'_>) -> String {
+    let name = String::from_utf8_lossy(&link.name);
+    let cid = link
+        .long_cid
+        .as_deref()
+        .map_or_else(|| link.cid.to_string(), |long| multibase::encode(multibase::Base::Base32Lower, long));
+    // the name is escaped twice, as on Kubo's pages
+    let filename = format!("?filename={}", query::escape(&headers::escape(&name)));
+    format!(
+        "<tr><td><a href=\"{here}{}\">{}</a></td><td>{}</td><td>{}</td></tr>\n",
+        pages::escape(&query::path_escape(&name)),
+        pages::escape(&name),
+        pages::link(request, &cid, &filename, &short(&cid)),
+        size::bytes(link.tsize)
+    )
 }
 
 /// Both ends of a CID.

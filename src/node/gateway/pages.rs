@@ -14,6 +14,8 @@ use sha2::{Digest as _, Sha256};
 use super::ContentRequest;
 
 const STYLE: &str = include_str!("page.css");
+/// Bytes of HTML after which the steps of a path get no more links: each link repeats the path before it.
+const MAX_LINKED_BYTES: usize = 1 << 20;
 /// What makes the pages what they are.
 const SOURCES: [&str; 4] =
     [STYLE, include_str!("pages.rs"), include_str!("listing.rs"), include_str!("preview.rs")];
@@ -77,6 +79,10 @@ pub(super) fn steps(request: &ContentRequest<'_>) -> String {
     // a website has no other content beside its own
     let mut place = if request.is_website() { String::new() } else { out.clone() };
     for (at, segment) in segments.enumerate() {
+        if out.len() > MAX_LINKED_BYTES {
+            write!(out, "/{}", escape(segment)).unwrap_or_default();
+            continue;
+        }
         if at > 0 || !request.is_website() {
             write!(place, "/{}", path_escape(segment)).unwrap_or_default();
         }

@@ -9,7 +9,7 @@ use cluster_compat::types::Cid;
 
 use super::format::Format;
 use super::{ContentRequest, pages};
-use crate::ipld::{self, Value};
+use crate::ipld::Value;
 
 /// Values that are shown; a small block can have a million of them.
 const MAX_SHOWN: usize = 5_000;
@@ -23,17 +23,23 @@ pub(super) fn etag(cid: &Cid) -> String {
     format!("\"DagIndex-{}_CID-{cid}\"", *pages::LOOKS)
 }
 
-/// The page of a document.
-pub(super) fn page(cid: &Cid, form: Format, block: &[u8], request: &ContentRequest<'_>) -> String {
+/// The page of a document, from the size of its block and the result of decoding it.
+pub(super) fn page(
+    cid: &Cid,
+    form: Format,
+    n_bytes: usize,
+    value: Result<Value, String>,
+    request: &ContentRequest<'_>,
+) -> String {
     let word = form.word();
     let mut body = format!(
         "<h1>{}</h1>\n<p><code translate=\"no\">{cid}</code> &middot; {word} &middot; {}</p>\n\
          <p>Download: <a href=\"?format=raw\" rel=\"nofollow\">raw block</a>, \
          <a href=\"?format={word}&amp;download=true\" rel=\"nofollow\">{word}</a></p>\n",
         pages::steps(request),
-        size::bytes(block.len() as u64)
+        size::bytes(n_bytes as u64)
     );
-    match ipld::value(cid, block) {
+    match value {
         Ok(value) => {
             let mut left = MAX_SHOWN;
             show(&mut body, &value, &mut left, request);
@@ -42,7 +48,7 @@ pub(super) fn page(cid: &Cid, form: Format, block: &[u8], request: &ContentReque
             }
         }
         Err(cause) => {
-            writeln!(body, "<p>The block is damaged: {}</p>", pages::escape(&cause)).unwrap_or_default();
+            writeln!(body, "<p>The block cannot be shown: {}</p>", pages::escape(&cause)).unwrap_or_default();
         }
     }
     pages::page(&request.text, &body)
@@ -55,7 +61,10 @@ fn show(out: &mut String, value: &Value, left: &mut usize, request: &ContentRequ
     match value {
         Value::Map(entries) => {
             out.push_str("<ul class=\"node\">\n");
-            for (key, value) in entries.iter().take(rest) {
+            for (key, value) in entries {
+                if *left == 0 {
+                    break;
+                }
                 write!(out, "<li><b>{}</b>: ", pages::escape(&cut(key))).unwrap_or_default();
                 show(out, value, left, request);
                 out.push_str("</li>\n");
@@ -64,7 +73,10 @@ fn show(out: &mut String, value: &Value, left: &mut usize, request: &ContentRequ
         }
         Value::List(items) => {
             out.push_str("<ul class=\"node\">\n");
-            for (at, item) in items.iter().enumerate().take(rest) {
+            for (at, item) in items.iter().enumerate() {
+                if *left == 0 {
+                    break;
+                }
                 write!(out, "<li>{at}: ").unwrap_or_default();
                 show(out, item, left, request);
                 out.push_str("</li>\n");

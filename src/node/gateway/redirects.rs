@@ -2,9 +2,12 @@
 //! (<https://specs.ipfs.tech/http-gateways/web-redirects-file/>; error messages of `go-ipfs-redirects-file`)
 
 use super::headers;
+use crate::node::path::MAX_PATH_BYTES;
 
 /// Largest file that is read.
 pub(super) const MAX_BYTES: usize = 65_536;
+/// Longest result of a rule: the longest path, percent-encoded, and a URL in front of it.
+const MAX_TARGET_BYTES: usize = 4 * MAX_PATH_BYTES;
 const STATUSES: [u16; 9] = [200, 301, 302, 303, 307, 308, 404, 410, 451];
 const SCHEMES: [&str; 4] = ["http", "https", "ipfs", "ipns"];
 
@@ -63,8 +66,8 @@ fn rule(line: &str) -> Result<Rule, String> {
 }
 
 impl Rule {
-    /// Where a path leads by this rule. A redirect is a URL, all else a path of the website.
-    pub(super) fn apply(&self, path: &str) -> Option<String> {
+    /// Where a path leads by this rule, if it matches. A redirect is a URL, all else a path of the website.
+    pub(super) fn apply(&self, path: &str) -> Option<Result<String, String>> {
         let mut captured: Vec<(&str, &str)> = Vec::new();
         let mut rest = Some(path.trim_end_matches('/'));
         let mut segments = self.from.trim_end_matches('/').split('/').peekable();
@@ -90,10 +93,12 @@ impl Rule {
     }
 
     /// Puts what was captured in its places, each once: a captured text is no pattern.
-    fn fill(&self, captured: &[(&str, &str)]) -> String {
+    fn fill(&self, captured: &[(&str, &str)]) -> Result<String, String> {
         let is_url = (300..400).contains(&self.status);
         let (mut out, mut rest) = (String::new(), self.to.as_str());
-        while let Some(at) = rest.find(':') {
+        while out.len() <= MAX_TARGET_BYTES
+            && let Some(at) = rest.find(':')
+        {
             out.push_str(&rest[..at]);
             rest = &rest[at + 1..];
             let named = captured.iter().filter(|(name, _)| !name.is_empty() && rest.starts_with(name));
@@ -105,7 +110,10 @@ impl Rule {
                 }
             }
         }
-        out + rest
+        if out.len() + rest.len() > MAX_TARGET_BYTES {
+            return Err(format!("the target of a rule exceeds the limit of {MAX_TARGET_BYTES} bytes"));
+        }
+        Ok(out + rest)
     }
 }
 
@@ -118,8 +126,9 @@ mod tests {
         let file = b"# comment\r\n/home /index.html\r\n/posts/:year/:title  /articles/:title-:year 302\n\
             /old/* https://example.com/:splat 308\n/app/* /app.html 200\n/* /404.html 404\n";
         let rules = parse(file).unwrap();
-        let find =
-            |path: &str| rules.iter().find_map(|rule| rule.apply(path).map(|to| (to, rule.status))).unwrap();
+        let find = |path: &str| {
+            rules.iter().find_map(|rule| rule.apply(path).map(|to| (to.unwrap(), rule.status))).unwrap()
+        };
         for (path, to, status) in [
             ("/home", "/index.html", 301),
             ("/home/", "/index.html", 301),

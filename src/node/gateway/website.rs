@@ -10,10 +10,10 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use super::answer::{Refusal, begun, moved};
 use super::redirects::{self, Rule};
 use super::{ContentRequest, headers};
-use crate::node::Error;
 use crate::node::path::{self, Path};
 use crate::node::source::Source;
 use crate::node::unixfs::{self, EntryKind};
+use crate::node::{Error, blocking};
 
 /// What no header of a redirect can have.
 const UNSAFE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
@@ -33,32 +33,42 @@ pub(super) async fn instead(
 ) -> Result<Option<Instead>, Refusal> {
     let Path::Immutable { segments, .. } = path else { return Ok(None) };
     let here = format!("/{}", segments.join("/"));
-    let rules = rules(source, path).await.map_err(|refusal| Refusal {
+    let found = target(source, path, here).await.map_err(|refusal| Refusal {
         message: format!("trouble processing _redirects file of {}: {}", request.text, refusal.message),
         ..refusal
     })?;
-    let found = rules.iter().find_map(|rule| rule.apply(&here).map(|to| (rule.status, to)));
     let Some((status, to)) = found else { return Ok(None) };
     Ok(Some(match status {
-        200 => Instead::Path(within(path, &to)),
+        200 => Instead::Path(within(path, &to)?),
         300..400 => Instead::Answer(redirect(status, &to, request)?),
-        _ => Instead::Answer(page(source, &within(path, &to), status, request).await?),
+        _ => Instead::Answer(page(source, &within(path, &to)?, status, request).await?),
     }))
 }
 
+/// The status and the target of the first rule that matches a path.
+async fn target(source: &Source, website: &Path, here: String) -> Result<Option<(u16, String)>, Refusal> {
+    let rules = rules(source, website).await?;
+    let found = blocking(move || {
+        let found = rules.iter().find_map(|rule| Some(rule.apply(&here)?.map(|to| (rule.status, to))));
+        found.transpose().map_err(Error::message)
+    });
+    Ok(found.await?)
+}
+
 /// A path of the same website.
-fn within(website: &Path, to: &str) -> Path {
+fn within(website: &Path, to: &str) -> Result<Path, Error> {
     let to = to.split(['?', '#']).next().unwrap_or_default();
+    path::check_limits(to)?;
     let mut path = website.clone();
     if let Path::Immutable { segments, .. } = &mut path {
         let steps = to.split('/').filter(|segment| !matches!(*segment, "" | "." | ".."));
         *segments = steps.map(str::to_owned).collect();
     }
-    path
+    Ok(path)
 }
 
 async fn rules(source: &Source, website: &Path) -> Result<Vec<Rule>, Refusal> {
-    let file = match path::resolve(source, &within(website, "/_redirects")).await {
+    let file = match path::resolve(source, &within(website, "/_redirects")?).await {
         Ok(found) => unixfs::stat(source, found.cid).await?,
         Err(Error::NoPath(_)) => return Ok(Vec::new()),
         Err(cause) => return Err(cause.into()),

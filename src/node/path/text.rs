@@ -6,6 +6,11 @@ use cluster_compat::types::{Block, Cid, parse_cid};
 use crate::ipld::{self, LongCid};
 use crate::node::Error;
 
+/// Longest path, twice that of Linux.
+pub(in crate::node) const MAX_PATH_BYTES: usize = 8192;
+/// Most segments of a path. Each costs a block read and an entry in `X-Ipfs-Roots`.
+const MAX_SEGMENTS: usize = 1024;
+
 /// How a path is read, by its first component.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::node) enum Namespace {
@@ -54,18 +59,34 @@ impl std::fmt::Display for Path {
     }
 }
 
+/// Refuses a path that is too long or too deep.
+pub(in crate::node) fn check_limits(text: &str) -> Result<(), Error> {
+    if text.len() > MAX_PATH_BYTES {
+        return Err(Error::BadPath(format!("of {} bytes: the limit is {MAX_PATH_BYTES} bytes", text.len())));
+    }
+    let n_segments = text.split('/').filter(|segment| !segment.is_empty()).count();
+    if n_segments > MAX_SEGMENTS {
+        return Err(Error::BadPath(format!(
+            "of {n_segments} segments: the limit is {MAX_SEGMENTS} segments"
+        )));
+    }
+    Ok(())
+}
+
 /// Parses a path, or a CID alone; the error is that of the text as it came. (Go: `cmdutils.PathOrCidPath`)
 pub(in crate::node) fn parse(text: &str) -> Result<Path, Error> {
+    check_limits(text)?;
     strict(text).or_else(|cause| strict(&format!("/ipfs/{text}")).map_err(|_| cause))
 }
 
 fn strict(text: &str) -> Result<Path, Error> {
-    let path = ContentPath::parse(text, |root| match parse_cid(root) {
-        Ok(root) => Ok((root, None)),
-        Err(cause) => {
-            ipld::parse_long_cid(root).map(|inlined| (inlined.0.cid, Some(Box::new(inlined)))).ok_or(cause)
-        }
-    });
+    let path =
+        ContentPath::parse(text, |root| match ipld::check_cid_length(root).and_then(|()| parse_cid(root)) {
+            Ok(root) => Ok((root, None)),
+            Err(cause) => ipld::parse_long_cid(root)
+                .map(|inlined| (inlined.0.cid, Some(Box::new(inlined))))
+                .ok_or(cause),
+        });
     let ContentPath { segments, root, .. } = path.map_err(Error::BadPath)?;
     let rest = segments[2..].iter().map(|segment| (*segment).to_owned()).collect();
     let Some((root, inlined)) = root else {

@@ -121,14 +121,15 @@ pub(super) async fn add(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
     let to_files = call.has("to-files").then(|| call.text("to-files").to_owned());
     let target = to_files.map(|path| (Arc::clone(&core), core.source(call.is_offline()), path));
     let roots: Roots = Roots::default();
-    let added = roots.clone();
+    let added = target.is_some().then(|| roots.clone());
     let paths = Paths::default();
     let upload = Followed { files: call.files()?, paths: paths.clone() };
     let events = import_shaped(params, shape, Box::new(upload), Arc::new(host));
     let events = events.filter_map(move |event| {
         let event = match event {
             Ok(output) => {
-                if let Some(cid) = output.cid.filter(|_| !output.name.contains('/')) {
+                if let (Some(added), Some(cid)) = (&added, output.cid.filter(|_| !output.name.contains('/')))
+                {
                     added.lock().push((output.name.clone(), cid));
                 }
                 let hash = output.cid.map(|cid| encoder.text(&cid)).unwrap_or_default();

@@ -27,6 +27,9 @@ const X_CONTENT_LENGTH: HeaderName = HeaderName::from_static("x-content-length")
 /// Largest chunk of a stream of bytes. (Go: `http/responseemitter.go` copies by 4096; larger ones cost less)
 const MAX_CHUNK: usize = 64 << 10;
 
+/// Bytes of a document that are collected before its response begins. Until then a failure has its own status.
+const MAX_COLLECTED_BYTES: usize = 4 << 20;
+
 /// Documents, each with its line feed, or the failure that ends them.
 pub(in crate::node) type Lines = BoxStream<'static, Result<Bytes, Failure>>;
 
@@ -34,6 +37,8 @@ pub(in crate::node) type Lines = BoxStream<'static, Result<Bytes, Failure>>;
 pub(in crate::node) enum Answer {
     /// One document.
     One(Bytes),
+    /// One document that is too long to hold, in pieces.
+    Long(Lines),
     /// Text of some type, in one piece.
     Text(&'static str, String),
     /// Documents as they come.
@@ -102,10 +107,35 @@ pub(in crate::node) fn line<T: Serialize + ?Sized>(value: &T) -> Bytes {
     text.into()
 }
 
+/// The pieces of a JSON array or object: its members, each already encoded, with commas between them.
+pub(in crate::node) fn enclosed(
+    opening: impl Into<Bytes>,
+    members: impl Stream<Item = Result<Vec<u8>, Failure>> + Send + 'static,
+    closing: &'static str,
+) -> Lines {
+    let members = members.enumerate().map(|(at, member)| {
+        let separator: &[u8] = if at > 0 { b"," } else { b"" };
+        Ok(Bytes::from([separator, &member?].concat()))
+    });
+    stream::iter([Ok(opening.into())]).chain(members).chain(stream::iter([Ok(closing.into())])).boxed()
+}
+
 impl Answer {
     /// One document.
     pub(in crate::node) fn one<T: Serialize + ?Sized>(value: &T) -> Self {
         Self::One(line(value))
+    }
+
+    /// One document of any length. A long one is streamed, and a late failure is then in the trailer.
+    pub(in crate::node) async fn document(mut pieces: Lines) -> Result<Self, Failure> {
+        let mut collected = Vec::new();
+        while let Some(piece) = pieces.next().await {
+            collected.extend_from_slice(&piece?);
+            if collected.len() > MAX_COLLECTED_BYTES {
+                return Ok(Self::Long(stream::iter([Ok(collected.into())]).chain(pieces).boxed()));
+            }
+        }
+        Ok(Self::One(collected.into()))
     }
 
     /// Documents as they come.
@@ -120,6 +150,10 @@ impl Answer {
         match self {
             Self::Failure(failure) => failed(&failure),
             Self::One(document) => chunks("application/json", stream::iter([Ok(Frame::data(document))])),
+            Self::Long(pieces) => match begun(pieces, deadline).await {
+                Ok(pieces) => chunks("application/json", frames(pieces)),
+                Err(failure) => failed(&failure),
+            },
             Self::Text(kind, text) => chunks(kind, stream::iter([Ok(Frame::data(Bytes::from(text)))])),
             Self::Many(lines) => match begun(lines, deadline).await {
                 Ok(lines) => {

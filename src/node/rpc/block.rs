@@ -12,7 +12,7 @@ use super::super::blocking;
 use super::super::lease::Lease;
 use super::super::pins::{self, Progress};
 use super::super::repo::{Pin, PinKind};
-use super::super::source::Source;
+use super::super::source::{Source, compute};
 use super::super::{Core, Error};
 use super::answer::{Answer, Failure};
 use super::call::{Call, Encoder, Files, content, failed};
@@ -22,7 +22,10 @@ use crate::ipld::names;
 /// Largest block that others can get. (Go: `cmdutils.SoftBlockLimit`)
 const SOFT_LIMIT: usize = 2 << 20;
 /// Largest block at all: its maker has to cut what is larger.
-const HARD_LIMIT: usize = 64 << 20;
+pub(super) const HARD_LIMIT: usize = 64 << 20;
+/// (Go: `cmdutils.CheckBlockSize`)
+const TOO_BIG: &str = "produced block is over 2MiB: big blocks can't be exchanged with other peers. consider using \
+                       UnixFS for automatic chunking of bigger files, or pass --allow-big-block to override";
 /// Blocks of one call that are written at a time.
 const MAX_WRITING: usize = 4;
 
@@ -55,6 +58,7 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
 }
 
 /// How blocks of a call are named.
+#[derive(Clone, Copy)]
 struct Naming {
     /// Version 0 where the old `format=v0` asks for it.
     is_v0: bool,
@@ -96,16 +100,16 @@ impl Naming {
         Ok(Self { is_v0: false, codec, hash, length })
     }
 
-    fn name(&self, data: &[u8]) -> Result<Cid, Failure> {
+    fn name(self, data: &[u8]) -> Result<Cid, Error> {
         let whole = crate::ipld::hash::digest(self.hash, u8::MAX, data);
         let natural = names::natural_length(self.hash, data)
-            .ok_or_else(|| Failure::new(names::no_such_hash(self.hash)))?;
+            .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
         let length = self.length.unwrap_or(natural);
         if length > natural {
-            return Err(Failure::new("invalid cid: requested length was too large for digest"));
+            return Err(Error::message("invalid cid: requested length was too large for digest"));
         }
         if length < names::MIN_DIGEST_BYTES && self.hash != 0 {
-            return Err(Failure::new(format!(
+            return Err(Error::message(format!(
                 "digest too small: {} digest got {length} bytes, minimum {}",
                 names::hash_label(self.hash),
                 names::MIN_DIGEST_BYTES
@@ -114,23 +118,17 @@ impl Naming {
         let hash = whole
             .filter(|_| self.hash == 0)
             .or_else(|| crate::ipld::hash::digest(self.hash, length, data))
-            .ok_or_else(|| Failure::new(names::no_such_hash(self.hash)))?;
+            .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
         if self.is_v0 {
-            return Cid::new_v0(hash).map_err(|cause| Failure::new(cause.to_string()));
+            return Cid::new_v0(hash).map_err(|cause| Error::message(cause.to_string()));
         }
         Ok(Cid::new_v1(self.codec, hash))
     }
 }
 
 /// The size check of what is made here.
-pub(super) fn check_size(call_allows: bool, size: usize) -> Result<(), Failure> {
-    if !call_allows && size > SOFT_LIMIT {
-        return Err(Failure::new(
-            "produced block is over 2MiB: big blocks can't be exchanged with other peers. consider using UnixFS for \
-             automatic chunking of bigger files, or pass --allow-big-block to override",
-        ));
-    }
-    Ok(())
+pub(super) fn check_size(call_allows: bool, size: usize) -> Result<(), Error> {
+    if !call_allows && size > SOFT_LIMIT { Err(Error::message(TOO_BIG)) } else { Ok(()) }
 }
 
 /// `block/put`: each block is answered when it is on disk. Those that come meanwhile wait for the disk together.
@@ -141,14 +139,14 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
     let put = Arc::new(Put {
         naming: Naming::of(&call)?,
         encoder: call.encoder()?,
-        allows_big: call.is("allow-big-block"),
         pins,
         _lease: core.repo.leases().hold(None),
         source: core.source(true),
         core: Arc::clone(&core),
     });
-    let blocks = stream::try_unfold(call.files()?, |mut files| async move {
-        Ok::<_, Failure>(next_file(&mut files).await?.map(|data| (data, files)))
+    let limit = if call.is("allow-big-block") { HARD_LIMIT } else { SOFT_LIMIT };
+    let blocks = stream::try_unfold(call.files()?, move |mut files| async move {
+        Ok::<_, Failure>(next_file(&mut files, limit).await?.map(|data| (data, files)))
     });
     let written = blocks.map(move |data| {
         let put = Arc::clone(&put);
@@ -162,15 +160,14 @@ struct Put {
     source: Source,
     naming: Naming,
     encoder: Encoder,
-    allows_big: bool,
     pins: bool,
     _lease: Lease,
 }
 
 impl Put {
     async fn write(&self, data: Bytes) -> Result<Stat, Failure> {
-        let cid = self.naming.name(&data)?;
-        check_size(self.allows_big, data.len())?;
+        let (naming, hashed) = (self.naming, data.clone());
+        let cid = compute(data.len(), move || naming.name(&hashed)).await?;
         let size = data.len() as u64;
         let (repo, block) = (self.source.repo().clone(), Block { cid, data, is_spare: false });
         blocking(move || repo.put(&[block])).await?;
@@ -184,13 +181,15 @@ impl Put {
 }
 
 /// The next file of a form, whole.
-pub(super) async fn next_file(files: &mut Files) -> Result<Option<Bytes>, Failure> {
+pub(super) async fn next_file(files: &mut Files, limit: usize) -> Result<Option<Bytes>, Failure> {
     let Some(entry) = files.next_entry().await.map_err(failed)? else { return Ok(None) };
     if entry.kind != EntryKind::File {
         return Err(Failure::new("expected a file"));
     }
-    let refusal = || format!("block has more than {HARD_LIMIT} bytes");
-    content(files, HARD_LIMIT, refusal).await.map(Some)
+    let refusal = || {
+        if limit == SOFT_LIMIT { TOO_BIG.to_owned() } else { format!("block has more than {limit} bytes") }
+    };
+    content(files, limit, refusal).await.map(Some)
 }
 
 #[derive(Serialize)]

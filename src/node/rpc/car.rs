@@ -1,5 +1,6 @@
 //! `dag/export` and `dag/import`: DAGs as CAR files.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -9,12 +10,13 @@ use cluster_compat::types::{Block, Cid};
 use futures::StreamExt as _;
 use serde::Serialize;
 
-use super::super::Core;
 use super::super::blocking;
 use super::super::car::{self, Reach, Wanted};
 use super::super::pins::{self, Progress};
 use super::super::repo::{Pin, PinKind};
-use super::super::source::Source;
+use super::super::source::{Source, compute};
+use super::super::walk::MAX_VISITED;
+use super::super::{Core, Error};
 use super::answer::{Answer, Failure};
 use super::block::check_size;
 use super::call::{Call, Files, failed};
@@ -28,6 +30,10 @@ use crate::ipld::{self, Value};
 const MAX_SECTION_BYTES: u64 = 8 << 20;
 /// Bytes of blocks that are written together.
 const BATCH_BYTES: usize = 8 << 20;
+/// What a block of a batch takes besides its bytes.
+const BLOCK_OVERHEAD_BYTES: usize = 256;
+/// Most roots of all files of one import.
+const MAX_ROOTS: usize = 100_000;
 /// What a CAR of version 2 begins with.
 const V2_PRAGMA: [u8; 11] = [0x0a, 0xa1, 0x67, b'v', b'e', b'r', b's', b'i', b'o', b'n', 0x02];
 /// Length of the header of version 2 behind it.
@@ -45,6 +51,7 @@ pub(super) async fn export(core: Arc<Core>, call: Call) -> Result<Answer, Failur
         skips: is_local,
         repeats_inline: true,
         repeats: false,
+        max_blocks: MAX_VISITED,
     };
     let pieces = car::write(source, wanted).map(|piece| piece.map_err(Failure::from));
     Ok(Answer::Bytes("application/vnd.ipld.car", None, pieces.boxed()))
@@ -87,18 +94,15 @@ pub(super) async fn import(core: Arc<Core>, call: Call) -> Result<Answer, Failur
     let (shows_stats, allows_big) = (call.is("stats"), call.is("allow-big-block"));
     let lease = core.repo.leases().hold(None);
     let source = core.source(true);
-    let mut reader = Reader { files: call.files()?, rest: Bytes::new(), left: None };
+    let mut reader = Reader { files: call.files()?, rest: BytesMut::new(), left: None };
     let rows = async_rows(move |rows| async move {
         let _lease = lease;
-        let mut roots: Vec<Cid> = Vec::new();
+        let (mut roots, mut distinct) = (Vec::new(), HashSet::new());
         let mut stats = Stats::default();
         while reader.next_file().await? {
             let found = one(&mut reader, &source, allows_big, &mut stats).await?;
-            for root in found {
-                if !roots.contains(&root) {
-                    roots.push(root);
-                }
-            }
+            roots.extend(found.into_iter().filter(|root| distinct.insert(*root)));
+            check_roots(roots.len()).map_err(Failure::new)?;
         }
         if pins_roots {
             for cid in roots {
@@ -141,24 +145,12 @@ async fn one(
         })?;
         let is_end = next.is_none();
         if let Some(block) = next {
-            if let Err(found) = verify(&block.cid, &block.data) {
-                let place = previous.map_or_else(String::new, |cid| format!(" after block \"{cid}\""));
-                let message = match found {
-                    Some(found) => {
-                        format!("mismatch in content integrity, expected: {}, got: {found}", block.cid)
-                    }
-                    None => no_such_hash(block.cid.hash().code()),
-                };
-                return Err(Failure::new(format!("import failed{place}: {message}")));
-            }
-            check_size(allows_big, block.data.len())
-                .and_then(|()| ipld::links(&block.cid, &block.data).map(drop).map_err(Failure::new))
-                .map_err(|cause| {
-                    Failure::new(format!("import failed at block \"{}\": {cause}", block.cid))
-                })?;
+            let checked =
+                compute(block.data.len(), move || check(&block, previous, allows_big).map(|()| block));
+            let block = checked.await?;
             stats.n_blocks += 1;
             stats.n_bytes += block.data.len() as u64;
-            n_bytes += block.data.len();
+            n_bytes += block.data.len() + BLOCK_OVERHEAD_BYTES;
             previous = Some(block.cid);
             batch.push(block);
         }
@@ -173,10 +165,49 @@ async fn one(
     }
 }
 
+/// Checks that a block matches its CID and can be decoded.
+fn check(block: &Block, previous: Option<Cid>, allows_big: bool) -> Result<(), Error> {
+    if let Err(found) = verify(&block.cid, &block.data) {
+        let place = previous.map_or_else(String::new, |cid| format!(" after block \"{cid}\""));
+        let message = match found {
+            Some(found) => format!("mismatch in content integrity, expected: {}, got: {found}", block.cid),
+            None => no_such_hash(block.cid.hash().code()),
+        };
+        return Err(Error::message(format!("import failed{place}: {message}")));
+    }
+    check_size(allows_big, block.data.len())
+        .and_then(|()| ipld::each_link(&block.cid, &block.data, &mut |_| Ok(())).map_err(Error::message))
+        .map_err(|cause| Error::message(format!("import failed at block \"{}\": {cause}", block.cid)))
+}
+
+fn check_roots(n_roots: usize) -> Result<(), String> {
+    if n_roots > MAX_ROOTS {
+        Err(format!("the import exceeds the limit of {MAX_ROOTS} roots"))
+    } else {
+        Ok(())
+    }
+}
+
+/// The roots that a header of version 1 names.
+fn roots_of(header: &[u8]) -> Result<Vec<Cid>, String> {
+    let value = ipld::decode_cbor(header, true).map_err(|cause| format!("invalid header: {cause}"))?;
+    if value.step("version") != Some(&Value::Int(1)) {
+        return Err("invalid car version".into());
+    }
+    let mut roots = Vec::new();
+    if let Some(list) = value.step("roots") {
+        list.each_link(&mut |link| {
+            roots.push(link.cid);
+            check_roots(roots.len())
+        })?;
+    }
+    Ok(roots)
+}
+
 /// The files of a form, read as CARs.
 struct Reader {
     files: Files,
-    rest: Bytes,
+    rest: BytesMut,
     /// Bytes of the blocks of version 2; an index may follow them.
     left: Option<u64>,
 }
@@ -197,14 +228,7 @@ impl Reader {
     async fn fill(&mut self, len: usize) -> Result<bool, Failure> {
         while self.rest.len() < len {
             let Some(piece) = self.files.read().await.map_err(failed)? else { return Ok(false) };
-            self.rest = if self.rest.is_empty() {
-                piece
-            } else {
-                let mut joined = BytesMut::with_capacity(self.rest.len() + piece.len().max(len));
-                joined.extend_from_slice(&self.rest);
-                joined.extend_from_slice(&piece);
-                joined.freeze()
-            };
+            self.rest.extend_from_slice(&piece);
         }
         Ok(true)
     }
@@ -236,7 +260,10 @@ impl Reader {
         if !self.fill(len).await? {
             return Err(Failure::new("unexpected EOF"));
         }
-        Ok(self.rest.split_to(len))
+        // This is a copy, because a slice would keep the whole buffer alive for as long as its block waits.
+        let taken = Bytes::copy_from_slice(&self.rest[..len]);
+        self.rest.advance(len);
+        Ok(taken)
     }
 
     /// Notes that bytes are read, which must be bytes of blocks.
@@ -272,17 +299,7 @@ impl Reader {
         }
         let length = self.length().await?.ok_or_else(|| Failure::new("EOF"))?;
         let header = self.take(length).await?;
-        let value = ipld::decode_cbor(&header, true)
-            .map_err(|cause| Failure::new(format!("invalid header: {cause}")))?;
-        match value.step("version") {
-            Some(Value::Int(1)) => {}
-            _ => return Err(Failure::new("invalid car version")),
-        }
-        let mut roots = Vec::new();
-        if let Some(list) = value.step("roots") {
-            list.links(&mut roots);
-        }
-        Ok(roots.into_iter().map(|link| link.cid).collect())
+        Ok(compute(length, move || roots_of(&header).map_err(Error::message)).await?)
     }
 
     /// The next block; `None` at the end.

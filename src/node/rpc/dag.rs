@@ -1,6 +1,5 @@
 //! `dag/get`, `dag/put`, `dag/resolve`, `dag/stat`.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,9 +11,11 @@ use serde::Serialize;
 use super::super::blocking;
 use super::super::pins::{self, Progress};
 use super::super::repo::{Pin, PinKind};
+use super::super::source::compute;
+use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use super::super::{Core, Error, path};
 use super::answer::{Answer, Failure};
-use super::block::{check_size, next_file};
+use super::block::{HARD_LIMIT, check_size, next_file};
 use super::call::Call;
 use super::refs::async_rows;
 use crate::ipld;
@@ -31,10 +32,11 @@ pub(super) async fn get(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
     let source = core.source(call.is_offline());
     let arg = call.take_args().await?.into_iter().next().unwrap_or_default();
     let resolved = path::resolve(&source, &path::parse(&arg)?).await?;
-    let block = source.block(resolved.cid).await?;
-    let value = ipld::value(&resolved.cid, &block).map_err(Failure::new)?;
-    let value = path::value_at(&value, &resolved.remainder)?;
-    let encoded = ipld::encode(codec, &value).map_err(Failure::new)?;
+    let encoded = source.decode(resolved.cid, move |block| {
+        let value = ipld::value(&resolved.cid, &block).map_err(Error::message)?;
+        ipld::encode(codec, path::value_at(&value, &resolved.remainder)?).map_err(Error::message)
+    });
+    let encoded = encoded.await?;
     Ok(Answer::Bytes("text/plain", None, stream::iter([Ok(Bytes::from(encoded))]).boxed()))
 }
 
@@ -59,16 +61,17 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
     let mut files = call.files()?;
     let rows = async_rows(move |rows| async move {
         let _lease = lease;
-        while let Some(data) = next_file(&mut files).await? {
-            let value = decode(input, &data)?;
-            let block = ipld::encode(store, &value).map_err(Failure::new)?;
-            check_size(allows_big, block.len())?;
-            let length =
-                names::natural_length(hash, &block).ok_or_else(|| Failure::new(names::no_such_hash(hash)))?;
-            let digest = crate::ipld::hash::digest(hash, length, &block)
-                .ok_or_else(|| Failure::new(names::no_such_hash(hash)))?;
-            let cid = Cid::new_v1(store, digest);
-            let (repo, block) = (source.repo().clone(), Block { cid, data: block.into(), is_spare: false });
+        while let Some(data) = next_file(&mut files, HARD_LIMIT).await? {
+            let block = compute(data.len(), move || {
+                let block = ipld::encode(store, &decode(input, &data)?).map_err(Error::message)?;
+                check_size(allows_big, block.len())?;
+                let digest = names::natural_length(hash, &block)
+                    .and_then(|length| ipld::hash::digest(hash, length, &block))
+                    .ok_or_else(|| Error::message(names::no_such_hash(hash)))?;
+                Ok(Block { cid: Cid::new_v1(store, digest), data: block.into(), is_spare: false })
+            });
+            let block = block.await?;
+            let (repo, cid) = (source.repo().clone(), block.cid);
             blocking(move || repo.put(&[block])).await?;
             if pins {
                 let pin = Pin { kind: PinKind::Recursive, name: String::new() };
@@ -84,10 +87,10 @@ pub(super) async fn put(core: Arc<Core>, call: Call) -> Result<Answer, Failure> 
     Ok(Answer::many(rows))
 }
 
-fn decode(codec: u64, data: &[u8]) -> Result<ipld::Value, Failure> {
+fn decode(codec: u64, data: &[u8]) -> Result<ipld::Value, Error> {
     // the codecs' names are all that a value needs; a CID of any hash will do
     let cid = Cid::new_v1(codec, multihash::Multihash::default());
-    ipld::value(&cid, data).map_err(Failure::new)
+    ipld::value(&cid, data).map_err(Error::message)
 }
 
 #[derive(Serialize)]
@@ -155,7 +158,7 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
     let rows = async_rows(move |rows| async move {
         let mut summary = Summary::default();
         let mut redundant = 0u64;
-        let mut all: HashSet<Cid> = HashSet::new();
+        let mut all = Visited::with_limit(MAX_VISITED);
         for arg in &args {
             let resolved = path::resolve(&source, &path::parse(arg)?).await?;
             if !resolved.remainder.is_empty() {
@@ -164,24 +167,27 @@ pub(super) async fn stat(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
             }
             let root = resolved.cid;
             summary.dags.push(DagStat { cid: encoder.text(&root), ..DagStat::default() });
-            let mut seen = HashSet::new();
-            let mut todo = vec![root];
-            while let Some(cid) = todo.pop() {
-                if !seen.insert(cid) {
+            let mut seen = Visited::with_limit(MAX_VISITED);
+            let mut todo = LinkList::new();
+            todo.push_cid(&root, ())?;
+            while let Some((link, ())) = todo.pop()? {
+                let (cid, fingerprint) = (link.cid, Fingerprint::of(&link.cid));
+                if !seen.insert(fingerprint, ())? {
+                    tokio::task::coop::consume_budget().await;
                     continue;
                 }
-                let block = source.block(cid).await?;
-                let size = block.len() as u64;
+                let read =
+                    move |block: Bytes| Ok((block.len() as u64, LinkList::of_block(&cid, &block, ())?));
+                let (size, links) = source.decode(cid, read).await?;
                 if let Some(dag) = summary.dags.last_mut() {
                     dag.size += size;
                     dag.num_blocks += 1;
                 }
                 redundant += size;
-                if all.insert(cid) {
+                if all.insert(fingerprint, ())? {
                     summary.total_size += size;
                 }
-                let links = ipld::links(&cid, &block).map_err(Error::message)?;
-                todo.extend(links.into_iter().rev().map(|link| link.cid));
+                todo.push_reversed(links)?;
                 let is_due = seen.len() as u64 % PROGRESS_BLOCKS == 1;
                 if shows_progress && is_due && rows.send(Ok(summary.clone())).await.is_err() {
                     return Ok(());

@@ -5,20 +5,23 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use cluster_compat::go::json;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::Cid;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures::{Stream, StreamExt as _, stream};
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 
-use super::super::source::Source;
+use super::super::directory::Entries;
+use super::super::source::{Source, compute};
 use super::super::unixfs::{self, Entry, EntryKind};
+use super::super::walk::LinkList;
 use super::super::{Core, Error, path, tar};
-use super::answer::{Answer, Failure};
+use super::answer::{Answer, Failure, enclosed};
 use super::call::{Call, Encoder};
-use super::refs::async_rows;
-use crate::ipld::pb::PbLink;
+use crate::ipld::DAG_PB;
+use crate::ipld::pb::{self, PbLink};
 
 /// Entries of one directory that are looked at together.
 const AHEAD: usize = 16;
@@ -65,15 +68,20 @@ pub(super) async fn cat(core: Arc<Core>, mut call: Call) -> Result<Answer, Failu
         let len = (entry.size - start).min(left);
         left -= len;
         length += len;
-        files.push((entry, start..start + len));
+        // A link's target can fill a block, so it is read again when its turn comes.
+        files.push((entry.cid, entry.kind == EntryKind::File, start..start + len));
     }
     let pieces = stream::iter(files)
-        .flat_map(move |(entry, range)| match entry.kind {
-            EntryKind::Symlink(target) => {
-                let cut = target.get(range.start as usize..range.end as usize).unwrap_or_default().to_vec();
-                stream::iter([Ok(Bytes::from(cut))]).boxed()
+        .flat_map(move |(cid, is_file, range)| {
+            let source = source.clone();
+            if is_file {
+                return unixfs::bytes(source, cid, range).boxed();
             }
-            _ => unixfs::bytes(source.clone(), entry.cid, range).boxed(),
+            let target = async move {
+                let target = source.decode(cid, |block| unixfs::message(&block)).await?.data;
+                Ok(Bytes::from(target).slice(range.start as usize..range.end as usize))
+            };
+            stream::once(target).boxed()
         })
         .map(|piece| piece.map_err(Failure::from));
     // an empty file has a head too
@@ -117,27 +125,19 @@ fn gzip(
     level: Compression,
 ) -> impl Stream<Item = Result<Bytes, Failure>> + Send + 'static {
     let state = (pieces, Some(GzEncoder::new(Vec::new(), level)));
-    stream::try_unfold(state, |(mut pieces, mut encoder)| async move {
-        let failed = |cause: std::io::Error| Failure::new(cause.to_string());
-        while let Some(open) = &mut encoder {
-            match pieces.next().await {
-                Some(piece) => {
-                    open.write_all(&piece?).map_err(failed)?;
-                    let packed = std::mem::take(open.get_mut());
-                    if !packed.is_empty() {
-                        return Ok(Some((Bytes::from(packed), (pieces, encoder))));
-                    }
-                }
-                None => {
-                    let packed = match encoder.take() {
-                        Some(encoder) => encoder.finish().map_err(failed)?,
-                        None => Vec::new(),
-                    };
-                    return Ok(Some((Bytes::from(packed), (pieces, None))));
-                }
+    stream::try_unfold(state, |(mut pieces, encoder)| async move {
+        let failed = |cause: std::io::Error| Error::message(cause.to_string());
+        let Some(mut encoder) = encoder else { return Ok(None) };
+        while let Some(piece) = pieces.try_next().await? {
+            let written =
+                compute(piece.len(), move || encoder.write_all(&piece).map(|()| encoder).map_err(failed));
+            encoder = written.await?;
+            let packed = std::mem::take(encoder.get_mut());
+            if !packed.is_empty() {
+                return Ok(Some((Bytes::from(packed), (pieces, Some(encoder)))));
             }
         }
-        Ok(None)
+        Ok(Some((Bytes::from(encoder.finish().map_err(failed)?), (pieces, None))))
     })
 }
 
@@ -181,56 +181,87 @@ pub(super) async fn ls(core: Arc<Core>, mut call: Call) -> Result<Answer, Failur
     let (encoder, streams) = (call.encoder()?, call.is("stream"));
     let args = call.take_args().await?;
     if streams {
-        let rows = async_rows(move |rows| async move {
-            for arg in &args {
-                for link in links_of(&source, arg).await? {
-                    let link = look(&source, link, resolves, encoder).await?;
-                    let listing = Listing { objects: vec![Object { hash: arg.clone(), links: vec![link] }] };
-                    if rows.send(Ok(listing)).await.is_err() {
-                        return Ok(());
-                    }
-                }
-            }
-            Ok(())
+        let listings = stream::iter(args).flat_map(move |arg| {
+            let rows = rows_of(source.clone(), arg.clone(), false, resolves, encoder);
+            rows.map_ok(move |row| Listing { objects: vec![Object { hash: arg.clone(), links: vec![row] }] })
         });
-        return Ok(Answer::many(rows));
+        return Ok(Answer::many(listings));
     }
-    let mut objects = Vec::with_capacity(args.len());
-    for arg in args {
-        let links = links_of(&source, &arg).await?;
-        let looks = links.into_iter().map(|link| look(&source, link, resolves, encoder));
-        let mut looks = stream::iter(looks).buffered(AHEAD);
-        let mut links = Vec::new();
-        while let Some(link) = looks.next().await {
-            links.push(link?);
-        }
-        drop(looks);
-        links.sort_by(|one, other| one.name.cmp(&other.name));
-        objects.push(Object { hash: arg, links });
-    }
-    Ok(Answer::one(&Listing { objects }))
+    let objects = stream::iter(args).enumerate().flat_map(move |(at, arg)| {
+        let separator = if at > 0 { "," } else { "" };
+        let opening = format!(r#"{separator}{{"Hash":{},"Links":["#, json::to_string(&arg));
+        let rows = rows_of(source.clone(), arg, true, resolves, encoder);
+        enclosed(opening, rows.map_ok(|row| json::to_vec(&row)), "]}")
+    });
+    let text = |text: &'static str| stream::iter([Ok(Bytes::from(text))]);
+    Answer::document(text(r#"{"Objects":["#).chain(objects).chain(text("]}\n")).boxed()).await
 }
+
+/// The rows for one argument of `ls`.
+fn rows_of(
+    source: Source,
+    path: String,
+    sorts: bool,
+    resolves: bool,
+    encoder: Encoder,
+) -> BoxStream<'static, Result<LsLink, Failure>> {
+    let entries = async move {
+        let links = links_of(&source, &path, sorts).await?;
+        Ok::<_, Error>(with_entries(source, links, resolves))
+    };
+    let rows = stream::once(entries).try_flatten().map_ok(move |(link, entry)| row(&link, entry, encoder));
+    rows.err_into().boxed()
+}
+
+/// Links as they are read.
+pub(super) type Links = BoxStream<'static, Result<PbLink, Error>>;
 
 /// The entries of a directory; those of a file are its parts, without names.
-async fn links_of(source: &Source, text: &str) -> Result<Vec<PbLink>, Failure> {
-    let resolved = path::resolve(source, &path::parse(text)?).await?;
-    match unixfs::list(source, resolved.cid).await? {
-        Some(links) => Ok(links),
-        None => Ok(parts(source, resolved.cid).await?),
-    }
+async fn links_of(source: &Source, text: &str, sorts: bool) -> Result<Links, Error> {
+    let cid = path::resolve(source, &path::parse(text)?).await?.cid;
+    Ok(match Entries::open(source, cid).await? {
+        Some(entries) if sorts => stream::iter(entries.sorted().await?).boxed(),
+        Some(entries) => stream::try_unfold(entries, |mut entries| async move {
+            Ok(entries.next().await?.map(|link| (link, entries)))
+        })
+        .boxed(),
+        None if cid.codec() == DAG_PB => {
+            let parts = source.decode(cid, move |block| {
+                let mut parts = LinkList::new();
+                pb::each_link(&block, |link| parts.push(&link, ())).map_err(Error::message)?;
+                if sorts {
+                    parts.sort_by_name();
+                }
+                Ok(parts)
+            });
+            stream::iter(parts.await?.into_links()).map_ok(|(link, ())| link).boxed()
+        }
+        None => {
+            source.size(cid).await?;
+            stream::empty().boxed()
+        }
+    })
 }
 
-async fn parts(source: &Source, cid: Cid) -> Result<Vec<PbLink>, Error> {
-    use crate::ipld::{DAG_PB, pb::Node};
-    if cid.codec() != DAG_PB {
-        source.size(cid).await?;
-        return Ok(Vec::new());
-    }
-    let block = source.block(cid).await?;
-    Ok(Node::decode(&block).map_err(Error::message)?.links)
+/// Links, each with what it leads to if `resolves` is set.
+pub(super) fn with_entries(
+    source: Source,
+    links: Links,
+    resolves: bool,
+) -> BoxStream<'static, Result<(PbLink, Option<Entry>), Error>> {
+    let resolve = move |link: Result<PbLink, Error>| {
+        let source = source.clone();
+        async move {
+            let link = link?;
+            tokio::task::coop::consume_budget().await;
+            let entry = if resolves { Some(unixfs::stat(&source, link.cid).await?) } else { None };
+            Ok((link, entry))
+        }
+    };
+    links.map(resolve).buffered(AHEAD).boxed()
 }
 
-async fn look(source: &Source, link: PbLink, resolves: bool, encoder: Encoder) -> Result<LsLink, Failure> {
+fn row(link: &PbLink, entry: Option<Entry>, encoder: Encoder) -> LsLink {
     let mut row = LsLink {
         name: String::from_utf8_lossy(&link.name).into_owned(),
         hash: encoder.link(&link.cid, link.long_cid.as_deref()),
@@ -240,10 +271,7 @@ async fn look(source: &Source, link: PbLink, resolves: bool, encoder: Encoder) -
         mode: 0,
         mod_time: Time::ZERO,
     };
-    if !resolves {
-        return Ok(row);
-    }
-    let entry = unixfs::stat(source, link.cid).await?;
+    let Some(entry) = entry else { return row };
     row.mode = entry.mode.unwrap_or(0) & 0o777;
     if let Some((seconds, nanos)) = entry.mtime {
         row.mod_time = Time::from_unix(seconds, nanos);
@@ -256,5 +284,5 @@ async fn look(source: &Source, link: PbLink, resolves: bool, encoder: Encoder) -
             row.target = String::from_utf8_lossy(&target).into_owned();
         }
     }
-    Ok(row)
+    row
 }

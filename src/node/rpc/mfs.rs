@@ -6,25 +6,29 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use cluster_compat::api::{EntryKind as PartKind, Upload as _};
+use cluster_compat::go::json;
 use cluster_compat::types::{AddParams, Block, Cid, Layout};
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 
 use super::super::blocking;
+use super::super::directory::Entries;
 use super::super::mfs::{self, Edit, Form};
 use super::super::source::Source;
 use super::super::unixfs::{self, EntryKind};
+use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use super::super::{Core, Error, path};
-use super::answer::{Answer, Failure};
+use super::answer::{Answer, Failure, enclosed};
 use super::call::Call;
+use super::files::with_entries;
 use super::host::NodeHost;
 use super::patch::{Content, Patched};
 use crate::adder::import;
 use crate::ipld::names;
-use crate::ipld::{DAG_PB, RAW, pb::Node};
-
-/// Directories of one listing whose entries are looked at together.
-const AHEAD: usize = 16;
+use crate::ipld::{
+    DAG_PB, RAW,
+    pb::{Node, PbLink},
+};
 
 /// A path of the tree: cleaned, a slash at its end kept.
 fn checked(path: &str) -> Result<String, Failure> {
@@ -34,6 +38,7 @@ fn checked(path: &str) -> Result<String, Failure> {
     if !path.starts_with('/') {
         return Err(Failure::new("paths must start with a leading slash"));
     }
+    path::check_limits(path)?;
     let mut names: Vec<&str> = Vec::new();
     for name in path.split('/') {
         match name {
@@ -130,7 +135,7 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Answer, Failure>
     let (item, entry) = (mfs::item(&source, cid).await?, unixfs::stat(&source, cid).await?);
     let n_blocks = match cid.codec() {
         RAW => 0,
-        _ => Node::decode(&source.block(cid).await?).map_err(Failure::new)?.links.len(),
+        _ => source.decode(cid, |block| unixfs::measure(&block)).await?.0,
     };
     let is_link = matches!(entry.kind, EntryKind::Symlink(_));
     // (Go: `os.ModeSymlink | 0777`)
@@ -157,28 +162,35 @@ pub(super) async fn stat(core: Arc<Core>, call: Call) -> Result<Answer, Failure>
 
 /// Whether a whole DAG is here, and how many bytes of it; what is linked twice counts twice, as the size of a DAG does.
 async fn locality(source: &Source, root: Cid) -> Result<(bool, u64), Failure> {
-    let repo = source.repo().clone();
-    let walk = move || {
-        let (mut is_whole, mut n_bytes, mut todo) = (true, 0u64, vec![root]);
-        while let Some(cid) = todo.pop() {
-            match repo.get(&cid)? {
-                Some(block) => {
-                    n_bytes = n_bytes.saturating_add(block.len() as u64);
-                    let links = crate::ipld::links(&cid, &block).map_err(Error::message)?;
-                    todo.extend(links.into_iter().map(|link| link.cid));
+    let source = Source::new(source.repo().clone(), None, None);
+    // The sizes of finished DAGs, so that each is walked once however often it is linked.
+    let mut sizes = Visited::<u64>::with_limit(MAX_VISITED);
+    // A block comes up twice: before its links, and then with the total that was reached before it.
+    let mut pending = LinkList::<Option<u64>>::new();
+    pending.push_cid(&root, None)?;
+    let (mut is_whole, mut total) = (true, 0u64);
+    while let Some((PbLink { cid, .. }, before)) = pending.pop()? {
+        let fingerprint = Fingerprint::of(&cid);
+        if let Some(before) = before {
+            sizes.insert(fingerprint, total - before)?;
+        } else if let Some(size) = sizes.get(fingerprint) {
+            total = total.saturating_add(size);
+            tokio::task::coop::consume_budget().await;
+        } else {
+            pending.push_cid(&cid, Some(total))?;
+            let read =
+                source.decode(cid, move |block| Ok((block.len(), LinkList::of_block(&cid, &block, None)?)));
+            match read.await {
+                Ok((size, links)) => {
+                    total = total.saturating_add(size as u64);
+                    pending.push_reversed(links)?;
                 }
-                None => is_whole = false,
+                Err(Error::NotFound(_)) => is_whole = false,
+                Err(cause) => return Err(cause.into()),
             }
         }
-        Ok((is_whole, n_bytes))
-    };
-    Ok(blocking(walk).await?)
-}
-
-#[derive(Serialize)]
-struct Listing {
-    #[serde(rename = "Entries")]
-    entries: Option<Vec<Row>>,
+    }
+    Ok((is_whole, total))
 }
 
 #[derive(Serialize)]
@@ -199,41 +211,29 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     let source = core.source(call.is_offline());
     let text = checked(call.args.first().map_or("/", String::as_str))?;
     let (cid, is_long, encoder) = (mfs::lookup(&source, &text).await?, call.is("long"), call.encoder()?);
-    let look = |name: String, cid: Cid, hash: String| {
-        let source = &source;
-        async move {
-            let mut row = Row { name, kind: 0, size: 0, hash: String::new() };
-            if is_long {
-                let entry = unixfs::stat(source, cid).await?;
-                row.hash = hash;
-                match entry.kind {
-                    EntryKind::Directory => row.kind = 1,
-                    _ => row.size = entry.size,
-                }
-            }
-            Ok::<_, Error>(row)
-        }
-    };
-    let entries = match unixfs::list(&source, cid).await? {
+    let mut links = match Entries::open(&source, cid).await? {
+        Some(entries) => stream::iter(entries.sorted().await?).boxed(),
         None => {
-            vec![look(text.rsplit('/').next().unwrap_or_default().to_owned(), cid, encoder.text(&cid)).await?]
-        }
-        Some(links) => {
-            let rows = links.into_iter().map(|link| {
-                let hash = encoder.link(&link.cid, link.long_cid.as_deref());
-                look(String::from_utf8_lossy(&link.name).into(), link.cid, hash)
-            });
-            let mut rows = stream::iter(rows).buffered(AHEAD);
-            let mut entries = Vec::new();
-            while let Some(row) = rows.next().await {
-                entries.push(row?);
-            }
-            drop(rows);
-            entries.sort_by(|one, other| one.name.cmp(&other.name));
-            entries
+            let mut link = PbLink::unnamed(cid, None);
+            link.name = text.rsplit('/').next().unwrap_or_default().into();
+            stream::iter([Ok(link)]).boxed()
         }
     };
-    Ok(Answer::one(&Listing { entries: Some(entries).filter(|entries| !entries.is_empty()) }))
+    let Some(first) = links.next().await else { return Ok(Answer::One("{\"Entries\":null}\n".into())) };
+    let rows = with_entries(source, stream::iter([first]).chain(links).boxed(), is_long);
+    let rows = rows.map_ok(move |(link, entry)| {
+        let name = String::from_utf8_lossy(&link.name).into_owned();
+        let mut row = Row { name, kind: 0, size: 0, hash: String::new() };
+        if let Some(entry) = entry {
+            row.hash = encoder.link(&link.cid, link.long_cid.as_deref());
+            match entry.kind {
+                EntryKind::Directory => row.kind = 1,
+                _ => row.size = entry.size,
+            }
+        }
+        json::to_vec(&row)
+    });
+    Answer::document(enclosed(r#"{"Entries":["#, rows.err_into(), "]}\n")).await
 }
 
 /// `files/read`.

@@ -1,9 +1,10 @@
 //! `pin/*`.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_compat::go::json;
 use cluster_compat::types::Cid;
 use futures::{Stream, StreamExt as _, stream};
 use serde::Serialize;
@@ -13,8 +14,9 @@ use super::super::blocking;
 use super::super::pins::{self, Progress};
 use super::super::repo::{Pin, PinKind, Repo};
 use super::super::source::Source;
+use super::super::walk::Fingerprint;
 use super::super::{Core, Error, path};
-use super::answer::{Answer, Failure};
+use super::answer::{Answer, Failure, enclosed};
 use super::call::{Call, Encoder};
 
 /// Time between two lines of progress.
@@ -23,6 +25,8 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 const MAX_NAME_BYTES: usize = 255;
 /// Rows on their way to a reader.
 const MAX_QUEUED: usize = 256;
+/// Keys of the document of `pin/ls` that are sorted together. A longer document consists of several sorted runs.
+const MAX_SORTED_KEYS: usize = 100_000;
 
 #[derive(Serialize, Default)]
 struct Added {
@@ -181,12 +185,6 @@ struct Typed {
     name: String,
 }
 
-#[derive(Serialize)]
-struct Keys {
-    #[serde(rename = "Keys", skip_serializing_if = "BTreeMap::is_empty")]
-    keys: BTreeMap<String, Typed>,
-}
-
 /// `pin/ls`.
 pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     check_name(call.text("name"))?;
@@ -204,13 +202,21 @@ pub(super) async fn ls(core: Arc<Core>, call: Call) -> Result<Answer, Failure> {
     if call.is("stream") {
         return Ok(Answer::many(rows));
     }
-    let mut keys = BTreeMap::new();
-    let mut rows = rows;
-    while let Some(row) = rows.next().await {
-        let row = row?;
-        keys.insert(row.cid, Typed { kind: row.kind, name: row.name });
-    }
-    Ok(Answer::one(&Keys { keys }))
+    let members = rows.chunks(MAX_SORTED_KEYS).flat_map(|rows| match sorted_members(rows) {
+        Ok(members) => stream::iter(members).map(Ok).boxed(),
+        Err(failure) => stream::iter([Err(failure)]).boxed(),
+    });
+    let mut members = members.boxed();
+    let Some(first) = members.next().await else { return Ok(Answer::One("{}\n".into())) };
+    Answer::document(enclosed(r#"{"Keys":{"#, stream::iter([first]).chain(members), "}}\n")).await
+}
+
+/// Rows as the members of a JSON object, in the order of their keys.
+fn sorted_members(rows: Vec<Result<Row, Failure>>) -> Result<impl Iterator<Item = Vec<u8>>, Failure> {
+    let keyed =
+        rows.into_iter().map(|row| row.map(|row| (row.cid, Typed { kind: row.kind, name: row.name })));
+    let keyed: BTreeMap<String, Typed> = keyed.collect::<Result<_, _>>()?;
+    Ok(keyed.into_iter().map(|(cid, typed)| [json::to_vec(&cid), json::to_vec(&typed)].join(&b':')))
 }
 
 /// The rows of named CIDs, each of which must be pinned as wanted.
@@ -237,10 +243,10 @@ async fn of_args(
             let missing = requested.iter().zip(&found).filter(|(_, found)| found.is_none());
             let missing: HashSet<Cid> = missing.map(|(cid, _)| *cid).collect();
             if !missing.is_empty() {
-                for (cid, root) in pins::above(&repo, &missing)? {
-                    for (at, _) in requested.iter().enumerate().filter(|(_, requested)| **requested == cid) {
-                        found[at] =
-                            Some((format!("indirect through {}", encoder.text(&root)), String::new()));
+                let roots: HashMap<Cid, Cid> = pins::above(&repo, &missing)?.into_iter().collect();
+                for (cid, found) in requested.iter().zip(&mut found) {
+                    if let Some(root) = roots.get(cid) {
+                        *found = Some((format!("indirect through {}", encoder.text(root)), String::new()));
                     }
                 }
             }
@@ -313,7 +319,7 @@ fn visit(
     let mut roots = Vec::new();
     for pin in repo.pins() {
         let (cid, pin) = pin?;
-        seen.insert(cid);
+        seen.insert(Fingerprint::of(&cid));
         if pin.kind == PinKind::Recursive {
             roots.push(cid);
         }

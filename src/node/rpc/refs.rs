@@ -1,6 +1,5 @@
 //! `refs` and `refs/local`.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use cluster_compat::types::Cid;
@@ -11,14 +10,19 @@ use tokio::time::Instant;
 
 use super::super::blocking;
 use super::super::source::Source;
+use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
 use super::super::{Core, Error, gc};
 use super::answer::{Answer, Failure};
 use super::call::{Call, Encoder};
 use super::pin::root_of;
-use crate::ipld::{self, Link};
+use crate::ipld::{self, pb::PbLink};
 
-/// Rows on their way to a reader.
-const MAX_QUEUED: usize = 256;
+/// Rows on their way to a reader. Writer and reader share a task, and a row can be as large as a block.
+const MAX_QUEUED: usize = 4;
+/// Longest `format` of `refs`.
+const MAX_FORMAT_BYTES: usize = 4096;
+/// Most bytes that `<linkname>` adds to one row; the format may repeat it.
+const MAX_NAME_BYTES: usize = 4 << 20;
 
 #[derive(Serialize)]
 struct Ref {
@@ -40,58 +44,89 @@ struct Writer {
     format: String,
     unique: bool,
     max_depth: i64,
-    seen: HashMap<Cid, i64>,
+    seen: Visited<i64>,
     deadline: Option<Instant>,
 }
 
-/// A node whose links are being written.
-struct Frame {
-    /// Its CID.
-    text: String,
-    links: std::vec::IntoIter<Link>,
+/// The node that a pending link belongs to.
+#[derive(Clone)]
+struct Parent {
+    /// Its CID, if the format has `<src>`.
+    text: Option<Arc<str>>,
+    /// The depth of its links.
+    depth: i64,
 }
 
 impl Writer {
-    /// A node, while there is time: what does not come is a row, and the call ends well. (Go: `WriteRefs`)
-    async fn open(&self, cid: Cid, text: String) -> Result<Frame, Error> {
-        let block = self.source.block(cid);
-        let block = match self.deadline {
-            None => block.await?,
-            Some(deadline) => match tokio::time::timeout_at(deadline, block).await {
-                Ok(block) => block?,
-                Err(_) => return Err(Error::message(Failure::deadline().to_string())),
-            },
-        };
-        let links = ipld::links(&cid, &block).map_err(Error::message)?;
-        Ok(Frame { text, links: links.into_iter() })
+    /// Writes the references beneath a root, until the reader has gone.
+    async fn write(&mut self, root: Cid, rows: &mpsc::Sender<Result<Ref, Failure>>) -> Result<(), Error> {
+        let mut pending = LinkList::new();
+        pending.push_reversed(self.open(&PbLink::unnamed(root, None), 1).await?)?;
+        while let Some((link, parent)) = pending.pop()? {
+            let (goes_deeper, writes) = self.visit(&link.cid, parent.depth)?;
+            if !goes_deeper && !writes {
+                tokio::task::coop::consume_budget().await;
+                continue;
+            }
+            // what is written was got
+            let links = self.open(&link, parent.depth + 1).await?;
+            if writes {
+                rows.send(Ok(self.edge(&parent, &link)?)).await.map_err(|_| Error::Stopped)?;
+            }
+            if goes_deeper {
+                pending.push_reversed(links)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The links of a node, while there is time.
+    async fn open(&self, node: &PbLink, depth: i64) -> Result<LinkList<Parent>, Error> {
+        let text = self.format.contains("<src>").then(|| self.text(node).into());
+        let (cid, parent) = (node.cid, Parent { text, depth });
+        let links = self.source.decode(cid, move |block| {
+            let mut links = LinkList::new();
+            ipld::each_link(&cid, &block, &mut |link| links.push(&link, parent.clone()))
+                .map_err(Error::message)?;
+            Ok(links)
+        });
+        let Some(deadline) = self.deadline else { return links.await };
+        let late = |_| Error::message(Failure::deadline().to_string());
+        tokio::time::timeout_at(deadline, links).await.map_err(late)?
     }
 
     /// Whether to go below a CID, and whether to write it. (Go: `commands/refs.go`, `visit`)
-    fn visit(&mut self, cid: Cid, depth: i64) -> (bool, bool) {
+    fn visit(&mut self, cid: &Cid, depth: i64) -> Result<(bool, bool), Error> {
         let is_bounded = self.max_depth >= 0;
         if is_bounded && depth > self.max_depth {
-            return (false, false);
+            return Ok((false, false));
         }
         let goes_deeper = !(is_bounded && depth == self.max_depth);
         if !self.unique {
-            return (goes_deeper, true);
+            return Ok((goes_deeper, true));
         }
-        let before = self.seen.get(&cid).copied();
-        if before.is_some_and(|before| !is_bounded || before <= depth) {
-            return (false, false);
+        let fingerprint = Fingerprint::of(cid);
+        if self.seen.get(fingerprint).is_some_and(|before| !is_bounded || before <= depth) {
+            return Ok((false, false));
         }
-        self.seen.insert(cid, depth);
-        (goes_deeper, before.is_none())
+        Ok((goes_deeper, self.seen.insert(fingerprint, depth)?))
     }
 
-    fn text(&self, link: &Link) -> String {
+    fn text(&self, link: &PbLink) -> String {
         self.encoder.link(&link.cid, link.long_cid.as_deref())
     }
 
-    fn edge(&self, from: &str, link: &Link) -> Ref {
-        let text = self.format.replace("<src>", from);
+    fn edge(&self, parent: &Parent, link: &PbLink) -> Result<Ref, Error> {
+        let n_bytes = self.format.matches("<linkname>").count() * link.name.len();
+        if n_bytes > MAX_NAME_BYTES {
+            let cid = link.cid;
+            return Err(Error::message(format!(
+                "the names in the row of {cid} have {n_bytes} bytes, the limit is {MAX_NAME_BYTES}"
+            )));
+        }
+        let text = self.format.replace("<src>", parent.text.as_deref().unwrap_or_default());
         let text = text.replace("<dst>", &self.text(link));
-        row(text.replace("<linkname>", &link.name))
+        Ok(row(text.replace("<linkname>", &String::from_utf8_lossy(&link.name))))
     }
 }
 
@@ -102,6 +137,12 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
         max_depth = 1;
     }
     let mut format = call.text("format").to_owned();
+    if format.len() > MAX_FORMAT_BYTES {
+        return Err(Failure::new(format!(
+            "the format has {} bytes, the limit is {MAX_FORMAT_BYTES}",
+            format.len()
+        )));
+    }
     if call.is("edges") {
         if format != "<dst>" {
             return Err(Failure::new("using format argument with edges is not allowed"));
@@ -115,59 +156,23 @@ pub(super) async fn refs(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
         format,
         unique: call.is("unique"),
         max_depth,
-        seen: HashMap::new(),
+        seen: Visited::with_limit(MAX_VISITED),
         deadline: call.deadline,
     };
     let mut roots = Vec::new();
     for arg in call.take_args().await? {
         roots.push(root_of(&source, &arg).await?);
     }
-    roots.reverse();
-    let mut frames: Vec<Frame> = Vec::new();
     let rows = async_rows(move |rows| async move {
-        loop {
-            let Some(frame) = frames.last_mut() else {
-                let Some(root) = roots.pop() else { return Ok(()) };
-                match writer.open(root, writer.encoder.text(&root)).await {
-                    Ok(frame) => frames.push(frame),
-                    Err(cause) => {
-                        let failed = Ref { text: String::new(), err: cause.to_string() };
-                        if rows.send(Ok(failed)).await.is_err() {
-                            return Ok(());
-                        }
-                    }
-                }
-                continue;
-            };
-            let Some(link) = frame.links.next() else {
-                frames.pop();
-                continue;
-            };
-            let depth = i64::try_from(frames.len()).unwrap_or(i64::MAX);
-            let (goes_deeper, writes) = writer.visit(link.cid, depth);
-            if !goes_deeper && !writes {
-                continue;
-            }
-            // what is written was got
-            let next = match writer.open(link.cid, writer.text(&link)).await {
-                Ok(next) => next,
-                Err(cause) => {
-                    let failed = Ref { text: String::new(), err: cause.to_string() };
-                    if rows.send(Ok(failed)).await.is_err() {
-                        return Ok(());
-                    }
-                    frames.clear();
-                    continue;
-                }
-            };
-            let from = frames.last().map(|frame| frame.text.as_str()).unwrap_or_default();
-            if writes && rows.send(Ok(writer.edge(from, &link))).await.is_err() {
-                return Ok(());
-            }
-            if goes_deeper {
-                frames.push(next);
+        for root in roots {
+            // An error is a row, and the call ends well. (Go: `WriteRefs`)
+            if let Err(cause) = writer.write(root, &rows).await
+                && rows.send(Ok(Ref { text: String::new(), err: cause.to_string() })).await.is_err()
+            {
+                break;
             }
         }
+        Ok(())
     });
     Ok(Answer::many(rows))
 }

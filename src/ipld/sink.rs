@@ -1,0 +1,145 @@
+//! What a decoder keeps of a block: a limited number of values, or only the links.
+//!
+//! A value can take one byte in a block and 32 in memory. Walks over DAGs need only the links, so they build no values
+//! and work on blocks of any content.
+
+use std::ops::Range;
+
+use cluster_compat::types::Cid;
+
+use super::pb::PbLink;
+use super::{LongCid, Value};
+
+/// Most values and map keys of a decoded block. Every CBOR or JSON block of up to 1 MiB fits.
+pub(super) const MAX_VALUES: usize = 1 << 20;
+
+/// Receives the links of a block in order; its error ends the decoding.
+pub(crate) type LinkVisitor<'a> = &'a mut dyn FnMut(PbLink) -> Result<(), String>;
+
+/// Where a decoder puts what it has read.
+pub(super) enum Sink<'a> {
+    /// Builds the value, and counts its parts.
+    Values(usize),
+    /// Reports the links and drops everything else.
+    Links(LinkVisitor<'a>),
+}
+
+/// A map that is being decoded.
+#[derive(Default)]
+pub(super) struct MapBuilder {
+    entries: Vec<(Vec<u8>, Value)>,
+    /// All keys, also those of dropped entries, and the position of each.
+    key_bytes: Vec<u8>,
+    keys: Vec<Range<u32>>,
+}
+
+/// Refuses a block that has too many values.
+pub(super) fn check_count(n_values: usize) -> Result<(), String> {
+    if n_values > MAX_VALUES {
+        return Err(format!("the block exceeds the limit of {MAX_VALUES} values; read it as a raw block"));
+    }
+    Ok(())
+}
+
+impl Sink<'_> {
+    /// The value of a link.
+    pub(super) fn link(&mut self, cid: Cid, long: Option<LongCid>) -> Result<Value, String> {
+        match self {
+            Self::Values(_) => Ok(Value::link(cid, long)),
+            Self::Links(visit) => visit(PbLink::unnamed(cid, long)).map(|()| Value::Null),
+        }
+    }
+
+    /// Adds an item to a list.
+    pub(super) fn push(&mut self, items: &mut Vec<Value>, item: Value) -> Result<(), String> {
+        if let Self::Values(n_values) = self {
+            *n_values += 1;
+            check_count(*n_values)?;
+            items.push(item);
+        }
+        Ok(())
+    }
+
+    /// Adds an entry to a map.
+    pub(super) fn insert(&mut self, map: &mut MapBuilder, key: Vec<u8>, value: Value) -> Result<(), String> {
+        let start = map.key_bytes.len();
+        map.key_bytes.extend_from_slice(&key);
+        let end = u32::try_from(map.key_bytes.len()).map_err(|_| "the keys of a map exceed 4 GiB")?;
+        map.keys.push(start as u32..end);
+        match self {
+            Self::Values(n_values) => {
+                *n_values += 2;
+                check_count(*n_values)?;
+                map.entries.push((key, value));
+            }
+            // DAG-JSON recognises links and bytes by the first entry, and by whether there is a second one.
+            Self::Links(_) => match map.entries.len() {
+                0 if key == b"/" || key == b"bytes" => map.entries.push((key, value)),
+                0 | 1 => map.entries.push((key, Value::Null)),
+                _ => {}
+            },
+        }
+        Ok(())
+    }
+}
+
+impl MapBuilder {
+    /// The number of entries that were read.
+    pub(super) fn n_entries(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// The entries. The error is a key that occurs twice.
+    pub(super) fn finish(self) -> Result<Vec<(Vec<u8>, Value)>, String> {
+        let Self { mut entries, key_bytes, mut keys } = self;
+        let key = |range: &Range<u32>| &key_bytes[range.start as usize..range.end as usize];
+        keys.sort_unstable_by_key(key);
+        if let Some(pair) = keys.windows(2).find(|pair| key(&pair[0]) == key(&pair[1])) {
+            return Err(String::from_utf8_lossy(key(&pair[0])).into_owned());
+        }
+        entries.shrink_to_fit();
+        Ok(entries)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{DAG_CBOR, DAG_JSON, cbor, decode_json, each_link, encode, value};
+    use super::*;
+
+    fn links(codec: u64, block: &[u8]) -> Result<Vec<String>, String> {
+        let mut found = Vec::new();
+        each_link(&Cid::new_v1(codec, Default::default()), block, &mut |link| {
+            found.push(link.cid.to_string());
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    #[test]
+    fn a_block_with_too_many_values_is_refused_but_keeps_its_links() {
+        let mut block = Vec::new();
+        cbor::put_head(&mut block, 4, MAX_VALUES as u64 + 1);
+        block.resize(block.len() + MAX_VALUES, 0);
+        block.extend([0xd8, 0x2a, 0x45, 0, 1, 0x55, 0, 0]);
+        let refused = value(&Cid::new_v1(DAG_CBOR, Default::default()), &block).unwrap_err();
+        assert!(refused.contains("limit of 1048576 values"), "{refused}");
+        assert_eq!(links(DAG_CBOR, &block).unwrap(), ["bafkqaaa"]);
+        assert_eq!(size_of::<Value>(), 32);
+    }
+
+    #[test]
+    fn reading_only_the_links_accepts_and_refuses_the_same_blocks() {
+        let text = br#"{"a":{"/":{"bytes":"AQI"}},"b":[{"/":"bafkqaaa"}],"c":1,"d":{"e":{"/":"bafkqaalb"}}}"#;
+        for codec in [DAG_JSON, DAG_CBOR] {
+            let block = encode(codec, &decode_json(text, true).unwrap()).unwrap();
+            assert_eq!(links(codec, &block).unwrap(), ["bafkqaaa", "bafkqaalb"]);
+        }
+        for bad in
+            [r#"{"/":"bafkqaaa","a":1}"#, r#"{"/":{"bytes":"","a":1}}"#, r#"{"a":1,"b":1,"c":1,"c":2}"#]
+        {
+            let expected = decode_json(bad.as_bytes(), true).unwrap_err();
+            assert_eq!(links(DAG_JSON, bad.as_bytes()), Err(expected));
+        }
+    }
+}

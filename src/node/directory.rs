@@ -1,0 +1,165 @@
+//! Reads directories, plain or sharded, one node at a time. The format of shards is in [`crate::ipld::hamt`].
+
+use std::collections::HashSet;
+
+use cluster_compat::types::Cid;
+
+use super::source::{Source, compute};
+use super::walk::{Fingerprint, LinkList, MAX_LINK_BYTES};
+use super::{Error, unixfs};
+use crate::ipld::RAW;
+use crate::ipld::hamt::{self, Listed, Lookup};
+use crate::ipld::pb::{self, PbLink};
+use crate::ipld::unixfs::{Kind, UnixFs};
+
+/// Shards of a directory that are remembered in order to detect repetitions. A directory may have millions.
+const MAX_REMEMBERED_SHARDS: usize = 16_384;
+
+/// The result of looking for a name in a dag-pb node.
+pub(super) enum Child {
+    Found(Box<PbLink>),
+    Missing,
+    /// The node is a file, whose links have no names.
+    InFile,
+}
+
+/// Looks for a name in a directory, or among the links of any other dag-pb node.
+pub(super) async fn child(source: &Source, mut cid: Cid, name: &str) -> Result<Child, Error> {
+    let mut lookup = Lookup::new(name.as_bytes());
+    let mut is_shard = false;
+    loop {
+        let name = name.to_owned();
+        let step = source.decode(cid, move |block| {
+            let data = pb::read(&block, |_| Ok(())).map_err(Error::message)?;
+            let found = match UnixFs::decode(data.unwrap_or_default()) {
+                Ok(unixfs) if is_shard || unixfs.kind == Kind::Hamt => lookup.step(&block, unixfs.fanout),
+                Err(cause) if is_shard => Err(cause),
+                Ok(UnixFs { kind: Kind::File | Kind::Raw, .. }) => return Ok(None),
+                _ => pb::find_link(&block, |other| other == name.as_bytes())
+                    .map(|link| link.map(Listed::Entry)),
+            };
+            Ok(Some((found.map_err(Error::message)?, lookup)))
+        });
+        // The lookup ends when it has used all bits of the name's hash.
+        match step.await? {
+            None => return Ok(Child::InFile),
+            Some((None, _)) => return Ok(Child::Missing),
+            Some((Some(Listed::Entry(link)), _)) => return Ok(Child::Found(Box::new(link))),
+            Some((Some(Listed::Node(shard)), rest)) => (cid, lookup, is_shard) = (shard, rest, true),
+        }
+    }
+}
+
+/// What a pending link of a directory leads to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Target {
+    /// An entry, with the size of its DAG.
+    Entry(u64),
+    Shard,
+}
+
+/// The entries of a directory in the order of its nodes. A directory may be larger than memory.
+pub(super) struct Entries {
+    source: Source,
+    pending: LinkList<Target>,
+    /// A valid directory has each shard once. With repetitions, a few blocks would list billions of entries.
+    shards: HashSet<Fingerprint>,
+}
+
+impl Entries {
+    /// Opens a directory; `None` if the node is something else.
+    pub(super) async fn open(source: &Source, cid: Cid) -> Result<Option<Self>, Error> {
+        Self::open_within(source, cid, MAX_LINK_BYTES).await
+    }
+
+    /// The same, with the memory that the directories above it have left.
+    pub(super) async fn open_within(
+        source: &Source,
+        cid: Cid,
+        max_bytes: usize,
+    ) -> Result<Option<Self>, Error> {
+        if cid.codec() == RAW {
+            return Ok(None);
+        }
+        let pending = LinkList::with_limit(max_bytes);
+        let mut entries = Self { source: source.clone(), pending, shards: HashSet::new() };
+        let is_directory = entries.read(cid).await?.is_some();
+        Ok(is_directory.then_some(entries))
+    }
+
+    /// The next entry; `None` at the end.
+    pub(super) async fn next(&mut self) -> Result<Option<PbLink>, Error> {
+        tokio::task::coop::consume_budget().await;
+        while let Some((mut link, target)) = self.pending.pop()? {
+            if let Target::Entry(tsize) = target {
+                link.tsize = tsize;
+                return Ok(Some(link));
+            }
+            let (cid, shard) = (link.cid, Fingerprint::of(&link.cid));
+            if self.shards.contains(&shard) {
+                return Err(Error::message(format!(
+                    "invalid sharded directory: the shard {cid} occurs twice"
+                )));
+            }
+            if self.shards.len() < MAX_REMEMBERED_SHARDS {
+                self.shards.insert(shard);
+            }
+            if self.read(cid).await? != Some(Kind::Hamt) {
+                return Err(Error::message(format!("invalid sharded directory: {cid} is not a shard")));
+            }
+        }
+        Ok(None)
+    }
+
+    /// All remaining entries in the order of their names.
+    pub(super) async fn sorted(
+        mut self,
+    ) -> Result<impl Iterator<Item = Result<PbLink, Error>> + use<>, Error> {
+        let mut all = LinkList::new();
+        while let Some(link) = self.next().await? {
+            let unsortable = |cause| Error::message(format!("{cause}; list it with `ls --stream`"));
+            all.push(&link, ()).map_err(unsortable)?;
+        }
+        let n_bytes = MAX_LINK_BYTES - all.unused_bytes();
+        let sorted = compute(n_bytes, move || {
+            all.sort_by_name();
+            Ok(all)
+        });
+        Ok(sorted.await?.into_links().map(|link| link.map(|(link, ())| link)))
+    }
+
+    /// The names of the entries in the nodes that have been read.
+    pub(super) fn known_names(&self) -> impl Iterator<Item = &[u8]> {
+        self.pending.names().filter(|(_, target)| **target != Target::Shard).map(|(name, _)| name)
+    }
+
+    /// The memory that is left for directories below this one.
+    pub(super) fn unused_bytes(&self) -> usize {
+        self.pending.unused_bytes().saturating_sub(self.shards.capacity() * size_of::<Fingerprint>())
+    }
+
+    /// Queues the links of a node and returns its kind; `None` if it is no part of a directory.
+    async fn read(&mut self, cid: Cid) -> Result<Option<Kind>, Error> {
+        unixfs::check_codec(&cid)?;
+        let decoded = self.source.decode(cid, |block| {
+            let UnixFs { kind, fanout, .. } = unixfs::message(&block)?;
+            if !matches!(kind, Kind::Directory | Kind::Hamt) {
+                return Ok(None);
+            }
+            let mut links = LinkList::new();
+            let visited = pb::each_link(&block, |link| {
+                let listed =
+                    if kind == Kind::Hamt { hamt::listed(link, fanout)? } else { Listed::Entry(link) };
+                match listed {
+                    Listed::Entry(link) => links.push(&link, Target::Entry(link.tsize)),
+                    Listed::Node(cid) => links.push(&PbLink::unnamed(cid, None), Target::Shard),
+                }
+            });
+            visited.map_err(Error::message)?;
+            Ok(Some((kind, links)))
+        });
+        let Some((kind, links)) = decoded.await? else { return Ok(None) };
+        self.pending.push_reversed(links)?;
+        Ok(Some(kind))
+    }
+}

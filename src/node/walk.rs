@@ -1,0 +1,220 @@
+//! The bounded state of a walk over a DAG: the links that are pending, and the blocks that were visited.
+//!
+//! A decoded link takes 150 bytes and can come from 8 bytes of a block, so lists keep links in their binary form.
+
+use std::collections::HashMap;
+
+use cluster_compat::types::Cid;
+use sha2::{Digest as _, Sha256};
+
+use super::Error;
+use crate::ipld::{self, pb::PbLink};
+
+/// Most memory for the links that one request holds. About a million links fit.
+pub(super) const MAX_LINK_BYTES: usize = 64 << 20;
+/// Most distinct blocks that one RPC request remembers: 12 TiB in chunks of the default size.
+pub(super) const MAX_VISITED: usize = 50_000_000;
+
+/// Links, each with a value of the walk's own. It is a list or a stack.
+pub(super) struct LinkList<T> {
+    /// The CID and the name of each link.
+    bytes: Vec<u8>,
+    items: Vec<Item<T>>,
+    max_bytes: usize,
+    /// The most memory that it has taken. Popping returns none.
+    peak_bytes: usize,
+}
+
+struct Item<T> {
+    start: u32,
+    name_start: u32,
+    end: u32,
+    value: T,
+}
+
+impl<T> LinkList<T> {
+    /// An empty list with the usual limit.
+    pub(super) fn new() -> Self {
+        Self::with_limit(MAX_LINK_BYTES)
+    }
+
+    /// An empty list with another limit, which is far below 4 GiB.
+    pub(super) fn with_limit(max_bytes: usize) -> Self {
+        Self { bytes: Vec::new(), items: Vec::new(), max_bytes, peak_bytes: 0 }
+    }
+
+    /// The links of a block, without their names.
+    pub(super) fn of_block(cid: &Cid, block: &[u8], value: T) -> Result<Self, Error>
+    where
+        T: Clone,
+    {
+        let mut links = Self::new();
+        let mut add = |link: PbLink| links.push(&PbLink::unnamed(link.cid, link.long_cid), value.clone());
+        ipld::each_link(cid, block, &mut add).map_err(Error::message)?;
+        Ok(links)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.items.len()
+    }
+
+    /// The part of the limit that was never used.
+    pub(super) fn unused_bytes(&self) -> usize {
+        self.max_bytes.saturating_sub(self.peak_bytes)
+    }
+
+    /// Appends the CID and the name of a link. The error names the limit.
+    pub(super) fn push(&mut self, link: &PbLink, value: T) -> Result<(), String> {
+        match &link.long_cid {
+            Some(long) => self.push_bytes(long, &link.name, value),
+            None => self.push_bytes(&link.cid.to_bytes(), &link.name, value),
+        }
+    }
+
+    /// Appends a link without a name.
+    pub(super) fn push_cid(&mut self, cid: &Cid, value: T) -> Result<(), Error> {
+        self.push_bytes(&cid.to_bytes(), &[], value).map_err(Error::message)
+    }
+
+    fn push_bytes(&mut self, cid: &[u8], name: &[u8], value: T) -> Result<(), String> {
+        let start = self.bytes.len();
+        let (name_start, end) = (start + cid.len(), start + cid.len() + name.len());
+        let n_bytes = end + (self.items.len() + 1) * size_of::<Item<T>>();
+        if n_bytes > self.max_bytes {
+            // A nested list has what its parents left of the usual limit.
+            let limit = self.max_bytes.max(MAX_LINK_BYTES) >> 20;
+            return Err(format!(
+                "the DAG is too wide: its links exceed the limit of {limit} MiB for one request"
+            ));
+        }
+        self.peak_bytes = self.peak_bytes.max(n_bytes);
+        self.bytes.extend_from_slice(cid);
+        self.bytes.extend_from_slice(name);
+        self.items.push(Item { start: start as u32, name_start: name_start as u32, end: end as u32, value });
+        Ok(())
+    }
+
+    /// Pushes the links of a node so that its first link is popped first.
+    pub(super) fn push_reversed(&mut self, links: Self) -> Result<(), Error> {
+        for item in links.items.into_iter().rev() {
+            let (cid, name) = (item.cid(&links.bytes), item.name(&links.bytes));
+            self.push_bytes(cid, name, item.value).map_err(Error::message)?;
+        }
+        Ok(())
+    }
+
+    /// Takes the link that was pushed last.
+    pub(super) fn pop(&mut self) -> Result<Option<(PbLink, T)>, Error> {
+        let Some(item) = self.items.pop() else { return Ok(None) };
+        let link = item.link(&self.bytes)?;
+        self.bytes.truncate(item.start as usize);
+        Ok(Some((link, item.value)))
+    }
+
+    /// The name and the value of each link.
+    pub(super) fn names(&self) -> impl Iterator<Item = (&[u8], &T)> {
+        self.items.iter().map(|item| (item.name(&self.bytes), &item.value))
+    }
+
+    /// The links in their order.
+    pub(super) fn into_links(self) -> impl Iterator<Item = Result<(PbLink, T), Error>> {
+        let bytes = self.bytes;
+        self.items.into_iter().map(move |item| Ok((item.link(&bytes)?, item.value)))
+    }
+
+    /// Sorts a list by name; equal names keep their order. It is then no stack any more.
+    pub(super) fn sort_by_name(&mut self) {
+        self.items.sort_by_key(|item| item.name(&self.bytes));
+    }
+}
+
+impl<T> Item<T> {
+    fn cid<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
+        &bytes[self.start as usize..self.name_start as usize]
+    }
+
+    fn name<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
+        &bytes[self.name_start as usize..self.end as usize]
+    }
+
+    fn link(&self, bytes: &[u8]) -> Result<PbLink, Error> {
+        let raw = ipld::pb::RawLink { hash: self.cid(bytes), name: Some(self.name(bytes)), tsize: None };
+        PbLink::decode(&raw).map_err(Error::message)
+    }
+}
+
+/// A hash that stands for a CID, at a sixth of its size. No collision can be crafted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Fingerprint([u8; 16]);
+
+impl Fingerprint {
+    pub(super) fn of(cid: &Cid) -> Self {
+        Self::from_hasher(Sha256::new_with_prefix(cid.to_bytes()))
+    }
+
+    /// The fingerprint of everything that was hashed.
+    pub(super) fn from_hasher(hasher: Sha256) -> Self {
+        Self(hasher.finalize().first_chunk().copied().unwrap_or_default())
+    }
+}
+
+/// The blocks that a walk has visited, each with a value of the walk's own.
+pub(super) struct Visited<T = ()> {
+    blocks: HashMap<Fingerprint, T>,
+    limit: usize,
+}
+
+impl<T: Copy> Visited<T> {
+    pub(super) fn with_limit(limit: usize) -> Self {
+        Self { blocks: HashMap::new(), limit }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.blocks.len()
+    }
+
+    pub(super) fn get(&self, block: Fingerprint) -> Option<T> {
+        self.blocks.get(&block).copied()
+    }
+
+    /// Records a block, and returns whether it is new.
+    pub(super) fn insert(&mut self, block: Fingerprint, value: T) -> Result<bool, Error> {
+        if self.blocks.len() >= self.limit && !self.blocks.contains_key(&block) {
+            let limit = self.limit;
+            return Err(Error::message(format!(
+                "the DAG exceeds the limit of {limit} blocks for one request"
+            )));
+        }
+        Ok(self.blocks.insert(block, value).is_none())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{block, node};
+    use super::*;
+
+    #[test]
+    fn the_links_of_a_node_are_popped_in_their_order_and_within_the_limit() {
+        let cids = [block(b"a").cid, block(b"b").cid];
+        let parent = node(&cids);
+        let links = || LinkList::of_block(&parent.cid, &parent.data, ()).unwrap();
+        let mut stack = LinkList::with_limit(100);
+        stack.push_reversed(links()).unwrap();
+        let refused = stack.push_reversed(links()).unwrap_err().to_string();
+        assert!(refused.contains("limit of 64 MiB"), "{refused}");
+        let popped: Vec<Cid> =
+            std::iter::from_fn(|| stack.pop().unwrap()).map(|(link, ())| link.cid).collect();
+        assert_eq!(popped, cids);
+        assert_eq!(stack.unused_bytes(), 4);
+    }
+
+    #[test]
+    fn only_new_blocks_count_towards_the_limit() {
+        let [first, second] = [b"a", b"b"].map(|data| Fingerprint::of(&block(data).cid));
+        let mut visited = Visited::with_limit(1);
+        assert!(visited.insert(first, ()).unwrap());
+        assert!(!visited.insert(first, ()).unwrap());
+        assert!(visited.insert(second, ()).unwrap_err().to_string().contains("limit of 1 blocks"));
+    }
+}

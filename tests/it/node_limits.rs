@@ -1,0 +1,333 @@
+//! Crafted content: one request takes bounded memory, limits are named, and archives stay inside their root.
+
+use std::process::{Child, Command, Stdio};
+
+use cid::Cid;
+use multihash_codetable::{Code, MultihashDigest as _};
+use serde_json::Value;
+
+use crate::kubo::Rpc;
+use crate::nodes::{Local, within};
+use crate::support::{ON_LOOPBACK, eventually};
+
+const DAG_PB: u64 = 0x70;
+const DAG_CBOR: u64 = 0x71;
+
+fn varint(number: usize) -> Vec<u8> {
+    unsigned_varint::encode::usize(number, &mut unsigned_varint::encode::usize_buffer()).to_vec()
+}
+
+fn number_field(field: u8, number: usize) -> Vec<u8> {
+    [vec![field << 3], varint(number)].concat()
+}
+
+fn bytes_field(field: u8, bytes: &[u8]) -> Vec<u8> {
+    [&[field << 3 | 2], &varint(bytes.len())[..], bytes].concat()
+}
+
+/// Blocks that no importer would write.
+#[derive(Default)]
+struct Dag {
+    blocks: Vec<(Cid, Vec<u8>)>,
+}
+
+impl Dag {
+    fn block(&mut self, codec: u64, data: Vec<u8>) -> Cid {
+        let cid = Cid::new_v1(codec, Code::Sha2_256.digest(&data));
+        self.blocks.push((cid, data));
+        cid
+    }
+
+    fn node(&mut self, message: &[Vec<u8>], links: &[(impl AsRef<str>, Cid)]) -> Cid {
+        let mut data = Vec::new();
+        for (name, cid) in links {
+            let link = [bytes_field(1, &cid.to_bytes()), bytes_field(2, name.as_ref().as_bytes())].concat();
+            data.extend(bytes_field(2, &link));
+        }
+        data.extend(bytes_field(1, &message.concat()));
+        self.block(DAG_PB, data)
+    }
+
+    fn directory(&mut self, links: &[(impl AsRef<str>, Cid)]) -> Cid {
+        self.node(&[number_field(1, 1)], links)
+    }
+
+    /// A directory that has one node under many names.
+    fn repeating(&mut self, cid: Cid, n_names: usize) -> Cid {
+        self.directory(&(0..n_names).map(|n| (format!("{n:05}"), cid)).collect::<Vec<_>>())
+    }
+
+    /// A node of a sharded directory.
+    fn shard(&mut self, links: &[(impl AsRef<str>, Cid)]) -> Cid {
+        self.node(&[number_field(1, 5), number_field(5, 0x22), number_field(6, 256)], links)
+    }
+
+    /// A node of a file, which claims that each of its parts has one byte.
+    fn file(&mut self, content: &[u8], size: usize, parts: &[Cid]) -> Cid {
+        let mut message = vec![number_field(1, 2), bytes_field(2, content), number_field(3, size)];
+        message.extend(parts.iter().map(|_| number_field(4, 1)));
+        self.node(&message, &parts.iter().map(|cid| ("", *cid)).collect::<Vec<_>>())
+    }
+
+    fn text(&mut self, content: &str) -> Cid {
+        self.file(content.as_bytes(), content.len(), &[])
+    }
+
+    fn symlink(&mut self, target: &str) -> Cid {
+        self.node(&[number_field(1, 4), bytes_field(2, target.as_bytes())], &[] as &[(&str, Cid)])
+    }
+
+    async fn store(self, rpc: &Rpc) {
+        let header = b"\xa2\x65roots\x80\x67version\x01";
+        let mut car = [&varint(header.len())[..], header].concat();
+        for (cid, data) in self.blocks {
+            let section = [cid.to_bytes(), data].concat();
+            car.extend([varint(section.len()), section].concat());
+        }
+        rpc.send("dag/import", &[("pin-roots", "false")], vec![car]).await;
+    }
+}
+
+/// A node in a process of its own, whose memory can be measured.
+struct Measured {
+    process: Child,
+    client: reqwest::Client,
+    rpc: Rpc,
+    gateway: String,
+    _folder: tempfile::TempDir,
+}
+
+impl Measured {
+    async fn start() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let process = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-service"))
+            .arg("--config")
+            .arg(folder.path())
+            .arg("node")
+            .envs(ON_LOOPBACK)
+            .env("CLUSTER_EMBEDDED_GATEWAYLISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0")
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let client =
+            reqwest::Client::builder().unix_socket(folder.path().join("node-socket")).build().unwrap();
+        let rpc = Rpc::behind(client.clone());
+        let mut node = Self { process, client, rpc, gateway: String::new(), _folder: folder };
+        let is_up = async || node.client.post("http://node/api/v0/version").send().await.is_ok();
+        eventually("the node's RPC", is_up).await.unwrap();
+        let address = node.rpc.call("config", &[("arg", "Addresses.Gateway")]).await;
+        let port = address["Value"].as_str().unwrap().rsplit('/').next().unwrap();
+        node.gateway = format!("http://127.0.0.1:{port}");
+        node
+    }
+
+    fn peak_mib(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
+        let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
+        line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() >> 10
+    }
+
+    /// Reads the beginning of a response. A target that begins with a slash is for the gateway.
+    async fn begin(&self, target: &str) {
+        let request = match target.starts_with('/') {
+            true => reqwest::Client::new().get(format!("{}{target}", self.gateway)),
+            false => self.client.post(format!("http://node/api/v0/{target}")),
+        };
+        let mut response = request.send().await.unwrap();
+        assert_eq!(response.status(), 200, "{target:.100}");
+        let mut n_bytes = 0;
+        while n_bytes < 100_000
+            && let Some(piece) = response.chunk().await.unwrap()
+        {
+            n_bytes += piece.len();
+        }
+    }
+}
+
+impl Drop for Measured {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+async fn small_content_takes_little_memory() {
+    let node = Measured::start().await;
+    let mut dag = Dag::default();
+    let file = dag.text("x");
+    let wide = dag.repeating(file, 5000);
+    let long_name = dag.directory(&[("d".repeat(60_000), wide)]);
+    let step = "&".repeat(15);
+    let deep = (0..500).fold(wide, |below, _| dag.directory(&[(&step, below)]));
+    let large = dag.text(&"x".repeat(500_000));
+    let false_sizes = dag.file(b"", 3000, &[large; 3000]);
+    let nested = (0..100).fold(file, |below, _| dag.file(b"", 8, &[&[below][..], &[large; 7]].concat()));
+    let symlink = dag.symlink(&"t".repeat(200_000));
+    let symlinks = dag.repeating(symlink, 2000);
+    let numbers =
+        dag.block(DAG_CBOR, [&[0x9a][..], &1_000_000u32.to_be_bytes(), &vec![0; 1_000_000]].concat());
+    dag.store(&node.rpc).await;
+    let before = node.peak_mib();
+    for target in [
+        format!("/ipfs/{long_name}?format=tar"),
+        format!("get?arg={long_name}"),
+        format!("/ipfs/{deep}/{}", format!("{step}/").repeat(500)),
+        format!("/ipfs/{false_sizes}"),
+        format!("cat?arg={nested}"),
+        format!("ls?arg={symlinks}"),
+        format!("cat?{}", format!("arg={symlink}&").repeat(800)),
+        format!("/ipfs/{numbers}?format=car"),
+        format!("dag/stat?arg={numbers}"),
+        format!("pin/add?arg={numbers}"),
+        format!("dag/get?arg={numbers}"),
+    ] {
+        node.begin(&target).await;
+        let grown = node.peak_mib().saturating_sub(before);
+        assert!(grown < 100, "{target:.100}: {grown} MiB");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_blocks_do_not_multiply_the_work() {
+    let node = Local::start().await;
+    let mut dag = Dag::default();
+    let (file, empty) = (dag.text("x"), dag.text(""));
+    let leaf = dag.shard(&[("00name", file)]);
+    let sharded = (0..40).fold(leaf, |below, _| dag.shard(&[("00", below), ("01", below)]));
+    let hollow = (0..40).fold(empty, |below, _| dag.file(b"", 100, &[below; 2]));
+    let doubling = (0..40).fold(file, |below, _| dag.directory(&[("a", below), ("b", below)]));
+    let size = dag
+        .blocks
+        .iter()
+        .rev()
+        .take(40)
+        .rev()
+        .fold(dag.blocks[0].1.len(), |size, (_, data)| 2 * size + data.len());
+    dag.store(&node.rpc).await;
+    let refusal = async |endpoint, arg: &str| {
+        within(endpoint, node.rpc.ask(endpoint, &[("arg", arg)])).await.unwrap_err()
+    };
+    assert!(refusal("ls", &sharded.to_string()).await.contains("occurs twice"));
+    node.rpc.call("files/cp", &[("arg", &format!("/ipfs/{sharded}")), ("arg", "/sharded")]).await;
+    assert!(refusal("files/ls", "/sharded").await.contains("occurs twice"));
+    assert!(refusal("files/mkdir", "/sharded/new").await.contains("occurs twice"));
+    assert!(refusal("cat", &hollow.to_string()).await.contains("limit of 1024 consecutive blocks"));
+    let args = [("arg", &*format!("/ipfs/{doubling}")), ("with-local", "true")];
+    assert_eq!(within("files/stat", node.rpc.call("files/stat", &args)).await["SizeLocal"], size);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_listing_that_is_streamed_is_one_sorted_document() {
+    let node = Local::start().await;
+    let mut dag = Dag::default();
+    let symlink = dag.symlink(&"t".repeat(1_000_000));
+    let root = dag.directory(&["f", "e", "d", "c", "b", "a"].map(|name| (name, symlink))).to_string();
+    dag.store(&node.rpc).await;
+    let listing = node.rpc.call("ls", &[("arg", &root), ("arg", "bafkqaaa")]).await;
+    let links = listing["Objects"][0]["Links"].as_array().unwrap();
+    assert_eq!(links.iter().map(|link| link["Name"].as_str().unwrap()).collect::<String>(), "abcdef");
+    assert_eq!(listing["Objects"][1]["Links"], Value::Array(Vec::new()));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn input_above_a_limit_is_refused_with_the_limit() {
+    let node = Local::start().await;
+    let mut dag = Dag::default();
+    let rules = dag.text(&format!("/:a /{} 302\n", ":a".repeat(3000)));
+    let site = dag.directory(&[("_redirects", rules)]);
+    let deep_file = (0..200).fold(rules, |below, _| dag.file(b"", 1, &[below]));
+    dag.store(&node.rpc).await;
+    let (host, long) = (format!("{site}.ipfs.localhost"), format!("z{}", "2".repeat(50_000)));
+    for (target, host, status, expected) in [
+        (format!("/{}", "x".repeat(8000)), &*host, 500, "limit of 32768 bytes"),
+        (format!("/ipfs/{long}"), "127.0.0.1", 414, "limit is 8192"),
+        (format!("/ipfs/{}", &long[..8000]), "127.0.0.1", 400, "limit is 2048"),
+        (format!("/ipfs/{site}?{long}"), "127.0.0.1", 414, "limit is 16384"),
+        (format!("/ipfs/{site}{}", "/a".repeat(3000)), "127.0.0.1", 400, "limit is 1024 segments"),
+        (format!("/ipfs/{site}"), &long[..5000], 400, "limit is 512"),
+        (format!("/ipfs/{site}"), "localhost:@example.com", 400, "not a host name"),
+        (format!("/ipfs/{deep_file}"), "127.0.0.1", 500, "128 levels"),
+    ] {
+        let response = node.get(&target, &[("x-forwarded-host", host)]).await;
+        assert_eq!(response.status(), status, "{expected}");
+        assert!(response.text().await.unwrap().contains(expected), "{expected}");
+    }
+    let (address, site) = (format!("/p2p/{long}"), site.to_string());
+    for (endpoint, args, expected) in [
+        ("cat", &[("arg", &*long)][..], "limit is 8192"),
+        ("files/mkdir", &[("arg", &*"/a".repeat(3000)), ("parents", "true")], "limit is 1024 segments"),
+        ("refs", &[("arg", &*site), ("format", &*long)], "limit is 4096"),
+        ("id", &[("arg", &*long)], "limit is 2048"),
+        ("routing/findprovs", &[("arg", &*long)], "limit is 2048"),
+        ("swarm/connect", &[("arg", &*address)], "limit is 2048"),
+    ] {
+        let refusal = node.rpc.ask(endpoint, args).await.unwrap_err();
+        assert!(refusal.contains(expected), "{endpoint}: {refusal:.200}");
+    }
+    let document = format!(r#"{{"/":"{long}"}}"#).into_bytes();
+    assert!(node.rpc.try_send("dag/put", &[], vec![document]).await.unwrap_err().contains("limit is 2048"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_archive_writes_outside_of_its_root() {
+    let node = Local::start().await;
+    let mut dag = Dag::default();
+    let (payload, outside) = (dag.text("PAYLOAD"), dag.symlink("/tmp"));
+    let inner = dag.directory(&[("x", payload)]);
+    let with_link = dag.directory(&[("x", outside)]);
+    // Its bytes beyond the stated size would be read as the next header.
+    let overlong = dag.text(&format!("{}PAYLOAD", "x".repeat(512)));
+    let overlong = dag.file(b"", 1, &[overlong]);
+    let trees: [&[(&str, Cid)]; 8] = [
+        &[("..\0", inner)],
+        &[("..\\..\\x", payload)],
+        &[("a", outside), ("a/x", payload)],
+        &[("a", outside), ("a", inner)],
+        &[("a", outside), ("a", payload)],
+        &[("A", outside), ("a", inner)],
+        &[("a", with_link), ("a", inner)],
+        &[("a", overlong)],
+    ];
+    let roots = trees.map(|links| dag.directory(links));
+    let harmless = dag.directory(&[("a", outside), ("b", inner)]);
+    dag.store(&node.rpc).await;
+    let has_payload = async |root: Cid| {
+        // The RPC ends a failed response cleanly, so all that was written before the failure arrives.
+        let archive = node.rpc.ask("get", &[("arg", &root.to_string())]).await.unwrap_or_default();
+        archive.windows(7).any(|bytes| bytes == b"PAYLOAD")
+    };
+    for (root, links) in roots.into_iter().zip(trees) {
+        assert!(!has_payload(root).await, "{links:?}");
+    }
+    assert!(has_payload(harmless).await);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_header_keeps_a_name_or_a_path_as_text() {
+    let node = Local::start().await;
+    let mut dag = Dag::default();
+    let file = dag.text("x");
+    let directory = dag.directory(&[("x", file)]);
+    let root = dag.directory(&[("example.com", file), ("\\\"\r\nX: y", directory)]);
+    dag.store(&node.rpc).await;
+    let host = format!("{root}.ipfs.localhost");
+    let headers = [("host", &*host), ("accept", "application/vnd.ipld.raw")];
+    assert_eq!(
+        node.get("//example.com", &headers).await.headers()["content-location"],
+        "/example.com?format=raw"
+    );
+    let name = "%5C%22%0D%0AX:%20y";
+    assert_eq!(node.get(&format!("/{name}"), &headers[..1]).await.headers()["location"], format!("/{name}/"));
+    let car = node.get(&format!("/{name}?format=car"), &headers[..1]).await;
+    let expected = format!("attachment; filename=\"{root}_{name}.car\"; filename*=UTF-8''{root}_{name}.car");
+    assert_eq!(car.headers()["content-disposition"], expected);
+    node.stop().await;
+}
