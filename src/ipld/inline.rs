@@ -9,7 +9,7 @@ use cluster_compat::types::{Block, Cid};
 use multihash_codetable::{Code, MultihashDigest as _};
 
 use super::names::IDENTITY;
-use super::{RAW, check_cid_length, each_link};
+use super::{RAW, each_link};
 
 /// Longest block that a CID may hold.
 const MAX_BYTES: usize = 128;
@@ -33,7 +33,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
 
 /// Reads a long CID from text; the block that it holds, and its bytes.
 pub(crate) fn parse(text: &str) -> Option<(Block, LongCid)> {
-    check_cid_length(text).ok()?;
+    cluster_compat::types::check_id_length(text).ok()?;
     let (_, bytes) = multibase::decode(text).ok()?;
     let long = Long::try_from(&bytes[..]).ok().filter(|long| long.hash().code() == IDENTITY)?;
     Some((inlined(&long), long.to_bytes().into()))

@@ -6,7 +6,7 @@ use cluster_compat::types::parse_cid;
 use multibase::Base;
 
 use super::sink::{MapBuilder, Sink};
-use super::{MAX_DEPTH, Value, check_cid_length, inline, sorted};
+use super::{MAX_DEPTH, Value, inline, sorted};
 
 /// Reads a document. `links` is whether the key `/` has its meaning.
 pub(crate) fn decode(text: &[u8], links: bool) -> Result<Value, String> {
@@ -173,7 +173,8 @@ impl Reader<'_, '_> {
         match &entries[0].1 {
             Value::Text(cid) => {
                 let text = String::from_utf8_lossy(cid);
-                check_cid_length(&text).map_err(|cause| format!("invalid cid: {cause}"))?;
+                cluster_compat::types::check_id_length(&*text)
+                    .map_err(|cause| format!("invalid cid: {cause}"))?;
                 match parse_cid(&text) {
                     Ok(cid) => self.sink.link(cid, None),
                     Err(cause) => {

@@ -37,8 +37,6 @@ pub(crate) const GIT_RAW: u64 = 0x78;
 
 /// Deepest nesting that is read.
 const MAX_DEPTH: usize = 256;
-/// Longest text of a CID or peer ID. The longest CID, written in base 2, has about 1,200 characters.
-const MAX_CID_TEXT_BYTES: usize = 2048;
 
 pub(crate) use self::cbor::{decode as decode_cbor, encode as encode_cbor};
 pub(crate) use self::inline::{LongCid, parse as parse_long_cid, stored_apart, take as take_cid};
@@ -94,14 +92,6 @@ impl Value {
             _ => Ok(()),
         }
     }
-}
-
-/// Refuses text that is too long for a CID or peer ID. Call it before decoding: base 58 takes quadratic time.
-pub(crate) fn check_cid_length(text: &str) -> Result<(), String> {
-    if text.len() > MAX_CID_TEXT_BYTES {
-        return Err(format!("the text has {} bytes, the limit is {MAX_CID_TEXT_BYTES}", text.len()));
-    }
-    Ok(())
 }
 
 /// Visits the links of a block in order. (Go: `go-ipld-legacy`: formats without links are leaves, unknown ones errors.)

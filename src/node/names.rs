@@ -452,7 +452,7 @@ impl Names {
 
 /// The peer that a name is: a peer ID, or the CID of a key.
 pub(super) fn peer_of(text: &str) -> Option<PeerId> {
-    crate::ipld::check_cid_length(text).ok()?;
+    cluster_compat::types::check_id_length(text).ok()?;
     let of_cid = || {
         let cid = parse_cid(text).ok().filter(|cid| cid.codec() == LIBP2P_KEY)?;
         PeerId::from_multihash(*cid.hash()).ok()

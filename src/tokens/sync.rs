@@ -22,7 +22,7 @@ use tracing::{debug, info};
 use super::registry::Registry;
 use super::set::MAX_MERGED;
 use crate::consensus::Consensus;
-use crate::net::{Network, PeerEvent, Stream};
+use crate::net::{Admission, Network, PeerEvent, Quota, Stream};
 use crate::task::Tasks;
 use crate::wire::tokens::{Hello, Offer, PROTOCOL, Record};
 
@@ -37,6 +37,10 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 const REPEAT_EVERY: Duration = Duration::from_secs(300);
 /// Exchanges that this peer has started, with trusted and with untrusted peers each.
 const MAX_EXCHANGES: usize = 32;
+
+/// Exchanges that other peers have started.
+const TRUSTED_QUOTA: Quota = Quota { per_peer: 2, total: 32 };
+const UNTRUSTED_QUOTA: Quota = Quota { per_peer: 1, total: 4 };
 
 const MAX_HELLO_BYTES: u64 = 4096;
 /// A record takes at most about 400 bytes.
@@ -67,13 +71,18 @@ impl Syncer {
     pub(super) fn start(self: &Arc<Self>, mut streams: mpsc::Receiver<(PeerId, Stream)>, tasks: &Tasks) {
         let syncer = Arc::clone(self);
         tasks.spawn_until_stopped("answering token exchanges", async move {
+            let admission = Admission::new(TRUSTED_QUOTA, UNTRUSTED_QUOTA);
             let answer = async |(peer, stream)| {
-                let answered = timeout(EXCHANGE_TIMEOUT, syncer.respond(peer, BufReader::new(stream))).await;
-                if let Err(cause) = answered.context("timed out").flatten() {
+                let admitted = async {
+                    let _permit = admission.admit(peer, syncer.network.has_trusted_quota(&peer), 1).await;
+                    syncer.respond(peer, BufReader::new(stream)).await
+                };
+                if let Err(cause) = timeout(EXCHANGE_TIMEOUT, admitted).await.context("timed out").flatten() {
                     debug!(target: "cluster", "token exchange started by {peer}: {cause:#}");
                 }
             };
-            stream::poll_fn(|cx| streams.poll_recv(cx)).for_each_concurrent(MAX_EXCHANGES, answer).await;
+            // The network limits how many streams can wait for admission.
+            stream::poll_fn(|cx| streams.poll_recv(cx)).for_each_concurrent(None, answer).await;
         });
         // Untrusted peers have their own task, so that they cannot delay a revocation among the trusted ones.
         for is_trusted in [true, false] {

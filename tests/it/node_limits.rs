@@ -247,7 +247,7 @@ async fn input_above_a_limit_is_refused_with_the_limit() {
     for (target, host, status, expected) in [
         (format!("/{}", "x".repeat(8000)), &*host, 500, "limit of 32768 bytes"),
         (format!("/ipfs/{long}"), "127.0.0.1", 414, "limit is 8192"),
-        (format!("/ipfs/{}", &long[..8000]), "127.0.0.1", 400, "limit is 2048"),
+        (format!("/ipfs/{}", &long[..8000]), "127.0.0.1", 400, "limit is 1024"),
         (format!("/ipfs/{site}?{long}"), "127.0.0.1", 414, "limit is 16384"),
         (format!("/ipfs/{site}{}", "/a".repeat(3000)), "127.0.0.1", 400, "limit is 1024 segments"),
         (format!("/ipfs/{site}"), &long[..5000], 400, "limit is 512"),
@@ -263,15 +263,15 @@ async fn input_above_a_limit_is_refused_with_the_limit() {
         ("cat", &[("arg", &*long)][..], "limit is 8192"),
         ("files/mkdir", &[("arg", &*"/a".repeat(3000)), ("parents", "true")], "limit is 1024 segments"),
         ("refs", &[("arg", &*site), ("format", &*long)], "limit is 4096"),
-        ("id", &[("arg", &*long)], "limit is 2048"),
-        ("routing/findprovs", &[("arg", &*long)], "limit is 2048"),
-        ("swarm/connect", &[("arg", &*address)], "limit is 2048"),
+        ("id", &[("arg", &*long)], "limit is 1024"),
+        ("routing/findprovs", &[("arg", &*long)], "limit is 1024"),
+        ("swarm/connect", &[("arg", &*address)], "limit is 4096"),
     ] {
         let refusal = node.rpc.ask(endpoint, args).await.unwrap_err();
         assert!(refusal.contains(expected), "{endpoint}: {refusal:.200}");
     }
     let document = format!(r#"{{"/":"{long}"}}"#).into_bytes();
-    assert!(node.rpc.try_send("dag/put", &[], vec![document]).await.unwrap_err().contains("limit is 2048"));
+    assert!(node.rpc.try_send("dag/put", &[], vec![document]).await.unwrap_err().contains("limit is 1024"));
     node.stop().await;
 }
 

@@ -80,13 +80,12 @@ pub(in crate::node) fn parse(text: &str) -> Result<Path, Error> {
 }
 
 fn strict(text: &str) -> Result<Path, Error> {
-    let path =
-        ContentPath::parse(text, |root| match ipld::check_cid_length(root).and_then(|()| parse_cid(root)) {
-            Ok(root) => Ok((root, None)),
-            Err(cause) => ipld::parse_long_cid(root)
-                .map(|inlined| (inlined.0.cid, Some(Box::new(inlined))))
-                .ok_or(cause),
-        });
+    let path = ContentPath::parse(text, |root| match parse_cid(root) {
+        Ok(root) => Ok((root, None)),
+        Err(cause) => {
+            ipld::parse_long_cid(root).map(|inlined| (inlined.0.cid, Some(Box::new(inlined)))).ok_or(cause)
+        }
+    });
     let ContentPath { segments, root, .. } = path.map_err(Error::BadPath)?;
     let rest = segments[2..].iter().map(|segment| (*segment).to_owned()).collect();
     let Some((root, inlined)) = root else {

@@ -70,7 +70,7 @@ fn failed(cause: &net::Error) -> Failure {
 }
 
 fn parse(text: &str) -> Result<Cid, Failure> {
-    crate::ipld::check_cid_length(text).map_err(|e| Failure::new(format!("invalid cid: {e}")))?;
+    cluster_compat::types::check_id_length(text).map_err(|e| Failure::new(format!("invalid cid: {e}")))?;
     text.parse().map_err(|e| Failure::new(format!("invalid cid: {e}")))
 }
 

@@ -172,7 +172,7 @@ pub(super) async fn addrs_listen(core: Arc<Core>, _call: Call) -> Result<Answer,
 }
 
 /// Longest multiaddress. The peer IDs in it are in base 58, which takes quadratic time to decode.
-const MAX_ADDR_BYTES: usize = 2048;
+const MAX_ADDR_BYTES: usize = 4096;
 
 /// An address and whose it is.
 fn peer_addr(text: &str) -> Result<(PeerId, Multiaddr), Failure> {
@@ -261,7 +261,7 @@ pub(super) async fn disconnect(core: Arc<Core>, mut call: Call) -> Result<Answer
 pub(super) fn peer_id(text: &str) -> Result<PeerId, Failure> {
     let failed =
         |e: &dyn std::fmt::Display| Failure::new(format!("failed to parse peer ID: invalid cid: {e}"));
-    crate::ipld::check_cid_length(text).map_err(|e| failed(&e))?;
+    cluster_compat::types::check_id_length(text).map_err(|e| failed(&e))?;
     match text.parse::<PeerId>() {
         Ok(peer) => Ok(peer),
         // the form of a CID
@@ -419,7 +419,8 @@ pub(super) async fn ping(core: Arc<Core>, mut call: Call) -> Result<Answer, Fail
 
 /// `id` of another peer.
 pub(super) async fn id_of(core: &Core, text: &str) -> Result<Answer, Failure> {
-    crate::ipld::check_cid_length(text).map_err(|e| Failure::new(format!("invalid peer id: {e}")))?;
+    cluster_compat::types::check_id_length(text)
+        .map_err(|e| Failure::new(format!("invalid peer id: {e}")))?;
     let peer = peer_id(text).map_err(|_| Failure::new("invalid peer id"))?;
     let known = |core: &Core| core.swarm.connections().into_iter().find(|known| known.peer == peer);
     if known(core).is_none() {
