@@ -664,9 +664,18 @@ paths:
       tags: [tokens]
       summary: Revokes a scoped token
       parameters:
-        - { name: token, in: path, required: true, description: Its name or id, schema: { type: string } }
+        - { name: token, in: path, required: true, description: "Its name, id or secret", schema: { type: string } }
       responses:
-        "200": { description: The revoked tokens, content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/ScopedToken" } } } } }
+        "200":
+          description: The revoked tokens, and a warning if other peers have not stored the revocation
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [revoked]
+                properties:
+                  revoked: { type: array, items: { $ref: "#/components/schemas/ScopedToken" } }
+                  warning: { type: string }
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }

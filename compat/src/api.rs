@@ -16,7 +16,8 @@ use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, EventBatch, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric,
     MissingPeer, MoveProgress, NOT_UTF8, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions,
-    PinQuery, PinTypes, RaftHealth, Shortlist, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    PinQuery, PinTypes, RaftHealth, Revocation, Shortlist, Summary, Token, TokenRequest, TrackerStatus,
+    Version, Why,
 };
 
 /// Text of the error that stands for "no such pin"; HTTP APIs answer it with 404. (Go: `state/interface.go`)
@@ -430,8 +431,8 @@ pub trait ClusterApi: Send + Sync + 'static {
         no_tokens()
     }
 
-    /// Revokes the tokens with a name or an id, and returns them.
-    async fn revoke_token(&self, _name_or_id: &str) -> Result<Vec<Token>> {
+    /// Revokes the tokens with a name, an id or a secret.
+    async fn revoke_token(&self, _name_or_id: &str) -> Result<Revocation> {
         no_tokens()
     }
 

@@ -17,6 +17,7 @@ use super::{Cluster, within};
 use crate::adder::{self, Batch, Error, Host, import};
 use crate::ipfs::{self, AwaitedPins};
 use crate::rpc;
+use crate::state::Pinset;
 use crate::wire::set_pb;
 
 impl Cluster {
@@ -41,6 +42,8 @@ struct Held {
     ingest: Ingest,
     /// No other destination has the blocks.
     is_alone: bool,
+    /// For an `add` token: the pins that it must not change, not even in the daemon.
+    unchangeable: Option<Pinset>,
 }
 
 impl Held {
@@ -88,7 +91,10 @@ impl adder::Hold for Held {
     async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error> {
         let ipfs = &self.ipfs;
         let new = stream::iter(roots.to_vec()).map(|root| async move {
-            let is_pinned = ipfs.pin_ls_cid(&root, -1).await.is_ok_and(|status| status.is_pinned(-1));
+            let exists =
+                self.unchangeable.as_ref().is_some_and(|pinset| !matches!(pinset.contains(&root), Ok(false)));
+            let is_pinned =
+                exists || ipfs.pin_ls_cid(&root, -1).await.is_ok_and(|status| status.is_pinned(-1));
             (!is_pinned).then_some(root)
         });
         let new: Vec<Cid> = new.buffered(MAX_ASKED).filter_map(std::future::ready).collect().await;
@@ -145,7 +151,8 @@ impl Host for Cluster {
         }
         let ipfs = self.inner.ipfs.clone();
         let ingest = Ingest::new(ipfs.clone(), self.inner.tasks.clone());
-        Some(Arc::new(Held { ipfs, ingest, is_alone: destinations.len() == 1 }))
+        let unchangeable = self.add_only_token().map(|_| self.inner.consensus.pinset());
+        Some(Arc::new(Held { ipfs, ingest, is_alone: destinations.len() == 1, unchangeable }))
     }
 
     fn let_go(&self, roots: Vec<Cid>) {

@@ -8,7 +8,7 @@ use cluster_compat::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, Event, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance, Metric, MissingPeer,
     MoveProgress, Multiaddr, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery,
-    PinTypes, RaftHealth, Scope, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    PinTypes, RaftHealth, Revocation, Scope, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 use futures::StreamExt as _;
 
@@ -277,7 +277,7 @@ impl ClusterApi for Cluster {
         Ok(self.token_registry()?.list())
     }
 
-    async fn revoke_token(&self, name_or_id: &str) -> Result<Vec<Token>> {
+    async fn revoke_token(&self, name_or_id: &str) -> Result<Revocation> {
         self.refuse_follower()?;
         self.token_registry()?.revoke(name_or_id).await
     }

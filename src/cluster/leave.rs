@@ -16,7 +16,10 @@ impl Cluster {
         let inner = &self.inner;
         if !inner.consensus.can_remove() && inner.placement.membership().is_missing(&peer) {
             self.forget_member(&peer).await;
-            let live = inner.consensus.peers().await.map_err(failed)?;
+            // A connected member whose ping is late must forget it too.
+            let mut live: std::collections::BTreeSet<PeerId> =
+                inner.network.connected_peers().into_iter().collect();
+            live.extend(inner.consensus.peers().await.map_err(failed)?);
             let others = live.into_iter().filter(|other| *other != inner.peer);
             let requests = stream::iter(others).map(|other| async move {
                 let argument = Writer::one(|out| out.peer(&peer));

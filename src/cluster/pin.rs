@@ -2,7 +2,7 @@
 
 use cluster_compat::api::{Error, Result};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, EventKind, Pin, PinMode, PinOptions, PinType, Scope};
+use cluster_compat::types::{Cid, EventKind, Pin, PinMode, PinOptions, PinType, Scope, Token};
 use tracing::info;
 
 use super::callers::check_unchanged;
@@ -98,12 +98,15 @@ impl Cluster {
         Ok(pin)
     }
 
+    /// The caller's token, if it may create pins but not change them.
+    pub(super) fn add_only_token(&self) -> Option<&Token> {
+        self.caller.as_deref().filter(|token| token.scope < Scope::Write)
+    }
+
     /// For an `add` token: the existing pin of the CID, which must already be what `wanted` asks for.
     async fn existing_to_keep(&self, wanted: &Pin, source: Source) -> Result<Option<Pin>> {
-        let Some(token) = self.caller.as_deref().filter(|token| token.scope < Scope::Write) else {
-            return Ok(None);
-        };
-        self.inner.consensus.refresh().await;
+        let Some(token) = self.add_only_token() else { return Ok(None) };
+        self.inner.consensus.refresh_pin(&wanted.cid).await.map_err(failed)?;
         let Some(existing) = self.stored(&wanted.cid)? else { return Ok(None) };
         if source != Source::Network {
             // The daemon has just received the content, and no write will tell the tracker.
@@ -126,6 +129,9 @@ impl Cluster {
         }
         if !options.expire_at.is_zero() && options.expire_at > pin.timestamp {
             pin.options.expire_at = options.expire_at;
+        }
+        if let Some(existing) = self.existing_to_keep(&pin, Source::Network).await? {
+            return Ok(existing);
         }
         if let Some(existing) = self.stored(&to)? {
             check_repin(&existing, &pin)?;

@@ -136,6 +136,12 @@ pub trait Consensus: Send + Sync + 'static {
     }
     /// Waits until readers here see what was acknowledged anywhere before, as far as that can be had.
     async fn refresh(&self) {}
+    /// As [`Consensus::refresh`], for one pin. It also applies a write of that pin which waits in a batch.
+    async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
+        let _ = cid;
+        self.refresh().await;
+        Ok(())
+    }
     /// How the replicated log stands, where there is one. With `ask_leader` the lag of the members is known everywhere.
     async fn health(&self, ask_leader: bool) -> Option<RaftHealth> {
         let _ = ask_leader;

@@ -25,7 +25,9 @@ pub fn layer(handler: Handler) -> Handler {
             span: trace::span(Kind::Server, name(&request), header(TRACEPARENT).and_then(Context::parse)),
         };
         under_way.span.set("http.request.method", || Value::Text(request.method().to_string()));
-        under_way.span.set("url.path", || Value::Text(request.uri().path().to_owned()));
+        under_way.span.set("url.path", || {
+            Value::Text(cluster_compat::access::redact(request.uri().path()).into_owned())
+        });
         under_way.span.set("client.address", || Value::Text(peer.to_string()));
         let answer = handler(request, peer);
         Box::pin(async move {

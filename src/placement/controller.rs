@@ -79,11 +79,20 @@ struct Attempt {
     is_admitted: bool,
     /// Why the last peer failed to get the content.
     failure: Option<String>,
+    /// The last error of an allocated peer, as the end of a message. Another member may give that peer up first.
+    last_error: String,
 }
 
 impl Attempt {
     fn new() -> Self {
-        Self { since: Instant::now(), added: Vec::new(), n_adds: 0, is_admitted: false, failure: None }
+        Self {
+            since: Instant::now(),
+            added: Vec::new(),
+            n_adds: 0,
+            is_admitted: false,
+            failure: None,
+            last_error: String::new(),
+        }
     }
 
     /// Interprets a peer's status. Failures of a peer that was just added count only after a grace period.
@@ -243,6 +252,9 @@ impl Controller {
         for (peer, status) in peers.iter().zip(statuses) {
             let health = attempt.health(peer, &status, view.peer(peer).is_online(), grace);
             healths.insert(*peer, health);
+            if let Some(short) = status.as_ref().ok().filter(|short| !short.error.is_empty()) {
+                attempt.last_error = format!("; {peer} reported: {}", short.error);
+            }
             if let (Health::Failed, Ok(short)) = (health, status) {
                 self.failed_targets.insert(pin.cid, *peer);
                 if !short.error.is_empty() || attempt.failure.is_none() {
@@ -273,7 +285,7 @@ impl Controller {
                 Some(Err(obstacle.to_string()))
             }
             Step::Add(_) if attempt.n_adds >= MAX_MOVE_ADDS => {
-                Some(Err("other writes keep removing the target".into()))
+                Some(Err(format!("other writes keep removing the target{}", attempt.last_error)))
             }
             _ => None,
         }
@@ -321,7 +333,8 @@ impl Controller {
         }
         info!(target: "cluster", "repinned {cid} to {}", listed(&added));
         let (n_adds, failure) = (attempt.n_adds + 1, attempt.failure.take());
-        *attempt = Attempt { added, n_adds, failure, ..Attempt::new() };
+        let last_error = std::mem::take(&mut attempt.last_error);
+        *attempt = Attempt { added, n_adds, failure, last_error, ..Attempt::new() };
     }
 
     fn grace(&self) -> Duration {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use cluster_compat::api::{Error, ErrorKind, Result};
 use cluster_compat::go::quote::quote;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{CreatedToken, PeerId, Token, TokenRequest};
+use cluster_compat::types::{CreatedToken, PeerId, Revocation, Token, TokenRequest, token_id_of};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::info;
@@ -57,6 +57,7 @@ pub(crate) struct Tokens {
     registry: Registry,
     syncer: Arc<Syncer>,
     catch_up_until: Instant,
+    knows_peers: bool,
 }
 
 impl Tokens {
@@ -75,29 +76,31 @@ impl Tokens {
         };
         let syncer = Arc::new(syncer);
         syncer.start(streams, tasks);
-        Ok(Self { registry, syncer, catch_up_until: Instant::now() + CATCH_UP_TIMEOUT })
+        Ok(Self { registry, syncer, knows_peers, catch_up_until: Instant::now() + CATCH_UP_TIMEOUT })
     }
 
     pub(crate) async fn create(&self, request: TokenRequest) -> Result<CreatedToken> {
         let (record, secret) = set::issue(&request, std::array::from_fn(|_| rand::random()), Time::now());
         let details = record.token.clone();
-        self.change(move |set| {
-            let name = &record.token.name;
-            if set.records().any(|other| other.token.name == *name && other.token.is_active(Time::now())) {
-                return Err(Error::bad_request(format!(
-                    "a token named {name} exists already; revoke it or choose another name"
-                )));
-            }
-            if set.records().len() >= MAX_TOKENS {
-                return Err(Error::bad_request(format!(
-                    "the cluster has {MAX_TOKENS} tokens, which is the limit"
-                )));
-            }
-            Ok(vec![record])
-        })
-        .await?;
+        let (_, warning) = self
+            .change(move |set| {
+                let name = &record.token.name;
+                if set.records().any(|other| other.token.name == *name && other.token.is_active(Time::now()))
+                {
+                    return Err(Error::bad_request(format!(
+                        "a token named {name} exists already; revoke it or choose another name"
+                    )));
+                }
+                if set.records().len() >= MAX_TOKENS {
+                    return Err(Error::bad_request(format!(
+                        "the cluster has {MAX_TOKENS} tokens, which is the limit"
+                    )));
+                }
+                Ok(vec![record])
+            })
+            .await?;
         info!(target: "cluster", "created the token {} with the scope {}", details.name, details.scope);
-        Ok(CreatedToken { token: secret, details, warning: String::new() })
+        Ok(CreatedToken { token: secret, details, warning })
     }
 
     /// All tokens, the oldest first.
@@ -108,10 +111,11 @@ impl Tokens {
         tokens
     }
 
-    /// Revokes every token with this name or id. Two peers can create the same name at the same time, so there can be several.
-    pub(crate) async fn revoke(&self, name_or_id: &str) -> Result<Vec<Token>> {
-        let wanted = name_or_id.to_owned();
-        let is_wanted = move |token: &Token| token.name == wanted || token.id == wanted;
+    /// Revokes the token with this id or secret, or else every token with this name.
+    pub(crate) async fn revoke(&self, given: &str) -> Result<Revocation> {
+        let name_or_id = token_id_of(given).unwrap_or(given);
+        let (wanted, is_id) = (name_or_id.to_owned(), self.registry.snapshot().set.get(name_or_id).is_some());
+        let is_wanted = move |token: &Token| wanted == if is_id { &token.id } else { &token.name }.as_str();
         let mut known = self.list();
         known.retain(&is_wanted);
         if known.is_empty() {
@@ -129,12 +133,13 @@ impl Tokens {
                 set.records().filter(|record| is_wanted(&record.token) && record.token.revoked_at.is_none());
             Ok(wanted.map(revoke).collect())
         });
-        let revoked: Vec<Token> = revoked.await?.into_iter().map(|record| record.token).collect();
+        let (revoked, warning) = revoked.await?;
+        let revoked: Vec<Token> = revoked.into_iter().map(|record| record.token).collect();
         for token in &revoked {
             info!(target: "cluster", "revoked the token {}", token.name);
         }
         // A repeated revocation succeeds, so that a client can retry it.
-        Ok(if revoked.is_empty() { known } else { revoked })
+        Ok(Revocation { revoked: if revoked.is_empty() { known } else { revoked }, warning })
     }
 
     /// The active token of a secret.
@@ -167,12 +172,22 @@ impl Tokens {
         }
     }
 
+    /// Changes the set and publishes it. Returns the changed records, and a warning if other peers have not stored them.
     async fn change(
         &self,
         choose: impl FnOnce(&TokenSet) -> Result<Vec<Record>> + Send + 'static,
-    ) -> Result<Vec<Record>> {
+    ) -> Result<(Vec<Record>, String)> {
         let changed = self.registry.update(choose).await?;
-        let _ = timeout(PUBLISH_TIMEOUT, self.syncer.publish()).await;
-        Ok(changed)
+        let warning = match self.syncer.publish(PUBLISH_TIMEOUT).await {
+            (0, 0) if !self.knows_peers && self.syncer.network.peerstore_lines().is_empty() => {
+                return Ok((changed, String::new()));
+            }
+            (0, _) => "no other peer has stored this change".to_owned(),
+            (_, 0) => return Ok((changed, String::new())),
+            (n_stored, n_failed) => {
+                format!("{n_failed} of {} other peers have not stored this change", n_stored + n_failed)
+            }
+        };
+        Ok((changed, format!("{warning}; a Rust peer gets it when it is connected, if it trusts this peer")))
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use cluster_compat::go::time::{Duration, Time};
-use cluster_compat::types::{TOKEN_PREFIX, Token, TokenRequest, check_token_name};
+use cluster_compat::types::{TOKEN_PREFIX, Token, TokenRequest, check_token_name, token_id_of};
 use sha2::{Digest as _, Sha256};
 
 use crate::wire::tokens::Record;
@@ -71,8 +71,10 @@ impl TokenSet {
 
     /// The token of a secret, whatever its state. Hashes are compared, so the time taken reveals nothing of the secret.
     pub(super) fn find(&self, secret: &str) -> Option<&Token> {
-        let (id, _) = secret.strip_prefix(TOKEN_PREFIX)?.split_once('_')?;
-        self.0.get(id).filter(|record| record.sha256 == hash(secret)).map(|record| &record.token)
+        self.0
+            .get(token_id_of(secret)?)
+            .filter(|record| record.sha256 == hash(secret))
+            .map(|record| &record.token)
     }
 
     /// Merges records into the set, and returns those that have changed.

@@ -97,7 +97,7 @@ impl Syncer {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                Some(()) = exchanges.next() => {}
+                Some(_) = exchanges.next() => {}
                 _ = ticks.tick() => {
                     loop {
                         match events.try_recv() {
@@ -115,10 +115,15 @@ impl Syncer {
         }
     }
 
-    /// Offers the set to all trusted peers now, and returns when they have answered.
-    pub(super) async fn publish(&self) {
-        let peers = stream::iter(self.partners(true).await);
-        peers.for_each_concurrent(MAX_EXCHANGES, |peer| self.exchange_with(peer)).await;
+    /// Offers the set to all trusted peers now. Returns how many have stored it within `limit`, and how many have not.
+    pub(super) async fn publish(&self, limit: Duration) -> (usize, usize) {
+        let peers = self.partners(true).await;
+        let n_peers = peers.len();
+        let exchanges =
+            stream::iter(peers).map(|peer| self.exchange_with(peer)).buffer_unordered(MAX_EXCHANGES);
+        let in_time = exchanges.take_until(tokio::time::sleep(limit));
+        let n_stored = in_time.filter(|has_stored| std::future::ready(*has_stored)).count().await;
+        (n_stored, n_peers - n_stored)
     }
 
     /// The connected Rust peers. Trusted members are included even without a connection, since their only path to this
@@ -149,9 +154,10 @@ impl Syncer {
         true
     }
 
-    async fn exchange_with(&self, peer: PeerId) {
+    /// Returns whether the other peer has this peer's records now.
+    async fn exchange_with(&self, peer: PeerId) -> bool {
         let exchanged = timeout(EXCHANGE_TIMEOUT, self.initiate(peer)).await.context("timed out").flatten();
-        let mut schedule = self.schedule.lock();
+        let (mut schedule, has_succeeded) = (self.schedule.lock(), exchanged.is_ok());
         match (exchanged, schedule.get_mut(&peer)) {
             (Ok(digest), _) => {
                 schedule.insert(
@@ -167,6 +173,7 @@ impl Syncer {
                 }
             }
         }
+        has_succeeded
     }
 
     /// Returns the digest of the set that the other peer has now.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::browser::Browser;
 use crate::node_cluster;
-use crate::support::{Peer, cid, free_port};
+use crate::support::{Peer, cid, eventually, free_port};
 
 /// Pins of the large pinset.
 const N_PINS: usize = 50_000;
@@ -85,6 +85,7 @@ async fn a_peer_is_killed_while_files_are_dropped_pinned_and_unpinned() {
     browser.wait_for("garden is gone");
     browser.go("#/add");
     browser.wait_for("2 added and pinned.");
+    eventually("the pins arrive", async || members.peers[1].pins().await.len() == 2).await.unwrap();
     let pins = members.peers[1].pins().await;
     let root = pins.iter().find(|(_, name)| *name == "photos").expect("the folder has its name").0;
     assert!(pins.values().any(|name| name == "alone.bin") && pins.len() == 2, "{pins:?}");
@@ -106,7 +107,7 @@ async fn a_peer_is_killed_while_files_are_dropped_pinned_and_unpinned() {
     browser.fill("input[name=path]", &format!("ipfs://{root}/list.txt"));
     browser.press("Pin");
     browser.wait_for("It is in the pinset");
-    assert_eq!(members.peers[1].pins().await.len(), 3);
+    eventually("the pin arrives", async || members.peers[1].pins().await.len() == 3).await.unwrap();
 
     browser.go(&format!("#/pin/{root}"));
     browser.press("Unpin");

@@ -78,6 +78,9 @@ async fn a_member_that_stays_away_after_a_restart_of_all_is_missed_and_replaced(
     };
     let row = row_of_absent(1).await.expect("the absent member is listed");
     assert!(row["missing_since"].as_str().unwrap().starts_with("20"), "{row}");
+    for n in 0..3 {
+        eventually("every member misses it", async || row_of_absent(n).await.is_some()).await.unwrap();
+    }
     // who is gone for good is removed everywhere
     let target = format!("/peers/{}", members.ids[3]);
     assert_eq!(members.peers[0].rest("DELETE", &target).await.status, 204);

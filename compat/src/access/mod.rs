@@ -14,6 +14,7 @@
 mod commands;
 mod hosts;
 mod origins;
+mod redact;
 
 use std::sync::Arc;
 
@@ -25,6 +26,7 @@ use subtle::ConstantTimeEq as _;
 pub use self::commands::{command_scope, rpc_commands, rpc_permission, rpc_refusal};
 pub(crate) use self::hosts::{check_allowed_hosts, host_layer};
 pub(crate) use self::origins::{is_cross_origin, refuse_cross_origin_writes};
+pub use self::redact::redact;
 use crate::api::{ClusterApi, Session};
 use crate::http::auth::{self, Credentials, User};
 use crate::http::conn::{Handler, Request};
@@ -72,7 +74,7 @@ impl Caller {
     /// Records in the events that a request may change something, if it came with a scoped token.
     pub(crate) fn record_write(request: &Request) {
         if let Some(Self::Token(session)) = Self::of(request) {
-            session.api.record_write(&format!("{} {}", request.method(), request.uri().path()));
+            session.api.record_write(&format!("{} {}", request.method(), redact(request.uri().path())));
         }
     }
 

@@ -12,8 +12,8 @@ use crate::go::query::{Query, escape, path_escape};
 use crate::types::{
     About, Activity, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken, Drain, Event,
     EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, Id, Maintenance, Metric, MissingPeer, MoveProgress,
-    Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Summary, Token,
-    TokenRequest, Version, Why,
+    Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery, RaftHealth, Revocation,
+    Summary, Token, TokenRequest, Version, Why,
 };
 
 impl RestClient {
@@ -279,7 +279,7 @@ impl RestClient {
     }
 
     /// `DELETE /tokens/{token}`
-    pub async fn revoke_token(&self, name_or_id: &str) -> Result<Vec<Token>> {
+    pub async fn revoke_token(&self, name_or_id: &str) -> Result<Revocation> {
         self.document(Method::DELETE, &format!("/tokens/{}", path_escape(name_or_id))).await
     }
 

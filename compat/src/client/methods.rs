@@ -11,7 +11,7 @@ use crate::types::{
     About, Activity, AddParams, AddedOutput, Alert, AuditRow, Bandwidths, Cid, ConnectGraph, CreatedToken,
     Drain, EventBatch, EventFilter, Fetching, GlobalPinInfo, GlobalRepoGc, Id, IpfsRepoStat, Maintenance,
     Metric, MissingPeer, MoveProgress, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions,
-    PinQuery, PinTypes, RaftHealth, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
+    PinQuery, PinTypes, RaftHealth, Revocation, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 
 /// Items with the errors of the seam.
@@ -216,7 +216,7 @@ impl ClusterApi for RestClient {
         Ok(RestClient::tokens(self).await?)
     }
 
-    async fn revoke_token(&self, name_or_id: &str) -> Result<Vec<Token>> {
+    async fn revoke_token(&self, name_or_id: &str) -> Result<Revocation> {
         Ok(RestClient::revoke_token(self, name_or_id).await?)
     }
 

@@ -381,6 +381,10 @@ impl<T: MapItem> Value for Map<T> {
                 Some((name, item)) if !item.contains(':') => {
                     map.insert(name.to_owned(), T::from_env(item));
                 }
+                _ if key.hidden && value.contains(':') => {
+                    let details = "invalid map item: write USER:PASSWORD without further colons or commas";
+                    return Err(env_error(name, key, "XXX_hidden_XXX", T::GO_MAP, details));
+                }
                 _ => {
                     let details = format!("invalid map item: {}", quote(pair));
                     return Err(env_error(name, key, value, T::GO_MAP, &details));

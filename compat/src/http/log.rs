@@ -3,6 +3,7 @@
 //! One line per request, written when the last byte of its answer was given to the connection; an answer that
 //! breaks off leaves none.
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 use tracing::info;
 
 use super::conn::{Handler, PeerAddr, RawTarget, Request};
+use crate::access::redact;
 
 /// Where lines go.
 #[derive(Debug, Clone)]
@@ -92,9 +94,10 @@ impl Sink {
                     tracing::error!("http: cannot write the access log: {e}");
                 }
             }
-            Self::Facility(Facility::RestApi) => info!(target: "restapilog", "{line}"),
-            Self::Facility(Facility::PinSvc) => info!(target: "pinsvcapilog", "{line}"),
-            Self::Facility(Facility::Proxy) => info!(target: "ipfsproxylog", "{line}"),
+            // The line is escaped already. Its line feed is kept, as in the Go implementation.
+            Self::Facility(Facility::RestApi) => info!(target: "restapilog", multiline = true, "{line}"),
+            Self::Facility(Facility::PinSvc) => info!(target: "pinsvcapilog", multiline = true, "{line}"),
+            Self::Facility(Facility::Proxy) => info!(target: "ipfsproxylog", multiline = true, "{line}"),
         }
     }
 }
@@ -113,11 +116,15 @@ fn start_of_line(host: &PeerAddr, request: &Request) -> (String, Range<usize>) {
     line.push_str(" [");
     with_present(|at| line.push_str(at));
     let _ = write!(line, "] \"{} ", request.method());
+    let target_start = line.len();
     let is_origin = request.uri().scheme().is_none() && request.uri().authority().is_none();
     match (request.extensions().get::<RawTarget>(), request.uri().path_and_query()) {
         (Some(RawTarget(raw)), _) => escape(&mut line, raw),
         (None, Some(target)) if is_origin => escape(&mut line, target.as_str().as_bytes()),
         (None, _) => escape(&mut line, request.uri().to_string().as_bytes()),
+    }
+    if let Cow::Owned(redacted) = redact(&line[target_start..]) {
+        line.replace_range(target_start.., &redacted);
     }
     let _ = write!(line, " {:?}\"", request.version());
     (line, user_field)

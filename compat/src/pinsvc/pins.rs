@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use http::header::CONNECTION;
 use http::{HeaderValue, StatusCode};
-use http_body_util::{BodyExt, Limited};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::Deserialize;
 use tracing::{debug, error};
 
@@ -90,7 +90,11 @@ async fn body(request: Request) -> Result<Body, Failure> {
     let bytes = match Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await {
         Ok(body) => body.to_bytes(),
         Err(error) => {
-            let mut response = failed(body_error(&*error)).into_response();
+            let cause = match error.is::<LengthLimitError>() {
+                true => format!("length limit exceeded: the limit is {MAX_BODY_BYTES} bytes (1 MiB)"),
+                false => body_error(&*error),
+            };
+            let mut response = failed(cause).into_response();
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             return Ok(Body::Refused(response));
         }

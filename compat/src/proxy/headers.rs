@@ -19,6 +19,9 @@ use super::probe::Prober;
 /// Pause after an extraction that failed.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
+/// The headers that are taken from the preflight.
+const CORS_HEADERS: [HeaderName; 3] = [ACCESS_CONTROL_ALLOW_ORIGIN, VARY, ACCESS_CONTROL_ALLOW_CREDENTIALS];
+
 /// Asks the daemon for headers and remembers what does not change.
 pub(super) struct DaemonHeaders {
     prober: Prober,
@@ -51,7 +54,7 @@ impl DaemonHeaders {
     /// The headers of an intercepted response, given the daemon's response to the preflight.
     pub(super) async fn of(&self, preflight: Option<&HeaderMap>) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        for name in [ACCESS_CONTROL_ALLOW_ORIGIN, VARY, ACCESS_CONTROL_ALLOW_CREDENTIALS] {
+        for name in CORS_HEADERS {
             for value in preflight.iter().flat_map(|preflight| preflight.get_all(&name)) {
                 headers.append(name.clone(), value.clone());
             }
@@ -94,6 +97,18 @@ impl DaemonHeaders {
         memory.failed_at = None;
         memory.was_refused = matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
         memory.headers.clone()
+    }
+}
+
+/// The Go implementation puts a decoded path argument into the URL of its preflight. If that is then invalid, its response
+/// has no CORS headers.
+pub(super) fn match_go_for_path_argument(headers: &mut HeaderMap, argument: &str) {
+    let is_escape =
+        |rest: &str| rest.get(..2).is_some_and(|hex| hex.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    if !argument.split('%').skip(1).all(is_escape)
+        || argument.contains(|c: char| c == ' ' || c.is_ascii_control())
+    {
+        CORS_HEADERS.iter().for_each(|name| _ = headers.remove(name));
     }
 }
 

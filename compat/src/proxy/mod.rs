@@ -307,10 +307,11 @@ impl Shared {
                 "a web page of another origin may not call this command by GET".into(),
             ));
         }
-        let headers = match self.verdicts.check(Question::new(command, &request)).await {
+        let mut headers = match self.verdicts.check(Question::new(command, &request)).await {
             Ok(headers) => headers,
             Err(refusal) => return *refusal,
         };
+        headers::match_go_for_path_argument(&mut headers, params.get("arg"));
         let api = Caller::api_for(&request, &self.api);
         let response = match target {
             Intercepted::PinAdd => pin::add(&*api, &query, request).await,

@@ -29,7 +29,8 @@ pub(super) async fn create(call: Call) -> Answer {
     let request = TokenRequest::parse(query.get("name"), query.get("scope"), query.get("expire-in"));
     let mut created = call.api.create_token(request.map_err(Failure::bad_request)?).await?;
     if Caller::of(&call.request).is_none() {
-        created.warning = OPEN_API.to_owned();
+        let separator = if created.warning.is_empty() { "" } else { "; also, " };
+        created.warning = format!("{OPEN_API}{separator}{}", created.warning);
     }
     let mut response = respond::json(StatusCode::OK, &created);
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

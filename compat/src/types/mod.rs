@@ -66,5 +66,7 @@ pub use self::query::{
 pub use self::raft::{RaftHealth, RaftMember};
 pub use self::retention::Retention;
 pub use self::status::TrackerStatus;
-pub use self::token::{CreatedToken, Scope, TOKEN_PREFIX, Token, TokenRequest, check_token_name};
+pub use self::token::{
+    CreatedToken, Revocation, Scope, TOKEN_PREFIX, Token, TokenRequest, check_token_name, token_id_of,
+};
 pub use self::why::{About, Choice, Fetching, MissingPeer, Summary, Why, WhyPeer};

@@ -100,6 +100,22 @@ pub struct CreatedToken {
     pub warning: String,
 }
 
+/// The result of a revocation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Revocation {
+    /// The tokens. Two peers can create the same name at the same time, so there can be several.
+    pub revoked: Vec<Token>,
+    /// Which peers do not know of it yet, or nothing.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub warning: String,
+}
+
+/// The id within the secret of a scoped token.
+pub fn token_id_of(secret: &str) -> Option<&str> {
+    let (id, key) = secret.strip_prefix(TOKEN_PREFIX)?.split_once('_')?;
+    (id.len() == 16 && !key.is_empty()).then_some(id)
+}
+
 /// A valid request for a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenRequest {
@@ -141,7 +157,8 @@ fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
     }
     let n_days = text.strip_suffix('d').and_then(|days| days.parse::<u16>().ok());
     let lifetime = n_days.map(|n| Duration::from_hours(24 * i64::from(n))).or(Duration::parse(text).ok());
-    let refusal = || format!("expire-in must be at least 1s, for example 12h or 30d, not {}", quote(text));
+    let refusal =
+        || format!("expire-in must be between 1s and 65535d, for example 12h or 30d, not {}", quote(text));
     lifetime.filter(|lifetime| *lifetime >= Duration::from_secs(1)).map(Some).ok_or_else(refusal)
 }
 

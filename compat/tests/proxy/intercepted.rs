@@ -180,6 +180,7 @@ async fn what_the_daemon_would_refuse_a_browser_is_refused() {
         assert_eq!(header(&answer, "Server"), None);
     }
     assert!(server.fake.pins().is_empty());
+    kubo.set_rules(header_rules());
     let answer = ask(&server, "POST", "/api/v0/pin/ls", "User-Agent: curl/8\r\n", b"").await;
     assert_eq!(answer.status, 200);
 }

@@ -21,6 +21,8 @@ pub(super) enum Cmd {
     },
     /// See [`Event::Settle`](super::core::Event::Settle).
     Settle { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
+    /// Commit the batch if it has a write of this key.
+    Flush { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
     /// The batch that was to be committed at this time is old enough.
     BatchAge(Instant),
     /// What becomes of old nodes.
@@ -68,7 +70,9 @@ pub(super) fn answer(
     replaced: Option<&mut dyn Iterator<Item = Vec<bool>>>,
 ) {
     match command {
-        Cmd::Write { respond_to, .. } | Cmd::Settle { respond_to, .. } => drop(respond_to.send(answer)),
+        Cmd::Write { respond_to, .. } | Cmd::Settle { respond_to, .. } | Cmd::Flush { respond_to, .. } => {
+            drop(respond_to.send(answer))
+        }
         Cmd::Replace { respond_to, .. } | Cmd::Edit { respond_to, .. } => {
             let replaced = replaced.and_then(Iterator::next).unwrap_or_default();
             drop(respond_to.send(answer.map(|()| replaced)));

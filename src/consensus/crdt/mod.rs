@@ -346,6 +346,13 @@ impl Consensus for Crdt {
         Ok(self.command(|respond_to| Cmd::Edit { item, survives_deletes, respond_to }).await? == [true])
     }
 
+    async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
+        match self.is_batching {
+            true => self.command(|respond_to| Cmd::Flush { key: key::of_cid(cid), respond_to }).await,
+            false => Ok(()),
+        }
+    }
+
     fn version_of(&self, cid: &Cid) -> Option<u64> {
         let version = store::kv::read(&self.db, |view| {
             let row = view.get(store::Table::Values, key::of_cid(cid).as_bytes())?;

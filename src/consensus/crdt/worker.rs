@@ -311,6 +311,9 @@ impl Worker {
 
     fn write(&mut self, group: &[Cmd]) -> Result<Done, core::Error> {
         let (n_batched, due) = (self.n_batched, *self.due.borrow());
+        let must_flush = group
+            .iter()
+            .any(|command| matches!(command, Cmd::Flush { key, .. } if self.state.has_pending_write(key)));
         let (state, batching, n_batched_now) = (&mut self.state, self.batching, &mut self.n_batched);
         let written = kv::write(&*self.kv, |transaction| {
             let mut done = Done::default();
@@ -357,6 +360,11 @@ impl Worker {
                         done.commits.push(("max age", *n_batched_now));
                         *n_batched_now = 0;
                     }
+                    (Cmd::Flush { .. }, _) if must_flush && *n_batched_now > 0 => {
+                        handle(Event::Commit, &mut done)?;
+                        done.commits.push(("read", *n_batched_now));
+                        *n_batched_now = 0;
+                    }
                     (Cmd::Replace { items, .. }, _) => {
                         let items: Vec<_> = items.iter().map(OwnReplacement::borrowed).collect();
                         let mut replaced = Vec::new();
@@ -382,7 +390,7 @@ impl Worker {
                         };
                         handle(event, &mut done)?;
                     }
-                    (Cmd::BatchAge(_) | Cmd::Stop, _) => {}
+                    (Cmd::BatchAge(_) | Cmd::Flush { .. } | Cmd::Stop, _) => {}
                 }
             }
             if !common.is_empty() {

@@ -70,7 +70,8 @@ async fn an_untrusted_member_issues_no_token_for_others_and_a_follower_grants_on
     let forged = bearer(untrusted, "name=forged&scope=admin").await;
     let admin = bearer(trusted, "name=admin&scope=admin").await;
     becomes(untrusted, &admin, 200).await;
-    assert_eq!(call(untrusted, "rest", "DELETE /tokens/admin", ADMIN).await.status, 200);
+    let revocation = call(untrusted, "rest", "DELETE /tokens/admin", ADMIN).await.text();
+    assert!(revocation.contains("no other peer has stored this change"), "{revocation}");
     // Another token reaches the untrusted peer only by a further exchange.
     becomes(untrusted, &bearer(trusted, "name=later&scope=read").await, 200).await;
     assert_eq!(call(trusted, "rest", "GET /version", &forged).await.status, 401);

@@ -110,6 +110,40 @@ async fn an_add_token_can_repeat_an_add_but_changes_no_pin() {
 }
 
 #[tokio::test]
+async fn a_refused_add_leaves_a_direct_pin_direct_in_the_daemon() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let port = crate::support::free_port();
+    let api = format!("/ip4/127.0.0.1/tcp/{port}");
+    let mut peer = closed_peer(&daemon, |config| {
+        embed(config);
+        config["ipfs_connector"]["embedded"]["api_listen_multiaddress"] = json!([api]);
+    });
+    start(&mut peer).await;
+    let node = crate::kubo::Rpc::new(&api.parse().unwrap());
+    let stored = upload(&peer, "rest", "/add?no-pin=true", ADMIN, b"content").await;
+    let cid = stored.documents()[0]["cid"].as_str().unwrap().to_owned();
+    assert_eq!(call(&peer, "rest", &format!("POST /pins/{cid}?mode=direct"), ADMIN).await.status, 200);
+    let is_direct = async || node.ask("pin/ls", &[("arg", &cid), ("type", "direct")]).await.is_ok();
+    eventually("the daemon has the direct pin", is_direct).await.unwrap();
+    let ci = bearer(&peer, "name=ci&scope=add").await;
+    assert_eq!(upload(&peer, "rest", "/add?stream-channels=false", &ci, b"content").await.status, 403);
+    assert!(is_direct().await);
+}
+
+#[tokio::test]
+async fn an_add_token_does_not_change_a_pin_that_waits_in_a_batch() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let batching = json!({ "max_batch_size": 100, "max_batch_age": "1h" });
+    let mut peer = closed_peer(&daemon, |config| config["consensus"]["crdt"]["batching"] = batching);
+    start(&mut peer).await;
+    let ci = bearer(&peer, "name=ci&scope=add").await;
+    assert_eq!(call(&peer, "rest", &format!("POST /pins/{}?name=site", cid(1)), ADMIN).await.status, 200);
+    assert_eq!(call(&peer, "rest", &format!("POST /pins/{}", cid(2)), &ci).await.status, 200);
+    assert!(pins(&peer).await.is_empty(), "a pin of another CID leaves the batch pending");
+    assert_eq!(call(&peer, "rest", &format!("POST /pins/{}?expire-in=1s", cid(1)), &ci).await.status, 403);
+}
+
+#[tokio::test]
 async fn the_access_log_and_the_events_name_the_token_and_its_subscription_ends_with_it() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer =
@@ -137,9 +171,17 @@ async fn the_access_log_and_the_events_name_the_token_and_its_subscription_ends_
     assert_eq!(tokens_of("unpinned"), ["deploy"]);
     assert_eq!(tokens_of("write"), ["deploy", "deploy"]);
 
-    assert_eq!(call(&peer, "rest", "DELETE /tokens/deploy", ADMIN).await.status, 200);
+    let secret = deploy.replace("Bearer ", "");
+    assert_eq!(
+        call(&peer, "proxy", &format!("POST /api/v0/version?api-auth={secret}"), &deploy).await.status,
+        200
+    );
+    assert_eq!(call(&peer, "rest", &format!("DELETE /tokens/{secret}"), ADMIN).await.status, 200);
     cluster_compat::testing::wait::within("the end of the subscription", events.bytes()).await.unwrap();
+    peer.stop().await;
     let log = std::fs::read_to_string(peer.path("access.log")).unwrap();
+    assert!(!log.contains(&secret) && !peer.log().contains(&secret), "the secret is logged");
+    assert!(peer.logged("api-auth=REDACTED")[0].ends_with(char::is_numeric));
     assert!(
         log.lines().any(|line| line.contains(" - token:deploy [") && line.contains("\"DELETE /pins/")),
         "{log}"

@@ -62,6 +62,9 @@ impl State {
         let not_found =
             || b"HTTP/1.1 404 Not Found\r\nContent-Length: 19\r\n\r\n404 page not found\n".to_vec();
         let Some(command) = path.strip_prefix("/api/v0/") else { return not_found() };
+        if seen.line.starts_with("OPTIONS ") {
+            return b"HTTP/1.1 204 No Content\r\n\r\n".to_vec();
+        }
         match command {
             "id" => one(format!(
                 "{{\"ID\":\"{PEER_ID}\",\"PublicKey\":\"CAESIKKM/Jpp21KSg6FI0MpFsdCXhgHqdakjLxJLPAkNzrKi\",\

@@ -236,7 +236,9 @@ impl<'a> Output<'a> {
                 let _ = if self.is_json {
                     self.document(&Refusal { code: error.code, message })
                 } else {
-                    let message = one_line(message);
+                    // Plain-text errors end in a line feed, which the Go implementation prints.
+                    let (text, end) = message.strip_suffix('\n').map_or((message, ""), |text| (text, "\n"));
+                    let message = one_line(text) + end;
                     self.raw(&format!("An error occurred:\n  Code: {}\n  Message: {message}\n", error.code))
                 };
                 if !reason.is_empty() {

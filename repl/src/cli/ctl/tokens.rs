@@ -1,7 +1,7 @@
 //! Scoped API tokens: `token create`, `token ls` and `token revoke`.
 
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{CreatedToken, TOKEN_PREFIX, Token, TokenRequest};
+use cluster_compat::types::{CreatedToken, Token, TokenRequest, token_id_of};
 
 use super::Request;
 use super::app::group;
@@ -42,7 +42,7 @@ Each scope includes those above it:
     );
     let revoke = command(
         "revoke",
-        "<name or id>",
+        "<name, id or secret>",
         "Revoke a token",
         "\nThe token stops working on running peers within seconds, and on offline peers when they return.\n",
         vec![],
@@ -62,9 +62,7 @@ pub(super) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
     let wanted = TokenRequest::parse(flag("name"), flag("scope"), flag("expire-in"));
     let created = request.client.create_token(&wanted.map_err(|cause| Failure::new("", cause))?).await?;
     output.show(&created)?;
-    if !created.warning.is_empty() {
-        output.note(&format!("Warning: {}", created.warning));
-    }
+    warn(output, &created.warning);
     Ok(())
 }
 
@@ -80,12 +78,19 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 pub(super) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let given = request.arg(0);
     if request.args.len() != 1 || given.is_empty() {
-        return Err(Failure::new("", "token revoke takes the name or the id of one token"));
+        return Err(Failure::new("", "token revoke takes the name, the id or the secret of one token"));
     }
-    // A leaked secret contains its id. Only that is sent, because the path is logged.
-    let id_of_secret =
-        given.strip_prefix(TOKEN_PREFIX).and_then(|rest| rest.split_once('_')).map(|(id, _)| id);
-    output.list(Some(&request.client.revoke_token(id_of_secret.unwrap_or(&given)).await?))
+    // Only the id within a secret is sent, because a reverse proxy may log the path.
+    let revocation = request.client.revoke_token(token_id_of(&given).unwrap_or(&given)).await?;
+    output.list(Some(&revocation.revoked))?;
+    warn(output, &revocation.warning);
+    Ok(())
+}
+
+fn warn(output: &mut Output<'_>, warning: &str) {
+    if !warning.is_empty() {
+        output.note(&format!("Warning: {}", cluster_compat::text::one_line(warning)));
+    }
 }
 
 fn expiry(token: &Token) -> String {

@@ -313,6 +313,11 @@ impl State {
         &self.heads
     }
 
+    /// Whether the pending batch writes a key.
+    pub(super) fn has_pending_write(&self, key: &str) -> bool {
+        self.batch.has_write_of(key)
+    }
+
     /// Items of the pending batch.
     pub fn n_pending(&self) -> usize {
         self.batch.n_items()
