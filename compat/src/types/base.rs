@@ -106,9 +106,15 @@ impl Deref for Text {
     }
 }
 
+/// What the text of an id can begin with: a multibase prefix, or `Q` or `1` for a bare multihash.
+const ID_STARTS: &[u8] = b"\x0009fFbBcCvVtTkKzZmMuUQ1";
+
 /// Decodes multibase text; the error is go-multibase's.
 pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
-    check_id_length(text)?;
+    // Other ASCII text is refused without decoding, so it keeps Go's error whatever its length.
+    if text.first().is_some_and(|first| !first.is_ascii() || ID_STARTS.contains(first)) {
+        check_id_length(text)?;
+    }
     let prefix = text.utf8_chunks().next().and_then(|chunk| chunk.valid().chars().next());
     let Some(prefix) = prefix else {
         return Err("selected encoding not supported".into());

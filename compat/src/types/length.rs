@@ -89,6 +89,11 @@ mod tests {
     }
 
     #[test]
+    fn long_text_of_no_known_base_gets_the_error_of_go() {
+        assert_eq!(parse_cid(&"a".repeat(8000)).unwrap_err(), "invalid cid: selected encoding not supported");
+    }
+
+    #[test]
     fn long_multiaddresses_and_long_ids_in_them_are_refused() {
         for start in ["/p2p/1", "/p2p/z", "/ipfs/Qm", "/certhash/z", "/certhash/k"] {
             for (n_digits, limit) in [(MAX_ID_BYTES, MAX_ID_BYTES), (1 << 20, MAX_MULTIADDR_BYTES)] {
