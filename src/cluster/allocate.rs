@@ -39,7 +39,11 @@ impl Cluster {
             true if options.user_allocations.as_ref().is_some_and(|peers| !peers.is_empty()) => {
                 self.allocate(cid, &[], options, &[])?
             }
-            true => self.allocate(cid, &holders.pinned, options, &holders.pinned)?,
+            true => {
+                // Go counts no current holders here, and clients see the numbers in its error.
+                let as_in_go = |cause| self.allocate(cid, &[], options, &[]).err().unwrap_or(cause);
+                self.allocate(cid, &holders.pinned, options, &holders.pinned).map_err(as_in_go)?
+            }
             false => {
                 let view = self.inner.placement.view();
                 let maintained = holders
