@@ -143,6 +143,11 @@ impl Tasks {
         });
     }
 
+    /// Makes [`Tasks::panicked`] cover a task that a library spawns: the task must own the guard or a clone of it.
+    pub(crate) fn panic_guard(&self, name: &'static str) -> PanicGuard {
+        PanicGuard { panicked: self.inner.panicked.clone(), name }
+    }
+
     /// Resolves with its name when a task panics.
     pub async fn panicked(&self) -> String {
         let mut watch = self.inner.panicked.subscribe();
@@ -185,6 +190,21 @@ impl Tasks {
 impl Default for Tasks {
     fn default() -> Self {
         Self::new()
+    }
+}
+
+/// Reports a panic if it is dropped by one.
+#[derive(Clone)]
+pub(crate) struct PanicGuard {
+    panicked: watch::Sender<Option<String>>,
+    name: &'static str,
+}
+
+impl Drop for PanicGuard {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.panicked.send_replace(Some(self.name.to_owned()));
+        }
     }
 }
 

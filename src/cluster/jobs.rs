@@ -100,7 +100,7 @@ impl Cluster {
         if self.inner.consensus.ready().await {
             return true;
         }
-        if let Some(reason) = self.why_left_out().await {
+        if let Some(reason) = self.inner.consensus.why_not_ready().await {
             error!(target: "cluster", "{reason}");
         } else {
             error!(target: "cluster", "***** ipfs-cluster consensus start timed out (tips below) *****");

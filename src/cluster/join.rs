@@ -2,7 +2,6 @@
 
 use cluster_compat::api::Result;
 use cluster_compat::types::{Id, Multiaddr, PeerId, multiaddr_peer};
-use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use tracing::{error, info};
 
@@ -119,27 +118,6 @@ impl Cluster {
     async fn seen_by(&self, peer: PeerId) -> Option<Id> {
         let reply = self.ask(peer, Call::Id, NOTHING, Some(ANSWER_LIMIT)).await.ok()?;
         wire::id::decode(&reply).ok()
-    }
-
-    /// Why this peer does not become part of its raft cluster, where the members that it reaches show a reason.
-    pub(super) async fn why_left_out(&self) -> Option<String> {
-        let (inner, me) = (&self.inner, self.inner.peer);
-        let has_leader = inner.consensus.health(false).await?.leader.is_some();
-        let asked = inner.network.connected_peers().into_iter().take(MAX_ASKED).map(|peer| async move {
-            self.seen_by(peer).await?.cluster_peers.filter(|members| members.contains(&peer))
-        });
-        let views: Vec<Vec<PeerId>> = join_all(asked).await.into_iter().flatten().collect();
-        if views.iter().any(|members| !members.contains(&me)) {
-            let advice = "start it with --bootstrap to join again";
-            return Some(format!("this peer was removed from its cluster while it was away: {advice}"));
-        }
-        let n_members = views.first()?.len();
-        (!has_leader && (views.len() + 1) * 2 > n_members).then(|| {
-            format!(
-                "{me} is a member and enough others answer, but no leader reaches this peer: a second peer runs with \
-                 the same identity.json, or this raft folder is not the member's"
-            )
-        })
     }
 }
 

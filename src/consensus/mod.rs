@@ -134,6 +134,10 @@ pub trait Consensus: Send + Sync + 'static {
     async fn ready(&self) -> bool {
         true
     }
+    /// Why [`Consensus::ready`] returned false and what to do, if the other peers show a reason.
+    async fn why_not_ready(&self) -> Option<String> {
+        None
+    }
     /// Waits until readers here see what was acknowledged anywhere before, as far as that can be had.
     async fn refresh(&self) {}
     /// As [`Consensus::refresh`], for one pin. It also applies a write of that pin which waits in a batch.

@@ -4,28 +4,24 @@
 //! monitor looks at theirs alone.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use cluster_compat::config::{Config, Consensus as Kind};
 use cluster_compat::types::{Alert, Multiaddr, PeerId, multiaddr_peer};
 use tokio::sync::mpsc;
-use tracing::{error, info, warn};
+use tracing::{error, warn};
 
 use super::{Error, RunArgs, offline};
 use crate::consensus::crdt::{Crdt, CrdtArgs};
-use crate::consensus::raft::{Raft, RaftArgs};
+use crate::consensus::raft::{Raft, RaftArgs, Startup, StartupArgs};
 use crate::consensus::{Consensus, PinsetEvent, crdt, raft};
 use crate::monitor::{Members, Monitor, MonitorArgs};
 use crate::net::Network;
 use crate::store::Db;
 use crate::task::{GRACE, Tasks};
-use crate::{rpc, wire};
 
 /// What both need.
 pub(super) struct Needs<'a> {
     pub(super) args: &'a RunArgs,
-    /// Whether the peer has others to join.
-    pub(super) joins: bool,
     pub(super) db: &'a Db,
     pub(super) network: &'a Network,
     pub(super) alerts: mpsc::Sender<Alert>,
@@ -34,69 +30,58 @@ pub(super) struct Needs<'a> {
     pub(super) consensus_tasks: &'a Tasks,
 }
 
-/// How long the bootstrap peers may take to report whether this one is a member.
-const MEMBERSHIP_LIMIT: Duration = Duration::from_secs(5);
-
-/// Pause between two attempts to reach them: a cluster may start as a whole.
-const PAUSE: Duration = Duration::from_millis(250);
-
-/// Before the database is opened: a raft peer that joins others leaves behind what it had. One that is a member already keeps it,
-/// since a majority that has forgotten its log could not go on; it need not join then. Returns the peers to join by.
-pub(super) async fn prepare(args: &RunArgs, network: &Network) -> Result<Vec<Multiaddr>, Error> {
-    if args.config.consensus() != Some(Kind::Raft) || args.bootstrap.is_empty() {
-        return Ok(args.bootstrap.clone());
-    }
-    let (folder, peer) = (offline::raft_folder(&args.config), args.identity.id);
-    let read = folder.clone();
-    let fellows = tokio::task::spawn_blocking(move || raft::offline::fellows(&read, peer)).await;
-    let fellows = fellows.map_err(Error::step("reading consensus"))?;
-    if !fellows.is_empty() && is_member(args, network, &fellows).await {
-        info!(target: "service", "this peer is a member of the cluster already: its Raft data folder stays");
-        return Ok(Vec::new());
-    }
-    raft::offline::clean(&folder).map_err(Error::step("cleaning consensus"))?;
-    Ok(args.bootstrap.clone())
+/// The consensus of a running peer.
+pub(super) struct Started {
+    pub(super) monitor: Monitor,
+    pub(super) consensus: Arc<dyn Consensus>,
+    /// The same consensus, in Raft mode.
+    pub(super) raft: Option<Arc<Raft>>,
 }
 
-/// Whether the peers to join by have this one among their members. Where none of them answers, its own state decides.
-async fn is_member(args: &RunArgs, network: &Network, fellows: &[PeerId]) -> bool {
-    let (client, began) = (rpc::Client::new(network.clone()), Instant::now());
-    let mut known = Vec::new();
-    for addr in &args.bootstrap {
-        known.extend(network.import_addr(addr).await.ok().filter(|peer| *peer != args.identity.id));
+/// In Raft mode, decides which cluster the peer starts in. This comes before the database is opened.
+pub(super) async fn prepare(
+    args: &RunArgs,
+    peerstore: Vec<Multiaddr>,
+    network: &Network,
+    tasks: &Tasks,
+) -> Result<Option<Startup>, Error> {
+    let config = &args.config;
+    if config.consensus() != Some(Kind::Raft) {
+        return Ok(None);
     }
-    while began.elapsed() < MEMBERSHIP_LIMIT {
-        for peer in &known {
-            let reply =
-                client.call(*peer, rpc::Call::Id, rpc::NOTHING.to_vec(), Some(MEMBERSHIP_LIMIT)).await;
-            let members = reply.ok().and_then(|reply| wire::id::decode(&reply).ok()?.cluster_peers);
-            if let Some(members) = members.filter(|members| !members.is_empty()) {
-                return members.contains(&args.identity.id);
-            }
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
-    known.iter().any(|peer| fellows.contains(peer))
+    let startup = Startup::decide(StartupArgs {
+        config: config.raft.value.clone(),
+        folder: offline::raft_folder(config),
+        config_directory: args.folder.clone(),
+        peerstore_file: config.peerstore_path(),
+        peerstore,
+        peer_addresses: config.cluster.peer_addresses.clone(),
+        bootstrap: args.bootstrap.clone(),
+        leaves: args.leave || config.cluster.leave_on_shutdown,
+        network: network.clone(),
+        tasks: tasks.clone(),
+    });
+    startup.await.map(Some).map_err(Error::step("setting up Consensus"))
 }
 
 /// Starts both.
-pub(super) async fn start(needs: Needs<'_>) -> Result<(Monitor, Arc<dyn Consensus>), Error> {
+pub(super) async fn start(needs: Needs<'_>, startup: Option<Startup>) -> Result<Started, Error> {
     let config = &needs.args.config;
     let peer = needs.args.identity.id;
-    if config.consensus() == Some(Kind::Raft) {
-        let raft = Raft::start(RaftArgs {
+    if let Some(startup) = startup {
+        let args = RaftArgs {
             config: config.raft.value.clone(),
             peer,
             db: needs.db.clone(),
             network: needs.network.clone(),
-            is_staging: needs.joins,
+            is_staging: startup.is_staging(),
             events: needs.events.clone(),
             tasks: needs.consensus_tasks.clone(),
-        });
-        let raft = raft.await.map_err(Error::step("setting up Consensus"))?;
+        };
+        let raft = Raft::launch(args, startup).await.map_err(Error::step("setting up Consensus"))?;
         let members = Arc::clone(&raft);
         let monitor = start_monitor(&needs, peer, Some(Arc::new(move || members.members())))?;
-        return Ok((monitor, raft));
+        return Ok(Started { monitor, consensus: Arc::<Raft>::clone(&raft), raft: Some(raft) });
     }
     let monitor = start_monitor(&needs, peer, None)?;
     let crdt = Crdt::start(CrdtArgs {
@@ -110,7 +95,7 @@ pub(super) async fn start(needs: Needs<'_>) -> Result<(Monitor, Arc<dyn Consensu
         trusted: trusted(needs.args),
     })
     .map_err(Error::step("setting up Consensus"))?;
-    Ok((monitor, crdt))
+    Ok(Started { monitor, consensus: crdt, raft: None })
 }
 
 fn start_monitor(needs: &Needs<'_>, peer: PeerId, members: Option<Members>) -> Result<Monitor, Error> {
@@ -136,14 +121,16 @@ fn members(monitor: &Monitor, metric: String) -> Arc<dyn Fn() -> Vec<PeerId> + S
     Arc::new(move || monitor.latest_valid(&metric).into_iter().filter_map(|metric| metric.peer).collect())
 }
 
-/// Removes this peer from the members, where the consensus can.
-pub(super) async fn leave(consensus: &dyn Consensus, peer: PeerId) {
+/// Removes this peer from the members, if the consensus names members. Returns whether that succeeded.
+pub(super) async fn leave(consensus: &dyn Consensus, peer: PeerId) -> bool {
     warn!(target: "cluster", "attempting to leave the cluster. This may take some seconds");
     if consensus.can_remove()
         && let Err(cause) = consensus.rm_peer(peer).await
     {
         error!(target: "cluster", "leaving cluster: {cause}");
+        return false;
     }
+    true
 }
 
 /// Removes the state of a peer that has left. In CRDT mode there are no members to remove, and the data is wiped all

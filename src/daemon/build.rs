@@ -15,12 +15,13 @@ use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use super::addresses::Addresses;
-use super::agreement::{self, Needs};
+use super::agreement::{self, Needs, Started};
 use super::known::KnownPeers;
 use super::tunnel::Tunnel;
 use super::{Error, RunArgs, data, metrics, notify, ports, usage};
 use crate::cluster::{Cluster, ClusterArgs, DaemonSeen, Stage};
 use crate::consensus::Consensus;
+use crate::consensus::raft::Raft;
 use crate::informer::{Informer, QueueSize};
 use crate::ipfs;
 use crate::memory::Memory;
@@ -54,6 +55,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub(super) struct Running {
     pub(super) cluster: Cluster,
     pub(super) consensus: Arc<dyn Consensus>,
+    /// The same consensus, in Raft mode.
+    pub(super) raft: Option<Arc<Raft>>,
     pub(super) config: Config,
     pub(super) db: Db,
     pub(super) known_peers: KnownPeers,
@@ -82,18 +85,20 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     let RunArgs { config, identity, folder, .. } = &args;
 
     let network_tasks = Tasks::new();
+    let known_addrs = peerstore::read(&config.peerstore_path())
+        .map_err(|cause| go_error("read", &config.peerstore_path(), &cause))
+        .map_err(Error::step("reading the peerstore file"))?;
     let network = Network::start(NetworkArgs {
         keypair: identity.keypair.clone(),
         secret: config.cluster.secret,
         config: &config.cluster,
-        peerstore: peerstore::read(&config.peerstore_path())
-            .map_err(|cause| go_error("read", &config.peerstore_path(), &cause))
-            .map_err(Error::step("reading the peerstore file"))?,
+        peerstore: known_addrs.clone(),
         tasks: network_tasks.clone(),
     })
     .await
     .map_err(Error::step("creating libp2p host"))?;
-    let joins_by = agreement::prepare(&args, &network).await?;
+    let (monitor_tasks, consensus_tasks) = (Tasks::new(), Tasks::new());
+    let startup = agreement::prepare(&args, known_addrs, &network, &consensus_tasks).await?;
     let db = open_store(&args).await?;
     let calls =
         network.accept(&[rpc::PROTOCOL], rpc::MAX_WAITING).map_err(Error::step("creating RPC server"))?;
@@ -120,20 +125,18 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     let daemon_rules = daemon_rules(config, &ipfs, node.is_some());
     ipfs.open_keepers(Arc::new(db.clone())).map_err(Error::step("creating IPFS Connector component"))?;
 
-    let (monitor_tasks, consensus_tasks) = (Tasks::new(), Tasks::new());
     let (alerts_tx, alerts) = mpsc::channel(ALERTS);
     let (events_tx, events) = mpsc::channel(PINSET_EVENTS);
-    let (monitor, consensus) = agreement::start(Needs {
+    let needs = Needs {
         args: &args,
-        joins: !joins_by.is_empty(),
         db: &db,
         network: &network,
         alerts: alerts_tx,
         events: events_tx,
         monitor_tasks: &monitor_tasks,
         consensus_tasks: &consensus_tasks,
-    })
-    .await?;
+    };
+    let Started { monitor, consensus, raft } = agreement::start(needs, startup).await?;
 
     let tracker_tasks = Tasks::new();
     let daemon_seen = DaemonSeen::default();
@@ -247,11 +250,14 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
         apis.spawn("metrics", metrics::serve(listener, sources.clone(), apis.token()));
     }
     usage::start(&network, &jobs);
-    cluster.join_in_background(joins_by);
+    if raft.is_none() {
+        cluster.join_in_background(args.bootstrap.clone());
+    }
     let known_peers = KnownPeers::start(&cluster, &network, config.peerstore_path(), &jobs);
     Ok(Running {
         cluster,
         consensus,
+        raft,
         db,
         known_peers,
         config: config.clone(),
@@ -289,6 +295,14 @@ impl Running {
         tokio::select! {
             (name, ..) = futures::future::select_all(owners.map(|owner| Box::pin(owner.panicked()))) => name,
             name = node => name,
+        }
+    }
+
+    /// Has a Raft peer join the cluster that it chose. Resolves with the reason if it must stop instead.
+    pub(super) async fn supervise_raft(&self) -> String {
+        match &self.raft {
+            Some(raft) => raft.supervise(|addrs| self.cluster.join_in_background(addrs)).await,
+            None => std::future::pending().await,
         }
     }
 

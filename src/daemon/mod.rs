@@ -171,6 +171,7 @@ pub async fn run_beside<F: Future<Output = ()>>(
             error!(target: "service", "{name} panicked: stopping the peer");
             Err(Error::Panicked(name))
         }
+        reason = running.supervise_raft() => Err(Error::step("running cluster")(reason)),
         end = running.cluster.ended() => match end {
             End::Removed => Ok(Ended::Stopped),
             End::NotReady => Err(Error::NotReady),

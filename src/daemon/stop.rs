@@ -1,6 +1,6 @@
 //! Stopping a peer: one function, in order, with the reasons.
 
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::agreement;
 use super::build::Running;
@@ -20,8 +20,14 @@ impl Running {
         self.known_peers.save();
         let was_removed = self.cluster.end() == Some(End::Removed);
         let leaves = self.leaves && self.cluster.is_ready() && !was_removed;
-        if leaves {
-            agreement::leave(&*self.consensus, self.cluster.peer()).await;
+        let mut is_out = leaves && agreement::leave(&*self.consensus, self.cluster.peer()).await;
+        if let Some(raft) = self.raft.as_ref().filter(|_| !is_out && (leaves || was_removed)) {
+            is_out = raft.is_removal_confirmed().await;
+            if !is_out {
+                warn!(target: "cluster", "the cluster has not confirmed the removal of this peer, so it keeps its Raft state");
+            }
+        } else {
+            is_out |= was_removed;
         }
         // no more writes of our own: jobs, alerts, events to the tracker
         self.jobs.stop();
@@ -46,11 +52,11 @@ impl Running {
         if let Some(node) = self.node {
             node.stop().await;
         }
-        drop((self.cluster, self.consensus, self.known_peers));
+        drop((self.cluster, self.consensus, self.raft, self.known_peers));
         // a task may hold the database until the process ends; a runtime that is shut down leaves it to the next start
         let db = self.db.clone();
         let _ = tokio::task::spawn_blocking(move || db.checkpoint()).await;
-        if leaves || was_removed {
+        if is_out {
             let (config, db) = (self.config, self.db);
             if let Err(cause) = tokio::task::spawn_blocking(move || agreement::wipe(&config, db)).await {
                 error!(target: "cluster", "cleaning consensus: {cause}");

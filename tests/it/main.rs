@@ -62,6 +62,7 @@ mod page_peers;
 mod placement;
 mod raft;
 mod raft_joins;
+mod raft_lifecycle;
 mod raft_odd;
 mod raw;
 #[path = "../../src/adder/tests/recipes.rs"]

@@ -50,24 +50,6 @@ async fn the_folder_of_another_member_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_lost_its_folder_or_runs_twice_gets_no_vote() {
-    let mut three = three().await;
-    assert_eq!(three.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
-    // its folder is gone: it could vote a second time for what it has forgotten
-    assert!(three.peers[2].stop().await.success());
-    std::fs::remove_dir_all(three.peers[2].path("raft")).unwrap();
-    three.peers[2].spawn(&[]);
-    let logged = async || {
-        !three.peers[0].logged("its raft folder is another one").is_empty()
-            || !three.peers[1].logged("its raft folder is another one").is_empty()
-    };
-    eventually("the others log why they refuse it", logged).await.unwrap_or_else(|missing| {
-        panic!("{missing}\n{}\n---\n{}", three.peers[0].log(), three.peers[2].log())
-    });
-    assert_eq!(three.peers[0].rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lost_its_folder_begins_anew_and_is_remembered() {
     let mut three = three().await;
     assert_eq!(three.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);

@@ -210,6 +210,11 @@ impl Peer {
         self.program = program;
     }
 
+    /// Whether it runs the program under test.
+    pub(crate) fn is_ours(&self) -> bool {
+        self.program == program()
+    }
+
     /// From its next start on, it logs what `--loglevel` would make it log.
     pub(crate) fn set_loglevel(&mut self, levels: &'static str) {
         self.loglevel = Some(levels);
@@ -272,7 +277,7 @@ impl Peer {
         self.spawn(args);
         let client = self.client("rest");
         // an original crashes when it is queried before it is ready
-        let is_ours = self.program == program();
+        let is_ours = self.is_ours();
         let up = async || {
             (is_ours || self.log().contains("IPFS Cluster is READY"))
                 && client.get("http://peer/id").send().await.is_ok()

@@ -1,33 +1,65 @@
-//! Who may speak as a member: the peer whose state the cluster knows, and no other of its name.
+//! Admission to Raft streams: only peers of this cluster, and of each member only the data directory that it is known by.
 //!
-//! A raft member must never forget what it has sent. Two processes with one identity, a member whose folder was lost or
-//! replaced, and a folder of another cluster all would. So each folder has an id of its own, and a member is known by the
-//! id of its folder from the first contact until it leaves the cluster.
+//! Logs of different clusters must never mix, so both ends of a stream name their cluster in their greeting.
 //!
-//! A member that was away when another one left and came back does not know of it, and the one that came back may lead by
-//! now. So a folder also names its log and the members it knows: only a leader that has let it in can have sent
-//! it later ones than the old folder was seen with.
+//! Raft is safe only if a member never loses its vote or acknowledged entries. A second process with a member's identity
+//! and a member whose directory was replaced would both do that. So each directory has a random id, and a member is known
+//! by that id from the first contact until it leaves the cluster.
+//!
+//! A member that was offline while another one left and came back does not know the new directory, which may lead by now.
+//! So the greeting also names the latest membership. Only a leader that admitted the new directory can have sent it a later
+//! membership than the old directory was seen with.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use cluster_compat::types::PeerId;
 use parking_lot::{Mutex, MutexGuard};
 use tracing::{error, info};
 
 use super::super::Error;
 use super::chance;
-use super::disk::{Disk, Writes};
+use super::disk::{Disk, WeakWrites, Writes};
 use super::rows;
 use crate::store::kv;
-use crate::wire::raft::{BatchId, LogId, Member, StoredMembership, decode_log_id, encode_log_id};
+use crate::wire::raft::{
+    BatchId, ClusterIdentity, LogId, Member, StoredMembership, decode_log_id, encode_log_id,
+};
 
 /// Bytes of a folder's id.
 const ID_BYTES: usize = 16;
 
+/// Begins a greeting that names a cluster. A length byte, the cluster's identity and the plain greeting follow.
+const IDENTIFIED: &[u8; ID_BYTES] = b"cluster identity";
+
+/// What a peer says about itself at the start of a stream.
+pub(super) struct Greeting<'a> {
+    /// Absent in the greeting of protocol 1.0.0.
+    pub(super) cluster: Option<ClusterIdentity>,
+    folder: &'a [u8],
+    /// The cluster's id, and the entry of the latest membership.
+    pub(super) membership: Option<(BatchId, LogId)>,
+}
+
+/// Reads a greeting of either protocol version.
+pub(super) fn parse_greeting(mut bytes: &[u8]) -> Option<Greeting<'_>> {
+    let mut cluster = None;
+    if let Some(rest) = bytes.strip_prefix(IDENTIFIED) {
+        let (length, rest) = rest.split_first()?;
+        let (identity, rest) = rest.split_at_checked(usize::from(*length))?;
+        (cluster, bytes) = (Some(ClusterIdentity::decode(identity).ok()?), rest);
+    }
+    let (folder, rest) = bytes.split_at_checked(ID_BYTES)?;
+    let membership = match rest.split_first_chunk::<ID_BYTES>() {
+        None => None,
+        Some((first, at)) => Some((*first, decode_log_id(at).ok()?)),
+    };
+    Some(Greeting { cluster, folder, membership })
+}
+
 pub(super) struct Gate {
     disk: Arc<dyn Disk>,
+    writes: WeakWrites,
     /// This folder.
     id: Vec<u8>,
     peer: PeerId,
@@ -44,7 +76,36 @@ struct Members {
     is_in: bool,
     /// The first batch of the log.
     first: Option<BatchId>,
+    /// The cluster that this directory was founded in, imported into or joined. Without one, nobody is admitted.
+    cluster: Option<ClusterIdentity>,
+    /// Peers of other clusters that were logged already.
+    strangers: HashSet<PeerId>,
 }
+
+impl Members {
+    fn cluster(&self) -> Option<ClusterIdentity> {
+        self.cluster.map(|cluster| ClusterIdentity { id: self.first.or(cluster.id), ..cluster })
+    }
+
+    fn check_cluster(&mut self, peer: &PeerId, greeting: &Greeting<'_>) -> Result<(), String> {
+        let own = self.cluster().ok_or(NO_CLUSTER)?;
+        // Protocol 1.0.0 carries no origin, and the id only after the membership has changed.
+        let theirs =
+            greeting.cluster.unwrap_or(ClusterIdentity { id: greeting.membership.map(|(id, _)| id), ..own });
+        if own.matches(&theirs) {
+            self.strangers.remove(peer);
+            return Ok(());
+        }
+        let refusal =
+            format!("{peer} is refused, because it belongs to {theirs} and this peer belongs to {own}");
+        if self.strangers.insert(*peer) {
+            error!(target: "raft", "{refusal}");
+        }
+        Err(refusal)
+    }
+}
+
+const NO_CLUSTER: &str = "this peer has not chosen a cluster yet";
 
 struct Known {
     folder: Vec<u8>,
@@ -61,9 +122,10 @@ impl Gate {
     /// Reads the folder's id, or makes one. Refuses a folder of another peer.
     pub(super) async fn open(disk: &Arc<dyn Disk>, writes: &Writes, peer: PeerId) -> Result<Self, Error> {
         let read = |view: &dyn crate::store::KvRead| {
-            Ok::<_, crate::store::Error>((rows::folder(view)?, rows::owner(view)?))
+            let cluster = rows::last(view)?.map(|_| rows::cluster(view)).transpose()?;
+            Ok::<_, crate::store::Error>((rows::folder(view)?, rows::owner(view)?, cluster))
         };
-        let (id, owner) = kv::read(disk.kv(), read)?;
+        let (id, owner, cluster) = kv::read(disk.kv(), read)?;
         let me = peer.to_bytes();
         if let Some(owner) = owner.filter(|owner| *owner != me) {
             let owner = PeerId::from_bytes(&owner).map_or_else(|_| hex::encode(&owner), |p| p.to_string());
@@ -82,7 +144,24 @@ impl Gate {
                 id
             }
         };
-        Ok(Self { disk: Arc::clone(disk), id, peer, known: Mutex::default() })
+        let known = Mutex::new(Members { cluster, ..Members::default() });
+        Ok(Self { disk: Arc::clone(disk), writes: writes.downgrade(), id, peer, known })
+    }
+
+    /// The cluster of this directory, once one is chosen.
+    pub(super) fn cluster(&self) -> Option<ClusterIdentity> {
+        self.lock().cluster()
+    }
+
+    /// Chooses the cluster of a directory that has no log. A directory with a log keeps its cluster.
+    pub(super) async fn bind(&self, cluster: ClusterIdentity) -> Result<(), Error> {
+        if self.cluster().is_none() {
+            let writes =
+                self.writes.upgrade().ok_or_else(|| Error::Message("consensus is shutdown".into()))?;
+            writes.commit(move |t| rows::put_cluster(t, &cluster)).await?;
+            self.lock().cluster = Some(cluster);
+        }
+        Ok(())
     }
 
     fn lock(&self) -> MutexGuard<'_, Members> {
@@ -99,29 +178,32 @@ impl Gate {
         known.first = known.first.or(first);
     }
 
-    /// What this member begins a stream with: its folder; and the first batch of its log and the entry that named it a
-    /// member, if there are any.
-    pub(super) fn greeting(&self) -> Vec<u8> {
+    /// What this member begins a stream with: its cluster if the protocol carries that, its directory, and the cluster's id
+    /// and the latest membership if there are any.
+    pub(super) fn greeting(&self, is_identified: bool) -> Result<Vec<u8>, String> {
         let known = self.lock();
-        let mut greeting = self.id.clone();
+        let identity = known.cluster().ok_or(NO_CLUSTER)?.encode();
+        let mut greeting = Vec::new();
+        if is_identified {
+            greeting = [&IDENTIFIED[..], &[identity.len() as u8], &identity].concat();
+        }
+        greeting.extend_from_slice(&self.id);
         // each folder can begin a log of its own
         let named_at = known.named_at.filter(|at| known.is_in && at.index > 0);
         if let (Some(first), Some(named_at)) = (known.first, named_at) {
             greeting.extend_from_slice(&first);
             greeting.extend_from_slice(&encode_log_id(&named_at));
         }
-        greeting
+        Ok(greeting)
     }
 
-    /// Whether a peer that begins with `greeting` is the one that is known by its name.
-    pub(super) fn admit(&self, peer: &PeerId, greeting: &Bytes) -> Result<(), String> {
-        let unknown = || format!("{peer} does not say who it is");
-        let (greeting, membership) = greeting.split_at_checked(ID_BYTES).ok_or_else(unknown)?;
-        let membership = match membership.split_first_chunk::<ID_BYTES>() {
-            None => None,
-            Some((first, at)) => Some((*first, decode_log_id(at).map_err(|_| unknown())?)),
-        };
-        let Members { folders: known, named_at: named_here, first: first_here, .. } = &mut *self.lock();
+    /// Checks that a peer belongs to this cluster, and that it speaks from the directory that it is known by.
+    pub(super) fn admit(&self, peer: &PeerId, greeting: &[u8]) -> Result<(), String> {
+        let parsed = parse_greeting(greeting).ok_or_else(|| format!("{peer} does not say who it is"))?;
+        let mut members = self.lock();
+        members.check_cluster(peer, &parsed)?;
+        let (greeting, named_at) = (parsed.folder, parsed.membership.map(|(_, at)| at));
+        let Members { folders: known, named_at: named_here, .. } = &mut *members;
         if !known.contains_key(peer) {
             let kept = kv::read(self.disk.kv(), |view| rows::folder_of(view, &peer.to_bytes()));
             let kept = kept.map_err(|cause: crate::store::Error| cause.to_string())?;
@@ -132,9 +214,6 @@ impl Gate {
             known.insert(*peer, Known { folder, since: None, seen_at, is_kept, other_folder: None });
         }
         let Some(member) = known.get_mut(peer) else { return Ok(()) };
-        // a member that was away since before the first batch has nothing to lose
-        let is_of_this_log = |first: &BatchId| first_here.is_none_or(|here| here == *first);
-        let named_at = membership.filter(|(first, _)| is_of_this_log(first)).map(|(_, at)| at);
         if member.folder == *greeting {
             let seen_at = named_at.or(*named_here);
             if seen_at > member.seen_at {
@@ -156,9 +235,8 @@ impl Gate {
             return Ok(());
         }
         let refusal = format!(
-            "{peer} is not the member of that name: its raft folder is another one. Either a second peer runs with the \
-             same identity, or the folder was lost; then stop it, remove it with `ipfs-cluster-ctl peers rm {peer}` and \
-             start it with --bootstrap"
+            "{peer} is not the member of that name: its raft folder is another one. If its folder was lost or replaced, \
+             it joins again when it starts. Otherwise a second peer runs with the same identity; stop that one"
         );
         if member.other_folder.as_deref() != Some(greeting) {
             member.other_folder = Some(greeting.to_vec());
@@ -230,10 +308,11 @@ mod tests {
         let both = Membership::new(vec![[Member(me), Member(other)].into()], ());
         let members = |index| StoredMembership::new(Some(at(index)), both.clone());
         let greeting = |folder: u8, index| {
-            Bytes::from([&[folder; ID_BYTES], &[0; ID_BYTES], &encode_log_id(&at(index))[..]].concat())
+            [&[folder; ID_BYTES], &[0; ID_BYTES], &encode_log_id(&at(index))[..]].concat()
         };
         let started = async |index| {
             let gate = Gate::open(&disk, &writes, me).await.unwrap();
+            gate.bind(ClusterIdentity::default()).await.unwrap();
             gate.keep(&members(index), &writes).await.unwrap();
             gate
         };
@@ -243,7 +322,7 @@ mod tests {
 
         // a snapshot has taken this member past the removal, the return at 35, and another change
         let gate = started(45).await;
-        assert!(gate.admit(&other, &Bytes::from_static(&[3; ID_BYTES])).is_err(), "a lost folder");
+        assert!(gate.admit(&other, &[3; ID_BYTES]).is_err(), "a lost folder");
         gate.admit(&other, &greeting(2, 35)).unwrap();
         gate.keep(&members(45), &writes).await.unwrap();
         assert!(started(45).await.admit(&other, &greeting(1, 20)).is_err(), "the folder that was replaced");

@@ -28,8 +28,8 @@ use super::network::{Answer, Transport};
 use crate::net::{Network, Stream};
 use crate::task::Tasks;
 use crate::wire::raft::{
-    MAX_FRAME_BYTES, ORIGINAL_PROTOCOL, PROTOCOL, Reply, Request, SNAPSHOT_PROTOCOL, SnapshotHead,
-    decode_reply, encode_head, encode_request,
+    IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, ORIGINAL_PROTOCOL, PROTOCOL, Reply,
+    Request, SNAPSHOT_PROTOCOL, SnapshotHead, decode_reply, encode_head, encode_request,
 };
 
 /// Requests to one member that wait for its stream; more are refused. Filled while a member is being dialled.
@@ -87,15 +87,9 @@ impl Links {
         file: PassingFile,
     ) -> Result<Reply, String> {
         let text = |cause: io::Error| cause.to_string();
-        let opened = self.network.open(to, &[SNAPSHOT_PROTOCOL]).await;
-        let mut stream = opened.map_err(|cause| cause.to_string())?.0;
-        let greeted = async {
-            frames::write(&mut stream, &self.gate.greeting()).await?;
-            stream.flush().await?;
-            frames::read(&mut stream, MAX_FRAME_BYTES).await
-        };
-        let greeting = timeout(self.patience, greeted).await.map_err(|_| SILENT)?.map_err(text)?;
-        self.gate.admit(&to, &greeting.ok_or(SILENT)?)?;
+        let opened = self.network.open(to, &[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL]).await;
+        let (mut stream, protocol) = opened.map_err(|cause| cause.to_string())?;
+        greet(&mut stream, &to, &self.gate, protocol != SNAPSHOT_PROTOCOL, self.patience).await?;
         let mut pins = tokio::fs::File::open(file.path()).await.map_err(text)?;
         let mut chunk = encode_head(&head);
         loop {
@@ -124,6 +118,24 @@ impl Links {
 
 /// A member that does not get on.
 const SILENT: &str = "the member does not answer";
+
+/// Exchanges greetings on a stream that this member opened.
+async fn greet(
+    stream: &mut Stream,
+    peer: &PeerId,
+    gate: &Gate,
+    is_identified: bool,
+    limit: Duration,
+) -> Result<(), String> {
+    let own = gate.greeting(is_identified)?;
+    let exchange = async {
+        frames::write(stream, &own).await?;
+        stream.flush().await?;
+        frames::read(stream, MAX_FRAME_BYTES).await
+    };
+    let theirs = timeout(limit, exchange).await.map_err(|_| SILENT)?;
+    gate.admit(peer, &theirs.map_err(|cause| cause.to_string())?.ok_or(SILENT)?)
+}
 
 #[async_trait]
 impl Transport for Links {
@@ -178,21 +190,14 @@ impl Link {
     }
 
     async fn open(&self) -> Result<Stream, String> {
-        let opened = self.network.open(self.peer, &[PROTOCOL]).await;
-        let (mut stream, _) = opened.map_err(|cause| {
+        let opened = self.network.open(self.peer, &[IDENTIFIED_PROTOCOL, PROTOCOL]).await;
+        let (mut stream, protocol) = opened.map_err(|cause| {
             if self.network.speaks(&self.peer, ORIGINAL_PROTOCOL) {
                 return format!("{} {}", self.peer, super::ORIGINAL_PEER);
             }
             cause.to_string()
         })?;
-        let greeted = async {
-            frames::write(&mut stream, &self.gate.greeting()).await?;
-            stream.flush().await?;
-            frames::read(&mut stream, MAX_FRAME_BYTES).await
-        };
-        let greeting = timeout(self.patience, greeted).await.map_err(|_| SILENT)?;
-        let greeting = greeting.map_err(|cause| cause.to_string())?.ok_or(SILENT)?;
-        self.gate.admit(&self.peer, &greeting)?;
+        greet(&mut stream, &self.peer, &self.gate, protocol != PROTOCOL, self.patience).await?;
         Ok(stream)
     }
 

@@ -18,10 +18,12 @@ use super::disk::{Disk, Writes};
 use super::gate::Gate;
 use super::image::{self, Extent, Image, Merge};
 use super::log::{unreadable, unwritable};
+use super::restart::Parts;
 use super::rows;
 use super::types::{Applied, Types};
 use crate::state::index::{self, Indexer};
 use crate::store::{self, Table, kv, pending};
+use crate::task::PanicGuard;
 use crate::wire::raft::{
     BatchId, Change, LogId, Member, Payload, SnapshotHead, StoredMembership, Vote, decode_head, encode_head,
 };
@@ -41,6 +43,7 @@ pub(super) struct Machine {
     /// Notified of each step towards the pinset of the others.
     progress: Arc<watch::Sender<()>>,
     gate: Arc<Gate>,
+    _panic_guard: PanicGuard,
 }
 
 /// Batches applied lately.
@@ -102,19 +105,21 @@ struct Rows {
 
 impl Machine {
     /// The pinset of a disk. Puts a snapshot in place that a killed peer had begun with.
-    pub(super) async fn open(
-        disk: Arc<dyn Disk>,
-        writes: Writes,
-        events: mpsc::Sender<PinsetEvent>,
-        indexer: Indexer,
-        applied: Arc<watch::Sender<u64>>,
-        progress: Arc<watch::Sender<()>>,
-        gate: Arc<Gate>,
-    ) -> Result<Self, Error> {
-        let head = kv::read(disk.kv(), rows::installing)?;
-        image::sweep(&disk.folder(), head.is_some());
-        let (recent, covered) = (Recent::default(), watch::Sender::new(0));
-        let mut machine = Self { disk, writes, recent, events, indexer, applied, covered, progress, gate };
+    pub(super) async fn open(parts: &Parts) -> Result<Self, Error> {
+        let head = kv::read(parts.disk.kv(), rows::installing)?;
+        image::sweep(&parts.disk.folder(), head.is_some());
+        let mut machine = Self {
+            disk: Arc::clone(&parts.disk),
+            writes: parts.writes.clone(),
+            recent: Recent::default(),
+            events: parts.events.clone(),
+            indexer: parts.indexer.clone(),
+            applied: Arc::clone(&parts.applied),
+            covered: watch::Sender::new(0),
+            progress: Arc::clone(&parts.progress),
+            gate: Arc::clone(&parts.gate),
+            _panic_guard: parts.panic_guard.clone(),
+        };
         if let Some(head) = head {
             let head = decode_head(&head).map_err(|cause| Error::Message(cause.to_string()))?;
             machine.put_in_place(&head).await?;

@@ -77,7 +77,7 @@ pub(super) struct Local {
     pub(super) applied: watch::Receiver<u64>,
     /// Notified of each step towards the pinset of the others.
     pub(super) progress: Arc<watch::Sender<()>>,
-    disk: Arc<dyn Disk>,
+    pub(super) disk: Arc<dyn Disk>,
     tail: Arc<Tail>,
     pub(super) pinset: Pinset,
     pub(super) gate: Arc<Gate>,

@@ -9,7 +9,7 @@
 //!
 //! The algorithm is openraft's. What is ours: the log and the pinset in LMDB ([`log`], [`machine`], one writer in [`disk`]),
 //! the way to the others ([`network`], [`link`], [`serve`]), when to stand for election ([`election`]), who may speak as a
-//! member ([`gate`], [`newcomer`]), and the way of a write to the leader ([`propose`]). Invariants:
+//! member ([`gate`], [`newcomer`]), which cluster to start in ([`startup`]), and the way of a write to the leader ([`propose`]). Invariants:
 //! - What is acknowledged is on the disks of a majority.
 //! - A write takes effect once, however often it was sent.
 //! - The pinset is on disk: neither a start nor a snapshot needs the memory of all pins.
@@ -22,6 +22,7 @@ mod election;
 mod frames;
 mod gate;
 mod health;
+mod identity;
 mod image;
 mod link;
 mod log;
@@ -38,20 +39,21 @@ mod rows;
 mod serve;
 #[cfg(test)]
 mod sim;
+mod startup;
 mod tail;
 #[cfg(test)]
 mod tests;
 mod types;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster_compat::config;
-use cluster_compat::types::{PeerId, Pin, RaftHealth};
+use cluster_compat::types::{Multiaddr, PeerId, Pin, RaftHealth};
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::{mpsc, watch};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use self::disk::{Disk, Lmdb, Writes};
 use self::election::{Elections, Logged};
@@ -62,6 +64,7 @@ use self::network::Transport;
 use self::newcomer::Newcomer;
 use self::propose::{Courier, Proposals};
 use self::restart::Parts;
+pub(crate) use self::startup::{Startup, StartupArgs};
 use self::tail::Tail;
 use self::types::Metrics;
 use super::{Consensus, Error, PinsetEvent, Replacement};
@@ -112,11 +115,24 @@ pub struct Raft {
     removed: watch::Receiver<bool>,
     wait_for_leader: Duration,
     tasks: Tasks,
+    /// Empty in simulations, which have no swarm.
+    startup: OnceLock<Startup>,
 }
 
 impl Raft {
     /// Reads the state and takes part from now on.
     pub async fn start(args: RaftArgs) -> Result<Arc<Self>, Error> {
+        let startup = Startup::given(&args.network, &args.config, args.is_staging, &args.tasks)?;
+        let raft = Self::launch(args, startup).await?;
+        let supervised = Arc::clone(&raft);
+        raft.tasks.spawn_until_stopped("raft start-up", async move {
+            error!(target: "raft", "{}", supervised.supervise(drop).await);
+        });
+        Ok(raft)
+    }
+
+    /// Starts a member as `startup` has decided. The caller runs [`Raft::supervise`].
+    pub(crate) async fn launch(args: RaftArgs, startup: Startup) -> Result<Arc<Self>, Error> {
         let RaftArgs { config, peer, db, network, is_staging, events, tasks } = args;
         let pinset = Pinset::new(Arc::new(db.clone()));
         let indexer = Indexer::start(&tasks, &db, |row| Ok(row));
@@ -124,6 +140,7 @@ impl Raft {
         let disk: Arc<dyn Disk> = Arc::new(Lmdb(db));
         let writes = Writes::start(&disk, &tasks);
         let gate = Arc::new(Gate::open(&disk, &writes, peer).await?);
+        let recorder = startup.apply(&gate, &writes).await?;
         let patience = config.network_timeout.to_std();
         let links = Links::new(network.clone(), Arc::clone(&gate), patience, tasks.clone());
         let raft = Self::run(RunArgs {
@@ -148,7 +165,26 @@ impl Raft {
         }));
         serve::start(&network, &raft.local, &gate, folder, &tasks)
             .map_err(|cause| Error::Message(cause.to_string()))?;
+        tasks.spawn_until_stopped("raft cluster id", identity::assign_id(Arc::clone(&raft.local)));
+        if let Some(recorder) = recorder {
+            tasks.spawn_until_stopped("raft member file", recorder.run(Arc::clone(&raft.local)));
+        }
+        raft.startup.get_or_init(|| startup).report(&raft.local);
         Ok(raft)
+    }
+
+    /// See [`Startup::supervise`].
+    pub(crate) async fn supervise(&self, join: impl Fn(Vec<Multiaddr>)) -> String {
+        match self.startup.get() {
+            Some(startup) => startup.supervise(&self.local, join).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Whether the cluster has committed the removal of this member. Until then it may still need this member's vote.
+    pub(crate) async fn is_removal_confirmed(&self) -> bool {
+        let Some(startup) = self.startup.get() else { return false };
+        startup.is_removal_confirmed(&self.local).await
     }
 
     async fn run(args: RunArgs) -> Result<Arc<Self>, Error> {
@@ -182,6 +218,7 @@ impl Raft {
             transport: Arc::clone(&transport),
             disk_patience: config.heartbeat_timeout.to_std(),
             max_entries: usize::try_from(config.max_append_entries).unwrap_or(1).max(1),
+            panic_guard: tasks.panic_guard("the Raft engine"),
         };
         let (disk, progress) = (Arc::clone(&parts.disk), Arc::clone(&parts.progress));
         let (engine_tx, engine) = watch::channel(parts.start().await?);
@@ -225,7 +262,15 @@ impl Raft {
         };
         let proposals = Proposals::start(courier, &tasks);
         let wait_for_leader = config.wait_for_leader_timeout.to_std();
-        Ok(Arc::new(Self { local, pinset, proposals, removed, wait_for_leader, tasks }))
+        Ok(Arc::new(Self {
+            local,
+            pinset,
+            proposals,
+            removed,
+            wait_for_leader,
+            tasks,
+            startup: OnceLock::new(),
+        }))
     }
 
     /// The members.
@@ -449,6 +494,10 @@ impl Consensus for Raft {
             has_joined = while_it_goes_on(self.join(), self.local.progress.subscribe(), patience) => has_joined,
             Ok(_) = removed.wait_for(|is_removed| *is_removed) => false,
         }
+    }
+
+    async fn why_not_ready(&self) -> Option<String> {
+        self.startup.get()?.why_not_ready(&self.local).await
     }
 
     async fn refresh(&self) {

@@ -25,6 +25,7 @@ use super::rows;
 use super::tail::Tail;
 use super::types::{Metrics, Types};
 use crate::store::kv;
+use crate::task::PanicGuard;
 use crate::wire::raft::{LogId, Member, Reply, Request, SnapshotHead, Vote};
 
 /// What comes of a request: a reply, or why there is none.
@@ -68,6 +69,7 @@ pub(super) struct Couriers {
     pub(super) max_entries: usize,
     /// Those of the engine, once it runs.
     pub(super) metrics: Arc<OnceLock<watch::Receiver<Metrics>>>,
+    pub(super) panic_guard: PanicGuard,
 }
 
 impl RaftNetworkFactory<Types> for Couriers {
@@ -86,6 +88,7 @@ impl RaftNetworkFactory<Types> for Couriers {
             metrics: Arc::clone(&self.metrics),
             committed: None,
             pending: None,
+            _panic_guard: self.panic_guard.clone(),
         }
     }
 }
@@ -102,6 +105,7 @@ pub(super) struct Courier {
     /// The last entry that is agreed on and on this member's disk, as far as was looked.
     committed: Option<LogId>,
     pending: Option<Pending>,
+    _panic_guard: PanicGuard,
 }
 
 /// Entries that have been sent.

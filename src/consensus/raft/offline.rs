@@ -1,7 +1,6 @@
 //! What can be done to the state of a stopped member.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use cluster_compat::types::{PeerId, Pin};
@@ -9,11 +8,12 @@ use openraft::CommittedLeaderId;
 
 use super::super::import::{self, MAX_WRITE_BYTES, message};
 use super::super::{Error, Overrides};
+use super::identity::OriginDigest;
 use super::rows;
 use crate::state::Sorted;
 use crate::store::pages::{self, Scope};
 use crate::store::{self, Db, KvWrite, Table, backups, former, kv, pending};
-use crate::wire::raft::{LogId, Member, Membership, StoredMembership};
+use crate::wire::raft::{ClusterIdentity, LogId, Member, Membership, StoredMembership};
 
 /// Where a log begins whose pinset was imported; as in the original, behind the first entry of a new one.
 pub(super) fn imported_at() -> LogId {
@@ -43,7 +43,7 @@ impl Folder {
     }
 
     /// Whether it holds a state that this program does not read: an original's, or a damaged one.
-    fn is_unreadable(&self) -> bool {
+    pub(super) fn is_unreadable(&self) -> bool {
         backups::is_original(&self.path) || self.damage().is_some()
     }
 
@@ -75,30 +75,6 @@ impl Folder {
         pending::note_unpins(next, &pending::unpins(&old)?)?;
         Ok(former::carry(&old, &old, next)?)
     }
-}
-
-/// The members that a state names beside its own peer, if it is whole; none where it is damaged, or names no others. Blocks.
-pub fn fellows(folder: &Folder, peer: PeerId) -> Vec<PeerId> {
-    let read = || {
-        let Some(members) = folder.members()? else { return Ok(Vec::new()) };
-        let db = Folder::open(&folder.path, folder.map_size_bytes)?;
-        let mut damaged = None;
-        kv::read(&db, |view| {
-            view.scan(Table::RaftLog, b"", None, &mut |key, row| match rows::entry(key, row) {
-                Ok(_) => ControlFlow::Continue(()),
-                Err(cause) => {
-                    damaged = Some(cause);
-                    ControlFlow::Break(())
-                }
-            })
-        })?;
-        damaged.map_or(Ok(()), Err)?;
-        Ok::<_, Error>(members.membership().nodes().map(|(member, _)| member.0).collect())
-    };
-    let mut members: Vec<PeerId> = read().unwrap_or_default();
-    let is_member = members.contains(&peer);
-    members.retain(|member| is_member && *member != peer);
-    members
 }
 
 /// Removes a member's state: as its newest backup, where there is anything worth it.
@@ -161,8 +137,12 @@ fn fill<E: std::fmt::Display>(
     voters: BTreeSet<Member>,
 ) -> Result<u64, Error> {
     let (mut sorted, n_pins) = import::sorted(pins, overrides, scratch)?;
-    while !kv::write(db, |t| write_some(&mut sorted, t))? {}
+    let mut digest = OriginDigest::new(&voters);
+    // Even an empty import is another beginning than a founding.
+    digest.add(b"import");
+    while !kv::write(db, |t| write_some(&mut sorted, &mut digest, t))? {}
     kv::write(db, |t| {
+        rows::put_cluster(t, &ClusterIdentity { origin: digest.finish(), id: None })?;
         let begun = LogId::new(CommittedLeaderId::new(0, Member::default()), 0);
         let applied = imported_at();
         rows::put_members(t, &StoredMembership::new(Some(begun), Membership::new(vec![voters], ())))?;
@@ -174,11 +154,12 @@ fn fill<E: std::fmt::Display>(
 }
 
 /// Writes what fits into a transaction; returns whether that was all.
-fn write_some(sorted: &mut Sorted, t: &mut dyn KvWrite) -> Result<bool, Error> {
+fn write_some(sorted: &mut Sorted, digest: &mut OriginDigest, t: &mut dyn KvWrite) -> Result<bool, Error> {
     let mut n_bytes = 0;
     while n_bytes < MAX_WRITE_BYTES {
         let Some((key, value)) = sorted.next().map_err(message)? else { return Ok(true) };
         n_bytes += key.len() + value.len();
+        digest.add(value);
         t.put(Table::Values, key, value)?;
     }
     Ok(false)

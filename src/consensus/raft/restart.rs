@@ -20,6 +20,7 @@ use super::types::Engine;
 use crate::consensus::{Error, PinsetEvent};
 use crate::state::index::Indexer;
 use crate::store::kv;
+use crate::task::PanicGuard;
 use crate::wire::raft::{Member, Vote};
 
 /// Pause before a member looks whether its disk takes writes again.
@@ -40,22 +41,15 @@ pub(super) struct Parts {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) disk_patience: Duration,
     pub(super) max_entries: usize,
+    /// Goes to each task of the engine. After a panic its state cannot be trusted, so the peer stops.
+    pub(super) panic_guard: PanicGuard,
 }
 
 impl Parts {
     pub(super) async fn start(&self) -> Result<Engine, Error> {
         self.tail.reset();
         self.resign().await?;
-        let machine = Machine::open(
-            Arc::clone(&self.disk),
-            self.writes.clone(),
-            self.events.clone(),
-            self.indexer.clone(),
-            Arc::clone(&self.applied),
-            Arc::clone(&self.progress),
-            Arc::clone(&self.gate),
-        );
-        let machine = machine.await?;
+        let machine = Machine::open(self).await?;
         let log = Log {
             disk: Arc::clone(&self.disk),
             writes: self.writes.clone(),
@@ -70,6 +64,7 @@ impl Parts {
             tail: Arc::clone(&self.tail),
             disk_patience: self.disk_patience,
             max_entries: self.max_entries,
+            panic_guard: self.panic_guard.clone(),
         };
         let engine = Engine::new(Member(self.peer), Arc::clone(&self.config), couriers, log, machine).await;
         let engine = engine.map_err(|cause| Error::Message(cause.to_string()))?;

@@ -9,8 +9,8 @@
 
 use crate::store::{Error, KvRead, KvWrite, Table};
 use crate::wire::raft::{
-    BatchId, Entry, LogId, StoredMembership, Vote, decode_entry, decode_log_id, decode_membership,
-    decode_vote, encode_entry, encode_log_id, encode_membership, encode_vote,
+    BatchId, ClusterIdentity, Entry, LogId, StoredMembership, Vote, decode_entry, decode_log_id,
+    decode_membership, decode_vote, encode_entry, encode_log_id, encode_membership, encode_vote,
 };
 
 /// The term, and the leader or candidate that this member voted for.
@@ -24,8 +24,12 @@ const APPLIED: &[u8] = b"applied";
 /// The members as of [`APPLIED`], and the entry that named them.
 const MEMBERS: &[u8] = b"members";
 const MEMBERS_AT: &[u8] = b"members at";
-/// The first batch of all, by which a cluster's log is distinguished from another's.
+/// The id of the first batch, which is the id of the cluster.
 const FIRST: &[u8] = b"first";
+/// The identity of the cluster, as far as it was known when this directory was founded, imported or joined.
+const CLUSTER: &[u8] = b"cluster";
+/// The number that the member file must not exceed; see [`super::startup`].
+const GENERATION: &[u8] = b"generation";
 /// The head of a snapshot that is being put in place; its file is [`super::image::INSTALLING`].
 const INSTALLING: &[u8] = b"installing";
 /// Before the peer id of a member: the id of the folder it keeps its state in.
@@ -159,6 +163,24 @@ pub(super) fn first(view: &dyn KvRead) -> Result<Option<BatchId>, Error> {
 
 pub(super) fn put_first(t: &mut dyn KvWrite, id: &BatchId) -> Result<(), Error> {
     t.put(Table::RaftState, FIRST, id)
+}
+
+/// The cluster of this log.
+pub(super) fn cluster(view: &dyn KvRead) -> Result<ClusterIdentity, Error> {
+    let stored = read(view, CLUSTER, ClusterIdentity::decode)?.unwrap_or_default();
+    Ok(ClusterIdentity { id: first(view)?.or(stored.id), ..stored })
+}
+
+pub(super) fn put_cluster(t: &mut dyn KvWrite, cluster: &ClusterIdentity) -> Result<(), Error> {
+    t.put(Table::RaftState, CLUSTER, &cluster.encode())
+}
+
+pub(super) fn generation(view: &dyn KvRead) -> Result<u64, Error> {
+    Ok(read(view, GENERATION, |bytes| bytes.try_into().map(u64::from_be_bytes))?.unwrap_or(0))
+}
+
+pub(super) fn put_generation(t: &mut dyn KvWrite, generation: u64) -> Result<(), Error> {
+    t.put(Table::RaftState, GENERATION, &generation.to_be_bytes())
 }
 
 /// The head of a snapshot that was being put in place.

@@ -15,14 +15,15 @@ use tracing::debug;
 
 use super::super::streams::answer_each;
 use super::frames;
-use super::gate::Gate;
+use super::gate::{Gate, parse_greeting};
 use super::image::PassingFile;
 use super::link::CHUNK_BYTES;
 use super::member::Local;
 use crate::net::{self, Admission, Network, Quota, Stream};
 use crate::task::Tasks;
 use crate::wire::raft::{
-    MAX_FRAME_BYTES, PROTOCOL, SNAPSHOT_PROTOCOL, decode_head, decode_request, encode_reply,
+    IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL, SNAPSHOT_PROTOCOL,
+    decode_head, decode_request, encode_reply,
 };
 
 /// Streams that wait to be taken in; a member has one, and one more for a snapshot.
@@ -48,8 +49,8 @@ pub(super) fn start(
     folder: std::path::PathBuf,
     tasks: &Tasks,
 ) -> Result<(), net::Error> {
-    let requests = network.accept(&[PROTOCOL], WAITING_STREAMS)?;
-    let snapshots = network.accept(&[SNAPSHOT_PROTOCOL], MAX_SNAPSHOTS)?;
+    let requests = network.accept(&[IDENTIFIED_PROTOCOL, PROTOCOL], WAITING_STREAMS)?;
+    let snapshots = network.accept(&[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL], MAX_SNAPSHOTS)?;
     // Under Raft, every peer that has the secret is trusted.
     let limited = |quota| (network.clone(), Admission::new(quota, Quota::each(0)));
     let (member, admission) = (Arc::clone(local), Arc::clone(gate));
@@ -74,12 +75,13 @@ async fn logged(peer: PeerId, served: impl Future<Output = io::Result<()>>) {
     }
 }
 
-/// Sends who this is, and reads who the other is.
+/// Reads the other peer's greeting, and responds in the same protocol version.
 async fn greet(stream: &mut Stream, peer: &PeerId, gate: &Gate, limit: Duration) -> io::Result<()> {
-    let greeting = timeout(limit, frames::read(stream, MAX_FRAME_BYTES)).await??;
-    frames::write(stream, &gate.greeting()).await?;
+    let theirs = timeout(limit, frames::read(stream, MAX_FRAME_BYTES)).await??.unwrap_or_default();
+    let is_identified = parse_greeting(&theirs).is_some_and(|greeting| greeting.cluster.is_some());
+    frames::write(stream, &gate.greeting(is_identified).map_err(io::Error::other)?).await?;
     stream.flush().await?;
-    gate.admit(peer, &greeting.unwrap_or_default()).map_err(io::Error::other)
+    gate.admit(peer, &theirs).map_err(io::Error::other)
 }
 
 /// Answers the requests of one member. They are begun in their order; what takes long holds up nothing else.

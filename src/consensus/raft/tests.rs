@@ -14,7 +14,7 @@ use super::*;
 use crate::consensus::suite::{self, Subject, cid, pin};
 use crate::store::{self, Table};
 use crate::task::GRACE;
-use crate::wire::raft::{SnapshotHead, StoredMembership};
+use crate::wire::raft::{ClusterIdentity, SnapshotHead, StoredMembership};
 
 const MAP: u64 = 1 << 30;
 
@@ -118,6 +118,7 @@ async fn gate(peer: PeerId, tasks: &Tasks, known: Option<(u8, u64)>, members: &[
     let disk: Arc<dyn Disk> = Arc::new(Lmdb(Db::open(folder.path(), MAP).unwrap()));
     let writes = Writes::start(&disk, tasks);
     let gate = Gate::open(&disk, &writes, peer).await.unwrap();
+    gate.bind(ClusterIdentity::default()).await.unwrap();
     if let Some((first, at)) = known {
         gate.learn_first(Some([first; 16]));
         let leader = openraft::CommittedLeaderId::new(1, Member(members[0]));
@@ -135,17 +136,35 @@ async fn a_member_that_came_back_is_welcome_where_no_member_knows_that_it_left()
     let both = [away, back];
     let (_a, here) = gate(away, &tasks, Some((1, 5)), &both).await;
     let (_b, old) = gate(back, &tasks, Some((1, 5)), &both).await;
-    let admits = |other: &Gate| here.admit(&back, &other.greeting().into());
+    let admits = |other: &Gate| here.admit(&back, &other.greeting(true).unwrap());
     admits(&old).unwrap();
-    // its folder was lost, and it has begun a cluster of its own; or it is on its way back
-    for known in [None, Some((1, 0)), Some((2, 9)), Some((1, 4))] {
+    // Its folder was lost, and it has not been added again yet.
+    for known in [None, Some((1, 0)), Some((1, 4))] {
         let (_c, lost) = gate(back, &tasks, known, &both).await;
         let refusal = admits(&lost).unwrap_err();
-        assert!(refusal.contains(&format!("peers rm {back}")), "{refusal}");
+        assert!(refusal.contains("its raft folder is another one"), "{refusal}");
     }
     let (_d, new) = gate(back, &tasks, Some((1, 9)), &both).await;
     admits(&new).unwrap();
     admits(&old).unwrap_err();
+    tasks.stop();
+    tasks.join(GRACE).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_of_another_cluster_is_refused_at_first_contact_in_both_protocol_versions() {
+    let tasks = Tasks::new();
+    let both = [PeerId::random(), PeerId::random()];
+    let (_a, here) = gate(both[0], &tasks, Some((1, 5)), &both).await;
+    let (_b, stranger) = gate(both[1], &tasks, Some((2, 9)), &both).await;
+    let (_c, fellow) = gate(both[1], &tasks, Some((1, 5)), &both).await;
+    for is_identified in [true, false] {
+        let refusal = here.admit(&both[1], &stranger.greeting(is_identified).unwrap()).unwrap_err();
+        assert!(refusal.contains(&hex::encode([2; 16])), "{refusal}");
+    }
+    for is_identified in [true, false] {
+        here.admit(&both[1], &fellow.greeting(is_identified).unwrap()).unwrap();
+    }
     tasks.stop();
     tasks.join(GRACE).await;
 }
@@ -173,6 +192,16 @@ async fn a_damaged_entry_is_named() {
     // it reads the same database
     drop(log);
     alone.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panic_in_the_engine_is_reported_to_the_owner_of_its_tasks() {
+    let folder = TempDir::new().unwrap();
+    let alone = Alone::start(folder.path(), PeerId::random(), config::Raft::default()).await.unwrap();
+    alone.raft.local.engine().external_request(|_| panic!("a broken invariant"));
+    let name = tokio::time::timeout(GRACE, alone.tasks.panicked()).await.unwrap();
+    assert_eq!(name, "the Raft engine");
+    alone.tasks.stop();
 }
 
 #[tokio::test(flavor = "multi_thread")]

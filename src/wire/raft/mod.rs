@@ -6,6 +6,7 @@
 
 mod frames;
 mod places;
+mod status;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +25,7 @@ pub use self::places::{
     decode_entry, decode_log_id, decode_membership, decode_vote, encode_entry, encode_log_id,
     encode_membership, encode_vote,
 };
+pub use self::status::{ClusterIdentity, ClusterView, Origin, STARTING, STATUS_PROTOCOL, Status};
 use super::Error;
 use super::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 use super::pin_pb::parse_cid;
@@ -33,6 +35,12 @@ pub const PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.0.0";
 
 /// Pinsets on their way to members that have missed too much of the log.
 pub const SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/raft-snapshot/1.0.0";
+
+/// As [`PROTOCOL`], with the cluster's identity in the greeting.
+pub const IDENTIFIED_PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.1.0";
+
+/// As [`SNAPSHOT_PROTOCOL`], with the cluster's identity in the greeting.
+pub const IDENTIFIED_SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/raft-snapshot/1.1.0";
 
 /// The protocol of original peers in raft mode, which is another one altogether.
 pub const ORIGINAL_PROTOCOL: &str = "/raft/1.0.0/rpc";

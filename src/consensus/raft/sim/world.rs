@@ -24,7 +24,7 @@ use crate::state::Pinset;
 use crate::state::index::Indexer;
 use crate::store::{self, Kv, KvRead, Mem, Reads};
 use crate::task::Tasks;
-use crate::wire::raft::{LogId, Member, Reply, Request, SnapshotHead};
+use crate::wire::raft::{ClusterIdentity, LogId, Member, Reply, Request, SnapshotHead};
 
 const NETWORK_TIMEOUT_MILLIS: u16 = 3000;
 
@@ -70,8 +70,9 @@ impl Net {
         }
         let locals = self.locals.lock().unwrap();
         let (sender, target) = (locals.get(&from)?, locals.get(&to)?);
-        let admits =
-            |one: &Local, other: &Local| one.gate.admit(&other.peer, &other.gate.greeting().into()).is_ok();
+        let admits = |one: &Local, other: &Local| {
+            one.gate.admit(&other.peer, &other.gate.greeting(true).unwrap()).is_ok()
+        };
         (admits(target, sender) && admits(sender, target)).then(|| Arc::clone(target))
     }
 
@@ -381,6 +382,7 @@ impl World {
         });
         let writes = Writes::start(&disk, &tasks);
         let gate = Arc::new(Gate::open(&disk, &writes, node.peer).await.unwrap());
+        gate.bind(ClusterIdentity::default()).await.unwrap();
         let transport = Link {
             peer: node.peer,
             net: Arc::clone(&self.net),

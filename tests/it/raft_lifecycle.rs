@@ -1,0 +1,193 @@
+//! A Raft cluster whose peers are always started with the same command lines, as a supervisor or a Helm chart does.
+
+mod procedures;
+mod seeded;
+mod starts;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use cluster_compat::testing::kubo::FakeKubo;
+use serde_json::Value;
+
+use crate::support::{Members, Peer, SECRET, cid, eventually, send};
+
+/// How the members find each other at their first start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Style {
+    /// The first peer has no flags, and the others have `--bootstrap` with its address.
+    Bootstrap,
+    /// All have the same `init_peerset`.
+    InitPeerset,
+}
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+/// Three peers and their command lines.
+struct Deployment {
+    members: Members,
+    lines: Vec<Vec<String>>,
+    /// The CIDs of all pins that any peer acknowledged.
+    acknowledged: BTreeSet<String>,
+    n_pins: usize,
+}
+
+impl Deployment {
+    /// Initialises the peers without starting them.
+    async fn init(style: Style) -> Self {
+        let init = |_: usize, daemon: &FakeKubo| {
+            Peer::init_raft(daemon, SECRET, |config| {
+                config["consensus"]["raft"]["wait_for_leader_timeout"] = "10s".into();
+                config["cluster"]["peer_watch_interval"] = "500ms".into();
+            })
+        };
+        let members = Members::init(ALL.len(), init).await;
+        let mut lines = vec![Vec::new(); ALL.len()];
+        match style {
+            Style::Bootstrap => lines[1..].fill(vec!["--bootstrap".to_owned(), members.peers[0].addr()]),
+            Style::InitPeerset => {
+                members.introduce();
+                for peer in &members.peers {
+                    peer.reconfigure(|config| {
+                        config["consensus"]["raft"]["init_peerset"] = members.ids.clone().into()
+                    });
+                }
+            }
+        }
+        Self { members, lines, acknowledged: BTreeSet::new(), n_pins: 0 }
+    }
+
+    /// A running cluster with some pins.
+    async fn start(style: Style) -> Self {
+        let mut deployment = Self::init(style).await;
+        deployment.heal(&ALL).await;
+        deployment
+    }
+
+    fn peer(&mut self, n: usize) -> &mut Peer {
+        &mut self.members.peers[n]
+    }
+
+    /// Starts a peer with its usual command line, unless it runs.
+    fn spawn(&mut self, n: usize) {
+        if !self.members.peers[n].is_running() {
+            let line: Vec<&str> = self.lines[n].iter().map(String::as_str).collect();
+            self.members.peers[n].spawn(&line);
+        }
+    }
+
+    async fn stop(&mut self, which: &[usize]) {
+        for n in which {
+            if self.peer(*n).is_running() {
+                self.peer(*n).stop().await;
+            }
+        }
+    }
+
+    /// Starts a peer that must refuse to run. Returns the last line of its log.
+    async fn refusal(&mut self, n: usize) -> String {
+        self.spawn(n);
+        let (status, log) = (self.peer(n).ended().await, self.peer(n).log());
+        assert_eq!(status.code(), Some(1), "{log}");
+        log.lines().last().unwrap().to_owned()
+    }
+
+    /// Runs a `state` command that must succeed.
+    fn state(&self, n: usize, args: &[&str]) {
+        let output = self.members.peers[n].service(&[&["state"], args].concat());
+        assert!(output.status.success(), "state {args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    /// Pins a new CID through a peer, and returns whether that was acknowledged.
+    async fn pin(&mut self, n: usize) -> bool {
+        self.n_pins += 1;
+        let (client, cid) = (self.peer(n).client("rest"), cid(self.n_pins));
+        let is_done =
+            send(&client, "POST", &format!("/pins/{cid}")).await.is_ok_and(|reply| reply.status == 200);
+        self.acknowledged.extend(is_done.then(|| cid.to_string()));
+        is_done
+    }
+
+    /// Whether a peer is ready, has a leader and counts exactly these peers as voters.
+    async fn has_voters(&self, n: usize, voters: &[usize]) -> bool {
+        let peer = &self.members.peers[n];
+        let log = peer.log();
+        let is_ready = log.rfind("IPFS Cluster is READY") > log.rfind("Initializing.");
+        let Ok(reply) = send(&peer.client("rest"), "GET", "/health/raft").await else { return false };
+        let health = reply.documents().remove(0);
+        let listed = health["members"].as_array().cloned().unwrap_or_default();
+        let is_voter =
+            |id: &String| listed.iter().any(|member| member["peer"] == **id && member["voter"] == true);
+        let remembered = std::fs::read_to_string(peer.path("raft-member.json")).unwrap_or_default();
+        let is_remembered = |id: &String| remembered.contains(id) || !self.members.peers[n].is_ours();
+        is_ready
+            && health["leader"] != Value::Null
+            && listed.len() == voters.len()
+            && voters
+                .iter()
+                .map(|voter| &self.members.ids[*voter])
+                .all(|id| is_voter(id) && is_remembered(id))
+    }
+
+    /// Restarts these peers whenever they exit, until they are one cluster in which each of them takes a write. Then
+    /// checks that each has every acknowledged pin.
+    async fn heal(&mut self, which: &[usize]) {
+        let is_whole = async || {
+            which.iter().for_each(|n| self.spawn(*n));
+            for n in which {
+                if !self.has_voters(*n, which).await {
+                    return false;
+                }
+            }
+            for n in which {
+                if !self.pin(*n).await {
+                    return false;
+                }
+            }
+            true
+        };
+        let healed = eventually("the peers are one cluster", is_whole).await;
+        healed.unwrap_or_else(|missing| panic!("{missing}\n{}", self.members.logs()));
+        for n in which {
+            let peer = &self.members.peers[*n];
+            let has_all = async || {
+                let pins = peer.pins().await;
+                self.acknowledged.iter().all(|cid| pins.contains_key(cid))
+            };
+            let complete = eventually("no acknowledged pin is lost", has_all).await;
+            complete.unwrap_or_else(|missing| panic!("peer {n}: {missing}\n{}", self.members.logs()));
+        }
+    }
+
+    /// Removes a member through another one, and waits until a removed peer that was running has stopped.
+    async fn remove(&mut self, n: usize, through: usize) {
+        let target = format!("/peers/{}", self.members.ids[n]);
+        let is_removed = async || self.members.peers[through].rest("DELETE", &target).await.status == 204;
+        eventually("the member is removed", is_removed).await.unwrap();
+        if self.peer(n).is_running() {
+            self.peer(n).ended().await;
+        }
+    }
+}
+
+/// Replaces the directory `to` by a copy of `from`.
+fn copy_directory(from: &Path, to: &Path) {
+    remove_directory(to);
+    std::fs::create_dir(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap).filter(|entry| entry.path().is_file()) {
+        std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+    }
+}
+
+fn remove_directory(path: &Path) {
+    if path.exists() {
+        std::fs::remove_dir_all(path).unwrap();
+    }
+}
+
+/// The address in the `--bootstrap` command that a message suggests.
+fn suggested_address(message: &str) -> Option<&str> {
+    let (_, command) = message.rsplit_once("daemon --bootstrap /ip4/")?;
+    let start = message.len() - command.len() - "/ip4/".len();
+    message[start..].split('`').next()
+}

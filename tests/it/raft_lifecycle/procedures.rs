@@ -1,0 +1,163 @@
+//! The backup and recovery procedures of `docs/raft.md`, step by step.
+
+use super::{ALL, Deployment, Style, copy_directory, remove_directory};
+use crate::support::{Peer, SECRET, eventually};
+
+/// Takes a backup through the first peer, pins something that the backup lacks, and stops the cluster. Returns the file.
+async fn back_up_and_stop(cluster: &mut Deployment) -> String {
+    let file = cluster.peer(0).path("pins.backup").display().to_string();
+    let host = format!("/unix{}", cluster.peer(0).path("rest").display());
+    let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
+    let output = ctl.args(["--host", &host, "backup", &file]).output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let in_backup = cluster.acknowledged.clone();
+    assert!(cluster.pin(0).await);
+    cluster.acknowledged = in_backup;
+    cluster.stop(&ALL).await;
+    file
+}
+
+async fn assert_later_pin_is_gone(cluster: &mut Deployment, n_in_backup: usize) {
+    let later = crate::support::cid(n_in_backup + 1).to_string();
+    for n in ALL {
+        assert!(
+            !cluster.peer(n).pins().await.contains_key(&later),
+            "peer {n} has a pin from after the backup"
+        );
+    }
+}
+
+async fn restore(style: Style, importer: usize) {
+    let mut cluster = Deployment::start(style).await;
+    let n_in_backup = cluster.n_pins;
+    let file = back_up_and_stop(&mut cluster).await;
+    cluster.state(importer, &["import", "--force", &file]);
+    // The others start first, and must not begin an empty cluster meanwhile.
+    for n in ALL.into_iter().filter(|n| *n != importer) {
+        cluster.state(n, &["cleanup", "--force"]);
+    }
+    ALL.into_iter().filter(|n| *n != importer).for_each(|n| cluster.spawn(n));
+    eventually("a cleaned peer waits", async || {
+        !cluster.peer(0).logged("waiting for other peers").is_empty()
+    })
+    .await
+    .unwrap();
+    cluster.heal(&ALL).await;
+    assert_later_pin_is_gone(&mut cluster, n_in_backup).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_restored_with_bootstrap_command_lines() {
+    restore(Style::Bootstrap, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_restored_with_init_peerset() {
+    restore(Style::InitPeerset, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_beside_the_old_cluster_is_refused_and_the_same_import_on_all_peers_works() {
+    let mut cluster = Deployment::start(Style::InitPeerset).await;
+    let n_in_backup = cluster.n_pins;
+    let file = back_up_and_stop(&mut cluster).await;
+    cluster.state(0, &["import", "--force", &file]);
+    [1, 2].into_iter().for_each(|n| cluster.spawn(n));
+    eventually("the old cluster runs", async || cluster.has_voters(1, &ALL).await).await.unwrap();
+    let refusal = cluster.refusal(0).await;
+    assert!(
+        refusal.contains("belongs to another Raft cluster") && refusal.contains("state cleanup"),
+        "{refusal}"
+    );
+    cluster.stop(&ALL).await;
+    [1, 2].into_iter().for_each(|n| cluster.state(n, &["import", "--force", &file]));
+    cluster.heal(&ALL).await;
+    assert_later_pin_is_gone(&mut cluster, n_in_backup).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_member_continues_after_the_majority_is_lost() {
+    let mut cluster = Deployment::start(Style::Bootstrap).await;
+    cluster.stop(&ALL).await;
+    let file = cluster.peer(2).path("pins.json").display().to_string();
+    cluster.state(2, &["export", "-f", &file]);
+    cluster.state(2, &["cleanup", "--force"]);
+    std::fs::remove_file(cluster.peer(2).path("peerstore")).unwrap();
+    cluster.state(2, &["import", "--force", &file]);
+    cluster.lines[2].clear();
+    cluster.heal(&[2]).await;
+    for n in [0, 1] {
+        remove_directory(&cluster.peer(n).path("raft"));
+        cluster.lines[n] = vec!["--bootstrap".to_owned(), cluster.peer(2).addr()];
+    }
+    cluster.heal(&ALL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_empty_cluster_starts_after_a_cleanup_of_all_peers() {
+    let mut cluster = Deployment::start(Style::Bootstrap).await;
+    cluster.stop(&ALL).await;
+    ALL.into_iter().for_each(|n| cluster.state(n, &["cleanup", "--force"]));
+    let old_pins = std::mem::take(&mut cluster.acknowledged);
+    cluster.heal(&ALL).await;
+    assert!(cluster.peer(1).pins().await.keys().all(|cid| !old_pins.contains(cid)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_from_before_the_directory_was_replaced_is_set_aside() {
+    let mut cluster = Deployment::start(Style::InitPeerset).await;
+    let [directory, copy] = ["raft", "raft-copy"].map(|name| cluster.peer(1).path(name));
+    cluster.stop(&[1]).await;
+    std::fs::rename(&directory, &copy).unwrap();
+    cluster.heal(&ALL).await;
+    cluster.stop(&[1]).await;
+    copy_directory(&copy, &directory);
+    cluster.heal(&ALL).await;
+    assert!(cluster.peer(1).path("raft.old.0").exists(), "{}", cluster.peer(1).log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_member_elects_no_member_that_missed_its_pins() {
+    let mut cluster = Deployment::start(Style::InitPeerset).await;
+    let [directory, copy] = ["raft", "raft-copy"].map(|name| cluster.peer(1).path(name));
+    cluster.stop(&[1, 2]).await;
+    copy_directory(&directory, &copy);
+    cluster.spawn(1);
+    eventually("the first two members take a pin", async || cluster.pin(0).await).await.unwrap();
+    cluster.stop(&ALL).await;
+    copy_directory(&copy, &directory);
+    cluster.spawn(2);
+    let refusal = cluster.refusal(1).await;
+    assert!(refusal.contains("older copy") && refusal.contains(&cluster.members.ids[0]), "{refusal}");
+    cluster.heal(&ALL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_of_all_directories_are_restored_together() {
+    let mut cluster = Deployment::start(Style::Bootstrap).await;
+    cluster.stop(&ALL).await;
+    let paths = ALL.map(|n| ["raft", "raft-copy"].map(|name| cluster.peer(n).path(name)));
+    paths.iter().for_each(|[directory, copy]| copy_directory(directory, copy));
+    let in_copies = cluster.acknowledged.clone();
+    cluster.heal(&ALL).await;
+    cluster.stop(&ALL).await;
+    paths.iter().for_each(|[directory, copy]| copy_directory(copy, directory));
+    cluster.acknowledged = in_copies;
+    cluster.heal(&ALL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_peer_with_a_members_identity_and_no_bootstrap_stops() {
+    let mut cluster = Deployment::start(Style::Bootstrap).await;
+    let member = (cluster.members.settled().await + 1) % ALL.len();
+    let mut twin = Peer::init_raft(&cluster.members.daemons[0], SECRET, |_| {});
+    std::fs::copy(cluster.peer(member).path("identity.json"), twin.path("identity.json")).unwrap();
+    let others: Vec<String> =
+        ALL.into_iter().filter(|n| *n != member).map(|n| cluster.peer(n).addr()).collect();
+    std::fs::write(twin.path("peerstore"), others.join("\n")).unwrap();
+    twin.spawn(&[]);
+    assert_eq!(twin.ended().await.code(), Some(1), "{}", twin.log());
+    assert_eq!(twin.logged("the same identity.json").len(), 1, "{}", twin.log());
+    cluster.heal(&ALL).await;
+    assert!(!cluster.peer(member).path("raft.old.0").exists());
+}

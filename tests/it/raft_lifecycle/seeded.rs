@@ -1,0 +1,158 @@
+//! Restarts, wipes, restores and removes members in an order that a seed chooses, while a client pins through every peer.
+//!
+//! One member at a time loses its disk, so a majority always keeps theirs. A pin that a second cluster acknowledged would
+//! be missing in the end. `LIFECYCLE_SEED` sets the seed and `LIFECYCLE_STEPS` the length. The seed does not fix the timing.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cluster_compat::testing::chance::Chance;
+use tokio::time::sleep;
+
+use super::{ALL, Deployment, Style, copy_directory, remove_directory, suggested_address};
+use crate::chaos::number;
+use crate::support::{cid, eventually, send};
+
+/// What happens to one member.
+#[derive(Debug, Clone, Copy)]
+enum Fault {
+    Restart,
+    LoseDirectory,
+    Cleanup,
+    /// Only the configuration and the identity are left.
+    ReplaceMachine,
+    /// The Raft directory goes back to its last copy.
+    Restore,
+    Remove,
+    RemoveWhileOffline,
+}
+
+const FAULTS: [Fault; 7] = [
+    Fault::Restart,
+    Fault::LoseDirectory,
+    Fault::Cleanup,
+    Fault::ReplaceMachine,
+    Fault::Restore,
+    Fault::Remove,
+    Fault::RemoveWhileOffline,
+];
+
+fn shuffled<T, const N: usize>(mut items: [T; N], chance: &mut Chance) -> [T; N] {
+    (1..N).for_each(|i| items.swap(i, chance.below(i + 1)));
+    items
+}
+
+async fn halt(deployment: &mut Deployment, n: usize, chance: &mut Chance) {
+    if chance.one_in(2) {
+        deployment.stop(&[n]).await;
+    } else if deployment.peer(n).is_running() {
+        deployment.peer(n).kill();
+    }
+}
+
+/// Brings a removed member back. Without `--bootstrap` it exits and names the command, which the operator runs once.
+async fn readmit(deployment: &mut Deployment, n: usize) {
+    if !deployment.lines[n].is_empty() {
+        return;
+    }
+    let refusal = deployment.refusal(n).await;
+    let address = suggested_address(&refusal).unwrap_or_else(|| panic!("no command in {refusal:?}"));
+    deployment.peer(n).spawn(&["--bootstrap", address]);
+    let has_joined =
+        eventually("the suggested command works", async || deployment.has_voters(n, &ALL).await).await;
+    has_joined.unwrap_or_else(|missing| panic!("{missing}\n{}", deployment.members.logs()));
+}
+
+async fn inject(deployment: &mut Deployment, fault: Fault, chance: &mut Chance) {
+    let [victim, second, third] = shuffled(ALL, chance);
+    let [directory, copy] = ["raft", "raft-copy"].map(|name| deployment.peer(victim).path(name));
+    if !matches!(fault, Fault::Remove) {
+        halt(deployment, victim, chance).await;
+    }
+    match fault {
+        Fault::Restart => copy_directory(&directory, &copy),
+        Fault::LoseDirectory => remove_directory(&directory),
+        Fault::Cleanup => deployment.state(victim, &["cleanup", "--force"]),
+        Fault::Restore => copy_directory(&copy, &directory),
+        Fault::ReplaceMachine => {
+            remove_directory(&directory);
+            for file in ["peerstore", "raft-member.json"] {
+                std::fs::remove_file(deployment.peer(victim).path(file)).unwrap();
+            }
+            // Such a peer cannot tell this start from its first one unless a member answers.
+            return;
+        }
+        Fault::Remove | Fault::RemoveWhileOffline => {
+            deployment.remove(victim, second).await;
+            return readmit(deployment, victim).await;
+        }
+    }
+    // The hardest order: the damaged member starts while one or both of the others are offline.
+    for other in [second, third].into_iter().take(chance.below(3)) {
+        halt(deployment, other, chance).await;
+    }
+    for n in [victim, third, second] {
+        deployment.spawn(n);
+        sleep(Duration::from_millis(chance.below(2500) as u64)).await;
+    }
+}
+
+async fn run(style: Style, default_seed: u64) {
+    let seed = number("LIFECYCLE_SEED").unwrap_or(default_seed);
+    let n_steps = number("LIFECYCLE_STEPS").map_or(FAULTS.len(), |n| usize::try_from(n).unwrap());
+    let mut chance = Chance::new(seed);
+    let mut deployment = Deployment::init(style).await;
+    deployment.members.introduce();
+    deployment.heal(&ALL).await;
+    for n in ALL {
+        deployment.stop(&[n]).await;
+        copy_directory(&deployment.peer(n).path("raft"), &deployment.peer(n).path("raft-copy"));
+    }
+    deployment.heal(&ALL).await;
+
+    let (acknowledged, is_over) = (RefCell::new(BTreeSet::<String>::new()), Cell::new(false));
+    let clients = ALL.map(|n| (n, deployment.peer(n).client("rest")));
+    let writers = clients.iter().map(async |(n, client)| {
+        for cid in (1..).map(|i| cid(1_000_000 * (n + 1) + i)).take_while(|_| !is_over.get()) {
+            if send(client, "POST", &format!("/pins/{cid}")).await.is_ok_and(|reply| reply.status == 200) {
+                acknowledged.borrow_mut().insert(cid.to_string());
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+    });
+    let faults = async {
+        let mut deck: Vec<Fault> = Vec::new();
+        for step in 0..n_steps {
+            if deck.is_empty() {
+                deck.extend(shuffled(FAULTS, &mut chance));
+            }
+            let fault = deck.pop().unwrap();
+            eprintln!("LIFECYCLE_SEED={seed}, {style:?}, step {step}: {fault:?}");
+            inject(&mut deployment, fault, &mut chance).await;
+            deployment.acknowledged.extend(acknowledged.take());
+            deployment.heal(&ALL).await;
+        }
+        is_over.set(true);
+    };
+    tokio::join!(faults, futures::future::join_all(writers));
+    deployment.acknowledged.extend(acknowledged.take());
+    deployment.heal(&ALL).await;
+
+    let logs = deployment.members.logs();
+    let announced = logs.lines().filter_map(|line| line.split_once("\tthis peer belongs to cluster "));
+    let clusters: BTreeSet<&str> = announced.map(|(_, id)| id).collect();
+    assert_eq!(clusters.len(), 1, "there was never a second cluster: {clusters:?}\n{logs}");
+    assert!(!logs.contains("panicked"), "{logs}");
+    eprintln!("seed {seed}, {style:?}: {} pins acknowledged", deployment.acknowledged.len());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_lost_with_bootstrap_command_lines() {
+    run(Style::Bootstrap, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_lost_with_init_peerset() {
+    run(Style::InitPeerset, 2).await;
+}

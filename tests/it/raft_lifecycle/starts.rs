@@ -1,0 +1,99 @@
+//! Starts that could wipe or split a cluster.
+
+use cluster_compat::testing::program_of;
+
+use super::{ALL, Deployment, Style, remove_directory, suggested_address};
+use crate::support::eventually;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_keep_their_state_after_their_bootstrap_peer_is_retired() {
+    let mut cluster = Deployment::start(Style::Bootstrap).await;
+    cluster.remove(0, 1).await;
+    let refusal = cluster.refusal(0).await;
+    assert!(suggested_address(&refusal).is_some(), "the retired peer founds no cluster: {refusal}");
+    cluster.stop(&[1, 2]).await;
+    cluster.heal(&[1, 2]).await;
+    assert!(!cluster.peer(1).path("raft.old.0").exists() && !cluster.peer(2).path("raft.old.0").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_peer_founds_no_cluster_while_its_former_members_are_offline() {
+    let mut cluster = Deployment::start(Style::Bootstrap).await;
+    cluster.stop(&ALL).await;
+    remove_directory(&cluster.peer(0).path("raft"));
+    let refusal = cluster.refusal(0).await;
+    assert!(refusal.contains(&cluster.members.ids[1]) && refusal.contains("--bootstrap"), "{refusal}");
+    cluster.heal(&ALL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_that_founded_a_cluster_by_mistake_stops_when_its_real_one_returns() {
+    let mut cluster = Deployment::start(Style::Bootstrap).await;
+    cluster.stop(&ALL).await;
+    remove_directory(&cluster.peer(0).path("raft"));
+    for file in ["peerstore", "raft-member.json"] {
+        std::fs::remove_file(cluster.peer(0).path(file)).unwrap();
+    }
+    cluster.spawn(0);
+    eventually("it runs alone", async || cluster.has_voters(0, &[0]).await).await.unwrap();
+    cluster.heal(&ALL).await;
+    assert_eq!(cluster.peer(0).logged("Start it again").len(), 1, "{}", cluster.members.logs());
+    assert!(!cluster.peer(1).path("raft.old.0").exists() && !cluster.peer(2).path("raft.old.0").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_whose_peers_all_leave_on_shutdown_starts_again() {
+    let mut cluster = Deployment::init(Style::Bootstrap).await;
+    cluster.lines.iter_mut().for_each(|line| line.push("--leave".to_owned()));
+    cluster.heal(&ALL).await;
+    cluster.stop(&ALL).await;
+    assert_eq!(ALL.map(|n| cluster.peer(n).path("raft.old.0").exists()), [true, true, false]);
+    cluster.heal(&ALL).await;
+    futures::future::join_all(cluster.members.peers.iter_mut().map(async |peer| peer.stop().await)).await;
+    cluster.heal(&ALL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_leave_keeps_the_state() {
+    let mut cluster = Deployment::init(Style::InitPeerset).await;
+    cluster.lines[2].push("--leave".to_owned());
+    cluster.heal(&ALL).await;
+    [0, 1].into_iter().for_each(|n| cluster.peer(n).kill());
+    cluster.stop(&[2]).await;
+    assert_eq!(cluster.peer(2).logged("keeps its Raft state").len(), 1, "{}", cluster.peer(2).log());
+    assert!(!cluster.peer(2).path("raft.old.0").exists());
+    cluster.heal(&ALL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_that_only_ever_ran_alone_joins_with_bootstrap() {
+    let mut cluster = Deployment::init(Style::Bootstrap).await;
+    let line = std::mem::take(&mut cluster.lines[1]);
+    cluster.heal(&[1]).await;
+    cluster.stop(&[1]).await;
+    let own_pins = std::mem::take(&mut cluster.acknowledged);
+    cluster.lines[1] = line;
+    cluster.heal(&ALL).await;
+    assert!(cluster.peer(1).pins().await.keys().all(|cid| !own_pins.contains(cid)));
+    assert!(cluster.peer(1).path("raft.old.0").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_an_earlier_release_upgrades_one_peer_at_a_time() {
+    let Some(released) = program_of("IPFS_CLUSTER_RELEASED") else { return };
+    for style in [Style::Bootstrap, Style::InitPeerset] {
+        let mut cluster = Deployment::init(style).await;
+        ALL.into_iter().for_each(|n| cluster.peer(n).becomes(released.clone()));
+        cluster.heal(&ALL).await;
+        for n in [1, 0, 2] {
+            cluster.stop(&[n]).await;
+            cluster.peer(n).becomes_ours();
+            cluster.heal(&ALL).await;
+            assert!(!cluster.peer(n).path("raft.old.0").exists());
+            // An upgraded peer that loses its directory finds its cluster, even among older peers.
+            cluster.stop(&[n]).await;
+            remove_directory(&cluster.peer(n).path("raft"));
+            cluster.heal(&ALL).await;
+        }
+    }
+}
