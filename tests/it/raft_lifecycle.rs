@@ -6,6 +6,7 @@ mod starts;
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
@@ -134,6 +135,8 @@ impl Deployment {
     async fn heal(&mut self, which: &[usize]) {
         let is_whole = async || {
             which.iter().for_each(|n| self.spawn(*n));
+            // Checking more often would take the processor from the peers.
+            tokio::time::sleep(Duration::from_millis(200)).await;
             for n in which {
                 if !self.has_voters(*n, which).await {
                     return false;

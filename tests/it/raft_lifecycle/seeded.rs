@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::{ALL, Deployment, Style, copy_directory, remove_directory, suggested_address};
 use crate::chaos::number;
-use crate::support::{cid, eventually, send};
+use crate::support::{cid, send};
 
 /// What happens to one member.
 #[derive(Debug, Clone, Copy)]
@@ -51,17 +51,17 @@ async fn halt(deployment: &mut Deployment, n: usize, chance: &mut Chance) {
     }
 }
 
-/// Brings a removed member back. Without `--bootstrap` it exits and names the command, which the operator runs once.
+/// Brings a removed member back. Without `--bootstrap` it exits and names the command, which the operator then runs.
 async fn readmit(deployment: &mut Deployment, n: usize) {
     if !deployment.lines[n].is_empty() {
         return;
     }
     let refusal = deployment.refusal(n).await;
     let address = suggested_address(&refusal).unwrap_or_else(|| panic!("no command in {refusal:?}"));
-    deployment.peer(n).spawn(&["--bootstrap", address]);
-    let has_joined =
-        eventually("the suggested command works", async || deployment.has_voters(n, &ALL).await).await;
-    has_joined.unwrap_or_else(|missing| panic!("{missing}\n{}", deployment.members.logs()));
+    let usual =
+        std::mem::replace(&mut deployment.lines[n], vec!["--bootstrap".to_owned(), address.to_owned()]);
+    deployment.heal(&ALL).await;
+    deployment.lines[n] = usual;
 }
 
 async fn inject(deployment: &mut Deployment, fault: Fault, chance: &mut Chance) {
