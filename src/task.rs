@@ -4,7 +4,10 @@
 //! the token that every loop selects on, [`Tasks::join`] waits, and after the grace period names and aborts the
 //! tasks that are late. A panic in a task is remembered and reported by `join`, and by [`Tasks::panicked`] at once.
 
-use std::collections::HashMap;
+#[cfg(test)]
+pub(crate) mod wake_order;
+
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::task::{Poll, ready};
@@ -36,7 +39,7 @@ struct Inner {
 #[derive(Default)]
 struct Running {
     next: u64,
-    tasks: HashMap<u64, (String, JoinHandle<()>)>,
+    tasks: BTreeMap<u64, (String, JoinHandle<()>)>,
 }
 
 impl Tasks {
@@ -76,10 +79,13 @@ impl Tasks {
         let id = running.next;
         running.next += 1;
         let task_name = name.clone();
-        let handle = tokio::spawn(async move {
+        let task = async move {
             let _leave = Leave { inner: &inner, id, name: &task_name };
             future.await;
-        });
+        };
+        #[cfg(test)]
+        let task = wake_order::Ordered::new(task);
+        let handle = tokio::spawn(task);
         // a task that has ended already waits for the lock, and then removes this
         running.tasks.insert(id, (name, handle));
     }

@@ -97,7 +97,22 @@ impl Error {
         let kind = if message == PIN_NOT_FOUND { ErrorKind::NotFound } else { ErrorKind::Internal };
         Self { kind, message }
     }
+
+    /// This error, for a request that has made other writes before the one that failed.
+    #[must_use]
+    pub(crate) fn after_other_writes(self) -> Self {
+        Self { message: self.message.replace(NOT_APPLIED, PARTLY_APPLIED), ..self }
+    }
 }
+
+/// How the error of a write begins if a Raft cluster has no quorum. (Go: `consensus/raft/consensus.go`)
+pub const NO_LEADER: &str = "timed out waiting for leader: context deadline exceeded";
+
+/// How the error of a write ends if it is certain that the write will never take effect.
+pub const NOT_APPLIED: &str = "the write was not applied";
+
+/// Takes the place of [`NOT_APPLIED`] if the same request has made other writes before.
+pub const PARTLY_APPLIED: &str = "the request may have been applied in part";
 
 /// The error of an add whose blocks no peer stored. (Go: `adder/util.go`)
 pub const NO_DESTINATION: &str = "failed to put block on all destinations";
@@ -272,6 +287,11 @@ pub trait ClusterApi: Send + Sync + 'static {
     }
     /// One stored pin, or [`Error::not_found`].
     async fn allocation(&self, cid: Cid) -> Result<Pin>;
+    /// As [`ClusterApi::allocation`], for a write that depends on the result. A Raft member never answers this from an
+    /// outdated pinset, so it fails without a quorum.
+    async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
+        self.allocation(cid).await
+    }
 
     /// Status of one CID on every peer, or on this one (`local`). An unknown CID is no error.
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo>;

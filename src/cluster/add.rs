@@ -156,8 +156,14 @@ impl Host for Cluster {
     }
 
     fn let_go(&self, roots: Vec<Cid>) {
-        let cluster = self.clone();
+        let (cluster, stop) = (self.clone(), self.inner.tasks.token());
         self.inner.tasks.spawn("letting go what was not pinned", async move {
+            // A pin that failed may still take effect, and this daemon may have its only replica.
+            tokio::select! {
+                biased;
+                () = cluster.inner.consensus.wait_for_pending_writes() => {}
+                () = stop.cancelled() => return,
+            }
             for root in roots {
                 cluster.inner.ipfs.on_unpinned(&root);
                 if !matches!(cluster.stored(&root), Ok(None)) {
@@ -199,23 +205,30 @@ impl Host for Cluster {
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error> {
-        Ok(self.stored(cid)?.is_some())
+        // A failed add removes the pins for which this was false.
+        Ok(self.current(cid).await?.is_some())
     }
 
     fn take_back(&self, cids: Vec<Cid>) -> oneshot::Receiver<()> {
         let (done, end) = oneshot::channel();
         let cluster = self.clone();
         self.inner.tasks.spawn("taking back the pins of a failed add", async move {
+            let mut done = Some(done);
+            if cluster.inner.consensus.health(false).await.is_some_and(|raft| raft.leader.is_none()) {
+                // The client gets its error now, instead of after another timeout for each pin.
+                done = None;
+            }
             for cid in cids {
                 info!(target: "adder", "unpinning {cid}: its add has failed");
                 let pin = cluster.stored(&cid).ok().flatten().unwrap_or_else(|| Pin::new(cid));
                 if let Err(cause) = cluster.inner.consensus.log_unpin(pin).await {
                     warn!(target: "adder", "{cid} of a failed add stays pinned: {cause}");
+                    done = None;
                 }
                 cluster.inner.ipfs.on_unpinned(&cid);
             }
             // an import that was dropped does not wait
-            let _ = done.send(());
+            let _ = done.map(|done| done.send(()));
         });
         end
     }

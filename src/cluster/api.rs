@@ -10,10 +10,11 @@ use cluster_compat::types::{
     MoveProgress, Multiaddr, Orphan, Page, PeerId, Pin, PinAtRisk, PinEdit, PinMove, PinOptions, PinQuery,
     PinTypes, RaftHealth, Revocation, Scope, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::pin::Source;
 use super::{Cluster, VERSION, failed, within};
+use crate::consensus::operation;
 use crate::wire::moves::MovesRequest;
 use crate::wire::orphan::Wanted;
 
@@ -49,31 +50,33 @@ impl ClusterApi for Cluster {
     }
 
     async fn peer_add(&self, peer: PeerId) -> Result<Id> {
+        self.read_barrier().await?;
         Cluster::peer_add(self, peer).await
     }
 
     async fn peer_rm(&self, peer: PeerId) -> Result<()> {
-        Cluster::peer_rm(self, peer).await
+        self.read_barrier().await?;
+        operation(Cluster::peer_rm(self, peer)).await
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
-        Cluster::pin(self, pin).await
+        operation(Cluster::pin(self, pin)).await
     }
 
     async fn pin_stored_block(&self, pin: Pin) -> Result<Pin> {
-        self.submit(pin, Source::LocalBlock).await
+        operation(self.submit(pin, Source::LocalBlock)).await
     }
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
-        Cluster::unpin(self, cid).await
+        operation(Cluster::unpin(self, cid)).await
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
-        Cluster::pin_path(self, path, options).await
+        operation(Cluster::pin_path(self, path, options)).await
     }
 
     async fn unpin_path(&self, path: &str) -> Result<Pin> {
-        Cluster::unpin_path(self, path).await
+        operation(Cluster::unpin_path(self, path)).await
     }
 
     async fn resolve(&self, path: &str) -> Result<Cid> {
@@ -93,6 +96,10 @@ impl ClusterApi for Cluster {
 
     async fn allocation(&self, cid: Cid) -> Result<Pin> {
         self.stored(&cid)?.ok_or_else(Error::not_found)
+    }
+
+    async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
+        self.found(&cid).await
     }
 
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
@@ -179,7 +186,7 @@ impl ClusterApi for Cluster {
     }
 
     async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {
-        Cluster::edit(self, cid, &edit).await
+        operation(Cluster::edit(self, cid, &edit)).await
     }
 
     fn activity(&self, peer: String) -> Items<Activity> {
@@ -224,10 +231,15 @@ impl ClusterApi for Cluster {
     }
 
     fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
-        match self.refuse_follower() {
-            Ok(()) => self.inner.placement.moves().rebalance(is_dry_run, max_bytes),
-            Err(refusal) => futures::stream::iter([Err(refusal)]).boxed(),
-        }
+        let cluster = self.clone();
+        let moves = async move {
+            cluster.refuse_follower()?;
+            if !is_dry_run {
+                cluster.read_barrier().await?;
+            }
+            Ok::<_, Error>(cluster.inner.placement.moves().rebalance(is_dry_run, max_bytes))
+        };
+        futures::stream::once(moves).try_flatten().boxed()
     }
 
     async fn moves(&self) -> Result<Vec<MoveProgress>> {

@@ -16,7 +16,6 @@ use super::{Cluster, failed};
 use crate::consensus::Replacement;
 use crate::placement::n_closer;
 use crate::rpc::{self, Call};
-use crate::state::Stored;
 use crate::wire::edit::{EditRequest, Edited};
 use crate::wire::{self, pin_pb};
 
@@ -31,12 +30,12 @@ impl Cluster {
     /// Changes options of a pin, and returns it as it stands afterwards.
     pub(super) async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
         self.refuse_follower()?;
+        let inner = &self.inner;
+        let Some(version) = inner.consensus.version_of(&cid) else { return self.edit_here(cid, edit).await };
         // A coordinator checks this too, but its refusal would reach the client as a server error.
         if let Some(before) = self.stored(&cid)? {
             apply(&before, edit)?;
         }
-        let inner = &self.inner;
-        let Some(version) = inner.consensus.version_of(&cid) else { return self.edit_here(cid, edit).await };
         let request = wire::edit::encode_request(&EditRequest { cid, edit: edit.clone(), version });
         let (mut members, connected) =
             (inner.placement.membership().live_members(), inner.network.connected_peers());
@@ -85,7 +84,7 @@ impl Cluster {
     }
 
     async fn edit_here(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
-        let pin = self.read(&cid).await?.pin;
+        let pin = self.found(&cid).await?;
         match pin.pin_type {
             PinType::Data => {}
             PinType::Meta => self.edit_parts(&pin, edit).await?,
@@ -125,9 +124,11 @@ impl Cluster {
         Ok(())
     }
 
+    /// The caller has passed a read barrier, and a conditional write that is refused passes another one.
     async fn write_edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
+        let pinset = self.inner.consensus.pinset();
         for _ in 0..MAX_ATTEMPTS {
-            let read = self.read(&cid).await?;
+            let read = pinset.stored(&cid).map_err(failed)?.ok_or_else(Error::not_found)?;
             let pin = self.edited(&read.pin, edit).await?;
             if pin_pb::encode(&pin) == pin_pb::encode(&read.pin) {
                 return Ok(pin);
@@ -139,16 +140,6 @@ impl Cluster {
             }
         }
         Err(Error::internal(format!("the pin of {cid} is being changed by others all the time")))
-    }
-
-    /// A pin that must exist. If it is absent, it may have been made through another member a moment ago.
-    async fn read(&self, cid: &Cid) -> Result<Stored> {
-        let pinset = self.inner.consensus.pinset();
-        if let Some(read) = pinset.stored(cid).map_err(failed)? {
-            return Ok(read);
-        }
-        self.inner.consensus.refresh().await;
-        pinset.stored(cid).map_err(failed)?.ok_or_else(Error::not_found)
     }
 
     /// The pin after the edit, on as many peers as it then needs.

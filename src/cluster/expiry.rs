@@ -48,12 +48,19 @@ impl Cluster {
                 Some(quorum) => quorum,
                 None => known.insert(Quorum::gather(&self.inner).await?),
             };
-            // The pin may have been edited since it was listed.
-            let stored = self.stored(&listed.cid).map_err(|cause| cause.message)?;
-            let Some(pin) = stored.filter(|pin| quorum.is_due(&self.inner, pin, now)) else { continue };
+            if !quorum.is_due(&self.inner, &listed, now) {
+                continue;
+            }
+            // The pin may have been edited since it was listed, through any member.
+            let current = self.current(&listed.cid).await.map_err(|cause| cause.message)?;
+            let Some(pin) =
+                current.map(|stored| stored.pin).filter(|pin| quorum.is_due(&self.inner, pin, now))
+            else {
+                continue;
+            };
             info!(target: "cluster", "Unpinning {}: pin expired at {}", pin.cid, pin.options.expire_at);
-            if let Err(cause) = self.unpin(pin.cid).await {
-                error!(target: "cluster", "unpinning expired {}: {cause}", pin.cid);
+            if let Err(cause) = self.remove(pin).await {
+                error!(target: "cluster", "unpinning expired {}: {cause}", listed.cid);
             }
         }
         Ok(())

@@ -37,6 +37,18 @@ impl Cluster {
         stream::once(rows).flatten().boxed()
     }
 
+    /// Those of this peer. None is removed by an outdated pinset, because the cluster may have pinned it again.
+    pub(super) fn own_orphans(&self, wanted: Wanted) -> BoxStream<'static, Result<Orphan, String>> {
+        let cluster = self.clone();
+        let rows = async move {
+            if wanted.removes {
+                cluster.read_barrier().await.map_err(|cause| cause.message)?;
+            }
+            Ok::<_, String>(cluster.inner.tracker.orphans(wanted).map_err(|cause| cause.to_string()))
+        };
+        stream::once(rows).try_flatten().boxed()
+    }
+
     /// Those of one member; its failure is a row.
     fn orphans_of(&self, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
         let peername = self.inner.placement.membership().name_of(&peer);
@@ -48,7 +60,7 @@ impl Cluster {
             }
         };
         let rows = match peer == self.inner.peer {
-            true => self.inner.tracker.orphans(wanted).map_err(|cause| cause.to_string()).left_stream(),
+            true => self.own_orphans(wanted).left_stream(),
             false => {
                 let replies =
                     self.ask_for_list(peer, Call::Orphans, vec![wire::orphan::encode_wanted(&wanted)]);

@@ -8,6 +8,7 @@ use tracing::info;
 use super::callers::check_unchanged;
 use super::{Cluster, Inner, failed};
 use crate::ipfs::LocalContent;
+use crate::state::Stored;
 use crate::wire::pin_pb;
 
 /// Where the content of a new pin comes from.
@@ -38,7 +39,11 @@ impl Cluster {
         if let Some(existing) = self.existing_to_keep(&pin, source).await? {
             return Ok(existing);
         }
-        let existing = self.stored(&pin.cid)?;
+        // A new pin needs no read barrier: nothing is answered before its write is committed.
+        let existing = match self.stored(&pin.cid)? {
+            Some(_) => self.current(&pin.cid).await?.map(|stored| stored.pin),
+            None => None,
+        };
         self.normalise(&mut pin);
         pin.options.check_factors().map_err(failed)?;
         pin.options.check_expiry().map_err(failed)?;
@@ -89,7 +94,13 @@ impl Cluster {
         if let Err(cause) =
             authors.attribute((pin.cid, EventKind::Pinned), self.caller.as_deref(), write).await
         {
-            if content == Some(LocalContent::Pinned) {
+            if content == Some(LocalContent::Pinned) && cause.may_take_effect() {
+                let (cluster, cid) = (self.clone(), pin.cid);
+                self.inner.tasks.spawn_until_stopped("protecting a pin in doubt", async move {
+                    cluster.inner.consensus.wait_for_pending_writes().await;
+                    cluster.inner.tracker.unprotect(&cid).await;
+                });
+            } else if content == Some(LocalContent::Pinned) {
                 Box::pin(tracker.unprotect(&pin.cid)).await;
             }
             return Err(failed(cause));
@@ -148,7 +159,12 @@ impl Cluster {
     pub(super) async fn unpin(&self, cid: Cid) -> Result<Pin> {
         self.refuse_follower()?;
         info!(target: "cluster", "unpinning {cid}");
-        let (pin, event) = (self.found(&cid).await?, (cid, EventKind::Unpinned));
+        self.remove(self.found(&cid).await?).await
+    }
+
+    /// Removes a pin that was just read behind a read barrier.
+    pub(super) async fn remove(&self, pin: Pin) -> Result<Pin> {
+        let event = (pin.cid, EventKind::Unpinned);
         match pin.pin_type {
             PinType::Data => {
                 let write = self.inner.consensus.log_unpin(pin.clone());
@@ -170,16 +186,23 @@ impl Cluster {
         Ok(pin)
     }
 
-    /// A pin that must be there. One that is not may have come by another member a moment ago.
-    pub(super) async fn found(&self, cid: &Cid) -> Result<Pin> {
-        if let Some(pin) = self.stored(cid)? {
-            return Ok(pin);
-        }
-        self.inner.consensus.refresh().await;
-        self.stored(cid)?.ok_or_else(Error::not_found)
+    /// Waits until this peer's pinset has every acknowledged write. Under Raft it fails without a quorum.
+    pub(super) async fn read_barrier(&self) -> Result<()> {
+        self.inner.consensus.read_barrier().await.map_err(failed)
     }
 
-    /// The pin as it stands in the pinset.
+    /// The pin as the cluster has it. A write must read this, or it could be answered from an outdated pinset.
+    pub(super) async fn current(&self, cid: &Cid) -> Result<Option<Stored>> {
+        self.read_barrier().await?;
+        self.inner.consensus.pinset().stored(cid).map_err(failed)
+    }
+
+    /// As [`Cluster::current`], for a pin that must exist.
+    pub(super) async fn found(&self, cid: &Cid) -> Result<Pin> {
+        Ok(self.current(cid).await?.ok_or_else(Error::not_found)?.pin)
+    }
+
+    /// The pin in this peer's pinset, which may be outdated.
     pub(super) fn stored(&self, cid: &Cid) -> Result<Option<Pin>> {
         self.inner.consensus.pinset().get(cid).map_err(failed)
     }

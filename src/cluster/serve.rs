@@ -164,7 +164,7 @@ impl Handler for Cluster {
                 let listed = async move {
                     match first(arguments, wire::orphan::decode_wanted).await {
                         Ok(wanted) => {
-                            let orphans = cluster.inner.tracker.orphans(wanted);
+                            let orphans = cluster.own_orphans(wanted);
                             orphans
                                 .map(|row| row.map(|row| wire::orphan::encode(&row)).map_err(method))
                                 .boxed()

@@ -3,6 +3,7 @@
 mod bulk;
 pub mod crdt;
 mod import;
+mod operation;
 pub mod raft;
 mod streams;
 #[cfg(test)]
@@ -12,6 +13,7 @@ use async_trait::async_trait;
 use cluster_compat::types::{Cid, PeerId, Pin, RaftHealth};
 
 pub use self::import::Overrides;
+pub(crate) use self::operation::operation;
 use crate::state::{Pinset, Stored};
 
 /// A change of the pinset, sent to this peer's tracker in the order it was applied.
@@ -96,8 +98,7 @@ pub trait Consensus: Send + Sync + 'static {
     }
     /// Whether this peer has applied all changes that it has heard of.
     async fn is_caught_up(&self) -> bool {
-        self.refresh().await;
-        true
+        self.read_barrier().await.is_ok()
     }
     /// Makes right what a replacement has brought back or undone; see [`PinsetEvent::Unsettled`].
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {
@@ -140,12 +141,20 @@ pub trait Consensus: Send + Sync + 'static {
     }
     /// Waits until readers here see what was acknowledged anywhere before, as far as that can be had.
     async fn refresh(&self) {}
-    /// As [`Consensus::refresh`], for one pin. It also applies a write of that pin which waits in a batch.
-    async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
-        let _ = cid;
+    /// As [`Consensus::refresh`], but fails if a quorum is needed and does not respond. A write calls this before it
+    /// decides anything from the local pinset.
+    async fn read_barrier(&self) -> Result<(), Error> {
         self.refresh().await;
         Ok(())
     }
+    /// As [`Consensus::read_barrier`], for one pin. It also applies a write of that pin which waits in a batch.
+    async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
+        let _ = cid;
+        self.read_barrier().await
+    }
+    /// Waits until each earlier pin or unpin through this peer, even a failed one, is visible here or can no longer take
+    /// effect. If a write is in doubt, that lasts until there is a quorum again.
+    async fn wait_for_pending_writes(&self) {}
     /// How the replicated log stands, where there is one. With `ask_leader` the lag of the members is known everywhere.
     async fn health(&self, ask_leader: bool) -> Option<RaftHealth> {
         let _ = ask_leader;

@@ -64,6 +64,7 @@ mod raft;
 mod raft_joins;
 mod raft_lifecycle;
 mod raft_odd;
+mod raft_quorum;
 mod raw;
 #[path = "../../src/adder/tests/recipes.rs"]
 mod recipes;

@@ -44,7 +44,7 @@ pub(super) async fn replace(call: Call) -> Answer {
     let api = &*call.api;
     let mut wanted = convert::to_cluster(wanted, cid);
     if old == cid {
-        api.allocation(cid).await?;
+        api.allocation_for_write(cid).await?;
         return accepted(api, api.pin(wanted).await?).await;
     }
     wanted.options.pin_update = Some(old);
@@ -53,7 +53,7 @@ pub(super) async fn replace(call: Call) -> Answer {
         Ok(_) => {}
         // another client has removed it meanwhile
         Err(failure) if failure.kind == ErrorKind::NotFound => {}
-        Err(failure) => return Err(failure.into()),
+        Err(failure) => return Err(failure.after_other_writes().into()),
     }
     accepted(api, pin).await
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::lines::streamed;
 use super::{args, error, ok, options, path, stated};
-use crate::api::{ClusterApi, Items};
+use crate::api::{ClusterApi, Error, ErrorKind, Items};
 use crate::go::json;
 use crate::go::query::Query;
 use crate::http::conn::Request;
@@ -55,7 +55,7 @@ pub(super) async fn add(api: &dyn ClusterApi, query: &Query, request: Request) -
         let options = PinOptions { mode, name, ..PinOptions::default() };
         match api.pin_path(path, options).await {
             Ok(pin) => cids.push(pin.cid),
-            Err(e) => return error::from_api(&e),
+            Err(e) => return failure(e, &cids),
         }
     }
     pins(&cids)
@@ -72,23 +72,29 @@ pub(super) async fn rm(api: &dyn ClusterApi, query: &Query, request: Request) ->
         if recursive == Some(false)
             && let Err(refusal) = check_direct(api, path).await
         {
-            return refusal;
+            return failure(refusal, &cids);
         }
         match api.unpin_path(path).await {
             Ok(pin) => cids.push(pin.cid),
-            Err(e) => return error::from_api(&e),
+            Err(e) => return failure(e, &cids),
         }
     }
     pins(&cids)
 }
 
+/// The response to a request that failed after it had written the pins `done`.
+fn failure(cause: Error, done: &[Cid]) -> Response {
+    error::from_api(&if done.is_empty() { cause } else { cause.after_other_writes() })
+}
+
 /// Refuses what holds more than its own block, with Kubo's message. The unpin itself fails where there is no pin.
-async fn check_direct(api: &dyn ClusterApi, path: &str) -> Result<(), Response> {
-    let cid = api.resolve(path).await.map_err(|e| error::from_api(&e))?;
-    match api.allocation(cid).await {
+async fn check_direct(api: &dyn ClusterApi, path: &str) -> Result<(), Error> {
+    let cid = api.resolve(path).await?;
+    match api.allocation_for_write(cid).await {
         Ok(pin) if mode(&pin) == PinMode::Recursive || pin.pin_type == PinType::Meta => {
-            Err(error::internal(&format!("{cid} is pinned recursively")))
+            Err(Error::internal(format!("{cid} is pinned recursively")))
         }
+        Err(cause) if cause.kind != ErrorKind::NotFound => Err(cause),
         Ok(_) | Err(_) => Ok(()),
     }
 }

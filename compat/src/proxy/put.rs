@@ -15,7 +15,7 @@ use super::forward::{Frames, add_accept_encoding, client_body};
 use super::lines::streamed;
 use super::{Shared, error, forward};
 use crate::access::Caller;
-use crate::api::ClusterApi;
+use crate::api::{ClusterApi, NO_LEADER};
 use crate::go::query::Query;
 use crate::go::quote::quote_char;
 use crate::http::conn::Request;
@@ -194,6 +194,11 @@ impl<T: Stored> Reader<T> {
     }
 
     async fn pin(&mut self, cid: Cid) {
+        // Without a quorum, each further block would wait for a leader again.
+        let errors = self.trailers.get_all(X_STREAM_ERROR);
+        if errors.iter().any(|error| error.as_bytes().starts_with(NO_LEADER.as_bytes())) {
+            return self.fails(&format!("{cid} was not pinned, because the cluster has no leader"));
+        }
         let pin = Pin::with_options(cid, PinOptions::default());
         if let Err(e) = self.api.pin_stored_block(pin).await {
             tracing::error!(target: "ipfsproxy", %cid, "error pinning: {e}");

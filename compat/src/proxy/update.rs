@@ -63,7 +63,7 @@ async fn perform(
     }
     match wait(&**api, to, PATIENCE).await {
         Some(true) => {
-            api.unpin(from).await?;
+            api.unpin(from).await.map_err(crate::api::Error::after_other_writes)?;
         }
         Some(false) => warn!(target: "ipfsproxy", %from, %to, "the updated pin failed: the old one stays"),
         None => {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use cluster_compat::types::{RaftHealth, RaftMember};
 use openraft::ServerState;
 
+use super::courier::Courier;
 use super::member::Local;
 use super::network::ask;
-use super::propose::Courier;
 use crate::wire::raft::{Reply, Request};
 
 /// How long the leader may take to report the lag of its followers.

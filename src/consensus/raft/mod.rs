@@ -9,7 +9,8 @@
 //!
 //! The algorithm is openraft's. What is ours: the log and the pinset in LMDB ([`log`], [`machine`], one writer in [`disk`]),
 //! the way to the others ([`network`], [`link`], [`serve`]), when to stand for election ([`election`]), who may speak as a
-//! member ([`gate`], [`newcomer`]), which cluster to start in ([`startup`]), and the way of a write to the leader ([`propose`]). Invariants:
+//! member ([`gate`], [`newcomer`]), which cluster to start in ([`startup`]), and the way of a write to the leader
+//! ([`propose`], [`courier`]). Invariants:
 //! - What is acknowledged is on the disks of a majority.
 //! - A write takes effect once, however often it was sent.
 //! - The pinset is on disk: neither a start nor a snapshot needs the memory of all pins.
@@ -17,6 +18,7 @@
 
 mod chance;
 mod contacts;
+mod courier;
 mod disk;
 mod election;
 mod frames;
@@ -55,6 +57,7 @@ use openraft::{Config, SnapshotPolicy};
 use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
 
+use self::courier::Courier;
 use self::disk::{Disk, Lmdb, Writes};
 use self::election::{Elections, Logged};
 use self::gate::Gate;
@@ -62,7 +65,7 @@ use self::link::Links;
 use self::member::{Local, LocalArgs};
 use self::network::Transport;
 use self::newcomer::Newcomer;
-use self::propose::{Courier, Proposals};
+use self::propose::Proposals;
 use self::restart::Parts;
 pub(crate) use self::startup::{Startup, StartupArgs};
 use self::tail::Tail;
@@ -259,6 +262,7 @@ impl Raft {
             wait_for_leader: config.wait_for_leader_timeout.to_std(),
             n_retries: u32::try_from(config.commit_retries).unwrap_or(0),
             retry_delay: config.commit_retry_delay.to_std(),
+            reads: courier::Reads::default(),
         };
         let proposals = Proposals::start(courier, &tasks);
         let wait_for_leader = config.wait_for_leader_timeout.to_std();
@@ -282,14 +286,6 @@ impl Raft {
             peers.retain(|peer| *peer != self.local.peer);
         }
         peers
-    }
-
-    /// Waits until this member's readers see all that was acknowledged anywhere before.
-    async fn catch_up(&self) -> Result<(), String> {
-        match self.proposals.courier.deliver(Request::ReadIndex).await? {
-            Reply::Index(at) if self.proposals.courier.wait_applied(at).await => Ok(()),
-            _ => Err("this peer is behind the others".into()),
-        }
     }
 
     /// There is a leader, this peer is a voter, and its readers see what was agreed on when it began to.
@@ -340,6 +336,7 @@ async fn while_it_goes_on(
     tokio::pin!(work);
     loop {
         tokio::select! {
+            biased;
             () = &mut work => return true,
             step = tokio::time::timeout(patience, progress.changed()) => {
                 if !matches!(step, Ok(Ok(()))) {
@@ -439,12 +436,7 @@ impl Consensus for Raft {
     }
 
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error> {
-        let replaced = self.proposals.courier.replace(&replacements).await?;
-        if replaced.contains(&true) && self.may_replace() != Some(true) {
-            // the next reader sees it
-            self.refresh().await;
-        }
-        Ok(replaced)
+        self.proposals.courier.replace(&replacements).await
     }
 
     /// The leader does it for all, so that no two members repair the same pin.
@@ -491,6 +483,7 @@ impl Consensus for Raft {
     async fn ready(&self) -> bool {
         let (mut removed, patience) = (self.removed.clone(), self.wait_for_leader + READY_MARGIN);
         tokio::select! {
+            biased;
             has_joined = while_it_goes_on(self.join(), self.local.progress.subscribe(), patience) => has_joined,
             Ok(_) = removed.wait_for(|is_removed| *is_removed) => false,
         }
@@ -501,9 +494,17 @@ impl Consensus for Raft {
     }
 
     async fn refresh(&self) {
-        if let Err(cause) = self.catch_up().await {
+        if let Err(cause) = self.proposals.courier.catch_up().await {
             warn!(target: "raft", "reading the pinset as this peer knows it: {cause}");
         }
+    }
+
+    async fn read_barrier(&self) -> Result<(), Error> {
+        self.proposals.courier.catch_up().await.map_err(|cause| Error::not_applied(&cause))
+    }
+
+    async fn wait_for_pending_writes(&self) {
+        self.proposals.wait_for_pending().await;
     }
 
     async fn health(&self, ask_leader: bool) -> Option<RaftHealth> {

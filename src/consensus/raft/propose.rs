@@ -8,22 +8,22 @@
 //!
 //! Where a leader is lost in the middle, it is unknown what became of the batch. It is proposed again under the same id,
 //! and takes effect once ([`super::machine`]).
+//!
+//! Each write has its own deadline. Writes stay in the queue while there is no leader, so a write that times out there is
+//! withdrawn and certainly never takes effect.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use cluster_compat::types::PeerId;
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::time::Instant;
-use tracing::{debug, error, warn};
+use tokio::time::{Instant, timeout_at};
 
-use super::super::Error;
+use super::super::{Error, operation};
 use super::chance;
-use super::member::Local;
-use super::network::Transport;
+use super::courier::{Courier, Failure};
 use crate::task::Tasks;
-use crate::wire::raft::{Batch, BatchWriter, EncodedChange, Reply, Request};
+use crate::wire::raft::{BatchWriter, EncodedChange, Reply, Request};
 
 /// Writes that wait for a batch; more make their callers wait.
 const WAITING_WRITES: usize = 1024;
@@ -32,7 +32,7 @@ const WAITING_WRITES: usize = 1024;
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// Batches under way.
-const MAX_BATCHES: usize = 3;
+const MAX_BATCHES: u32 = 3;
 
 /// How long a batch waits for the one before it to be agreed on. What comes meanwhile joins it: a few large batches cost fewer
 /// syncs of all disks than many small ones. A slow line or a lost leader holds up no write for longer.
@@ -45,36 +45,50 @@ const COMPANY_PART: u32 = 8;
 /// The largest write: what calls between peers may carry.
 pub(super) const MAX_WRITE_BYTES: usize = 4 << 20;
 
-/// consensus/raft/consensus.go
-const NO_LEADER: &str = "timed out waiting for leader: context deadline exceeded";
-
 /// A write, and who waits for it.
 struct Write {
     change: EncodedChange,
-    respond_to: oneshot::Sender<Result<(), String>>,
+    deadline: Instant,
+    /// Set by whichever comes first: the batch that takes the write, or the caller that withdraws it.
+    is_claimed: Arc<AtomicBool>,
+    /// Gets the index of the entry that holds the write.
+    respond_to: oneshot::Sender<Result<u64, Failure>>,
 }
 
 /// The way to the leader.
 pub(super) struct Proposals {
     queue: mpsc::Sender<Write>,
     pub(super) courier: Arc<Courier>,
+    batches: Arc<Batches>,
 }
 
-/// Brings requests to the leader, wherever it is.
-pub(super) struct Courier {
-    pub(super) local: Arc<Local>,
-    pub(super) transport: Arc<dyn Transport>,
-    pub(super) wait_for_leader: Duration,
-    pub(super) n_retries: u32,
-    pub(super) retry_delay: Duration,
+/// The batches of this member, and what became of them.
+struct Batches {
+    /// A place for each batch that is under way.
+    places: Arc<Semaphore>,
+    /// The last entry that holds one of them.
+    last_index: AtomicU64,
+    /// How many have failed after they were sent, and how many of those have been decided since.
+    n_in_doubt: AtomicU64,
+    n_decided: AtomicU64,
+    /// One caller at a time finds out what became of them.
+    deciding: Semaphore,
 }
 
 impl Proposals {
     pub(super) fn start(courier: Courier, tasks: &Tasks) -> Self {
         let (queue, writes) = mpsc::channel(WAITING_WRITES);
         let courier = Arc::new(courier);
-        tasks.spawn("raft proposals", collect(writes, Arc::clone(&courier), tasks.clone()));
-        Self { queue, courier }
+        let batches = Arc::new(Batches {
+            places: Arc::new(Semaphore::new(MAX_BATCHES as usize)),
+            last_index: AtomicU64::new(0),
+            n_in_doubt: AtomicU64::new(0),
+            n_decided: AtomicU64::new(0),
+            deciding: Semaphore::new(1),
+        });
+        let collecting = collect(writes, Arc::clone(&courier), Arc::clone(&batches), tasks.clone());
+        tasks.spawn_until_stopped("raft proposals", collecting);
+        Self { queue, courier, batches }
     }
 
     /// Returns when the write is agreed on, and this member's readers see it.
@@ -83,10 +97,45 @@ impl Proposals {
             let text = format!("a pin of {} bytes; {MAX_WRITE_BYTES} is the most", change.len());
             return Err(Error::Message(text));
         }
-        let stopped = || Error::Message("consensus is shutdown".into());
+        let (deadline, is_claimed) = (self.courier.deadline(), Arc::new(AtomicBool::new(false)));
         let (respond_to, answer) = oneshot::channel();
-        self.queue.send(Write { change, respond_to }).await.map_err(|_| stopped())?;
-        answer.await.map_err(|_| stopped())?.map_err(Error::Message)
+        let write = Write { change, deadline, is_claimed: Arc::clone(&is_claimed), respond_to };
+        let answer = async {
+            self.queue.send(write).await.ok()?;
+            answer.await.ok()
+        };
+        let answer = timeout_at(deadline, answer).await.ok().flatten().unwrap_or_else(|| {
+            let is_late = Instant::now() >= deadline;
+            let cause = if is_late { self.courier.no_leader() } else { "consensus is shutdown".into() };
+            Err(Failure::unanswered(cause, is_claimed.swap(true, Ordering::Relaxed)))
+        });
+        let index = answer.map_err(Failure::into_error)?;
+        self.courier.wait_applied(index).await.map_err(|cause| Error::not_visible(&cause))?;
+        operation::note_quorum(true);
+        Ok(())
+    }
+
+    /// Waits until each batch that has been sent so far is applied here, or can no longer be committed.
+    pub(super) async fn wait_for_pending(&self) {
+        let (courier, batches) = (&self.courier, &self.batches);
+        let _turn = batches.deciding.acquire().await;
+        drop(batches.places.acquire_many(MAX_BATCHES).await);
+        let n_in_doubt = batches.n_in_doubt.load(Ordering::Relaxed);
+        while batches.n_decided.load(Ordering::Relaxed) < n_in_doubt {
+            // Whatever is not committed before this empty batch is never committed.
+            if courier.local.wait_for_leader(None, courier.wait_for_leader).await.is_some()
+                && let Ok(index) = propose(courier, BatchWriter::default(), courier.deadline()).await
+            {
+                batches.last_index.fetch_max(index, Ordering::Relaxed);
+                batches.n_decided.store(n_in_doubt, Ordering::Relaxed);
+            } else {
+                tokio::time::sleep(courier.retry_delay).await;
+            }
+        }
+        let last_index = batches.last_index.load(Ordering::Relaxed);
+        while courier.wait_applied(last_index).await.is_err() {
+            tokio::time::sleep(courier.retry_delay).await;
+        }
     }
 }
 
@@ -110,144 +159,72 @@ impl Last {
 }
 
 /// Puts what waits into batches and sends them, a few at a time.
-async fn collect(mut writes: mpsc::Receiver<Write>, courier: Arc<Courier>, tasks: Tasks) {
-    let stop = tasks.token();
-    let (places, alone) = (Arc::new(Semaphore::new(MAX_BATCHES)), Arc::new(Semaphore::new(1)));
-    let last = Arc::new(Last::default());
+async fn collect(
+    mut writes: mpsc::Receiver<Write>,
+    courier: Arc<Courier>,
+    batches: Arc<Batches>,
+    tasks: Tasks,
+) {
+    let (alone, last) = (Arc::new(Semaphore::new(1)), Arc::new(Last::default()));
     let mut next = None;
     loop {
-        let first = async {
-            let place = Arc::clone(&places).acquire_owned().await.ok()?;
-            let write = match next.take() {
-                Some(write) => write,
-                None => writes.recv().await?,
-            };
-            let alone = tokio::time::timeout(MAX_GATHERING, Arc::clone(&alone).acquire_owned()).await.ok();
-            Some((place, alone, write))
-        };
-        let (place, alone, first) = tokio::select! {
-            biased;
-            () = stop.cancelled() => return,
-            first = first => match first {
-                Some(first) => first,
-                None => return,
-            },
-        };
-        let (mut batch, mut waiting) = (BatchWriter::default(), Vec::new());
-        let (mut write, until) = (Some(first), Instant::now() + last.pause());
-        while let Some(Write { change, respond_to }) = write {
-            if !batch.is_empty() && batch.len() + change.len() > MAX_BATCH_BYTES {
-                next = Some(Write { change, respond_to });
+        if next.is_none() {
+            next = writes.recv().await;
+        }
+        let Some(first) = next.take() else { return };
+        let Ok(place) = Arc::clone(&batches.places).acquire_owned().await else { return };
+        if first.respond_to.is_closed() || courier.leader(first.deadline).await.is_none() {
+            continue;
+        }
+        let alone = tokio::time::timeout(MAX_GATHERING, Arc::clone(&alone).acquire_owned()).await.ok();
+        let (mut batch, mut waiting, mut deadline) = (BatchWriter::default(), Vec::new(), first.deadline);
+        let (mut candidate, until) = (Some(first), Instant::now() + last.pause());
+        while let Some(write) = candidate {
+            if !batch.is_empty() && batch.len() + write.change.len() > MAX_BATCH_BYTES {
+                next = Some(write);
                 break;
             }
-            batch.push(&change);
-            waiting.push(respond_to);
-            write = match writes.try_recv() {
+            if !write.respond_to.is_closed() && !write.is_claimed.swap(true, Ordering::Relaxed) {
+                batch.push(&write.change);
+                waiting.push(write.respond_to);
+                deadline = deadline.max(write.deadline);
+            }
+            candidate = match writes.try_recv() {
                 Ok(write) => Some(write),
                 Err(_) if waiting.len() >= last.n_writes.load(Ordering::Relaxed) => None,
-                Err(_) => tokio::time::timeout_at(until, writes.recv()).await.ok().flatten(),
+                Err(_) => timeout_at(until, writes.recv()).await.ok().flatten(),
             };
         }
-        let base = courier.local.contact.committed().max(*courier.local.applied.borrow());
-        let batch = batch.finish(&chance::bytes(), base);
-        let (courier, stop, last) = (Arc::clone(&courier), stop.clone(), Arc::clone(&last));
-        tasks.spawn("raft batch", async move {
-            let began = Instant::now();
-            let answer = tokio::select! {
-                biased;
-                () = stop.cancelled() => return,
-                answer = courier.write(batch) => answer,
-            };
-            last.note(waiting.len(), began.elapsed());
-            drop((place, alone));
+        if waiting.is_empty() {
+            continue;
+        }
+        let (courier, batches, last) = (Arc::clone(&courier), Arc::clone(&batches), Arc::clone(&last));
+        tasks.spawn_until_stopped("raft batch", async move {
+            let (began, n_writes) = (Instant::now(), waiting.len());
+            let answer = propose(&courier, batch, deadline).await;
+            match &answer {
+                Ok(index) => _ = batches.last_index.fetch_max(*index, Ordering::Relaxed),
+                Err(Failure::NotSent(_)) => {}
+                Err(_) => _ = batches.n_in_doubt.fetch_add(1, Ordering::Relaxed),
+            }
             for respond_to in waiting {
                 let _ = respond_to.send(answer.clone());
             }
+            if let Ok(index) = answer {
+                // Its authors come back once it is applied here, and the next batch should take their writes along.
+                courier.local.is_applied(index, courier.local.heartbeat_timeout).await;
+            }
+            last.note(n_writes, began.elapsed());
+            drop((place, alone));
         });
     }
 }
 
-impl Courier {
-    /// Has a batch agreed on, and waits until this member's readers see it.
-    async fn write(&self, batch: Batch) -> Result<(), String> {
-        match self.deliver(Request::Propose(batch)).await? {
-            Reply::Index(index) => {
-                self.wait_applied(index).await;
-                Ok(())
-            }
-            other => Err(format!("unexpected reply {other:?}")),
-        }
-    }
-
-    /// Waits until readers see an entry that is agreed on. A member that is far behind does not hold up its callers for
-    /// long; then this is false.
-    pub(super) async fn wait_applied(&self, index: u64) -> bool {
-        let mut applied = self.local.applied.clone();
-        let seen = applied.wait_for(|applied| *applied >= index);
-        // a member that stops sees nothing any more
-        matches!(tokio::time::timeout(self.local.heartbeat_timeout, seen).await, Ok(Ok(_)))
-    }
-
-    /// Asks the leader; again where it was lost or refuses, as often as is configured. One that replies that it leads no more has
-    /// tried nothing, and does not count.
-    pub(super) async fn deliver(&self, request: Request) -> Result<Reply, String> {
-        let began = Instant::now();
-        let mut attempt = 0;
-        loop {
-            let Some(leader) = self.leader().await else {
-                let failure = match self.local.metrics().running_state {
-                    Err(cause) => format!("{NO_LEADER}: this peer takes no part: {cause}"),
-                    Ok(()) => NO_LEADER.into(),
-                };
-                error!(target: "raft", "{failure}");
-                return Err(failure);
-            };
-            let (failure, lost) = match self.ask(leader, request.clone()).await {
-                Ok(Reply::NotLeader(_)) if began.elapsed() < self.wait_for_leader => {
-                    self.local.wait_for_leader(Some(leader), self.retry_delay).await;
-                    continue;
-                }
-                Ok(Reply::NotLeader(_)) => (format!("{leader} is not the leader any more"), Some(leader)),
-                Ok(Reply::Failed(text)) => (text, None),
-                Ok(reply) => return Ok(reply),
-                Err(cause) => (cause, Some(leader)),
-            };
-            if attempt == self.n_retries {
-                return Err(failure);
-            }
-            attempt += 1;
-            error!(target: "raft", "retrying upon failed commit (retry {attempt}): {failure}");
-            // a leader that is gone is replaced within this time, and sooner where it can be
-            if lost.is_some() {
-                self.local.wait_for_leader(lost, self.local.heartbeat_timeout * 2).await;
-            } else {
-                tokio::time::sleep(self.retry_delay).await;
-            }
-        }
-    }
-
-    async fn leader(&self) -> Option<PeerId> {
-        if let Some(leader) = self.local.leader() {
-            return Some(leader);
-        }
-        warn!(target: "raft", "there seems to be no leader. Waiting for one");
-        self.local.wait_for_leader(None, self.wait_for_leader).await
-    }
-
-    /// One attempt. It ends early where another leader turns up: this one will not answer then.
-    async fn ask(&self, leader: PeerId, request: Request) -> Result<Reply, String> {
-        let local = &self.local;
-        let answer = async {
-            if leader == local.peer {
-                return Ok(local.answer(leader, request).await);
-            }
-            debug!(target: "raft", "redirecting to leader: {leader}");
-            self.transport.send(leader, request).await.unwrap_or_else(|_| Err("the leader was lost".into()))
-        };
-        tokio::select! {
-            biased;
-            answer = answer => answer,
-            () = local.lost(leader) => Err(format!("{leader} is not the leader any more")),
-        }
+/// Has a batch agreed on, and returns the index of its entry.
+async fn propose(courier: &Courier, batch: BatchWriter, deadline: Instant) -> Result<u64, Failure> {
+    let base = courier.local.contact.committed().max(*courier.local.applied.borrow());
+    match courier.deliver_by(Request::Propose(batch.finish(&chance::bytes(), base)), deadline).await? {
+        (_, Reply::Index(index)) => Ok(index),
+        (_, other) => Err(Failure::Refused(format!("unexpected reply {other:?}"))),
     }
 }

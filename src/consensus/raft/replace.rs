@@ -3,17 +3,16 @@
 //! The leader does it, for itself and for others: it lets nothing else be agreed on while it compares and writes, so no
 //! removal is overlooked. Where it is deposed meanwhile the entry is agreed on before all later ones, or not at all.
 
-use tokio::time::timeout;
-
-use super::super::{Error, Replacement};
+use super::super::{Error, Replacement, operation};
 use super::chance;
+use super::courier::{Courier, Failure};
 use super::member::{Local, MAX_PROPOSALS};
-use super::propose::{Courier, MAX_WRITE_BYTES};
+use super::propose::MAX_WRITE_BYTES;
 use crate::wire::raft::{Batch, BatchWriter, Change, EncodedChange, Reply, Request};
 
 impl Courier {
     /// Returns of each pin whether it was replaced. Where the leader was lost in the middle, one that was may be reported as
-    /// one that was not: it no longer is as it was read.
+    /// one that was not: it no longer is as it was read. This member's readers see the outcome when this returns.
     pub(super) async fn replace(&self, replacements: &[Replacement]) -> Result<Vec<bool>, Error> {
         let mut pins = BatchWriter::default();
         replacements.iter().for_each(|replacement| pins.push(&EncodedChange::pin(&replacement.pin)));
@@ -26,21 +25,23 @@ impl Courier {
             )));
         }
         let request = Request::Replace { read, pins: pins.finish(&chance::bytes(), 0) };
-        match self.deliver(request).await.map_err(Error::Message)? {
-            Reply::Replaced(replaced) if replaced.len() == replacements.len() => Ok(replaced),
-            other => Err(Error::Message(format!("unexpected reply {other:?}"))),
+        let (leader, reply) = self.deliver_by(request, self.deadline()).await.map_err(Failure::into_error)?;
+        let replaced = match reply {
+            Reply::Replaced(replaced) if replaced.len() == replacements.len() => replaced,
+            other => return Err(Error::in_doubt(&format!("unexpected reply {other:?}"))),
+        };
+        operation::note_quorum(true);
+        // The reply names no entry to wait for. And if nothing was replaced, no quorum has confirmed that leader.
+        let is_committed = replaced.contains(&true);
+        if leader != self.local.peer || !is_committed {
+            let error = if is_committed { Error::not_visible } else { Error::in_doubt };
+            self.catch_up().await.map_err(|cause| error(&cause))?;
         }
+        Ok(replaced)
     }
 }
 
 impl Local {
-    /// Waits, for a while, until readers see an entry.
-    async fn is_applied(&self, index: u64) -> bool {
-        let mut applied = self.applied.clone();
-        let seen = applied.wait_for(|applied| *applied >= index);
-        matches!(timeout(self.heartbeat_timeout, seen).await, Ok(Ok(_)))
-    }
-
     /// As the leader: replaces the pins that still are as they were `read`.
     pub(super) async fn on_replace(&self, read: Vec<Vec<u8>>, pins: &Batch) -> Reply {
         let changes = match pins.read() {
@@ -53,7 +54,12 @@ impl Local {
         };
         // an entry may still be on its way whose proposer waits no more
         let last = self.last_asked().await.map_or(0, |last| last.index);
-        if !self.is_applied(last).await {
+        let is_applied = tokio::select! {
+            biased;
+            is_applied = self.is_applied(last, self.network_timeout) => is_applied,
+            () = self.lost(self.peer) => return Reply::NotLeader(None),
+        };
+        if !is_applied {
             return Reply::Failed("the last writes are not agreed on yet".into());
         }
         let (mut batch, mut replaced) = (BatchWriter::default(), Vec::with_capacity(read.len()));
@@ -77,11 +83,8 @@ impl Local {
             };
         }
         match self.write(batch.finish(&chance::bytes(), last)).await {
-            Reply::Index(index) => {
-                // the next reader sees it; the entry counts in any case
-                self.is_applied(index).await;
-                Reply::Replaced(replaced)
-            }
+            // The engine responds after it has applied the entry here.
+            Reply::Index(_) => Reply::Replaced(replaced),
             refused => refused,
         }
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use openraft::entry::{FromAppData, RaftEntry, RaftPayload};
-use openraft::{EmptyNode, RaftLogId, RaftTypeConfig, TokioRuntime};
+use openraft::{EmptyNode, RaftLogId, RaftTypeConfig};
 
 use super::image::Image;
 use crate::wire::raft::{Batch, Entry, LogId, Member, Membership, Payload};
@@ -25,7 +25,10 @@ impl RaftTypeConfig for Types {
     type Node = EmptyNode;
     type Entry = Entry;
     type SnapshotData = Image;
-    type AsyncRuntime = TokioRuntime;
+    #[cfg(not(test))]
+    type AsyncRuntime = openraft::TokioRuntime;
+    #[cfg(test)]
+    type AsyncRuntime = super::sim::Runtime;
     type Responder = openraft::impls::OneshotResponder<Self>;
 }
 

@@ -4,11 +4,18 @@
 //! who die between a write and its sync, alone or all at once, who leave the cluster and come back, while the clock jumps. Clients pin, unpin
 //! and read all the time. In the end the faults stop, and all members must agree.
 //!
-//! `RAFT_HISTORIES=n` runs so many, `RAFT_SEED=n` begins with that seed; a failure names its own. The order of tasks
-//! that wake together is not seeded, so a failure may take some hundred runs to come again. `RAFT_LOG=raft=debug,sim=debug` prints the
-//! log with starts and crashes, `sim=trace` each message.
+//! `RAFT_HISTORIES=n` runs so many, `RAFT_SEED=n` begins with that seed; a failure prints the command that replays it.
+//! `RAFT_LOG=raft=debug,sim=debug` prints the log with starts and crashes, `sim=trace` each message.
+//!
+//! A seed replays exactly, which [`replay`] checks. For that, the code under test must take its random numbers from
+//! [`chance`] and its time from Tokio, spawn through `Tasks`, mark each `select!` as `biased`, and not depend on the order of
+//! a hash map. [`crate::task::wake_order`] seeds the order of tasks. The one `select!` without `biased` that openraft runs
+//! here, in its replication backoff, has the same effect in either order as long as the clock moves by whole milliseconds.
 
+mod answers;
 mod check;
+mod replay;
+mod runtime;
 mod scenes;
 mod world;
 
@@ -18,14 +25,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
-use cluster_compat::types::Cid;
+use cluster_compat::api::NOT_APPLIED;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, Pin};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::check::{Action, Call, MAX_CALLS, Value, is_linearizable};
+use self::replay::record;
+pub(super) use self::runtime::Runtime;
 use self::world::{Handles, World, below, happens, up_to};
 use super::super::Consensus as _;
 use super::super::suite::{cid, pin};
 use super::{Raft, chance};
+use crate::task::wake_order::Ordered;
 
 /// Histories of a test run; `RAFT_HISTORIES` asks for others.
 const N_HISTORIES: u64 = 1000;
@@ -66,6 +78,7 @@ impl History {
     }
 
     fn add(&self, key: u64, call: Call) {
+        record(format_args!("pin {key}: {call:?}"));
         self.calls.lock().unwrap()[key as usize].push(call);
     }
 }
@@ -88,7 +101,7 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
             let is_confirmed = if bug == Some(Bug::StaleRead) {
                 raft.local.metrics().state.is_leader()
             } else {
-                matches!(timeout(CLIENT_PATIENCE, raft.catch_up()).await, Ok(Ok(())))
+                matches!(timeout(CLIENT_PATIENCE, raft.read_barrier()).await, Ok(Ok(())))
             };
             if is_confirmed {
                 let action = Action::Read(value_of(&raft, &cid(key)));
@@ -99,12 +112,19 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
         let value = happens(0.7).then_some(begin as u32);
         let written = async {
             match value {
-                Some(value) => raft.log_pin(pin(key, &value.to_string())).await,
+                Some(value) => {
+                    raft.log_pin(Pin { timestamp: Time::ZERO, ..pin(key, &value.to_string()) }).await
+                }
                 None => raft.log_unpin(pin(key, "")).await,
             }
         };
-        let is_done = matches!(timeout(CLIENT_PATIENCE, written).await, Ok(Ok(())));
-        let end = is_done.then(|| history.now());
+        // Some clients wait for the member's own error.
+        let end = match timeout(if happens(0.2) { PATIENCE } else { CLIENT_PATIENCE }, written).await {
+            Ok(Ok(())) => Some(history.now()),
+            // The history has no place for this write, so any read of its value is a violation.
+            Ok(Err(error)) if error.to_string().ends_with(NOT_APPLIED) => continue,
+            Ok(Err(_)) | Err(_) => None,
+        };
         history.add(key, Call { begin, end, action: Action::Write(value) });
     }
 }
@@ -115,7 +135,9 @@ async fn trouble(world: &mut World) {
         Some(leader) if happens(0.4) => leader,
         _ => below(N_NODES),
     };
-    match below(13) {
+    let fault = below(13);
+    record(format_args!("fault {fault} at node {n}"));
+    match fault {
         0 | 1 => world.crash(n).await,
         2..=4 if !world.nodes[n].is_blank => world.launch(n, !world.has_log(n)).await,
         5 | 6 => {
@@ -128,7 +150,7 @@ async fn trouble(world: &mut World) {
             sleep(up_to(Duration::from_secs(4))).await;
         }
         7 => world.net.heal(),
-        8 => tokio::time::advance(up_to(Duration::from_secs(3))).await,
+        8 => tokio::time::advance(Duration::from_millis(below(3000) as u64)).await,
         9 => {
             world.net.is_rough.store(happens(0.7), Ordering::Relaxed);
             world.net.is_silent.store(happens(0.5), Ordering::Relaxed);
@@ -236,7 +258,7 @@ async fn settle(world: &World, history: &History) -> Result<(), String> {
             let mut is_agreed =
                 leader.local.metrics().membership_config.membership().get_joint_config().len() == 1;
             for raft in members.clone() {
-                is_agreed &= raft.catch_up().await.is_ok();
+                is_agreed &= raft.read_barrier().await.is_ok();
             }
             // a write that its client has given up may still come through, to one member after the other
             let mut held = members.map(|raft| values_of(raft));
@@ -290,7 +312,7 @@ fn watch_clock(seed: u64) -> std::sync::mpsc::Sender<()> {
     let (is_over, over) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         if over.recv_timeout(MAX_REAL) == Err(std::sync::mpsc::RecvTimeoutError::Timeout) {
-            eprintln!("RAFT_SEED={seed} RAFT_HISTORIES=1: no end after {MAX_REAL:?}");
+            eprintln!("no end after {MAX_REAL:?}\n{}", replay_command(seed));
             std::process::abort();
         }
     });
@@ -309,12 +331,18 @@ fn run_seed(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     chance::seed(seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     RUNS_HISTORIES.set(true);
-    let outcome = catch_unwind(AssertUnwindSafe(|| runtime.unwrap().block_on(run(bug))));
+    let outcome = catch_unwind(AssertUnwindSafe(|| runtime.unwrap().block_on(Ordered::new(run(bug)))));
     RUNS_HISTORIES.set(false);
     match PANIC.take() {
         Some(panic) => Err(panic),
         None => outcome.unwrap(),
     }
+}
+
+fn replay_command(seed: u64) -> String {
+    format!(
+        "to replay: RAFT_SEED={seed} RAFT_HISTORIES=1 cargo test --workspace --lib raft::sim::what_clients_see"
+    )
 }
 
 fn number(name: &str) -> Option<u64> {
@@ -336,7 +364,7 @@ fn what_clients_see_makes_sense_whatever_fails() {
                         return;
                     }
                     if let Err(cause) = run_seed(seed, None) {
-                        panic!("RAFT_SEED={seed} RAFT_HISTORIES=1: {cause}");
+                        panic!("{cause}\n{}", replay_command(seed));
                     }
                 }
             });

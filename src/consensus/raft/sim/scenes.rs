@@ -14,16 +14,16 @@ use crate::consensus::Consensus as _;
 use crate::consensus::suite::{cid, pin};
 use crate::wire::raft::Member;
 
-fn member(world: &World, n: usize) -> Arc<Raft> {
+pub(super) fn member(world: &World, n: usize) -> Arc<Raft> {
     world.handles.lock().unwrap()[n].clone().unwrap()
 }
 
-fn part(world: &World, one: usize, other: usize) {
+pub(super) fn part(world: &World, one: usize, other: usize) {
     world.cut(one, other, true);
     world.cut(other, one, true);
 }
 
-async fn until(mut holds: impl AsyncFnMut() -> bool) {
+pub(super) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     let waited = async {
         while !holds().await {
             sleep(Duration::from_millis(100)).await;
@@ -85,7 +85,7 @@ async fn founders_that_are_started_as_newcomers_begin_the_cluster() {
 }
 
 /// Three members of four nodes that have agreed on a pin, and their numbers, the leader's first.
-async fn running(seed: u64) -> (World, [usize; 3]) {
+pub(super) async fn running(seed: u64) -> (World, [usize; 3]) {
     chance::seed(seed);
     let world = World::start(4, 3, None).await;
     until(async || member(&world, 0).log_pin(pin(0, "1")).await.is_ok()).await;

@@ -20,13 +20,17 @@ use super::super::member::Local;
 use super::super::network::{Answer, Transport};
 use super::super::{Raft, RunArgs, chance};
 use super::Bug;
+use super::replay::record;
 use crate::state::Pinset;
 use crate::state::index::Indexer;
 use crate::store::{self, Kv, KvRead, Mem, Reads};
 use crate::task::Tasks;
+use crate::task::wake_order::SeededWakeOrder;
 use crate::wire::raft::{ClusterIdentity, LogId, Member, Reply, Request, SnapshotHead};
 
 const NETWORK_TIMEOUT_MILLIS: u16 = 3000;
+
+pub(super) const WAIT_FOR_LEADER: Duration = Duration::from_secs(4);
 
 /// Whether something of a probability happens.
 pub(super) fn happens(probability: f32) -> bool {
@@ -124,6 +128,7 @@ impl Transport for Link {
     fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<Answer> {
         let (respond_to, answer) = oneshot::channel();
         let (from, net, is_alive) = (self.peer, Arc::clone(&self.net), Arc::clone(&self.is_alive));
+        record(format_args!("{from} sends to {to}: {request:?}"));
         self.tasks.spawn("message", async move {
             if !net.pass().await || !is_alive.load(Ordering::Relaxed) {
                 return;
@@ -141,6 +146,7 @@ impl Transport for Link {
             trace!(target: "sim", "{from} to {to}: {request:?}");
             let reply = net.deliver(from, &local, request).await;
             trace!(target: "sim", "{to} answers {from}: {reply:?}");
+            record(format_args!("{to} answers {from}: {reply:?}"));
             if net.pass().await && net.target(to, from).is_some() {
                 let _ = respond_to.send(Ok(reply));
             }
@@ -157,6 +163,7 @@ impl Transport for Link {
         let local = self.net.target(self.peer, to).ok_or_else(lost)?;
         let copy = PassingFile::new(&self.net.folders[&to]);
         std::fs::copy(file.path(), copy.path()).map_err(|cause| cause.to_string())?;
+        record(format_args!("{} sends to {to}: {head:?}", self.peer));
         let reply = local.on_snapshot(head, copy).await;
         if self.net.pass().await { Ok(reply) } else { Err(lost()) }
     }
@@ -185,6 +192,7 @@ impl Disk for SimDisk {
         tasks.spawn("disk", async move {
             while let Some(first) = writes.recv().await {
                 let group = gather(first, &mut writes);
+                record(format_args!("{:?} commits {} writes", self.folder.file_name(), group.len()));
                 let is_slow = happens(0.01);
                 let sync = up_to(Duration::from_millis(if is_slow { 700 } else { 3 }));
                 if self.bug == Some(Bug::NoSync) {
@@ -308,6 +316,7 @@ pub(super) struct World {
     pub(super) nodes: Vec<Node>,
     config: config::Raft,
     _folder: tempfile::TempDir,
+    _wake_order: SeededWakeOrder,
 }
 
 impl World {
@@ -326,7 +335,7 @@ impl World {
         let millis = cluster_compat::go::time::Duration::from_millis;
         let config = config::Raft {
             init_peerset: peers[..n_members].to_vec(),
-            wait_for_leader_timeout: millis(4000),
+            wait_for_leader_timeout: millis(WAIT_FOR_LEADER.as_millis().try_into().unwrap()),
             network_timeout: millis(NETWORK_TIMEOUT_MILLIS.into()),
             snapshot_interval: millis(400),
             snapshot_threshold: 12,
@@ -357,6 +366,7 @@ impl World {
             nodes: nodes.collect(),
             config,
             _folder: folder,
+            _wake_order: SeededWakeOrder::new(u64::from_be_bytes(chance::bytes())),
         };
         for n in 0..n_members {
             world.nodes[n].is_blank = false;
@@ -372,6 +382,7 @@ impl World {
             return;
         }
         debug!(target: "sim", "{} starts", node.peer);
+        record(format_args!("{} starts", node.peer));
         let (is_alive, tasks) = (Arc::new(AtomicBool::new(true)), Tasks::new());
         let disk: Arc<dyn Disk> = Arc::new(SimDisk {
             kv: Arc::clone(&node.kv),
@@ -415,6 +426,7 @@ impl World {
         let node = &mut self.nodes[n];
         let Some(running) = node.running.take() else { return };
         debug!(target: "sim", "{} crashes", node.peer);
+        record(format_args!("{} crashes", node.peer));
         self.handles.lock().unwrap()[n] = None;
         running.is_alive.store(false, Ordering::Relaxed);
         self.net.locals.lock().unwrap().remove(&node.peer);
