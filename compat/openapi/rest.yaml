@@ -708,6 +708,26 @@ paths:
         "401": { $ref: "#/components/responses/Unauthorized" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "500": { $ref: "#/components/responses/Failed" }
+  /backup:
+    get:
+      operationId: backup
+      tags: [pins]
+      summary: The pinset at one point in time, for `state import`
+      responses:
+        "200":
+          description: A header, one document for each pin, and a trailer. Without the trailer the backup is incomplete.
+          headers: { X-Stream-Error: { $ref: "#/components/headers/StreamError" } }
+          x-newline-separated: true
+          content:
+            application/json:
+              schema:
+                anyOf:
+                  - { $ref: "#/components/schemas/BackupHeader" }
+                  - { $ref: "#/components/schemas/Pin" }
+                  - { $ref: "#/components/schemas/BackupTrailer" }
+        "401": { $ref: "#/components/responses/Unauthorized" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "500": { $ref: "#/components/responses/Failed" }
   /moves:
     get:
       operationId: moves
@@ -1285,6 +1305,21 @@ components:
         created_at: { $ref: "#/components/schemas/Time" }
         expires_at: { type: string, format: date-time, nullable: true }
         revoked_at: { type: string, format: date-time, nullable: true }
+    BackupHeader:
+      type: object
+      required: [ipfs_cluster_backup, peer, created_at, warning]
+      properties:
+        ipfs_cluster_backup: { type: integer, description: The version of the format }
+        peer: { type: string }
+        created_at: { type: string, format: date-time }
+        warning: { type: string, description: Why the backup may lack pins; empty if there is no such reason }
+    BackupTrailer:
+      type: object
+      required: [end_of_backup, pins, sha256]
+      properties:
+        end_of_backup: { type: boolean }
+        pins: { type: integer }
+        sha256: { type: string, description: The checksum of every byte before this line }
     PinAtRisk:
       type: object
       additionalProperties: false

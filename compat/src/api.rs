@@ -430,6 +430,11 @@ pub trait ClusterApi: Send + Sync + 'static {
         not_offered("checking whether a peer can stop")
     }
 
+    /// The lines of a [backup](crate::backup): the pinset at one point in time.
+    fn backup(&self) -> Items<crate::backup::Line> {
+        not_offered("a backup")
+    }
+
     /// What happens after the event with the id `after`, or from now on.
     async fn events(&self, _after: Option<u64>) -> Result<EventFeed> {
         let message = "events are not offered by this peer";

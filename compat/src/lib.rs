@@ -7,6 +7,8 @@
 //! | --- | --- |
 //! | [`go`] | the habits of Go's standard library that clients can see: JSON, times, query strings, sizes |
 //! | [`text`] | files that people write, in whatever encoding they are saved |
+//! | [`file`](mod@file) | files that are replaced in one durable step |
+//! | [`backup`] | the format of a backup |
 //! | [`types`] | CIDs, peers, pins, statuses, metrics and their JSON |
 //! | [`api`] | the calls of a cluster peer, and how they fail |
 //! | [`config`] | `service.json`, `identity.json`, the peerstore file |
@@ -18,8 +20,10 @@
 
 pub mod access;
 pub mod api;
+pub mod backup;
 pub mod client;
 pub mod config;
+pub mod file;
 pub mod go;
 pub mod http;
 pub mod pinsvc;

@@ -188,7 +188,7 @@ fn arguments(
     }
     let peers = || context.known.names.values().map(String::as_str);
     match path {
-        ["add" | "source"] => found.files = true,
+        ["add" | "source" | "backup"] => found.files = true,
         ["status" | "recover" | "sync" | "why" | "find" | "repin"] | ["pin", _] => pins(found, last, context),
         ["diff"] => offer(found, last, peers()),
         ["peers", "maintenance"] if !words.iter().any(|word| matches!(*word, "on" | "off")) => {

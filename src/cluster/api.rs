@@ -271,6 +271,10 @@ impl ClusterApi for Cluster {
         self.list(move |cluster| Cluster::safe_to_stop(cluster, peer))
     }
 
+    fn backup(&self) -> Items<cluster_compat::backup::Line> {
+        Cluster::backup(self)
+    }
+
     async fn events(&self, after: Option<u64>) -> Result<EventFeed> {
         let mut feed = self.inner.feed.follow(after).await;
         if let Some(token) = &self.caller {

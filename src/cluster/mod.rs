@@ -25,6 +25,7 @@ mod alerts;
 mod allocate;
 mod api;
 mod audit;
+mod backup;
 mod blocks;
 mod callers;
 mod choices;
@@ -184,6 +185,7 @@ struct Inner {
     memory: Memory,
     /// What lists may take: `memory`, or a limit of their own if that has none.
     list_memory: Memory,
+    backups: backup::Backups,
     /// Alerts by age; taken by the alert job and by the listing, for a push or a copy.
     alerts: Mutex<Vec<Alert>>,
     stage: watch::Sender<Stage>,
@@ -215,6 +217,7 @@ impl Cluster {
         let peer = args.network.local_peer();
         let feed = feed::Feed::start(Arc::new(args.db.clone()), &args.tasks);
         let (rpc, events) = (rpc::Client::new(args.network.clone()), feed.clone());
+        let backups = backup::Backups::new(args.db.folder().to_owned());
         let placement = Placement::new(PlacementArgs {
             config: args.config.clone(),
             allocate_by: args.allocate_by.clone(),
@@ -232,6 +235,7 @@ impl Cluster {
         let inner = Arc::new(Inner {
             peer,
             feed,
+            backups,
             gateways: OnceLock::new(),
             tokens: OnceLock::new(),
             authors: callers::Authors::default(),

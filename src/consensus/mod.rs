@@ -160,6 +160,10 @@ pub trait Consensus: Send + Sync + 'static {
         let _ = ask_leader;
         None
     }
+    /// Brings every acknowledged write into the pinset before a backup reads it. The error says why that is not certain.
+    async fn prepare_backup(&self) -> Result<(), Error> {
+        Err(Error::Message("its consensus offers no confirmation".into()))
+    }
     /// Flushes what waits and stops; everything acknowledged is on disk afterwards.
     async fn stop(&self) -> Result<(), Error>;
 }

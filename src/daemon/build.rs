@@ -376,8 +376,7 @@ fn daemon_rules(config: &Config, ipfs: &ipfs::Client, is_embedded: bool) -> prox
 async fn open_store(args: &RunArgs) -> Result<Db, Error> {
     let RunArgs { config, folder, start_empty, .. } = args;
     let is_raft = config.consensus() == Some(Kind::Raft);
-    let path = if is_raft { config.raft.data_path(folder) } else { config.datastore.lmdb.path(folder) };
-    let is_new = !path.exists();
+    let is_new = !crate::store::exists(&data::path(config));
     // what another consensus has kept is another pinset
     let found = if is_raft { None } else { data::go_data(config, folder) };
     if is_new

@@ -12,11 +12,20 @@ use crate::consensus::raft::offline::Folder;
 use crate::store::pages::{self, Scope};
 use crate::store::{self, Db, backups};
 
-/// Checks the pages of a peer's database. The caller holds the lock of the peer's folder.
+/// The directory of a peer's database.
+pub(super) fn path(config: &Config) -> PathBuf {
+    match config.consensus() {
+        Some(Consensus::Raft) => config.raft.data_path(&config.folder),
+        _ => config.datastore.lmdb.path(&config.folder),
+    }
+}
+
+/// Checks a peer's database for damage. The caller holds the lock of the peer's folder.
 pub(super) fn check(config: &Config, scope: Scope) -> Result<(), store::Error> {
     match config.consensus() {
-        Some(Consensus::Raft) => pages::check(&config.raft.data_path(&config.folder), scope),
-        _ => pages::check(&config.datastore.lmdb.path(&config.folder), scope),
+        // The pins can be rescued from a state whose log is damaged.
+        Some(Consensus::Raft) if scope != Scope::Pins => super::offline::raft_folder(config).check(scope),
+        _ => pages::check(&path(config), scope),
     }
 }
 

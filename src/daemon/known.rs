@@ -43,13 +43,14 @@ impl KnownPeers {
         known
     }
 
-    /// Writes what has changed. A peer that never was ready knows nothing new. Blocks.
+    /// Writes the file if it has changed or is missing, even if it is empty. A peer that never was ready knows nothing new.
+    /// Performs blocking I/O.
     pub(super) fn save(&self) {
         if !self.cluster.is_ready() {
             return;
         }
         let (lines, mut written) = (self.network.peerstore_lines(), self.written.lock());
-        if lines == *written {
+        if lines == *written && self.file.exists() {
             return;
         }
         match peerstore::write(&self.file, &lines) {

@@ -8,6 +8,7 @@
 //!
 //! - The first signal stops the peer in order; the third ends the process (see [`signals`]).
 //! - A panic in one of the peer's own tasks stops the peer: half a peer is worse than none.
+//! - So does a database that cannot write any more. The peer then keeps its state and its membership.
 
 mod addresses;
 mod agreement;
@@ -117,6 +118,13 @@ const MIN_CLIENTS: u64 = 64;
 /// that had been answered once took 23 KB each.
 const MAX_CLIENTS: u64 = 16_384;
 
+/// Resolves when a database of this process cannot write any more.
+async fn database_failure() -> Error {
+    let cause = crate::store::fatal::failure().await;
+    error!(target: "service", "stopping: {cause}");
+    Error::Step { step: "writing to the database", cause }
+}
+
 /// Runs an IPFS node alone until a signal, or a caller of its RPC, stops it.
 pub async fn run_node(args: NodeArgs, announce: impl FnOnce(&Node)) -> Result<(), Error> {
     allow_open_files();
@@ -130,6 +138,7 @@ pub async fn run_node(args: NodeArgs, announce: impl FnOnce(&Node)) -> Result<()
         biased;
         () = signals.first() => Ok(()),
         () = node.asked_to_stop() => Ok(()),
+        failure = database_failure() => Err(failure),
         name = node.panicked() => {
             error!(target: "service", "{name} panicked: stopping the node");
             Err(Error::Panicked(name))
@@ -159,7 +168,7 @@ pub async fn run_beside<F: Future<Output = ()>>(
     foreground: impl FnOnce(Arc<dyn ClusterApi>) -> F,
 ) -> Result<Ended, Error> {
     allow_open_files();
-    let running = tokio::select! {
+    let mut running = tokio::select! {
         biased;
         () = signals.first() => return Ok(Ended::BeforeStart),
         running = build::build(args) => running?,
@@ -167,6 +176,10 @@ pub async fn run_beside<F: Future<Output = ()>>(
     let outcome = tokio::select! {
         biased;
         () = signals.first() => Ok(Ended::Stopped),
+        failure = database_failure() => {
+            running.leaves = false;
+            Err(failure)
+        }
         name = running.panicked() => {
             error!(target: "service", "{name} panicked: stopping the peer");
             Err(Error::Panicked(name))

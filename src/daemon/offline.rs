@@ -13,20 +13,28 @@ use crate::consensus::crdt::offline::{self, Info};
 use crate::consensus::{self, Overrides, raft};
 use crate::ipfs;
 use crate::state::{self, Pinset};
+use crate::store::backups::{self, DataDirectory};
 use crate::store::pages::Scope;
-use crate::store::{self, Db, Table, former};
+use crate::store::{self, Db, Kv, Mem, Staged, Table, former};
+
+/// How many damaged CRDT databases are kept.
+const DAMAGED_BACKUPS: usize = 6;
 
 /// The pinset of a stopped peer. The caller holds the lock of its folder.
 pub struct Offline {
-    db: Db,
-    consensus: Consensus,
+    db: Arc<dyn Kv>,
+    pinset: Pinset,
 }
 
 impl Offline {
     /// Opens the database a configuration names; a peer that never ran has an empty one.
     pub fn open(config: &config::Config) -> Result<Self, store::Error> {
-        let consensus = config.consensus().unwrap_or(Consensus::Crdt);
-        Ok(Self { db: data::open(config)?, consensus })
+        let db = data::open(config)?;
+        let pinset = match config.consensus() {
+            Some(Consensus::Raft) => Pinset::new(Arc::new(db.clone())),
+            _ => Pinset::new(Arc::new(SetReads(db.clone()))),
+        };
+        Ok(Self { db: Arc::new(db), pinset })
     }
 
     /// The same, after a check of all pages that hold pins. No peer may be running.
@@ -35,12 +43,18 @@ impl Offline {
         Self::open(config)
     }
 
+    /// As [`Offline::open_checked`], for a command that only reads: it creates no database.
+    pub(crate) fn open_to_read(config: &config::Config) -> Result<Self, store::Error> {
+        let path = data::path(config);
+        if store::exists(&path) || backups::is_original(&path) {
+            return Self::open_checked(config);
+        }
+        Ok(Self { db: Arc::new(Mem::new()), pinset: Pinset::new(Arc::new(Mem::new())) })
+    }
+
     /// The pinset.
     pub fn pinset(&self) -> Pinset {
-        match self.consensus {
-            Consensus::Raft => Pinset::new(Arc::new(self.db.clone())),
-            Consensus::Crdt => Pinset::new(Arc::new(SetReads(self.db.clone()))),
-        }
+        self.pinset.clone()
     }
 
     /// Writes all pins as JSON lines; returns how many.
@@ -50,17 +64,17 @@ impl Offline {
 
     /// The DAG in short.
     pub fn info(&self) -> Result<Info, consensus::Error> {
-        offline::info(&self.db)
+        offline::info(&*self.db)
     }
 
     /// Notes that the DAG has to be walked at the next start, or that it need not be.
     pub fn mark_dirty(&self, is_dirty: bool) -> Result<(), consensus::Error> {
-        offline::mark_dirty(&self.db, is_dirty)
+        offline::mark_dirty(&*self.db, is_dirty)
     }
 
     /// Draws the DAG for Graphviz.
     pub fn dot(&self, out: impl Write) -> Result<(), consensus::Error> {
-        offline::dot(&self.db, out)
+        offline::dot(&*self.db, out)
     }
 }
 
@@ -91,13 +105,28 @@ pub fn clean(config: &config::Config) -> Result<(), consensus::Error> {
 }
 
 /// Builds a new database for a peer in CRDT mode. What the old one knows of pins that this peer's daemon has only for a time
-/// goes along, and which pins it had.
+/// goes along, and which pins it had. A damaged database is kept as a backup instead.
 fn rebuild<R>(
     config: &config::Config,
     job: impl FnOnce(&Db, &Path) -> Result<R, consensus::Error>,
 ) -> Result<R, consensus::Error> {
-    data::check(config, Scope::Pins)?;
-    let db = data::open(config)?;
+    let path = data::path(config);
+    let old = store::exists(&path).then(|| data::check(config, Scope::All).and_then(|()| data::open(config)));
+    let db = match old {
+        Some(Ok(db)) => db,
+        Some(Err(cause)) if !cause.is_damage() => return Err(cause.into()),
+        Some(Err(_)) | None => {
+            let failed = |cause| consensus::Error::Message(format!("{}: {cause}", path.display()));
+            let directory = DataDirectory::crdt(&path).map_err(failed)?;
+            let (staged, answer) = Staged::build(&path, config.datastore.lmdb.map_size_bytes, job)?;
+            if let Some(Err(damage)) = old {
+                tracing::warn!(target: "service", "setting a damaged state aside: {damage}");
+                directory.back_up(DAMAGED_BACKUPS).map_err(failed)?;
+            }
+            directory.install(staged)?;
+            return Ok(answer);
+        }
+    };
     let rows = ipfs::keeper_rows(&db)?;
     db.rebuild(|old, next, scratch| {
         let answer = job(next, scratch)?;

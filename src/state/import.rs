@@ -6,6 +6,7 @@ use cluster_compat::text::Utf8Reader;
 use cluster_compat::types::{ImportedPin, Pin};
 
 use super::Error;
+use super::backup::BackupReader;
 use crate::wire::pin_pb;
 
 /// How much is read at a time.
@@ -15,10 +16,10 @@ const CHUNK_BYTES: usize = 256 * 1024;
 const MAX_PIN_BYTES: usize = 64 * 1024 * 1024;
 
 /// Reads pins: JSON objects with any white space around them, or one list of them, in whatever encoding they are saved.
-/// The first error is the last item. Blocks.
+/// A backup is checked for completeness too. The first error is the last item. Blocks.
 pub fn import<R: Read>(reader: R) -> Import<R> {
     Import {
-        reader: Utf8Reader::new(reader),
+        reader: BackupReader::new(Utf8Reader::new(reader)),
         buffer: Vec::new(),
         start: 0,
         lines: 0,
@@ -31,7 +32,7 @@ pub fn import<R: Read>(reader: R) -> Import<R> {
 
 /// See [`import`].
 pub struct Import<R> {
-    reader: Utf8Reader<R>,
+    reader: BackupReader<Utf8Reader<R>>,
     /// What has been read; documents before `start` are done with.
     buffer: Vec<u8>,
     start: usize,

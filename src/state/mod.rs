@@ -5,8 +5,10 @@
 //! the pins are the consensus's.
 //!
 //! Invariants: a pin's CID is that of its key; rows that cannot be read are logged and left out of listings; a listing
-//! holds a snapshot for one page only, so it shows each pin that stood from beginning to end, once.
+//! holds a snapshot for one page only, so it shows each pin that stood from beginning to end, once. Only a
+//! backup reads all pins from one snapshot, and it waits for nothing but the disk meanwhile.
 
+mod backup;
 mod export;
 mod import;
 pub mod index;

@@ -1,6 +1,7 @@
 //! Reading pins: one by one, page by page, as a stream.
 
 use std::ops::ControlFlow;
+use std::path::Path;
 use std::sync::Arc;
 
 use cluster_compat::types::{Cid, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes};
@@ -8,7 +9,7 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use tokio::task::JoinHandle;
 use tracing::{error, warn};
 
-use super::{Error, index};
+use super::{Error, Sorted, Sorter, index};
 use crate::store::kv::read;
 use crate::store::{Reads, Table};
 use crate::wire::{key, pin_pb};
@@ -32,6 +33,25 @@ pub struct Stored {
     pub pin: Pin,
     /// Its bytes in the store.
     pub bytes: Vec<u8>,
+}
+
+/// A copy of the pinset at one point in time.
+pub(crate) struct Snapshot {
+    rows: Sorted,
+    n_unreadable: u64,
+}
+
+impl Snapshot {
+    /// The number of stored pins that are left out because they cannot be read.
+    pub(crate) const fn n_unreadable(&self) -> u64 {
+        self.n_unreadable
+    }
+
+    /// The next pin in the order of the store. Performs blocking I/O.
+    pub(crate) fn next_pin(&mut self) -> Result<Option<Pin>, Error> {
+        let changed = || Error::Aborted("the temporary copy of the pinset is damaged".to_owned());
+        self.rows.next()?.map(|(key, value)| read_pin(key, value).ok_or_else(changed)).transpose()
+    }
 }
 
 /// Where a page ended.
@@ -106,6 +126,30 @@ impl Pinset {
             Ok::<_, Error>(())
         })?;
         Ok((pins, last))
+    }
+
+    /// Copies all pins out of one read transaction. What does not fit into memory goes into a nameless file in `scratch`.
+    /// Performs blocking I/O.
+    pub(crate) fn snapshot(
+        &self,
+        scratch: &Path,
+        is_cancelled: impl Fn() -> bool,
+    ) -> Result<Snapshot, Error> {
+        let (mut rows, mut n_unreadable, mut outcome) = (Sorter::new(scratch), 0, Ok(()));
+        read(&*self.source, |view| {
+            view.scan(Table::Values, b"", None, &mut |key, value| {
+                if is_cancelled() {
+                    outcome = Err(Error::Aborted("the client has left".to_owned()));
+                } else if read_pin(key, value).is_some() {
+                    outcome = rows.push(key, value);
+                } else {
+                    n_unreadable += 1;
+                }
+                if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })
+        })?;
+        outcome?;
+        Ok(Snapshot { rows: rows.finish()?, n_unreadable })
     }
 
     /// A page of the pins that a query asks for; `None` where it needs the index, and that is not there yet. Blocks.
@@ -248,6 +292,16 @@ mod tests {
         let mut expected: Vec<_> = (0..2000).map(|n| key::of_cid(&cid(n))).collect();
         expected.sort();
         assert_eq!(listed, expected);
+    }
+
+    #[test]
+    fn a_snapshot_ignores_later_writes_and_counts_unreadable_pins() {
+        let ((store, pinset), scratch) = (pinset(10), tempfile::tempdir().unwrap());
+        assert!(pinset.snapshot(scratch.path(), || true).is_err());
+        let mut snapshot = pinset.snapshot(scratch.path(), || false).unwrap();
+        kv::write(&*store, |t| t.clear(Table::Values)).unwrap();
+        assert_eq!(snapshot.n_unreadable(), 2);
+        assert_eq!(std::iter::from_fn(|| snapshot.next_pin().unwrap()).count(), 10);
     }
 
     #[test]

@@ -114,7 +114,7 @@ impl Sorter {
 
 /// A file that goes with the process, however it ends.
 fn nameless(folder: &Path) -> io::Result<File> {
-    let path = folder.join(format!("import-{}", std::process::id()));
+    let path = folder.join(format!("sort-{:016x}", rand::random::<u64>()));
     let file = File::options().read(true).write(true).create_new(true).open(&path)?;
     std::fs::remove_file(&path)?;
     Ok(file)

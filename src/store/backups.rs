@@ -1,68 +1,211 @@
-//! Data folders that are set aside: `raft` becomes `raft.old.0`, and what was that becomes `raft.old.1`.
+//! Replaces or removes the state in a data directory, and keeps the old state as `raft.old.0`, `raft.old.1` and so on.
+//!
+//! The backup is complete and durable before the state changes, and the state changes with one rename or one unlink. A crash
+//! therefore leaves the whole old state or the whole new one. Files that are not part of a state, such as `lost+found`, are
+//! never touched.
 
-use std::fs;
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-/// The file of an original peer's log. (Go: `raft-boltdb`)
+use cluster_compat::file::sync_directory;
+use tracing::{info, warn};
+
+use super::disk::{DATA_FILE, LOCKS_FILE, NEXT};
+use super::{Error, Staged, remove_path, wal};
+
+/// The file of a Go peer's log. (Go: `raft-boltdb`)
 const ORIGINAL_LOG: &str = "raft.db";
+
+/// The files of a CRDT state.
+const CRDT_FILES: &[&str] = &[DATA_FILE, wal::FILE];
+
+/// The files of a Raft state, in the order of their removal. A directory with a Go peer's log counts as that peer's state,
+/// so the log goes after `data.mdb` and before the snapshots that belong to it.
+const RAFT_FILES: &[&str] = &[DATA_FILE, ORIGINAL_LOG, wal::FILE, "installing", "snapshots"];
 
 /// Whether a raft folder is that of an original peer.
 pub fn is_original(folder: &Path) -> bool {
     folder.join(ORIGINAL_LOG).exists()
 }
 
-fn backup(folder: &Path, number: usize) -> PathBuf {
-    let mut name = folder.as_os_str().to_owned();
-    name.push(format!(".old.{number}"));
-    name.into()
-}
-
-/// Sets a folder aside as its newest backup; of `keep` backups the oldest goes. Returns where it is, if there was one.
+/// Moves the state in a Raft directory to its newest backup, and keeps at most `keep` backups. Returns where the backup is,
+/// if there was a directory.
 pub fn set_aside(folder: &Path, keep: usize) -> io::Result<Option<PathBuf>> {
     if !folder.exists() {
         return Ok(None);
     }
-    let keep = keep.max(1);
-    let n_backups = (0..keep).take_while(|number| backup(folder, *number).exists()).count();
+    let directory = DataDirectory::raft(folder)?;
+    let backup = directory.back_up(keep)?;
+    directory.clear()?;
+    Ok(Some(backup))
+}
+
+/// The directory of a closed database. All methods perform blocking I/O.
+pub(crate) struct DataDirectory {
+    /// Absolute, and without a slash at its end.
+    path: PathBuf,
+    files: &'static [&'static str],
+}
+
+impl DataDirectory {
+    pub(crate) fn raft(path: &Path) -> io::Result<Self> {
+        Ok(Self { path: std::path::absolute(path)?.components().collect(), files: RAFT_FILES })
+    }
+
+    pub(crate) fn crdt(path: &Path) -> io::Result<Self> {
+        Ok(Self { files: CRDT_FILES, ..Self::raft(path)? })
+    }
+
+    /// Makes the state the newest of at most `keep` backups, without changing it. Backups lie beside the directory, or
+    /// within it if its parent cannot take them. Returns where the new one is.
+    pub(crate) fn back_up(&self, keep: usize) -> io::Result<PathBuf> {
+        let name = self.path.file_name().unwrap_or("state".as_ref());
+        let beside = self.path.parent().unwrap_or(&self.path).join(name);
+        let backup = self.back_up_as(&beside, keep).or_else(|cause| {
+            warn!(target: "service", "cannot keep the old state beside {}: {cause}", self.path.display());
+            self.back_up_as(&self.path.join(name), keep)
+        })?;
+        info!(target: "service", "the old state is kept in {}", backup.display());
+        Ok(backup)
+    }
+
+    /// Replaces the state by a new database.
+    pub(crate) fn install(&self, staged: Staged) -> Result<(), Error> {
+        staged.commit()?;
+        self.remove(&self.files[1..])
+            .map_err(|cause| Error::Open { folder: self.path.clone(), message: cause.to_string() })
+    }
+
+    /// Removes the state, and the directory too if that is possible.
+    pub(crate) fn clear(&self) -> io::Result<()> {
+        self.remove(self.files)?;
+        // A mount point, a symbolic link and a directory with other files stay. Without its files it has no state.
+        let _ = fs::remove_dir(&self.path);
+        Ok(())
+    }
+
+    /// Removes files durably, one after the other, and then those that only a running process needs.
+    fn remove(&self, names: &[&str]) -> io::Result<()> {
+        for name in names.iter().chain(&[LOCKS_FILE, NEXT]) {
+            let path = self.path.join(name);
+            if exists(&path)? {
+                remove_path(&path)?;
+                sync_directory(&self.path)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn back_up_as(&self, base: &Path, keep: usize) -> io::Result<PathBuf> {
+        let (partial, newest) = (backup(base, "tmp"), backup(base, 0));
+        remove_path(&partial)?;
+        let made = link_or_copy_all(&self.path, &partial, self.files).and_then(|()| {
+            // An interrupted attempt has left links to this very state, which must not push an older backup out.
+            if self.files.iter().take(2).any(|name| is_same_file(&self.path.join(name), &newest.join(name))) {
+                remove_path(&newest)?;
+            }
+            rotate(base, keep.max(1))?;
+            fs::rename(&partial, &newest)?;
+            base.parent().map_or(Ok(()), sync_directory)
+        });
+        if made.is_err() {
+            let _ = remove_path(&partial);
+        }
+        made.map(|()| newest)
+    }
+}
+
+fn backup(base: &Path, suffix: impl std::fmt::Display) -> PathBuf {
+    let mut name = base.as_os_str().to_owned();
+    name.push(format!(".old.{suffix}"));
+    name.into()
+}
+
+/// Frees the name of the newest backup.
+fn rotate(base: &Path, keep: usize) -> io::Result<()> {
+    let n_backups = (0..keep).take_while(|n| backup(base, n).symlink_metadata().is_ok()).count();
     if n_backups == keep {
-        fs::remove_dir_all(backup(folder, keep - 1))?;
+        remove_path(&backup(base, keep - 1))?;
     }
-    for number in (0..n_backups.min(keep - 1)).rev() {
-        fs::rename(backup(folder, number), backup(folder, number + 1))?;
+    (0..n_backups.min(keep - 1)).rev().try_for_each(|n| fs::rename(backup(base, n), backup(base, n + 1)))
+}
+
+fn exists(path: &Path) -> io::Result<bool> {
+    match path.symlink_metadata() {
+        Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(false),
+        found => found.map(|_| true),
     }
-    let newest = backup(folder, 0);
-    fs::rename(folder, &newest)?;
-    Ok(Some(newest))
+}
+
+fn is_same_file(a: &Path, b: &Path) -> bool {
+    let id = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+    id(a).is_some_and(|a| id(b) == Some(a))
+}
+
+/// Makes a durable directory with those of the named entries of `from` that exist. Hard links need no free space; files
+/// are copied only if they cannot be linked.
+fn link_or_copy_all(from: &Path, to: &Path, names: &[impl AsRef<Path>]) -> io::Result<()> {
+    fs::DirBuilder::new().mode(0o700).create(to)?;
+    for name in names {
+        let (from, to) = (from.join(name), to.join(name));
+        if !exists(&from)? {
+            continue;
+        }
+        if from.symlink_metadata()?.is_dir() {
+            let names = fs::read_dir(&from)?.map(|entry| Ok(entry?.file_name()));
+            link_or_copy_all(&from, &to, &names.collect::<io::Result<Vec<_>>>()?)?;
+        } else if fs::hard_link(&from, &to).is_err() {
+            fs::copy(&from, &to)?;
+            File::open(&to)?.sync_all()?;
+        }
+    }
+    sync_directory(to)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn names(directory: &Path) -> Vec<std::ffi::OsString> {
+        let mut names: Vec<_> = fs::read_dir(directory).unwrap().map(|e| e.unwrap().file_name()).collect();
+        names.sort();
+        names
+    }
+
     #[test]
     fn backups_move_on_and_the_oldest_goes() {
         let temp = tempfile::tempdir().unwrap();
-        let folder = temp.path().join("raft");
+        let folder = temp.path().join("raft/");
         assert_eq!(set_aside(&folder, 3).unwrap(), None);
         for round in 0..5 {
             fs::create_dir(&folder).unwrap();
-            fs::write(folder.join("round"), round.to_string()).unwrap();
+            fs::write(folder.join(DATA_FILE), round.to_string()).unwrap();
+            // This is what an attempt leaves that was interrupted before its commit point.
+            DataDirectory::raft(&folder).unwrap().back_up(3).unwrap();
             assert_eq!(set_aside(&folder, 3).unwrap(), Some(temp.path().join("raft.old.0")));
             assert!(!folder.exists());
         }
-        let mut names: Vec<_> = fs::read_dir(temp.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
-        names.sort();
-        assert_eq!(names, ["raft.old.0", "raft.old.1", "raft.old.2"]);
-        let round = |n: usize| fs::read_to_string(temp.path().join(format!("raft.old.{n}/round"))).unwrap();
+        assert_eq!(names(temp.path()), ["raft.old.0", "raft.old.1", "raft.old.2"]);
+        let round =
+            |n: usize| fs::read_to_string(temp.path().join(format!("raft.old.{n}/data.mdb"))).unwrap();
         assert_eq!([round(0), round(1), round(2)], ["4", "3", "2"]);
     }
 
     #[test]
-    fn an_original_folder_is_known_by_its_log() {
+    fn a_go_state_is_set_aside_whole_and_other_files_stay() {
         let temp = tempfile::tempdir().unwrap();
-        assert!(!is_original(temp.path()));
-        fs::write(temp.path().join("raft.db"), "").unwrap();
-        assert!(is_original(temp.path()));
+        let folder = temp.path().join("raft");
+        fs::create_dir_all(folder.join("snapshots/1")).unwrap();
+        fs::create_dir(folder.join("lost+found")).unwrap();
+        fs::write(folder.join("snapshots/1/state.bin"), "pins").unwrap();
+        assert!(!is_original(&folder));
+        fs::write(folder.join("raft.db"), "").unwrap();
+        assert!(is_original(&folder));
+        let backup = set_aside(&folder, 1).unwrap().unwrap();
+        assert_eq!(names(&folder), ["lost+found"]);
+        assert_eq!(names(&backup), ["raft.db", "snapshots"]);
+        assert_eq!(fs::read_to_string(backup.join("snapshots/1/state.bin")).unwrap(), "pins");
     }
 }

@@ -5,6 +5,7 @@ mod numbers;
 mod overlay;
 mod place;
 mod space;
+mod staged;
 mod transaction;
 mod view;
 
@@ -19,9 +20,11 @@ use parking_lot::{Condvar, Mutex};
 use tracing::warn;
 
 use self::commit::Writer;
+pub(super) use self::space::LOCKS_FILE;
 use self::space::Readers;
+pub(crate) use self::staged::Staged;
 use self::view::Published;
-use super::{Error, Table, kv, pending};
+use super::{Error, Table, fatal, kv, pending};
 
 /// Version of the layout of all tables, checked when a database is opened.
 pub const FORMAT: &str = "1";
@@ -44,8 +47,8 @@ const MIN_MAP_SIZE_BYTES: u64 = 16 * 1024 * 1024;
 /// Maps are multiples of this, the largest page size in use.
 const MAP_UNIT_BYTES: u64 = 64 * 1024;
 
-/// Where [`Db::rebuild`] builds, within the folder of the database. What lies there is never of use to anyone else.
-const NEXT: &str = "next";
+/// Where a [`Staged`] database is built, within the folder of the database. What lies there is never of use to anyone else.
+pub(super) const NEXT: &str = "next";
 
 /// LMDB's name for the file of a database.
 pub(super) const DATA_FILE: &str = "data.mdb";
@@ -66,7 +69,7 @@ enum Mode {
     Logged,
     /// Each by a commit of LMDB.
     Direct,
-    /// All at the end: [`Db::rebuild`] fills it, mostly in the order of the keys.
+    /// All at the end: it is [`Staged`], and filled, mostly in the order of the keys.
     Filling,
 }
 
@@ -123,7 +126,12 @@ impl Db {
 
     fn open_for(folder: &Path, map_size_bytes: u64, mode: Mode) -> Result<Self, Error> {
         let failed = |message: String| Error::Open { folder: folder.to_owned(), message };
-        make_folder(folder).map_err(|e| failed(e.to_string()))?;
+        if mode == Mode::Filling {
+            make_folder(folder).map_err(|e| failed(e.to_string()))?;
+        } else if !super::exists(folder) {
+            // A crash during the first start leaves no half-made file, so an empty `data.mdb` always means damage.
+            Staged::build(folder, map_size_bytes, |_, _| Ok::<_, Error>(()))?.0.commit()?;
+        }
         space::place_locks(folder);
         let opened = open_env(folder, map_size_bytes, mode == Mode::Filling);
         let (env, map_size_bytes) = opened.map_err(|e| place::failed(folder, &e))?;
@@ -147,6 +155,7 @@ impl Db {
         db.inner.recover()?;
         db.check_number(last as u64)?;
         db.checkpoint();
+        db.inner.reserve();
         // where that has failed, the thread tries again
         db.inner.writer_changed.notify_one();
         if mode != Mode::Filling {
@@ -165,23 +174,14 @@ impl Db {
     ) -> Result<R, E> {
         let (folder, map_size_bytes) = (self.inner.folder.clone(), self.inner.map_size_bytes);
         let old = self.into_last()?;
-        let failed = |e: std::io::Error| Error::Open { folder: folder.clone(), message: e.to_string() };
-        let next = folder.join(NEXT);
-        remove_folder(&next).map_err(failed)?;
-        let built = Self::open_for(&next, map_size_bytes, Mode::Filling).map_err(E::from).and_then(|db| {
-            let answer = job(&old, &db, &next)?;
-            pending::note_unpins(&db, &pending::unpins(&old)?)?;
-            db.inner.env.force_sync().map_err(|e| db.inner.error(e))?;
-            drop(db.into_last()?);
-            Ok(answer)
-        });
+        let (staged, answer) = Staged::build(&folder, map_size_bytes, |db, scratch| {
+            let answer = job(&old, db, scratch)?;
+            pending::note_unpins(db, &pending::unpins(&old)?)?;
+            Ok::<_, E>(answer)
+        })?;
         drop(old);
-        if built.is_ok() {
-            replace_file(&next.join(DATA_FILE), &folder.join(DATA_FILE)).map_err(failed)?;
-        }
-        // what is left behind is removed by the next rebuild
-        let _ = remove_folder(&next);
-        built
+        staged.commit()?;
+        Ok(answer)
     }
 
     /// This handle, if there is no other.
@@ -224,9 +224,15 @@ impl Db {
     /// Reads the format version, or writes it into a new database.
     fn check_format(&self) -> Result<(), Error> {
         let inner = &self.inner;
-        let refused = |found: &[u8]| Error::Format {
-            folder: inner.folder.clone(),
-            found: String::from_utf8_lossy(found).into_owned(),
+        let refused = |found: &[u8]| {
+            let found = String::from_utf8_lossy(found).into_owned();
+            // Every release writes a number here, before any other row.
+            match found.starts_with(|c| matches!(c, '1'..='9')) {
+                true => Error::Format { folder: inner.folder.clone(), found },
+                false => {
+                    Error::damaged_row(&inner.folder, Table::Meta.name(), format!("the format is {found:?}"))
+                }
+            }
         };
         kv::write(self, |transaction| match transaction.get(Table::Meta, FORMAT_KEY)? {
             Some(found) if found == FORMAT.as_bytes() || found == FORMAT_LOGGING.as_bytes() => Ok(()),
@@ -246,23 +252,6 @@ impl Db {
 fn make_folder(folder: &Path) -> std::io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
-}
-
-fn remove_folder(folder: &Path) -> std::io::Result<()> {
-    match std::fs::remove_dir_all(folder) {
-        Err(cause) if cause.kind() != std::io::ErrorKind::NotFound => Err(cause),
-        _ => Ok(()),
-    }
-}
-
-/// Puts one durable file in the place of another; both steps are on disk when this returns.
-fn replace_file(next: &Path, target: &Path) -> std::io::Result<()> {
-    std::fs::File::open(next)?.sync_all()?;
-    std::fs::rename(next, target)?;
-    match target.parent() {
-        Some(folder) => std::fs::File::open(folder)?.sync_all(),
-        None => Ok(()),
-    }
 }
 
 #[allow(unsafe_code, reason = "LMDB maps a file: only we write it, under LMDB's own locks")]
@@ -348,7 +337,14 @@ impl Inner {
     }
 
     fn error(&self, cause: heed::Error) -> Error {
+        if let Some(damage) = place::damage(&self.folder, &cause) {
+            return damage;
+        }
         match cause {
+            heed::Error::Mdb(heed::MdbError::Panic) => {
+                fatal::report(&self.folder, &cause);
+                Error::Database(cause.to_string())
+            }
             heed::Error::Mdb(heed::MdbError::MapFull) => Error::Full { map_size_bytes: self.map_size_bytes },
             // LMDB's error for a write that was cut short
             heed::Error::Io(cause) if cause.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) => {
@@ -359,6 +355,14 @@ impl Inner {
             }
             cause => Error::Database(cause.to_string()),
         }
+    }
+
+    /// As [`Inner::error`], for a commit. LMDB reveals only to the next transaction that the failure was fatal.
+    fn commit_error(&self, cause: heed::Error) -> Error {
+        if let Err(heed::Error::Mdb(heed::MdbError::Panic)) = self.env.read_txn() {
+            fatal::report(&self.folder, &cause);
+        }
+        self.error(cause)
     }
 
     fn is_filling(&self) -> bool {

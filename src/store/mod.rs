@@ -16,6 +16,7 @@ pub mod backups;
 pub mod blocks;
 mod disk;
 pub mod events;
+pub(crate) mod fatal;
 pub mod former;
 pub mod kv;
 mod mem;
@@ -29,15 +30,32 @@ pub(crate) mod suite;
 pub(crate) mod tokens;
 pub mod wal;
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
+pub(crate) use self::disk::Staged;
 pub use self::disk::{Db, FORMAT};
 pub use self::kv::{Kv, KvRead, KvWrite, Outcome, Reads, Table, Visit};
 pub use self::mem::Mem;
 
 /// What to do about a damaged file.
-const AFTER_DAMAGE: &str =
-    "move its folder away, then get the pins from another peer (--bootstrap) or from a backup (state import)";
+const AFTER_DAMAGE: &str = "run `ipfs-cluster-service state cleanup`, which keeps the damaged files, and \
+    start with --bootstrap to get the pins from another peer; or restore a backup with `ipfs-cluster-service state import`";
+
+/// Whether a directory has a database. One that cannot be inspected counts as having one, so that opening it reports why.
+pub(crate) fn exists(folder: &Path) -> bool {
+    folder.join(disk::DATA_FILE).try_exists().unwrap_or(true)
+}
+
+/// Removes a file or a directory, if there is one.
+fn remove_path(path: &Path) -> io::Result<()> {
+    match path.symlink_metadata() {
+        Ok(found) if found.is_dir() => std::fs::remove_dir_all(path),
+        Ok(_) => std::fs::remove_file(path),
+        Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(cause) => Err(cause),
+    }
+}
 
 /// Why the store failed.
 #[derive(Debug, thiserror::Error)]
@@ -126,6 +144,26 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the stored bytes are wrong, so that only replacing the database helps. Only then may a state be set aside.
+    pub(crate) const fn is_damage(&self) -> bool {
+        match self {
+            Self::Log { .. } | Self::Page { .. } | Self::Damaged { .. } => true,
+            Self::Open { .. }
+            | Self::Unsuitable { .. }
+            | Self::Format { .. }
+            | Self::Original { .. }
+            | Self::Full { .. }
+            | Self::DiskFull(_)
+            | Self::Database(_) => false,
+        }
+    }
+
+    /// A damaged row of the database in `folder`, with the remedy.
+    pub(crate) fn damaged_row(folder: &Path, table: &'static str, cause: impl std::fmt::Display) -> Self {
+        let path = folder.join(disk::DATA_FILE);
+        Self::Damaged { table, message: format!("{cause} ({}): {AFTER_DAMAGE}", path.display()) }
+    }
+
     /// Adds which key of the configuration, and which variable, names the folder, where another folder would help.
     #[must_use]
     pub fn set_by(mut self, key: &str, variable: &str) -> Self {

@@ -2,6 +2,7 @@
 //! misses rows. What a row holds is not checked here. (LMDB: `MDB_page`, `MDB_node`, `MDB_db` and `MDB_meta` of `mdb.c`)
 
 use std::fs::File;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,8 +14,18 @@ use super::{Error, Table};
 const START_PAGES: u64 = 32_768;
 const START_LIMIT: Duration = Duration::from_secs(2);
 
-/// Magic number and version of the file, as a 64-bit little-endian machine writes them behind the head of a page.
-const SIGNATURE: [u8; 8] = [0xde, 0xc0, 0xef, 0xbe, 1, 0, 0, 0];
+/// The magic number and the version of the file. A 64-bit machine writes them behind the 16 bytes that head a page.
+const MAGIC: u32 = 0xbeef_c0de;
+const VERSION: u64 = 1;
+
+/// The highest version that LMDB has used, for development builds.
+const MAX_VERSION: u64 = 999;
+
+/// Bytes of a meta page that are in use.
+const META_BYTES: usize = 152;
+
+/// Pages that the file may lack at its end: LMDB does not write those that a transaction has taken and freed again.
+const MAX_UNWRITTEN_PAGES: u64 = 1 << 20;
 
 const PAGE_HEAD_BYTES: usize = 16;
 const NODE_HEAD_BYTES: usize = 8;
@@ -23,6 +34,7 @@ const NODE_HEAD_BYTES: usize = 8;
 const BRANCH: u64 = 1;
 const LEAF: u64 = 2;
 const OVERFLOW: u64 = 4;
+const META: u64 = 8;
 
 /// Flags of a row: its value has pages of its own; it is a table.
 const BIG: u64 = 1;
@@ -42,19 +54,23 @@ pub enum Scope {
     All,
 }
 
-/// Checks the database in a folder that no process writes to. A file that is missing, or whose layout is not known here, is left to
-/// LMDB. Blocks.
+/// Checks the database in a folder that no process writes to. A file that is missing, or that another version of LMDB or
+/// another kind of machine has written, is left to LMDB. A failure to read is not reported as damage. Performs blocking I/O.
 pub fn check(folder: &Path, scope: Scope) -> Result<(), Error> {
     let path = folder.join(DATA_FILE);
-    let Some((mut walk, free, main)) = Walk::open(&path, scope) else { return Ok(()) };
-    let damaged = |tree: &Tree, page| Error::Page { path: path.clone(), table: tree.name.clone(), page };
-    walk.tree(&main).map_err(|page| damaged(&main, page))?;
+    let failed = |table: &str, fault| match fault {
+        Fault::Page(page) => Error::Page { path: path.clone(), table: table.to_owned(), page },
+        Fault::Io(cause) => Error::Open { folder: folder.to_owned(), message: cause.to_string() },
+    };
+    let opened = Walk::open(&path, scope).map_err(|fault| failed("header", fault))?;
+    let Some((mut walk, free, main)) = opened else { return Ok(()) };
+    walk.tree(&main).map_err(|fault| failed(&main.name, fault))?;
     let mut trees = std::mem::take(&mut walk.tables);
     trees.push(free);
     trees.sort_by_key(|tree| (tree.name != Table::RaftLog.name(), tree.n_pages));
     let mut n_left = START_PAGES;
     for tree in trees {
-        let is_wanted = match scope {
+        let is_wanted = match walk.scope {
             Scope::Start => n_left.checked_sub(tree.n_pages).inspect(|n| n_left = *n).is_some(),
             Scope::Pins => {
                 [Table::Meta, Table::IndexState, Table::Values].map(Table::name).contains(&&*tree.name)
@@ -62,10 +78,77 @@ pub fn check(folder: &Path, scope: Scope) -> Result<(), Error> {
             Scope::All => true,
         };
         if is_wanted {
-            walk.tree(&tree).map_err(|page| damaged(&tree, page))?;
+            walk.tree(&tree).map_err(|fault| failed(&tree.name, fault))?;
         }
     }
     Ok(())
+}
+
+/// Why the check has ended early.
+#[derive(Debug)]
+enum Fault {
+    /// The page with this number is damaged.
+    Page(u64),
+    Io(io::Error),
+}
+
+impl From<u64> for Fault {
+    fn from(page: u64) -> Self {
+        Self::Page(page)
+    }
+}
+
+/// Reads the first bytes of a page. A page beyond the end of the file is damaged.
+fn read_page(file: &File, at: u64, page_bytes: u64, n_bytes: usize) -> Result<Vec<u8>, Fault> {
+    let mut page = vec![0; n_bytes];
+    match file.read_exact_at(&mut page, at.checked_mul(page_bytes).ok_or(at)?) {
+        Ok(()) => Ok(page),
+        Err(cause) if cause.kind() == ErrorKind::UnexpectedEof => Err(Fault::Page(at)),
+        Err(cause) => Err(Fault::Io(cause)),
+    }
+}
+
+/// One of the first two pages, which name the roots of all trees.
+struct Meta {
+    version: u64,
+    page_bytes: u64,
+    free: Tree,
+    main: Tree,
+    last_page: u64,
+    transaction: u64,
+}
+
+impl Meta {
+    fn parse(page: &[u8]) -> Option<Self> {
+        let page_bytes =
+            number::<4>(page, 40).filter(|n| n.is_power_of_two() && (512..=1 << 16).contains(n))?;
+        let is_meta = number::<2>(page, 10)? & META != 0 && number::<4>(page, 16)? == u64::from(MAGIC);
+        is_meta.then_some(Self {
+            version: number::<4>(page, 20).filter(|version| (VERSION..=MAX_VERSION).contains(version))?,
+            page_bytes,
+            free: Tree::parse(b"free pages", page.get(40..)?)?,
+            main: Tree { is_main: true, ..Tree::parse(b"tables", page.get(88..)?)? },
+            last_page: number::<8>(page, 136)?,
+            transaction: number::<8>(page, 144)?,
+        })
+    }
+
+    /// The newer of the two; `None` if the file has a layout that is not known here.
+    fn read(file: &File) -> Result<Option<Self>, Fault> {
+        let page = read_page(file, 0, 0, META_BYTES)?;
+        // The layouts of 32-bit machines, of LMDB 1.0 and of big-endian machines.
+        let has = |at: usize, magic: u32| number::<4>(&page, at) == Some(magic.into());
+        if has(12, MAGIC) || has(24, MAGIC) || [12, 16].iter().any(|at| has(*at, MAGIC.swap_bytes())) {
+            return Ok(None);
+        }
+        let first = Self::parse(&page).ok_or(Fault::Page(0))?;
+        let second = Self::parse(&read_page(file, 1, first.page_bytes, META_BYTES)?).filter(|second| {
+            (second.version, second.page_bytes) == (first.version, first.page_bytes)
+                && second.transaction.abs_diff(first.transaction) <= 1
+        });
+        let newer = std::cmp::max_by_key(second.ok_or(Fault::Page(1))?, first, |meta| meta.transaction);
+        Ok((newer.version == VERSION).then_some(newer))
+    }
 }
 
 /// A little-endian number of `N` bytes.
@@ -99,6 +182,7 @@ impl Tree {
 
 struct Walk {
     file: File,
+    scope: Scope,
     page_bytes: u64,
     /// Pages of the file, and how many were read: more means that pages are linked twice.
     n_pages: u64,
@@ -109,41 +193,48 @@ struct Walk {
 
 impl Walk {
     /// With the trees of free pages and of tables, as the later of the first two pages has them.
-    fn open(path: &Path, scope: Scope) -> Option<(Self, Tree, Tree)> {
-        let file = File::open(path).ok()?;
-        let meta = |at: u64| {
-            let mut meta = [0; 136];
-            file.read_exact_at(&mut meta, at + PAGE_HEAD_BYTES as u64).ok()?;
-            meta.starts_with(&SIGNATURE).then_some(meta)
+    fn open(path: &Path, scope: Scope) -> Result<Option<(Self, Tree, Tree)>, Fault> {
+        let file = match File::open(path) {
+            Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(None),
+            opened => opened.map_err(Fault::Io)?,
         };
-        let page_bytes = number::<4>(&meta(0)?, 24).filter(|bytes| (512..=1 << 16).contains(bytes))?;
-        let meta = [meta(0)?, meta(page_bytes)?].into_iter().max_by_key(|meta| number::<8>(meta, 128))?;
-        let free = Tree::parse(b"free pages", &meta[24..])?;
-        let main = Tree { is_main: true, ..Tree::parse(b"tables", &meta[72..])? };
-        let n_pages = file.metadata().ok()?.len() / page_bytes;
+        let Some(Meta { page_bytes, free, main, last_page, transaction, .. }) = Meta::read(&file)? else {
+            return Ok(None);
+        };
+        let n_stored = file.metadata().map_err(Fault::Io)?.len() / page_bytes;
+        if last_page > n_stored + MAX_UNWRITTEN_PAGES {
+            return Err(Fault::Page(transaction % 2));
+        }
+        // The file may be truncated, and reading a page beyond its end through the map would kill the process.
+        let scope = if scope == Scope::Start && n_stored <= last_page { Scope::All } else { scope };
         let until = (scope == Scope::Start).then(|| Instant::now() + START_LIMIT);
-        Some((Self { file, page_bytes, n_pages, n_read: 0, until, tables: Vec::new() }, free, main))
+        let n_pages = n_stored.min(last_page + 1);
+        Ok(Some((
+            Self { file, scope, page_bytes, n_pages, n_read: 0, until, tables: Vec::new() },
+            free,
+            main,
+        )))
     }
 
-    /// The error is the first damaged page.
-    fn tree(&mut self, tree: &Tree) -> Result<(), u64> {
+    /// Ends at the first damaged page.
+    fn tree(&mut self, tree: &Tree) -> Result<(), Fault> {
         match (tree.root, tree.depth) {
             (u64::MAX, _) => Ok(()),
             (root, depth @ 1..=MAX_DEPTH) => self.subtree(tree, root, depth),
-            (root, _) => Err(root),
+            (root, _) => Err(root.into()),
         }
     }
 
-    fn subtree(&mut self, tree: &Tree, at: u64, depth: u64) -> Result<(), u64> {
+    fn subtree(&mut self, tree: &Tree, at: u64, depth: u64) -> Result<(), Fault> {
         if self.until.is_some_and(|until| Instant::now() > until) {
             return Ok(());
         }
-        let page = self.page(at, if depth == 1 { LEAF } else { BRANCH }).ok_or(at)?;
+        let page = self.page(at, if depth == 1 { LEAF } else { BRANCH })?;
         let nodes = nodes(&page).ok_or(at)?;
         // the first key of a branch does not count
         let keys = nodes.iter().skip(usize::from(depth > 1)).map(|node| node.key);
         if tree.is_sorted && !keys.is_sorted_by(|a, b| a < b) {
-            return Err(at);
+            return Err(at.into());
         }
         for Node { size, flags, key, rest } in nodes {
             match flags {
@@ -151,25 +242,27 @@ impl Walk {
                 TABLE if tree.is_main => self.tables.push(Tree::parse(key, rest).ok_or(at)?),
                 BIG => self.overflow(number::<8>(rest, 0).ok_or(at)?, size)?,
                 0 if !key.is_empty() && size <= rest.len() as u64 => {}
-                _ => return Err(at),
+                _ => return Err(at.into()),
             }
         }
         Ok(())
     }
 
-    fn overflow(&mut self, at: u64, size: u64) -> Result<(), u64> {
-        let n_pages = self.page(at, OVERFLOW).and_then(|page| number::<4>(&page, 12)).ok_or(at)?;
+    fn overflow(&mut self, at: u64, size: u64) -> Result<(), Fault> {
+        let n_pages = number::<4>(&self.page(at, OVERFLOW)?, 12).ok_or(at)?;
         let fits = PAGE_HEAD_BYTES as u64 + size <= n_pages * self.page_bytes && at + n_pages <= self.n_pages;
-        if fits { Ok(()) } else { Err(at) }
+        if fits { Ok(()) } else { Err(at.into()) }
     }
 
-    /// A page, if it can be read, has its own number and is of this kind.
-    fn page(&mut self, at: u64, kind: u64) -> Option<Vec<u8>> {
+    /// A page, if it is in use, has its own number and is of this kind.
+    fn page(&mut self, at: u64, kind: u64) -> Result<Vec<u8>, Fault> {
         self.n_read += 1;
-        let mut page = vec![0; self.page_bytes as usize];
-        self.file.read_exact_at(&mut page, at.checked_mul(self.page_bytes)?).ok()?;
-        let is_right = number::<8>(&page, 0)? == at && number::<1>(&page, 10)? == kind;
-        (is_right && self.n_read <= self.n_pages).then_some(page)
+        if at >= self.n_pages || self.n_read > self.n_pages {
+            return Err(at.into());
+        }
+        let page = read_page(&self.file, at, self.page_bytes, self.page_bytes as usize)?;
+        let is_right = number::<8>(&page, 0) == Some(at) && number::<1>(&page, 10) == Some(kind);
+        if is_right { Ok(page) } else { Err(at.into()) }
     }
 }
 
@@ -250,7 +343,7 @@ mod tests {
         let folder = filled(3, &mut chance);
         let (all, path) = (keys(folder.path()), folder.path().join(DATA_FILE));
         let (whole, mut tables) = (std::fs::read(&path).unwrap(), Vec::new());
-        let page_bytes = Walk::open(&path, Scope::All).unwrap().0.page_bytes as usize;
+        let page_bytes = Walk::open(&path, Scope::All).unwrap().unwrap().0.page_bytes as usize;
         let file = File::options().write(true).open(&path).unwrap();
         for (at, before) in (0..).zip(whole.chunks(page_bytes)).skip(2) {
             let write = |page: &[u8]| file.write_all_at(page, at * page_bytes as u64).unwrap();

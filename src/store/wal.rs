@@ -12,7 +12,7 @@
 
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock};
@@ -133,6 +133,10 @@ impl Wal {
 
     /// Gives the file its whole size, durably, so that a record changes nothing but its own bytes.
     pub(super) fn create(folder: &Path) -> io::Result<()> {
+        // After an interrupted import or cleanup the file may be shared with the backup of the old state.
+        if folder.join(FILE).metadata().is_ok_and(|file| file.nlink() > 1) {
+            std::fs::remove_file(folder.join(FILE))?;
+        }
         let mut options = File::options();
         let file = options.write(true).create(true).truncate(false).mode(0o600).open(folder.join(FILE))?;
         if file.metadata()?.len() < FILE_BYTES as u64 {
@@ -149,7 +153,7 @@ impl Wal {
         let mut bytes = vec![0; FILE_BYTES];
         self.file.read_exact(&mut bytes).map_err(|cause| match cause.kind() {
             io::ErrorKind::UnexpectedEof => {
-                io::Error::other(format!("it is shorter than {FILE_BYTES} bytes"))
+                io::Error::new(cause.kind(), format!("it is shorter than {FILE_BYTES} bytes"))
             }
             _ => cause,
         })?;

@@ -8,6 +8,7 @@ mod add_pins;
 mod api_transports;
 mod attack_cars;
 mod attacks;
+mod backup;
 mod beginning;
 mod bitswap;
 mod browser;
@@ -69,6 +70,7 @@ mod raw;
 #[path = "../../src/adder/tests/recipes.rs"]
 mod recipes;
 mod recordings;
+mod recovery;
 mod repair;
 mod repair_scale;
 mod replace;

@@ -293,6 +293,11 @@ impl RestClient {
         self.stream(Method::GET, format!("/peers/{}/safe-to-stop", path_escape(peer)), Payload::None)
     }
 
+    /// `GET /backup`. A [`Verifier`](crate::backup::Verifier) tells whether the lines are complete.
+    pub fn backup(&self) -> Items<crate::backup::Line> {
+        self.stream(Method::GET, "/backup".to_owned(), Payload::None)
+    }
+
     /// `GET /events`, after the event with an id or from now on. The first one has the id after which the others come.
     pub fn events(&self, after: Option<u64>, filter: &EventFilter) -> Items<Event> {
         let mut query = Query::default();

@@ -224,6 +224,10 @@ impl ClusterApi for RestClient {
         Ok(RestClient::maintenance(self).await?)
     }
 
+    fn backup(&self) -> Items<crate::backup::Line> {
+        items(RestClient::backup(self))
+    }
+
     fn safe_to_stop(&self, peer: String) -> Items<PinAtRisk> {
         items(RestClient::safe_to_stop(self, &peer))
     }

@@ -35,15 +35,10 @@ pub fn parse(text: &str) -> Vec<Multiaddr> {
         .collect()
 }
 
-/// Writes the file anew, a line each; through a file beside it, so that a crash leaves the old or the new one.
+/// Replaces the file in one durable step, with one line for each address. Performs blocking I/O.
 pub fn write(path: &Path, lines: &[String]) -> std::io::Result<()> {
-    let mut text = String::new();
-    for line in lines {
-        text.push_str(line);
-        text.push('\n');
-    }
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(".new");
-    std::fs::write(&beside, text)?;
-    std::fs::rename(&beside, path)
+    use std::io::Write as _;
+    let mut file = crate::file::AtomicFile::create(path)?;
+    lines.iter().try_for_each(|line| writeln!(file, "{line}"))?;
+    file.commit()
 }

@@ -26,3 +26,8 @@ pub(super) async fn allocation(call: Call) -> Answer {
     let pin = call.api.allocation(cid).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }
+
+/// `GET /backup`
+pub(super) async fn backup(call: Call) -> Answer {
+    Ok(respond::stream(call.api.backup(), document).await)
+}

@@ -115,10 +115,11 @@ enum Endpoint {
     Tokens,
     CreateToken,
     RevokeToken,
+    Backup,
 }
 
 /// Every route, in the order that decides between 404 and 405.
-const ROUTES: [(&str, &str, Endpoint); 53] = [
+const ROUTES: [(&str, &str, Endpoint); 54] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
     ("GET", "/peers", Endpoint::Peers),
@@ -173,6 +174,7 @@ const ROUTES: [(&str, &str, Endpoint); 53] = [
     ("GET", "/tokens", Endpoint::Tokens),
     ("POST", "/tokens", Endpoint::CreateToken),
     ("DELETE", "/tokens/{token}", Endpoint::RevokeToken),
+    ("GET", "/backup", Endpoint::Backup),
 ];
 
 impl Endpoint {
@@ -184,7 +186,7 @@ impl Endpoint {
             Id | Version | Peers | Allocations | Allocation | StatusAll | Status | Graph | Alerts
             | Bandwidth | Metrics | MetricNames | OpenApi | Raft | Why | Summary | Fetching
             | MissingPeers | Audit | Activity | Orphans | Drained | Events | About | Moves | Maintenance
-            | SafeToStop => Scope::Read,
+            | SafeToStop | Backup => Scope::Read,
             Add | Pin | PinPath => Scope::Add,
             Unpin | UnpinPath | Edit | Recover | RecoverAll | Move => Scope::Write,
             PeerAdd | PeerRemove | RepoGc | RemoveOrphans | Drain | Undrain | Rebalance | CancelMoves
@@ -244,6 +246,7 @@ impl Endpoint {
             Self::Tokens => tokens::list(call).boxed(),
             Self::CreateToken => tokens::create(call).boxed(),
             Self::RevokeToken => tokens::revoke(call).boxed(),
+            Self::Backup => allocations::backup(call).boxed(),
             Self::Events => events::events(call).boxed(),
             Self::About => events::about(call).boxed(),
             Self::OpenApi => async { Ok(respond::document(StatusCode::OK, openapi::REST.json())) }.boxed(),

@@ -142,7 +142,7 @@ fn list_offline(follower: &Follower) -> Result<(), Failure> {
     let doing = "error obtaining the pinset";
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);
     config.apply_env(&follower.env, false).map_err(|cause| caused(cause, doing))?;
-    if !config.datastore.lmdb.path(&config.folder).exists() {
+    if !crate::store::exists(&config.datastore.lmdb.path(&config.folder)) {
         return match config
             .datastore
             .reference_folders(&config.folder)

@@ -12,6 +12,7 @@ use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::Run;
 use crate::consensus::Overrides;
 use crate::daemon::offline::{self, Offline};
+use crate::store;
 
 /// What is written at once.
 const WRITE_BYTES: usize = 256 << 10;
@@ -25,7 +26,9 @@ pub(super) async fn export(context: &Context, run: &Run) -> Result<(), Failure> 
         refuse_foreign_pins(&config)?;
         // first, so that a database that cannot be read does not empty an earlier export
         let peer = open(&config)?;
-        let n_pins = peer.export(output(run.flags.string("file"))?).map_err(failed(doing))?;
+        let file = run.flags.string("file");
+        let n_pins = peer.export(output(file)?).map_err(failed(doing))?;
+        sync_output(Path::new(file)).map_err(failed(doing))?;
         tracing::info!(target: "service", n_pins, "state successfully exported");
         Ok(())
     };
@@ -65,6 +68,9 @@ async fn replace(context: &Context, run: &Run, input: impl BufRead) -> Result<()
         allocations: peers.filter_map(|peer| parse_peer_id(peer).ok()).collect(),
     };
     let n_pins = offline::import(&config, peer, reader, &overrides).map_err(failed(doing))?;
+    if n_pins == 0 {
+        tracing::warn!(target: "service", "the input has no pins, so the pinset is empty now");
+    }
     let message = "state successfully imported.  Make sure all peers have consistent states";
     tracing::info!(target: "service", n_pins, "{message}");
     Ok(())
@@ -120,11 +126,11 @@ fn look(config: &Config, run: &Run, command: &str) -> Result<(), Failure> {
             open(config)?.dot(out).map_err(failed("generating graph"))?;
         }
         "mark-dirty" => {
-            open(config)?.mark_dirty(true).map_err(failed(doing))?;
+            open_to_write(config)?.mark_dirty(true).map_err(failed(doing))?;
             print("Datastore marked 'dirty'\n");
         }
         _ => {
-            open(config)?.mark_dirty(false).map_err(failed(doing))?;
+            open_to_write(config)?.mark_dirty(false).map_err(failed(doing))?;
             print("Datastore marked 'clean'\n");
         }
     }
@@ -150,7 +156,9 @@ fn check_datastore(config: &Config, doing: &str) -> Result<(), Failure> {
 
 /// Refuses to export nothing where the pins are those of the original program, which we cannot read.
 fn refuse_foreign_pins(config: &Config) -> Result<(), Failure> {
-    if config.consensus() == Some(Consensus::Raft) || config.datastore.lmdb.path(&config.folder).exists() {
+    if config.consensus() == Some(Consensus::Raft)
+        || store::exists(&config.datastore.lmdb.path(&config.folder))
+    {
         return Ok(());
     }
     let name = config.datastore.present();
@@ -169,6 +177,10 @@ fn refuse_foreign_pins(config: &Config) -> Result<(), Failure> {
 }
 
 fn open(config: &Config) -> Result<Offline, Failure> {
+    Offline::open_to_read(config).map_err(failed("opening datastore"))
+}
+
+fn open_to_write(config: &Config) -> Result<Offline, Failure> {
     Offline::open_checked(config).map_err(failed("opening datastore"))
 }
 
@@ -192,6 +204,13 @@ fn output(path: &str) -> Result<Box<dyn Write>, Failure> {
     Ok(Box::new(BufWriter::with_capacity(WRITE_BYTES, file)))
 }
 
+/// Makes an output file durable, unless it is a pipe or a device: the next command may well remove the state.
+fn sync_output(path: &Path) -> std::io::Result<()> {
+    let Some(path) = path.canonicalize().ok().filter(|path| path.is_file()) else { return Ok(()) };
+    File::options().write(true).open(&path)?.sync_all()?;
+    path.parent().map_or(Ok(()), cluster_compat::file::sync_directory)
+}
+
 #[cfg(test)]
 mod tests {
     use cluster_compat::config::{Engine, Env};
@@ -211,6 +230,8 @@ mod tests {
                 .starts_with("error exporting state: the pins in /")
         );
         std::fs::create_dir(folder.path().join("lmdb")).unwrap();
+        assert!(refuse_foreign_pins(&config).is_err(), "an empty volume is no database");
+        drop(store::Db::open(&folder.path().join("lmdb"), 0).unwrap());
         assert_eq!(refuse_foreign_pins(&config), Ok(()));
     }
 }

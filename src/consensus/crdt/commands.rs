@@ -21,8 +21,8 @@ pub(super) enum Cmd {
     },
     /// See [`Event::Settle`](super::core::Event::Settle).
     Settle { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
-    /// Commit the batch if it has a write of this key.
-    Flush { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
+    /// Commit the batch if it has a write of this key, or in any case if there is no key.
+    Flush { key: Option<String>, respond_to: oneshot::Sender<Result<(), Error>> },
     /// The batch that was to be committed at this time is old enough.
     BatchAge(Instant),
     /// What becomes of old nodes.

@@ -348,7 +348,7 @@ impl Consensus for Crdt {
 
     async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
         match self.is_batching {
-            true => self.command(|respond_to| Cmd::Flush { key: key::of_cid(cid), respond_to }).await,
+            true => self.command(|respond_to| Cmd::Flush { key: Some(key::of_cid(cid)), respond_to }).await,
             false => Ok(()),
         }
     }
@@ -410,6 +410,14 @@ impl Consensus for Crdt {
 
     async fn rm_peer(&self, _peer: PeerId) -> Result<(), Error> {
         Err(Error::Message(NO_REMOVAL.into()))
+    }
+
+    async fn prepare_backup(&self) -> Result<(), Error> {
+        self.command(|respond_to| Cmd::Flush { key: None, respond_to }).await?;
+        match self.is_caught_up().await {
+            true => Ok(()),
+            false => Err(Error::Message("it is still fetching changes from other peers".into())),
+        }
     }
 
     async fn stop(&self) -> Result<(), Error> {

@@ -311,9 +311,10 @@ impl Worker {
 
     fn write(&mut self, group: &[Cmd]) -> Result<Done, core::Error> {
         let (n_batched, due) = (self.n_batched, *self.due.borrow());
-        let must_flush = group
-            .iter()
-            .any(|command| matches!(command, Cmd::Flush { key, .. } if self.state.has_pending_write(key)));
+        let must_flush = group.iter().any(|command| match command {
+            Cmd::Flush { key, .. } => key.as_ref().is_none_or(|key| self.state.has_pending_write(key)),
+            _ => false,
+        });
         let (state, batching, n_batched_now) = (&mut self.state, self.batching, &mut self.n_batched);
         let written = kv::write(&*self.kv, |transaction| {
             let mut done = Done::default();

@@ -511,6 +511,10 @@ impl Consensus for Raft {
         Some(health::of(&self.local, &self.proposals.courier, ask_leader).await)
     }
 
+    async fn prepare_backup(&self) -> Result<(), Error> {
+        self.proposals.courier.catch_up().await.map_err(Error::Message)
+    }
+
     async fn stop(&self) -> Result<(), Error> {
         info!(target: "raft", "stopping Consensus component");
         self.tasks.stop();

@@ -1,6 +1,7 @@
 //! What can be done to the state of a stopped member.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use cluster_compat::types::{PeerId, Pin};
@@ -11,8 +12,9 @@ use super::super::{Error, Overrides};
 use super::identity::OriginDigest;
 use super::rows;
 use crate::state::Sorted;
+use crate::store::backups::DataDirectory;
 use crate::store::pages::{self, Scope};
-use crate::store::{self, Db, KvWrite, Table, backups, former, kv, pending};
+use crate::store::{self, Db, KvRead, KvWrite, Staged, Table, backups, former, kv, pending};
 use crate::wire::raft::{ClusterIdentity, LogId, Member, Membership, StoredMembership};
 
 /// Where a log begins whose pinset was imported; as in the original, behind the first entry of a new one.
@@ -42,23 +44,55 @@ impl Folder {
         opened.map_err(|cause| cause.set_by("consensus.raft.data_folder", "CLUSTER_RAFT_DATAFOLDER"))
     }
 
-    /// Whether it holds a state that this program does not read: an original's, or a damaged one.
-    pub(super) fn is_unreadable(&self) -> bool {
+    /// Whether it holds a state that this program does not read: a Go peer's, or a damaged one.
+    pub(crate) fn is_unreadable(&self) -> bool {
         backups::is_original(&self.path) || self.damage().is_some()
     }
 
-    fn damage(&self) -> Option<store::Error> {
-        if !self.path.exists() || backups::is_original(&self.path) {
-            return None;
+    /// How the state is damaged, if it is. Any other failure, such as a missing permission or a newer format, is left to
+    /// whoever opens the database. Performs blocking I/O.
+    pub(crate) fn damage(&self) -> Option<store::Error> {
+        self.check(Scope::Start).err().filter(store::Error::is_damage)
+    }
+
+    /// Checks the pages of the database, and the rows that a member needs to start.
+    pub(crate) fn check(&self, scope: Scope) -> Result<(), store::Error> {
+        if !store::exists(&self.path) || backups::is_original(&self.path) {
+            return Ok(());
         }
-        let opened =
-            pages::check(&self.path, Scope::Start).and_then(|()| Self::open(&self.path, self.map_size_bytes));
-        opened.err().filter(|cause| matches!(cause, store::Error::Page { .. } | store::Error::Log { .. }))
+        pages::check(&self.path, scope)?;
+        let db = Self::open(&self.path, self.map_size_bytes)?;
+        kv::read(&db, |view| check_rows(view, &self.path))
+    }
+
+    /// Whether there is a state that is worth a backup, and whether it can be read.
+    fn condition(&self) -> Result<Condition, Error> {
+        match self.check(Scope::All) {
+            Err(cause) if cause.is_damage() => {
+                tracing::warn!(target: "raft", "setting a damaged state aside: {cause}");
+                Ok(Condition::Unreadable)
+            }
+            Err(cause) => Err(cause.into()),
+            Ok(()) if backups::is_original(&self.path) => Ok(Condition::Unreadable),
+            Ok(()) => Ok(if self.members()?.is_some() { Condition::Intact } else { Condition::Empty }),
+        }
+    }
+
+    /// Keeps the state as the newest backup, unless it is empty. Returns the directory, in which the state can now change.
+    fn back_up(&self, condition: Condition) -> Result<DataDirectory, Error> {
+        let directory = DataDirectory::raft(&self.path).map_err(self.failed())?;
+        if condition != Condition::Empty {
+            tracing::info!(target: "raft", "cleaning and backing up Raft data folder ({})", self.path.display());
+            directory.back_up(self.n_backups).map_err(self.failed())?;
+        } else if store::exists(&self.path) {
+            tracing::info!(target: "raft", "cleaning empty Raft data folder ({})", self.path.display());
+        }
+        Ok(directory)
     }
 
     /// The members that the state names; none where there is no state that can be read.
-    fn members(&self) -> Result<Option<StoredMembership>, Error> {
-        if !self.path.exists() || self.is_unreadable() {
+    pub(crate) fn members(&self) -> Result<Option<StoredMembership>, Error> {
+        if !store::exists(&self.path) || self.is_unreadable() {
             return Ok(None);
         }
         let db = Self::open(&self.path, self.map_size_bytes)?;
@@ -68,65 +102,70 @@ impl Folder {
 
     /// Takes over what the daemon is still to unpin, and which pins it had.
     fn carry(&self, next: &Db) -> Result<(), Error> {
-        if !self.path.exists() || self.is_unreadable() {
-            return Ok(());
-        }
         let old = Self::open(&self.path, self.map_size_bytes)?;
         pending::note_unpins(next, &pending::unpins(&old)?)?;
         Ok(former::carry(&old, &old, next)?)
     }
 }
 
-/// Removes a member's state: as its newest backup, where there is anything worth it.
-pub fn clean(folder: &Folder) -> Result<(), Error> {
-    let path = &folder.path;
-    let damage = folder.damage().inspect(|cause| tracing::warn!(target: "raft", "{cause}"));
-    // one that cannot be read is kept too
-    if damage.is_some() || folder.members()?.is_some() || folder.is_unreadable() {
-        tracing::info!(target: "raft", "cleaning and backing up Raft data folder ({})", path.display());
-        backups::set_aside(path, folder.n_backups).map_err(folder.failed())?;
-    } else if path.exists() {
-        tracing::info!(target: "raft", "cleaning empty Raft data folder ({})", path.display());
-        std::fs::remove_dir_all(path).map_err(folder.failed())?;
-    }
-    Ok(())
+/// What a data folder holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    /// No database, or one that has applied nothing.
+    Empty,
+    Intact,
+    /// A damaged state, or that of a Go peer.
+    Unreadable,
 }
 
-/// Replaces the state by a pinset, with the members it had, or `members` where it had none. The new one is whole before
-/// the old one is set aside. Returns how many pins were read.
+/// Reads the vote, the members and every entry of the log.
+fn check_rows(view: &dyn KvRead, folder: &Path) -> Result<(), store::Error> {
+    let mut checked = rows::vote(view).and(rows::members(view)).map(drop);
+    for read in [rows::last, rows::purged, rows::floor, rows::applied] {
+        checked = checked.and_then(|()| read(view).map(drop));
+    }
+    view.scan(Table::RaftLog, b"", None, &mut |key, row| match rows::entry(key, row) {
+        Ok(_) => ControlFlow::Continue(()),
+        Err(cause) => {
+            checked = Err(cause);
+            ControlFlow::Break(())
+        }
+    })?;
+    checked.map_err(|cause| match cause {
+        store::Error::Damaged { table, message } => store::Error::damaged_row(folder, table, message),
+        other => other,
+    })
+}
+
+/// Removes a member's state in one durable step, after keeping it as the newest backup unless it is empty. Performs
+/// blocking I/O.
+pub fn clean(folder: &Folder) -> Result<(), Error> {
+    folder.back_up(folder.condition()?)?.clear().map_err(folder.failed())
+}
+
+/// Replaces the state by a pinset in one durable step, with the members it had, or `members` if it had none. The old state
+/// is kept as by [`clean`]. Returns how many pins were read. Performs blocking I/O.
 pub fn import<E: std::fmt::Display>(
     folder: &Folder,
     members: &[PeerId],
     pins: impl IntoIterator<Item = Result<Pin, E>>,
     overrides: &Overrides,
 ) -> Result<u64, Error> {
-    let mut next = folder.path.as_os_str().to_owned();
-    next.push(".importing");
-    let next = PathBuf::from(next);
-    if next.exists() {
-        std::fs::remove_dir_all(&next).map_err(folder.failed())?;
-    }
+    let condition = folder.condition()?;
     let before = folder.members()?;
     let voters: BTreeSet<Member> = match &before {
         Some(before) => before.membership().voter_ids().collect(),
         None => members.iter().copied().map(Member).collect(),
     };
-    let written = Folder::open(&next, folder.map_size_bytes)?;
-    let written = written.rebuild(|_, db, scratch| {
+    let (staged, n_pins) = Staged::build(&folder.path, folder.map_size_bytes, |db, scratch| {
         let n_pins = fill(db, pins, overrides, scratch, voters)?;
-        folder.carry(db)?;
-        Ok(n_pins)
-    });
-    let swapped = written.and_then(|n_pins| {
-        clean(folder)?;
-        std::fs::rename(&next, &folder.path).map_err(folder.failed())?;
-        Ok(n_pins)
-    });
-    if swapped.is_err() {
-        // the old state stands; this is of no use
-        let _ = std::fs::remove_dir_all(&next);
-    }
-    swapped
+        if condition != Condition::Unreadable && store::exists(&folder.path) {
+            folder.carry(db)?;
+        }
+        Ok::<_, Error>(n_pins)
+    })?;
+    folder.back_up(condition)?.install(staged)?;
+    Ok(n_pins)
 }
 
 fn fill<E: std::fmt::Display>(

@@ -169,7 +169,7 @@ impl Inner {
         }
         t.note_number()?;
         let id = t.lmdb.id();
-        t.lmdb.commit().map_err(|e| self.error(e))?;
+        t.lmdb.commit().map_err(|e| self.commit_error(e))?;
         self.publish(id, Overlay::default());
         if opened.is_some() {
             self.writer_changed.notify_one();
@@ -247,6 +247,11 @@ impl Inner {
             path: self.folder.join(wal::FILE),
             message: cause.to_string(),
         };
+        // A file that cannot be opened or read may well be intact.
+        let unreadable = |cause: std::io::Error| match cause.kind() {
+            ErrorKind::UnexpectedEof => damaged(&cause),
+            _ => Error::Open { folder: self.folder.clone(), message: format!("{}: {cause}", wal::FILE) },
+        };
         let epoch = Epoch::try_from(epoch).map_err(|_| damaged(&"the database names no epoch of it"));
         let mut wal = match Wal::lock(&self.folder) {
             Ok(Some(wal)) => wal,
@@ -260,9 +265,9 @@ impl Inner {
                 forget_log(&mut t)?;
                 return self.checkpoint(&mut writer, t, false);
             }
-            Err(cause) => return Err(damaged(&cause)),
+            Err(cause) => return Err(unreadable(cause)),
         };
-        let file = wal.read().map_err(|cause| damaged(&cause))?;
+        let file = wal.read().map_err(unreadable)?;
         let changes = wal::decode(epoch?, &file)
             .map_err(|at| damaged(&format!("the record at byte {at} is damaged")))?;
         changes.iter().try_for_each(|change| t.apply_above(*change).map(drop))?;

@@ -46,8 +46,18 @@ pub(super) fn warn_of_network(folder: &Path) {
     }
 }
 
+/// The error for damage that LMDB itself has noticed.
+pub(super) fn damage(folder: &Path, cause: &heed::Error) -> Option<Error> {
+    use heed::MdbError::{Corrupted, Incompatible, PageNotFound};
+    matches!(cause, heed::Error::Mdb(Corrupted | PageNotFound | Incompatible))
+        .then(|| Error::damaged_row(folder, "unknown", cause))
+}
+
 /// Why a database could not be opened: whether its file system is to blame.
 pub(super) fn failed(folder: &Path, cause: &heed::Error) -> Error {
+    if let Some(damage) = damage(folder, cause) {
+        return damage;
+    }
     let (folder, message) = (folder.to_owned(), cause.to_string());
     let errno = match cause {
         heed::Error::Io(cause) => Errno::from_io_error(cause),

@@ -30,7 +30,7 @@ const KEPT_BYTES: u64 = 8 << 20;
 /// What a file of locks with [`super::MAX_READERS`] places takes, and more.
 const LOCKS_BYTES: u64 = 256 << 10;
 /// LMDB's name for the file of its locks.
-const LOCKS_FILE: &str = "lock.mdb";
+pub(in crate::store) const LOCKS_FILE: &str = "lock.mdb";
 /// How long writers wait while pages are given back.
 const LONGEST_TURN: Duration = Duration::from_millis(50);
 /// The tree of free pages. (LMDB: `FREE_DBI`)

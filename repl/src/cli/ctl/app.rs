@@ -105,6 +105,7 @@ be asked, or refused).
             moves::rebalance_command(),
             moves::moves_command(),
             super::tokens::command_group(),
+            super::backup::backup_command(),
             hidden(command(
                 "activity",
                 "[PEER]",

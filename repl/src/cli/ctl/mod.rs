@@ -13,6 +13,7 @@ mod activity;
 mod add;
 mod app;
 mod audit;
+mod backup;
 mod events;
 mod files;
 pub(crate) mod format;
@@ -126,6 +127,7 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["token", "create"] => tokens::create(&request, output).await,
         ["token", "ls"] => tokens::ls(&request, output).await,
         ["token", "revoke"] => tokens::revoke(&request, output).await,
+        ["backup"] => backup::backup(&request, output).await,
         ["events"] => events::events(&request, output).await,
         ["why"] => {
             let cid = cid(&request.arg(0))?;
@@ -217,7 +219,7 @@ fn commands() -> String {
     fn walk(parent: &str, commands: &[Command], out: &mut String) {
         let is_ours = |name| {
             let session = ["sync", "member", "completion", "man", "why", "shell", "events", "token"];
-            let repair = ["raft", "audit", "edit", "activity", "orphans"];
+            let repair = ["raft", "audit", "edit", "activity", "orphans", "backup"];
             session.contains(&name) || repair.contains(&name) || moves::NAMES.contains(&name)
         };
         for command in commands.iter().filter(|command| !is_ours(command.name)) {

@@ -9,7 +9,7 @@ use super::super::offline::Folder;
 use super::super::rows;
 use super::decision::{OwnLog, State};
 use super::member_file::MemberRecord;
-use crate::store::{self, KvRead, Table, kv};
+use crate::store::{self, KvRead, Table, backups, kv};
 use crate::wire::raft::{ClusterView, LogId, Payload, StoredMembership};
 
 /// A summary of a database that has a log.
@@ -79,7 +79,7 @@ pub(super) fn examine(
     peer: PeerId,
     record: Option<&MemberRecord>,
 ) -> Result<(State, Option<Summary>), store::Error> {
-    if !folder.path.exists() {
+    if !store::exists(&folder.path) && !backups::is_original(&folder.path) {
         return Ok((State::Empty, None));
     }
     if folder.is_unreadable() {

@@ -1,0 +1,188 @@
+//! The format of a backup: a header line, one line for each pin as in an export, and a trailer line.
+//!
+//! ```text
+//! {"ipfs_cluster_backup":1,"peer":"12D3Koo…","created_at":"2026-01-01T00:00:00Z","warning":""}
+//! {"replication_factor_min":-1,…}
+//! {"end_of_backup":true,"pins":1,"sha256":"…"}
+//! ```
+//!
+//! The checksum covers every byte before the trailer. Every line, the trailer too, ends with a line feed.
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use sha2::{Digest as _, Sha256};
+
+use crate::go::time::Time;
+use crate::types::{Document, PeerId, Pin};
+
+/// The first bytes of every backup.
+pub const MAGIC: &[u8] = b"{\"ipfs_cluster_backup\":";
+
+/// The first bytes of a trailer.
+const TRAILER: &[u8] = b"{\"end_of_backup\":";
+
+/// The version of the format.
+const VERSION: u64 = 1;
+
+/// One line of a backup, byte for byte, without its line feed.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Line(Box<RawValue>);
+
+impl Line {
+    /// Its bytes.
+    pub fn as_bytes(&self) -> &[u8] {
+        self.0.get().as_bytes()
+    }
+}
+
+impl Document for Line {
+    fn write_json(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.as_bytes());
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Header {
+    ipfs_cluster_backup: u64,
+    #[serde(default)]
+    peer: String,
+    #[serde(default)]
+    created_at: String,
+    #[serde(default)]
+    warning: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Trailer {
+    end_of_backup: bool,
+    pins: u64,
+    sha256: String,
+}
+
+/// The count and the checksum of the lines so far.
+#[derive(Default)]
+struct Totals {
+    n_pins: u64,
+    hasher: Sha256,
+}
+
+impl Totals {
+    fn add(&mut self, line: &[u8]) {
+        self.hasher.update(line);
+        self.hasher.update(b"\n");
+    }
+
+    fn trailer(&self) -> Trailer {
+        Trailer {
+            end_of_backup: true,
+            pins: self.n_pins,
+            sha256: hex::encode(self.hasher.clone().finalize()),
+        }
+    }
+}
+
+/// Makes the lines of a backup.
+pub struct Encoder(Totals);
+
+impl Encoder {
+    /// Returns the header too. `warning` says why the backup may lack pins, and is empty otherwise.
+    pub fn begin(peer: PeerId, created_at: Time, warning: String) -> serde_json::Result<(Self, Line)> {
+        let (peer, created_at) = (peer.to_string(), created_at.truncate_to_secs().to_string());
+        let header = Header { ipfs_cluster_backup: VERSION, peer, created_at, warning };
+        let (header, mut totals) = (Line(serde_json::value::to_raw_value(&header)?), Totals::default());
+        totals.add(header.as_bytes());
+        Ok((Self(totals), header))
+    }
+
+    /// The line of a pin.
+    pub fn pin(&mut self, pin: &Pin) -> serde_json::Result<Line> {
+        let mut json = Vec::new();
+        pin.write_json(&mut json);
+        self.0.add(&json);
+        self.0.n_pins += 1;
+        serde_json::from_slice(&json)
+    }
+
+    /// The trailer.
+    pub fn finish(self) -> serde_json::Result<Line> {
+        serde_json::value::to_raw_value(&self.0.trailer()).map(Line)
+    }
+}
+
+/// Why some lines are not a complete backup.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The trailer is missing.
+    #[error("the backup is incomplete: it ends after {0} pins, without its last line")]
+    Incomplete(u64),
+    /// The lines are not those that were written.
+    #[error("the backup is damaged: {0}")]
+    Damaged(String),
+    /// A newer program wrote it.
+    #[error("the backup has format {0}, and this program reads format {VERSION}; use a newer release")]
+    Version(u64),
+}
+
+/// What a complete backup contains.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The number of its pins.
+    pub n_pins: u64,
+    /// Why it may lack pins; empty if there is no such reason.
+    pub warning: String,
+}
+
+/// Checks the lines of a backup.
+#[derive(Default)]
+pub struct Verifier {
+    totals: Totals,
+    header: Option<Header>,
+    has_ended: bool,
+}
+
+impl Verifier {
+    /// Takes the next line without its line feed, and returns whether it is that of a pin.
+    pub fn check(&mut self, line: &[u8]) -> Result<bool, Error> {
+        if self.has_ended {
+            return Err(Error::Damaged("more text follows its last line".into()));
+        }
+        if self.header.is_none() {
+            let header: Header = parse(line, "first")?;
+            if header.ipfs_cluster_backup != VERSION {
+                return Err(Error::Version(header.ipfs_cluster_backup));
+            }
+            self.header = Some(header);
+            self.totals.add(line);
+            return Ok(false);
+        }
+        if !line.starts_with(TRAILER) {
+            self.totals.add(line);
+            self.totals.n_pins += 1;
+            return Ok(true);
+        }
+        let (written, found): (Trailer, _) = (parse(line, "last")?, self.totals.trailer());
+        if written.pins != found.pins {
+            return Err(Error::Damaged(format!("it has {} pins instead of {}", found.pins, written.pins)));
+        }
+        if written.sha256 != found.sha256 {
+            return Err(Error::Damaged("its content does not match its checksum".into()));
+        }
+        self.has_ended = true;
+        Ok(false)
+    }
+
+    /// Checks that the lines so far are the whole backup.
+    pub fn finish(&self) -> Result<Summary, Error> {
+        let n_pins = self.totals.n_pins;
+        let header = self.header.as_ref().filter(|_| self.has_ended).ok_or(Error::Incomplete(n_pins))?;
+        Ok(Summary { n_pins, warning: header.warning.clone() })
+    }
+}
+
+fn parse<'a, T: Deserialize<'a>>(line: &'a [u8], which: &str) -> Result<T, Error> {
+    serde_json::from_slice(line)
+        .map_err(|cause| Error::Damaged(format!("its {which} line cannot be read: {cause}")))
+}

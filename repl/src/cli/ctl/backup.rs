@@ -1,0 +1,65 @@
+//! `backup`: saves the pinset of a running peer to a file.
+
+use std::io::Write as _;
+use std::path::Path;
+
+use cluster_compat::backup::Verifier;
+use cluster_compat::file::AtomicFile;
+use cluster_compat::go::system::error_text;
+use futures::StreamExt as _;
+
+use super::Request;
+use super::output::{Failure, Output};
+use crate::cli::declare::{command, hidden};
+use crate::cli::table::Command;
+
+const DOING: &str = "making the backup";
+
+const NOT_OFFERED: &str = "this peer does not offer backups: it runs the Go implementation or an older release. \
+                           Contact another peer, or stop this one and run `ipfs-cluster-service state export -f FILE`";
+
+/// The `backup` command.
+pub(super) fn backup_command() -> Command {
+    hidden(command(
+        "backup",
+        "<file>",
+        "Save the pinset to a file",
+        "
+Saves the pinset of the contacted peer, as it was at one point in time, while the peer
+keeps running. An existing file is replaced only by a complete backup.
+
+If the peer cannot confirm that it has every acknowledged change, for example without
+a Raft quorum, the backup is saved with a warning on standard error.
+
+Restore it with \"ipfs-cluster-service state import <file>\".
+",
+        vec![],
+    ))
+}
+
+/// `backup`
+pub(super) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let path = match request.args {
+        [path] if !path.is_empty() && path != "-" => Path::new(path),
+        _ => return Err(Failure::new("", "backup takes the name of one file")),
+    };
+    let unwritable =
+        |cause| Failure::new(DOING, format!("writing {}: {}", path.display(), error_text(&cause)));
+    let mut file = AtomicFile::create(path).map_err(unwritable)?;
+    let (mut lines, mut verifier) = (request.client.backup(), Verifier::default());
+    while let Some(line) = lines.next().await {
+        let line = line.map_err(|error| match error.code {
+            404 => Failure::new(DOING, NOT_OFFERED),
+            _ => error.into(),
+        })?;
+        verifier.check(line.as_bytes()).map_err(|cause| Failure::new(DOING, cause))?;
+        file.write_all(line.as_bytes()).and_then(|()| file.write_all(b"\n")).map_err(unwritable)?;
+    }
+    let summary = verifier.finish().map_err(|cause| Failure::new(DOING, cause))?;
+    file.commit().map_err(unwritable)?;
+    if !summary.warning.is_empty() {
+        output.note(&format!("Warning: {}", cluster_compat::text::one_line(&summary.warning)));
+    }
+    let pins = if summary.n_pins == 1 { "pin" } else { "pins" };
+    output.conclude(&format!("Saved {} {pins} to {}", summary.n_pins, path.display()))
+}

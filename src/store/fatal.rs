@@ -1,0 +1,30 @@
+//! Reports a database that can never write again, so that the process stops and a supervisor restarts it.
+//!
+//! After a failed write of a meta page LMDB refuses every transaction with `MDB_PANIC` until the database is reopened.
+//! The signal is global because the remedy is: whichever database of the process fails, the process has to end.
+
+use std::path::Path;
+use std::sync::LazyLock;
+
+use tokio::sync::watch;
+
+/// The first failure.
+static FAILURE: LazyLock<watch::Sender<Option<String>>> = LazyLock::new(|| watch::Sender::new(None));
+
+pub(super) fn report(folder: &Path, cause: &dyn std::fmt::Display) {
+    FAILURE.send_modify(|failure| {
+        failure.get_or_insert_with(|| {
+            format!(
+                "the database in {} cannot write any more (MDB_PANIC): {cause}; check the disk, then start the program again",
+                folder.display()
+            )
+        });
+    });
+}
+
+/// Resolves with a message once a database of this process can never write again.
+pub(crate) async fn failure() -> String {
+    let mut failure = FAILURE.subscribe();
+    // The sender is never dropped.
+    failure.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()).unwrap_or_default()
+}

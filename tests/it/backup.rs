@@ -1,0 +1,254 @@
+//! The procedures of the section "Backup" in `docs/operation.md`.
+
+use std::fs;
+use std::process::Output;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use cluster_compat::testing::kubo::FakeKubo;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+
+use crate::raft::three;
+use crate::support::{Members, Peer, SECRET, cid, eventually, free_port, send};
+
+/// Both consensus modes, by the names of their data directories.
+pub(crate) const MODES: [&str; 2] = ["lmdb", "raft"];
+
+pub(crate) fn peer_of(mode: &str, daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Peer {
+    if mode == "raft" { Peer::init_raft(daemon, SECRET, change) } else { Peer::init(daemon, change) }
+}
+
+/// A CRDT peer that keeps its address over a restart.
+pub(crate) fn crdt_member(daemon: &FakeKubo) -> Peer {
+    Peer::init_member(daemon, SECRET, |config| {
+        config["cluster"]["listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{}", free_port()).into();
+        config["consensus"]["crdt"]["rebroadcast_interval"] = "1s".into();
+    })
+}
+
+pub(crate) fn succeeded(output: Output) -> String {
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Runs a command of the service that must succeed.
+pub(crate) fn run(peer: &Peer, args: &[&str]) -> String {
+    succeeded(peer.service(args))
+}
+
+/// The sorted names of the pins in an export or a backup.
+pub(crate) fn names(lines: &str) -> Vec<String> {
+    let name = |line| Some(serde_json::from_str::<Value>(line).unwrap()["name"].as_str()?.to_owned());
+    let mut names: Vec<String> = lines.lines().filter_map(name).collect();
+    names.sort();
+    names
+}
+
+pub(crate) fn exported(peer: &Peer) -> Vec<String> {
+    names(&run(peer, &["state", "export"]))
+}
+
+/// Writes `NAME.json` with the pins `NAME 0`, `NAME 1` and so on, and returns its path. They are allocated to another peer,
+/// so that the daemon has nothing to do.
+pub(crate) fn pins_file(peer: &Peer, name: &str, n_pins: usize) -> String {
+    let pin = |n| {
+        json!({
+            "cid": cid(n).to_string(), "name": format!("{name} {n}"), "type": "pin", "mode": "recursive",
+            "replication_factor_min": 1, "replication_factor_max": 1,
+            "allocations": ["12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M"],
+        })
+    };
+    let path = peer.path(&format!("{name}.json"));
+    fs::write(&path, (0..n_pins).map(|n| format!("{}\n", pin(n))).collect::<String>()).unwrap();
+    path.display().to_string()
+}
+
+/// Imports a [`pins_file`], and returns the names.
+pub(crate) fn import(peer: &Peer, name: &str, n_pins: usize) -> Vec<String> {
+    let file = pins_file(peer, name, n_pins);
+    run(peer, &["state", "import", "-f", &file]);
+    names(&fs::read_to_string(file).unwrap())
+}
+
+async fn ctl_backup(host: &str, file: &str) -> Output {
+    let mut ctl = tokio::process::Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"));
+    ctl.args(["--host", host, "backup", file]).output().await.unwrap()
+}
+
+/// Makes a backup, and returns its path, its text and what ctl has printed on standard error.
+async fn backup(peer: &Peer) -> (String, String, String) {
+    let file = peer.path("pins.backup").display().to_string();
+    let output = ctl_backup(&format!("/unix{}", peer.path("rest").display()), &file).await;
+    let warnings = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(succeeded(output).starts_with("Saved "));
+    let text = fs::read_to_string(&file).unwrap();
+    (file, text, warnings)
+}
+
+async fn pin(peer: &Peer, n: usize, name: &str) {
+    assert_eq!(peer.rest("POST", &format!("/pins/{}?name={name}", cid(n))).await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_one_point_in_time_and_restores_a_peer() {
+    const N_PINS: usize = 3000;
+    let daemon = FakeKubo::start().await.unwrap();
+    for mode in MODES {
+        let mut peer = peer_of(mode, &daemon, |_| {});
+        import(&peer, "pin", N_PINS);
+        peer.start().await;
+        // The pinset is a sliding window of numbers, whose CIDs are scattered over the order of the store.
+        let (n_slid, is_over, client) = (AtomicUsize::new(0), AtomicBool::new(false), peer.client("rest"));
+        let slide = async {
+            while !is_over.load(Ordering::SeqCst) {
+                let (first, next) = (n_slid.load(Ordering::SeqCst), n_slid.load(Ordering::SeqCst) + N_PINS);
+                let target = format!("/pins/{}?name=pin+{next}", cid(next));
+                assert_eq!(send(&client, "POST", &target).await.unwrap().status, 200);
+                assert_eq!(
+                    send(&client, "DELETE", &format!("/pins/{}", cid(first))).await.unwrap().status,
+                    200
+                );
+                n_slid.fetch_add(1, Ordering::SeqCst);
+            }
+        };
+        let save = async {
+            eventually("writes have begun", async || n_slid.load(Ordering::SeqCst) > 3).await.unwrap();
+            let (n_acknowledged, saved) = (n_slid.load(Ordering::SeqCst), backup(&peer).await);
+            is_over.store(true, Ordering::SeqCst);
+            (n_acknowledged, saved)
+        };
+        let ((), (n_acknowledged, (file, text, warnings))) = tokio::join!(slide, save);
+        assert_eq!(warnings, "");
+        let mut numbers: Vec<usize> = names(&text).iter().map(|name| name[4..].parse().unwrap()).collect();
+        numbers.sort_unstable();
+        assert!(numbers[0] >= n_acknowledged && (N_PINS..=N_PINS + 1).contains(&numbers.len()));
+        assert!(numbers.windows(2).all(|pair| pair[0] + 1 == pair[1]), "{mode}: the window has a gap");
+
+        assert!(peer.stop().await.success());
+        let old = import(&peer, "old", 1);
+        let (before_trailer, _) = text.trim_end().rsplit_once('\n').unwrap();
+        fs::write(&file, format!("{before_trailer}\n")).unwrap();
+        let refused = peer.service(&["state", "import", "-f", &file]);
+        assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("incomplete"));
+        assert_eq!(exported(&peer), old);
+
+        fs::write(&file, &text).unwrap();
+        run(&peer, &["state", "import", "-f", &file]);
+        // Without its first and its last line, a backup is an export.
+        let plain = succeeded(std::process::Command::new("sed").args(["1d;$d", &file]).output().unwrap());
+        assert!(run(&peer, &["state", "export"]) == plain, "{mode}");
+        peer.start().await;
+        assert_eq!(peer.pins().await.len(), numbers.len());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_has_the_writes_that_wait_in_a_batch() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init(&daemon, |config| {
+        config["consensus"]["crdt"]["batching"] = json!({ "max_batch_size": 1000, "max_batch_age": "1h" });
+    });
+    peer.start().await;
+    assert!(names(&backup(&peer).await.1).is_empty());
+    pin(&peer, 1, "batched").await;
+    assert!(peer.pins().await.is_empty());
+    let (_, text, warnings) = backup(&peer).await;
+    assert_eq!(names(&text), ["batched"]);
+    assert_eq!(warnings, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_raft_member_confirms_its_backup_or_warns() {
+    let mut three = three().await;
+    let leader = three.settled().await;
+    let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    pin(&three.peers[leader], 1, "acknowledged").await;
+    let (_, text, warnings) = backup(&three.peers[follower]).await;
+    assert_eq!(names(&text), ["acknowledged"]);
+    assert_eq!(warnings, "");
+
+    three.peers[leader].kill();
+    three.peers[other].kill();
+    let peer = &mut three.peers[follower];
+    let (file, text, warnings) = backup(peer).await;
+    assert_eq!(names(&text), ["acknowledged"]);
+    assert!(warnings.starts_with("Warning: the peer could not confirm"), "{warnings}");
+    peer.kill();
+    let imported = peer.service(&["state", "import", "-f", &file]);
+    assert!(
+        imported.status.success() && String::from_utf8_lossy(&imported.stderr).contains("could not confirm")
+    );
+}
+
+#[tokio::test]
+async fn a_failed_backup_leaves_the_earlier_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("pins.backup");
+    fs::write(&file, "earlier").unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let host = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
+    for (status, body, expected) in [
+        ("404 Not Found", "{\"code\":404,\"message\":\"not found\"}\n", "does not offer backups"),
+        ("200 OK", "{\"ipfs_cluster_backup\":1}\n{}\n", "incomplete"),
+        ("200 OK", "{}\n", "first line"),
+    ] {
+        let serve = async {
+            let (mut stream, mut head) = (BufReader::new(listener.accept().await.unwrap().0), String::new());
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            let response = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            stream.write_all(response.as_bytes()).await.unwrap();
+        };
+        let ((), output) = tokio::join!(serve, ctl_backup(&host, file.to_str().unwrap()));
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected),
+            "{output:?}"
+        );
+        assert_eq!(fs::read_to_string(&file).unwrap(), "earlier");
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_peer_is_restored_from_an_export_or_a_copy_of_its_directory() {
+    let daemon = FakeKubo::start().await.unwrap();
+    for mode in MODES {
+        let mut peer = peer_of(mode, &daemon, |_| {});
+        peer.start().await;
+        pin(&peer, 1, "saved").await;
+        let saved = peer.pins().await;
+        assert!(peer.stop().await.success());
+        let file = peer.path("pins.json").display().to_string();
+        run(&peer, &["state", "export", "-f", &file]);
+        let mut cp = std::process::Command::new("cp");
+        succeeded(cp.arg("-a").args([peer.path(mode), peer.path("copy")]).output().unwrap());
+        for is_copy in [false, true] {
+            fs::remove_dir_all(peer.path(mode)).unwrap();
+            match is_copy {
+                true => fs::rename(peer.path("copy"), peer.path(mode)).unwrap(),
+                false => drop(run(&peer, &["state", "import", "-f", &file])),
+            }
+            peer.start().await;
+            assert_eq!(peer.pins().await, saved, "{mode}");
+            assert!(peer.stop().await.success());
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crdt_cluster_is_restored_through_one_peer() {
+    let mut members = Members::init(2, |_, daemon| crdt_member(daemon)).await;
+    members.join(&[0, 1]).await;
+    pin(&members.peers[0], 1, "saved").await;
+    let ((file, ..), saved) = (backup(&members.peers[0]).await, members.peers[0].pins().await);
+    pin(&members.peers[0], 2, "later").await;
+    eventually("both have both pins", async || members.peers[1].pins().await.len() == 2).await.unwrap();
+    for peer in &mut members.peers {
+        assert!(peer.stop().await.success());
+    }
+    run(&members.peers[0], &["state", "import", "-f", &file]);
+    run(&members.peers[1], &["state", "cleanup", "-f"]);
+    members.join(&[0, 1]).await;
+    for peer in &members.peers {
+        eventually("it has the saved pinset", async || peer.pins().await == saved).await.unwrap();
+    }
+}

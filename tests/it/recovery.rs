@@ -1,0 +1,236 @@
+//! The procedures for a damaged database in `docs/storage.md`, and what the offline commands leave alone.
+
+mod faults;
+
+use std::fs;
+
+use cluster_compat::testing::kubo::FakeKubo;
+use ipfs_cluster::store::{self, Db, Table, kv};
+
+use crate::backup::{MODES, exported, import, peer_of, pins_file, run};
+use crate::raft::three;
+use crate::support::{Members, Peer, SECRET, cid, eventually};
+
+type Damage = fn(&mut Vec<u8>);
+
+/// The size of a page, as the first one records it.
+fn page_bytes(file: &[u8]) -> usize {
+    u32::from_ne_bytes(file[40..44].try_into().unwrap()) as usize
+}
+
+fn zero_meta_pages(file: &mut [u8]) {
+    let end = 2 * page_bytes(file);
+    file[..end].fill(0);
+}
+
+/// Writes bytes at the same place of both meta pages.
+fn patch_meta_pages(file: &mut [u8], at: usize, bytes: &[u8]) {
+    for at in [at, at + page_bytes(file)] {
+        file[at..at + bytes.len()].copy_from_slice(bytes);
+    }
+}
+
+const DAMAGES: [(&str, Damage); 10] = [
+    ("zeroed meta pages", |file| zero_meta_pages(file)),
+    ("garbage in the first meta page", |file| file[..512].fill(0xa5)),
+    ("a zeroed second meta page", |file| {
+        let at = page_bytes(file);
+        file[at..2 * at].fill(0);
+    }),
+    ("another version in one meta page", |file| file[20] ^= 2),
+    ("garbage as the version", |file| patch_meta_pages(file, 20, &[0xa5; 4])),
+    ("garbage as the page size", |file| patch_meta_pages(file, 40, &[0xa5; 4])),
+    ("garbage as the last page", |file| patch_meta_pages(file, 136, &[0xa5; 8])),
+    ("only the meta pages", |file| file.truncate(2 * page_bytes(file))),
+    ("a few bytes", |file| file.truncate(100)),
+    ("an empty file", Vec::clear),
+];
+
+/// Changes `data.mdb` in a directory of the peer, and returns its new content.
+fn damage(peer: &Peer, directory: &str, change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    let path = peer.path(directory).join("data.mdb");
+    let mut file = fs::read(&path).unwrap();
+    change(&mut file);
+    fs::write(path, &file).unwrap();
+    file
+}
+
+fn open(peer: &Peer, directory: &str) -> Db {
+    Db::open(&peer.path(directory), 1 << 30).unwrap()
+}
+
+fn put(peer: &Peer, directory: &str, table: Table, key: &[u8], value: &[u8]) {
+    kv::write(&open(peer, directory), |t| t.put(table, key, value)).unwrap();
+}
+
+/// Starts a peer that must end with one line that names the damage and the remedy.
+async fn start_is_refused(peer: &mut Peer, names: &str) {
+    let _ = fs::remove_file(peer.path("log"));
+    peer.spawn(&[]);
+    assert_eq!(peer.ended().await.code(), Some(1), "{}", peer.log());
+    let lines = peer.logged("state cleanup");
+    assert!(lines.len() == 1 && lines[0].contains(names) && lines[0].contains("damaged"), "{}", peer.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_kind_of_damage_is_named_and_then_set_aside_by_cleanup_and_import() {
+    let daemon = FakeKubo::start().await.unwrap();
+    for mode in MODES {
+        let mut peer = peer_of(mode, &daemon, |_| {});
+        let kept = peer.path(&format!("{mode}.old.0/data.mdb"));
+        for (what, change) in DAMAGES {
+            import(&peer, "old", 3);
+            let file = damage(&peer, mode, change);
+            start_is_refused(&mut peer, &format!("{mode}/data.mdb")).await;
+            assert!(!peer.service(&["state", "export"]).status.success(), "{mode}: {what}");
+            let new = import(&peer, "new", 2);
+            assert_eq!(exported(&peer), new, "{mode}: {what}");
+            assert!(fs::read(&kept).unwrap() == file, "{mode}: {what}");
+
+            let file = damage(&peer, mode, change);
+            run(&peer, &["state", "cleanup", "-f"]);
+            assert!(exported(&peer).is_empty(), "{mode}: {what}");
+            assert!(fs::read(&kept).unwrap() == file, "{mode}: {what}");
+        }
+        import(&peer, "old", 3);
+        put(&peer, mode, Table::Meta, b"format", b"\0");
+        start_is_refused(&mut peer, "table meta").await;
+        import(&peer, "backup", 2);
+        peer.start().await;
+        assert_eq!(peer.pins().await.len(), 2);
+    }
+}
+
+#[tokio::test]
+async fn a_failure_that_is_no_damage_sets_nothing_aside() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let failures: [fn(&Peer, &str); 4] = [
+        |peer, mode| put(peer, mode, Table::Meta, b"format", b"2"),
+        |peer, mode| drop(damage(peer, mode, |file| patch_meta_pages(file, 20, &2u32.to_ne_bytes()))),
+        // Unlike a missing permission, a directory in the place of a file stops root too.
+        |peer, mode| {
+            fs::remove_file(peer.path(mode).join("data.mdb")).unwrap();
+            fs::create_dir(peer.path(mode).join("data.mdb")).unwrap();
+        },
+        |peer, mode| {
+            interrupt_burst(peer, mode);
+            fs::remove_file(peer.path(mode).join("wal")).unwrap();
+            fs::create_dir(peer.path(mode).join("wal")).unwrap();
+        },
+    ];
+    for (mode, fail) in MODES.into_iter().flat_map(|mode| failures.map(|fail| (mode, fail))) {
+        let mut peer = peer_of(mode, &daemon, |_| {});
+        import(&peer, "old", 1);
+        fail(&peer, mode);
+        for args in [&["state", "cleanup", "-f"][..], &["state", "import", "-f", &pins_file(&peer, "new", 1)]]
+        {
+            let output = peer.service(args);
+            assert_eq!(output.status.code(), Some(1), "{mode} {args:?}: {output:?}");
+        }
+        let other = peer_of("raft", &daemon, |_| {});
+        peer.spawn(&["--bootstrap", &other.addr()]);
+        assert_eq!(peer.ended().await.code(), Some(1), "{}", peer.log());
+        assert!(peer.logged("damaged").is_empty(), "{}", peer.log());
+        assert!(peer.path(mode).join("data.mdb").exists() && !peer.path(&format!("{mode}.old.0")).exists());
+    }
+}
+
+/// Leaves the database as a kill during a burst of writes does: `data.mdb` needs `wal`.
+fn interrupt_burst(peer: &Peer, directory: &str) {
+    let (db, path) = (open(peer, directory), peer.path(directory).join("data.mdb"));
+    let epoch = || {
+        kv::read(&db, |view| Ok::<_, store::Error>(view.get(Table::Meta, b"wal epoch")?.map(<[u8]>::to_vec)))
+            .unwrap()
+    };
+    let copy = (0..10_000).find_map(|_| {
+        kv::write(&db, |t| t.put(Table::Meta, b"burst", b"")).unwrap();
+        let (before, copy) = (epoch()?, fs::read(&path).unwrap());
+        (epoch()? == before).then_some(copy)
+    });
+    drop(db);
+    fs::write(path, copy.expect("a burst begins")).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_peer_rescues_its_pins_if_the_damage_is_elsewhere() {
+    let daemon = FakeKubo::start().await.unwrap();
+    for (mode, is_wal) in [("lmdb", true), ("raft", true), ("raft", false)] {
+        let mut peer = peer_of(mode, &daemon, |_| {});
+        import(&peer, "pin", 5);
+        if is_wal {
+            interrupt_burst(&peer, mode);
+            fs::write(peer.path(mode).join("wal"), "truncated").unwrap();
+            start_is_refused(&mut peer, "write-ahead log").await;
+            fs::rename(peer.path(mode).join("wal"), peer.path("wal.damaged")).unwrap();
+        } else {
+            put(&peer, mode, Table::RaftLog, &3u64.to_be_bytes(), b"an entry with a wrong checksum");
+            start_is_refused(&mut peer, "raft log").await;
+        }
+        let file = peer.path("pins.json").display().to_string();
+        run(&peer, &["state", "export", "-f", &file]);
+        run(&peer, &["state", "import", "-f", &file]);
+        peer.start().await;
+        assert_eq!(peer.pins().await.len(), 5, "{mode}");
+    }
+}
+
+/// Zeroes the meta pages of the last member, and gets its pins back from the first.
+async fn recover_from_others(mut members: Members, mode: &str, cleans_up: bool) {
+    let first = members.peers[0].addr();
+    assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
+    let peer = members.peers.last_mut().unwrap();
+    eventually("it has the pin", async || peer.pins().await.len() == 1).await.unwrap();
+    assert!(peer.stop().await.success());
+    let file = damage(peer, mode, |file| zero_meta_pages(file));
+    start_is_refused(peer, "(header)").await;
+    if cleans_up {
+        run(peer, &["state", "cleanup", "-f"]);
+    }
+    peer.start_with(&["--bootstrap", &first]).await;
+    eventually("it has the pin again", async || peer.pins().await.len() == 1).await.unwrap();
+    assert!(fs::read(peer.path(&format!("{mode}.old.0/data.mdb"))).unwrap() == file);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_crdt_peer_gets_its_pins_from_the_others() {
+    let mut members = Members::init(2, |_, daemon| crate::backup::crdt_member(daemon)).await;
+    members.join(&[0, 1]).await;
+    recover_from_others(members, "lmdb", true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_raft_member_gets_its_pins_from_the_others() {
+    for cleans_up in [true, false] {
+        recover_from_others(three().await, "raft", cleans_up).await;
+    }
+}
+
+#[tokio::test]
+async fn commands_that_read_or_fail_create_no_data_directory() {
+    let daemon = FakeKubo::start().await.unwrap();
+    for mode in MODES {
+        let peer = peer_of(mode, &daemon, |_| {});
+        assert!(exported(&peer).is_empty());
+        if mode == "lmdb" {
+            run(&peer, &["state", "crdt", "info"]);
+        }
+        assert!(
+            !peer
+                .service(&["state", "import", "-f", peer.path("service.json").to_str().unwrap()])
+                .status
+                .success()
+        );
+        assert!(!peer.path(mode).exists(), "{mode}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_that_knows_nobody_writes_an_empty_peerstore() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init_member(&daemon, SECRET, |_| {});
+    fs::remove_file(peer.path("peerstore")).unwrap();
+    peer.start().await;
+    eventually("it is ready", async || !peer.logged("IPFS Cluster is READY").is_empty()).await.unwrap();
+    assert!(peer.stop().await.success());
+    assert_eq!(fs::read_to_string(peer.path("peerstore")).unwrap(), "");
+}
