@@ -131,6 +131,10 @@ impl Db {
         } else if !super::exists(folder) {
             // A crash during the first start leaves no half-made file, so an empty `data.mdb` always means damage.
             Staged::build(folder, map_size_bytes, |_, _| Ok::<_, Error>(()))?.0.commit()?;
+        } else if mode == Mode::Logged && folder.join(DATA_FILE).metadata().is_ok_and(|file| file.len() == 0)
+        {
+            // LMDB would take it for a new database.
+            return Err(Error::Page { path: folder.join(DATA_FILE), table: "header".into(), page: 0 });
         }
         space::place_locks(folder);
         let opened = open_env(folder, map_size_bytes, mode == Mode::Filling);

@@ -118,6 +118,14 @@ fn a_rebuild_that_fails_or_was_killed_leaves_the_old_database() {
 }
 
 #[test]
+fn an_empty_file_is_damage_and_stays_empty() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join(DATA_FILE), "").unwrap();
+    assert!(Db::open(folder.path(), MAP).err().unwrap().is_damage());
+    assert!(std::fs::read(folder.path().join(DATA_FILE)).unwrap().is_empty());
+}
+
+#[test]
 fn another_format_is_refused_by_name() {
     let folder = tempfile::tempdir().unwrap();
     let db = Db::open(folder.path(), MAP).unwrap();
