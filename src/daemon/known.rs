@@ -15,6 +15,10 @@ use crate::task::Tasks;
 /// How often the file is brought up to date: a peer that is killed has to find the others again.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
 
+/// How long a follower runs before it first writes the file. Its template names the peers that it needs, and a Go follower
+/// writes the file only when it stops.
+const FOLLOWER_DELAY: Duration = Duration::from_mins(5);
+
 /// What the file is written from. Clones share it.
 #[derive(Clone)]
 pub(super) struct KnownPeers {
@@ -26,13 +30,22 @@ pub(super) struct KnownPeers {
 }
 
 impl KnownPeers {
-    pub(super) fn start(cluster: &Cluster, network: &Network, file: PathBuf, tasks: &Tasks) -> Self {
+    pub(super) fn start(
+        cluster: &Cluster,
+        network: &Network,
+        file: PathBuf,
+        follows: bool,
+        tasks: &Tasks,
+    ) -> Self {
         let known =
             Self { cluster: cluster.clone(), network: network.clone(), file, written: Arc::default() };
         let saving = known.clone();
         tasks.spawn_until_stopped("peerstore", async move {
             // at once then: raft members that are all killed after their join have nothing else to find each other by
             saving.cluster.ready().await;
+            if follows {
+                tokio::time::sleep(FOLLOWER_DELAY).await;
+            }
             loop {
                 let saving = saving.clone();
                 // a runtime that is shut down writes no more

@@ -265,6 +265,7 @@ async fn follows(
     assert!(rows.contains_key(&ids[0]) && !rows.contains_key(follower_id), "{collected}");
 
     // an orderly end, and the pins are there without the peer
+    assert!(!follower.path("peerstore").exists());
     assert_eq!(follower.stop().await, Some(0), "{}", follower.log());
     assert!(!follower.path("api-socket").exists() && follower.path("peerstore").exists());
     let offline = follower.list();
@@ -283,6 +284,15 @@ async fn follows(
     assert!(stderr.contains("error obtaining execution lock: lock "), "{stderr}");
     follower.kill();
     assert!(follower.path("api-socket").exists());
+    follower.start(&[]).await;
+    lists(&follower, &pins[2]).await;
+
+    // After damage, it gets the pins again once its database is moved away.
+    follower.kill();
+    std::fs::write(follower.path("lmdb/data.mdb"), "garbage").unwrap();
+    let refused = follower.ended(&["run"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("data.mdb is damaged"), "{refused:?}");
+    std::fs::rename(follower.path("lmdb"), follower.path("lmdb.damaged")).unwrap();
     follower.start(&[]).await;
     lists(&follower, &pins[2]).await;
 }
