@@ -4,8 +4,7 @@
 //! receivers in a random order, from a generator that only unstable builds of Tokio can seed. So the wake-ups that a task
 //! causes are held back until its poll ends, and are then passed on in an order that the seed decides.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,8 +17,10 @@ use rand::seq::SliceRandom as _;
 thread_local! {
     /// Decides the order, while a simulation runs on this thread.
     static ORDER: RefCell<Option<StdRng>> = const { RefCell::new(None) };
-    /// During a poll: the tasks that it has woken, by their number.
-    static WOKEN: RefCell<Option<BTreeMap<u64, Waker>>> = const { RefCell::new(None) };
+    /// Whether an ordered task is being polled.
+    static IS_POLLING: Cell<bool> = const { Cell::new(false) };
+    /// The tasks that this poll has woken.
+    static WOKEN: RefCell<Vec<Arc<HeldWaker>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Wake-ups on this thread follow the seed until this is dropped.
@@ -58,12 +59,12 @@ impl<F: Future> Future for Ordered<F> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let Self { future, number, waker } = &mut *self;
-        if ORDER.with_borrow(Option::is_none) {
+        if waker.is_none() && ORDER.with_borrow(Option::is_none) {
             return future.as_mut().poll(cx);
         }
         let waker = waker
             .get_or_insert_with(|| Arc::new(HeldWaker { number: *number, task: cx.waker().clone() }).into());
-        WOKEN.set(Some(BTreeMap::new()));
+        IS_POLLING.set(true);
         let _release = Release;
         future.as_mut().poll(&mut Context::from_waker(waker))
     }
@@ -74,9 +75,17 @@ struct Release;
 
 impl Drop for Release {
     fn drop(&mut self) {
-        let mut woken: Vec<Waker> = WOKEN.take().unwrap_or_default().into_values().collect();
-        ORDER.with_borrow_mut(|order| order.iter_mut().for_each(|rng| woken.shuffle(rng)));
-        woken.into_iter().for_each(Waker::wake);
+        IS_POLLING.set(false);
+        WOKEN.with_borrow_mut(|woken| {
+            if woken.len() > 1 {
+                woken.sort_unstable_by_key(|held| held.number);
+                woken.dedup_by_key(|held| held.number);
+                ORDER.with_borrow_mut(|order| order.iter_mut().for_each(|rng| woken.shuffle(rng)));
+            }
+            while let Some(held) = woken.pop() {
+                held.task.wake_by_ref();
+            }
+        });
     }
 }
 
@@ -87,10 +96,9 @@ struct HeldWaker {
 
 impl Wake for HeldWaker {
     fn wake(self: Arc<Self>) {
-        let held = WOKEN.with_borrow_mut(|woken| {
-            woken.as_mut().map(|woken| woken.insert(self.number, self.task.clone()))
-        });
-        if held.is_none() {
+        if IS_POLLING.get() {
+            WOKEN.with_borrow_mut(|woken| woken.push(self));
+        } else {
             self.task.wake_by_ref();
         }
     }

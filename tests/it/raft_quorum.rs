@@ -79,7 +79,9 @@ async fn a_failed_add_keeps_its_content_exactly_if_its_pin_takes_effect() {
     assert!(is_in_doubt || text.contains("the write was not applied"), "{text}");
 
     // The leader has the longest log, so it leads again and commits what is in it.
-    three.peers[(leader + 1) % 3].start().await;
+    let follower = &mut three.peers[(leader + 1) % 3];
+    std::fs::remove_file(follower.path("pinsvc")).unwrap();
+    follower.start().await;
     let (peer, daemon) = (&three.peers[leader], &three.daemons[leader]);
     let next = format!("/pins/{}", cid(2));
     eventually("writes succeed", async || peer.rest("POST", &next).await.status == 200).await.unwrap();

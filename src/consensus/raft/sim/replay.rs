@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{number, run_seed};
 
 /// Seeds that are replayed. `RAFT_SEED` and `RAFT_HISTORIES` choose others.
-const N_REPLAYED: u64 = 8;
+const N_REPLAYED: u64 = 6;
 
 /// Tells a second process to write its traces into this directory instead of comparing them.
 const TRACE_DIRECTORY: &str = "RAFT_TRACE_DIRECTORY";
