@@ -2,6 +2,11 @@
 //!
 //! A request asks for the extent of the set, or for keys after one; the answer is a stream of frames, each a length
 //! (uvarint) and a message, until one marks the end.
+//!
+//! A request may have a flag ([`set_flag`]) that says its sender reads split responses. Releases without the flag ignore it,
+//! and are sent whole frames. In a split response:
+//! - a frame of rows with the flag holds some adds of one key, and the last ones follow in a frame without it;
+//! - a frame that is still too long, because one value is, travels as fragments ([`fragments`]).
 
 use cluster_compat::types::Cid;
 
@@ -15,12 +20,27 @@ pub const PROTOCOL: &str = "/ipfs-cluster-rs/set/1.0.0";
 /// Longest request: some ten thousand ranges, and a key of any length that a node can have.
 pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 
-/// Longest frame or streamed node from a trusted peer. A row holds every living version of its pin, and stored pins may
-/// be larger than new ones.
-pub const MAX_FRAME_BYTES: usize = 256 << 20;
+/// The protocol by which a peer asks whether another has merged some heads. The request and the response are lists of
+/// heads, as in an announcement. The response has the heads of the other peer, or none if it cannot confirm.
+pub const CONFIRM_PROTOCOL: &str = "/ipfs-cluster-rs/confirm/1.0.0";
 
-/// Longest frame from an untrusted peer, which is asked only to compare pinsets.
-pub const MAX_UNTRUSTED_FRAME_BYTES: usize = 8 << 20;
+/// Longest frame. Releases that do not split responses have the same limit.
+pub const MAX_FRAME_BYTES: usize = 8 << 20;
+
+/// Longest frame from an untrusted peer, whose fragments may not add up to more.
+pub const MAX_UNTRUSTED_FRAME_BYTES: usize = MAX_FRAME_BYTES;
+
+/// Longest single value or node from a trusted peer. Only earlier releases wrote any above 4 MiB.
+pub const MAX_ITEM_BYTES: usize = 64 << 20;
+
+/// Bytes of a frame in each of its fragments.
+pub const FRAGMENT_BYTES: usize = 1 << 20;
+
+/// Field 15 with the value 1, at the start of a message.
+const FLAG: [u8; 2] = [15 << 3, 1];
+
+/// The field that holds a fragment.
+const FRAGMENT: u8 = 14;
 
 /// Longest name of a node: a multihash of 64 bytes, with room.
 const MAX_NODE_BYTES: usize = 96;
@@ -102,6 +122,34 @@ pub enum Frame {
     End,
     /// There will be no answer now, and why.
     Refused(String),
+}
+
+/// Sets the flag of an encoded request or frame.
+pub fn set_flag(message: &[u8]) -> Vec<u8> {
+    [&FLAG, message].concat()
+}
+
+/// Whether an encoded request or frame has the flag.
+pub fn has_flag(message: &[u8]) -> bool {
+    message.starts_with(&FLAG)
+}
+
+/// Cuts an encoded frame into fragments. All but the last one have the flag.
+pub fn fragments(message: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let n_fragments = message.len().div_ceil(FRAGMENT_BYTES);
+    message.chunks(FRAGMENT_BYTES).enumerate().map(move |(n, bytes)| {
+        let mut out = if n + 1 < n_fragments { FLAG.to_vec() } else { Vec::new() };
+        put_bytes(&mut out, FRAGMENT, bytes);
+        out
+    })
+}
+
+/// The bytes that a message carries, if it is a fragment.
+pub fn as_fragment(message: &[u8]) -> Option<&[u8]> {
+    match Fields::new(message.strip_prefix(&FLAG).unwrap_or(message)).next() {
+        Ok(Some((field, Value::Bytes(bytes)))) if field == u32::from(FRAGMENT) => Some(bytes),
+        _ => None,
+    }
 }
 
 impl Request {

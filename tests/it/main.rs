@@ -14,6 +14,7 @@ mod bitswap;
 mod browser;
 mod chaos;
 mod collected;
+mod compaction;
 mod completion;
 mod crowd;
 mod ctl;

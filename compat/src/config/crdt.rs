@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::declare::Keys;
+use super::declare::{At, Form, Inner, Kept, Keys, section};
 use super::section::{Component, require, set_duration, set_number, set_text, table};
 use super::value::Nested;
 use crate::go::time::Duration;
@@ -32,6 +32,22 @@ pub struct Crdt {
     pub peerset_metric: String,
     /// Prefix of the keys. Default `/c`.
     pub datastore_namespace: String,
+    /// When the history is compacted. Left out of files while it is the default.
+    pub compaction: Compaction,
+}
+
+section! {
+    /// When the history of the pinset is compacted.
+    Compaction, CompactionTable = "crdt.compactionConfigJSON" {
+        /// Time between two rounds of compaction. Default 30 s, above zero.
+        pub check_interval: Duration = Duration::from_secs(30) => "CheckInterval" Kept unless_default;
+        /// How long all members must have been Rust peers. Default 5 min, not negative.
+        pub delay: Duration = Duration::from_mins(5) => "Delay" Kept unless_default;
+        /// A smaller history is kept. Default 64 MiB.
+        pub min_history_bytes: u64 = 64 << 20 => "MinHistoryBytes" Kept unless_default;
+        /// A history of up to so many times the size of the pins is kept. Default 4.
+        pub history_ratio: u64 = 4 => "HistoryRatio" Kept unless_default;
+    }
 }
 
 /// Many pins in one update.
@@ -67,6 +83,7 @@ impl Default for Crdt {
             rebroadcast_interval: REBROADCAST_INTERVAL,
             peerset_metric: PEERSET_METRIC.to_owned(),
             datastore_namespace: NAMESPACE.to_owned(),
+            compaction: Compaction::default(),
         }
     }
 }
@@ -80,6 +97,7 @@ table! {
         rebroadcast_interval: String = "RebroadcastInterval" omit_empty,
         peerset_metric: String = "PeersetMetric" omit_empty,
         datastore_namespace: String = "DatastoreNamespace" omit_empty,
+        compaction: Option<Nested<CompactionTable>> = "Compaction" omit_empty,
     }
 }
 
@@ -120,10 +138,13 @@ impl Keys for Crdt {
             ),
             peerset_metric: unless(self.peerset_metric.clone(), PEERSET_METRIC),
             datastore_namespace: unless(self.datastore_namespace.clone(), NAMESPACE),
+            compaction: (is_whole || self.compaction != Compaction::default())
+                .then(|| Nested(self.compaction.to_table(is_whole))),
         }
     }
 
-    fn take(&mut self, table: CrdtTable, _path: &str, _folder: &Path) -> Result<(), String> {
+    fn take(&mut self, table: CrdtTable, path: &str, folder: &Path) -> Result<(), String> {
+        Inner.take(table.compaction, &mut self.compaction, At { path, key: "compaction", folder })?;
         set_text(table.cluster_name, &mut self.cluster_name);
         self.trust_all = false;
         self.trusted_peers.clear();
@@ -170,6 +191,10 @@ impl Component for Crdt {
         require(!self.peerset_metric.is_empty(), "crdt.peerset_metric needs a name")?;
         require(self.rebroadcast_interval > Duration::ZERO, "crdt.rebroadcast_interval is invalid")?;
         require(self.batching.max_queue_size > 0, "crdt.batching.max_queue_size is invalid")?;
+        let Compaction { check_interval, delay, .. } = self.compaction;
+        let message = format!("crdt.compaction.check_interval must be above 0s, not {check_interval}");
+        require(check_interval > Duration::ZERO, &message)?;
+        require(delay >= Duration::ZERO, &format!("crdt.compaction.delay must be 0s or more, not {delay}"))?;
         require(self.repair_interval >= Duration::ZERO, "crdt.repair_interval is invalid")
     }
 }

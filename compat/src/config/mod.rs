@@ -58,7 +58,7 @@ pub use self::allocator::Balanced;
 pub use self::api::HttpApi;
 pub use self::authorizations::Authorizations;
 pub use self::cluster::{Cluster, ConnectionManager, Pubsub, Repair, ResourceManager, parse_secret};
-pub use self::crdt::{Batching, Crdt};
+pub use self::crdt::{Batching, Compaction, Crdt};
 pub use self::datastore::{Badger, Badger3, Datastore, Leveldb, Lmdb, Pebble};
 pub use self::disk::{make_folder, read_text, write_private};
 pub use self::embedded::Embedded;

@@ -3,6 +3,9 @@
 //! A reference peer drops announcements when its buffer of 32 is full, so writes are announced coalesced: the newest
 //! heads, at most twenty times a second. The last ones are announced again after a second and at growing pauses, until the
 //! regular rebroadcast takes over, in case they were the ones that got lost. A new subscriber gets them at once.
+//!
+//! A Go peer that follows heads into the compacted history waits two minutes for a block, and merges nothing meanwhile. So
+//! while a new subscriber waits for a checkpoint, only new writes are announced.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -51,13 +54,18 @@ pub(super) struct Announcer {
     /// How many others listen to the topic.
     pub(super) listeners: watch::Receiver<usize>,
     pub(super) rebroadcast_interval: Duration,
+    /// Whether a checkpoint is needed, and one of so many subscribers may be a Go peer.
+    pub(super) awaits_checkpoint: Box<dyn Fn(usize) -> bool + Send + Sync>,
+    /// How long after a new subscriber announcements are held back at most.
+    pub(super) max_hold: Duration,
 }
 
 impl Announcer {
     /// Announces until stopped; what was written last is still announced then.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let mut plan = Plan::new(self.rebroadcast_interval, Instant::now(), rand::random());
-        let mut n_listeners = 0;
+        let (mut n_listeners, mut hold_until) = (0, Instant::now());
+        let mut has_write = false;
         self.n_made.mark_unchanged();
         loop {
             tokio::select! {
@@ -65,22 +73,35 @@ impl Announcer {
                 () = stop.cancelled() => break,
                 // what comes while an announcement is due is part of it, and wakes no task
                 changed = self.n_made.changed(), if plan.changed_at.is_none() => match changed {
-                    Ok(()) => plan.announce_soon(Instant::now()),
+                    Ok(()) => {
+                        has_write = true;
+                        plan.announce_soon(Instant::now());
+                    }
                     Err(_) => break,
                 },
                 () = tokio::time::sleep_until(plan.next()) => {
                     if plan.changed_at.is_some() {
                         // the heads of these nodes are there already
+                        has_write |= self.n_made.has_changed().unwrap_or(true);
                         self.n_made.mark_unchanged();
                     }
                     let heads = self.heads.borrow().clone();
-                    self.announce(&plan.on_time(Instant::now(), heads, rand::random()));
+                    let due = plan.on_time(Instant::now(), heads, rand::random());
+                    if !std::mem::take(&mut has_write)
+                        && Instant::now() < hold_until
+                        && (self.awaits_checkpoint)(n_listeners)
+                    {
+                        plan.changed_at = Some(Instant::now() + MIN_PAUSE);
+                    } else {
+                        self.announce(&due);
+                    }
                 }
                 Some(message) = self.gossip.recv() => self.on_gossip(&message, &mut plan),
                 Ok(()) = self.listeners.changed() => {
                     let n_before = std::mem::replace(&mut n_listeners, *self.listeners.borrow_and_update());
                     // gossip sent before a peer listened is lost to it
                     if n_listeners > n_before {
+                        hold_until = Instant::now() + self.max_hold;
                         plan.announce_soon(Instant::now());
                         self.repair.notify_one();
                     }
@@ -287,6 +308,8 @@ mod tests {
             repair: Arc::default(),
             listeners: listeners_rx,
             rebroadcast_interval: Duration::from_secs(3600),
+            awaits_checkpoint: Box::new(|_| false),
+            max_hold: Duration::ZERO,
         };
         let tasks = crate::task::Tasks::new();
         tasks.spawn("announcer", announcer.run(tasks.token()));

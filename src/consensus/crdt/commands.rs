@@ -1,9 +1,11 @@
 //! The commands that the CRDT's worker takes, and how they are answered.
 
+use cluster_compat::types::{Cid, PeerId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::core::Replacement;
+use super::core::prune::Plan;
+use super::core::{Event, Replacement};
 use crate::consensus::{self, Error};
 use crate::wire::{key, pin_pb};
 
@@ -13,13 +15,13 @@ pub(super) enum Cmd {
     Write { key: String, value: Option<Vec<u8>>, respond_to: oneshot::Sender<Result<(), Error>> },
     /// Write values in place of others, where those still stand; returns for each whether it was written.
     Replace { items: Vec<OwnReplacement>, respond_to: oneshot::Sender<Result<Vec<bool>, Error>> },
-    /// See [`Event::Edit`](super::core::Event::Edit).
+    /// See [`Event::Edit`].
     Edit {
         item: OwnReplacement,
         survives_deletes: bool,
         respond_to: oneshot::Sender<Result<Vec<bool>, Error>>,
     },
-    /// See [`Event::Settle`](super::core::Event::Settle).
+    /// See [`Event::Settle`].
     Settle { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
     /// Commit the batch if it has a write of this key, or in any case if there is no key.
     Flush { key: Option<String>, respond_to: oneshot::Sender<Result<(), Error>> },
@@ -32,7 +34,7 @@ pub(super) enum Cmd {
 }
 
 /// What becomes of old nodes.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) enum History {
     /// They are kept.
     Keep,
@@ -42,6 +44,23 @@ pub(super) enum History {
     Remove { n_kept: usize },
     /// A root takes their place, for originals.
     Root,
+    /// See [`Event::Prune`].
+    Prune(Plan),
+    /// See [`Event::Reconcile`]. The Go peers are asked first for the blocks.
+    Reconcile { heads: Vec<Cid>, go_peers: Vec<PeerId> },
+}
+
+impl History {
+    pub(super) fn event(&self) -> Event<'_> {
+        match self {
+            Self::Keep => Event::Lean(false),
+            Self::End => Event::Lean(true),
+            Self::Remove { n_kept } => Event::Compact(*n_kept),
+            Self::Root => Event::Root,
+            Self::Prune(plan) => Event::Prune(plan),
+            Self::Reconcile { heads, .. } => Event::Reconcile(heads),
+        }
+    }
 }
 
 /// See [`Replacement`].

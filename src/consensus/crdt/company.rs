@@ -3,32 +3,35 @@
 //! Originals, and peers of ours from before sets could be taken as a whole, need the nodes of the DAG. While there is one,
 //! nothing is removed; where nodes are gone already, one peer of ours makes a root that carries the whole set. A member that is
 //! away, and was not seen to be one of ours, counts as an original until it is forgotten (`DELETE /peers/{peer}`).
+//!
+//! Each round also removes superseded adds ([`core::prune`]), or corrects what Go peers hold of the compacted history.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::types::PeerId;
+use cluster_compat::config::Compaction;
+use cluster_compat::types::{Cid, PeerId};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-use tracing::{error, info};
+use tracing::{debug, error, info};
 
 use super::commands::{Cmd, History};
-use super::core;
+use super::core::prune::{self, Plan};
+use super::trust::Trust;
+use super::{confirm, core};
 use crate::net::Network;
 use crate::store::{self, Db, Table, kv, members};
 use crate::task::Tasks;
 use crate::wire::set_pb::PROTOCOL;
 
-/// How often the members are looked at, and old nodes removed.
-const EVERY: Duration = Duration::from_secs(30);
+/// Peers whose announcements are remembered for one round, and heads of each.
+const MAX_ANNOUNCERS: usize = 1024;
+const MAX_ANNOUNCED_HEADS: usize = 256;
 
-/// How long there must have been none but peers of ours before the history ends.
-const LONG: Duration = Duration::from_secs(300);
-
-/// A history ends that takes more than so many times the room of the pins, and more than so many bytes: until then an original
-/// that joins finds every node.
-const HISTORY_PARTS: u64 = 4;
-const MIN_HISTORY_BYTES: u64 = 64 << 20;
+/// How long the first ping of a new member takes at the default interval, at most.
+const FIRST_PING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Nodes stay for so many rounds, for those who are behind.
 const ROUNDS_KEPT: usize = 2;
@@ -50,6 +53,54 @@ pub(super) struct Company {
     /// The peers with a live ping.
     pub(super) members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
     pub(super) commands: mpsc::Sender<Cmd>,
+    pub(super) config: Compaction,
+    pub(super) trust: Arc<Trust>,
+    pub(super) announced: Arc<AnnouncedHeads>,
+}
+
+/// The heads that each peer announced since the last round. Untrusted peers are included, since followers roll back too.
+#[derive(Default)]
+pub(super) struct AnnouncedHeads(
+    /// Taken by the gossip validator and once a round; no await inside.
+    Mutex<HashMap<PeerId, Vec<Cid>>>,
+);
+
+impl AnnouncedHeads {
+    pub(super) fn record(&self, peer: PeerId, heads: &[Cid]) {
+        let mut announced = self.0.lock();
+        if !heads.is_empty() && (announced.len() < MAX_ANNOUNCERS || announced.contains_key(&peer)) {
+            announced.insert(peer, heads.iter().take(MAX_ANNOUNCED_HEADS).copied().collect());
+        }
+    }
+}
+
+/// What a transaction has done to the history, for the log.
+#[derive(Default)]
+pub(super) struct Maintenance {
+    n_compacted: usize,
+    n_pruned: usize,
+    n_reconciled: usize,
+}
+
+impl Maintenance {
+    pub(super) fn add(&mut self, effects: &core::Effects) {
+        self.n_compacted += effects.n_compacted;
+        self.n_pruned += effects.n_pruned;
+        self.n_reconciled += effects.n_reconciled;
+    }
+
+    pub(super) fn log(&self) {
+        let Self { n_compacted, n_pruned, n_reconciled } = *self;
+        if n_compacted > 0 {
+            debug!(target: "crdt", "removed the blocks of {n_compacted} DAG nodes");
+        }
+        if n_pruned > 0 {
+            info!(target: "crdt", "removed {n_pruned} superseded versions of pins");
+        }
+        if n_reconciled > 0 {
+            info!(target: "crdt", "corrected {n_reconciled} pins that Go peers may hold from before the compaction");
+        }
+    }
 }
 
 /// What was seen last.
@@ -61,19 +112,35 @@ struct Seen {
     silent: Vec<PeerId>,
     /// The peers last logged as holding up compaction.
     logged: Option<PeerId>,
+    /// Where the search for superseded adds continues.
+    cursor: Vec<u8>,
+    /// What the members confirmed in the last round. Their heads have had a round to arrive.
+    confirmed: Option<Plan>,
 }
 
 impl Company {
+    /// See [`Announcer::awaits_checkpoint`](super::announce::Announcer::awaits_checkpoint).
+    pub(super) fn awaits_checkpoint(&self) -> Box<dyn Fn(usize) -> bool + Send + Sync> {
+        let (network, db) = (self.network.clone(), self.db.clone());
+        Box::new(move |n_subscribers| {
+            let n_ours =
+                network.connected_peers().iter().filter(|peer| network.speaks(peer, PROTOCOL)).count();
+            // If the store cannot be read, the worker reports it.
+            n_subscribers > n_ours && kv::read(&db, core::needs_root).unwrap_or(false)
+        })
+    }
+
+    /// How long a new Go member waits for a checkpoint: two rounds after its first ping, and time for that ping.
+    pub(super) fn checkpoint_delay(&self) -> Duration {
+        self.config.check_interval.to_std().saturating_mul(2).saturating_add(FIRST_PING_TIMEOUT)
+    }
+
     /// Looks at the members until the tasks stop.
     pub(super) fn spawn(self, tasks: &Tasks) {
-        let stop = tasks.token();
-        tasks.spawn("crdt history", async move {
+        tasks.spawn_until_stopped("crdt history", async move {
             let mut seen = Seen::default();
             loop {
-                tokio::select! {
-                    () = stop.cancelled() => return,
-                    () = tokio::time::sleep(EVERY) => {}
-                }
+                tokio::time::sleep(self.config.check_interval.to_std()).await;
                 if let Err(cause) = self.look(&mut seen).await {
                     error!(target: "crdt", "error looking after the history: {cause}");
                 }
@@ -81,7 +148,8 @@ impl Company {
         });
     }
 
-    async fn look(&self, seen: &mut Seen) -> Result<(), store::Error> {
+    async fn look(&self, seen: &mut Seen) -> Result<(), core::Error> {
+        let confirmed = seen.confirmed.take();
         let live: Vec<PeerId> = (self.members)().into_iter().filter(|peer| *peer != self.me).collect();
         let (ours, others): (Vec<_>, Vec<_>) =
             live.iter().copied().partition(|peer| self.network.speaks(peer, PROTOCOL));
@@ -106,17 +174,25 @@ impl Company {
             if is_lean {
                 self.send(History::Keep).await;
             }
-            // one of us is enough
-            if needs_root && !originals.is_empty() && ours.iter().all(|peer| self.me < *peer) {
+            // One writer is enough, but the nodes of an untrusted one would not count.
+            if originals.is_empty() || ours.iter().any(|peer| *peer < self.me && self.trust.is_trusted(peer))
+            {
+                return Ok(());
+            }
+            if needs_root {
                 info!(target: "crdt", "writing the whole pinset anew for {}, since its history has ended", originals[0]);
                 self.send(History::Root).await;
+            } else {
+                let mut announced = std::mem::take(&mut *self.announced.0.lock());
+                let heads = others.iter().filter_map(|peer| announced.remove(peer)).flatten().collect();
+                self.send(History::Reconcile { heads, go_peers: originals }).await;
             }
             return Ok(());
         }
         seen.logged = None;
         let since = *seen.ours_since.get_or_insert_with(Instant::now);
         if !is_lean {
-            if since.elapsed() < LONG || !self.is_history_long()? {
+            if since.elapsed() < self.config.delay.to_std() || !self.is_history_long()? {
                 return Ok(());
             }
             info!(target: "crdt", "all members are peers of this program: the history of the pinset ends from now on");
@@ -124,14 +200,54 @@ impl Company {
         } else {
             self.send(History::Remove { n_kept: ROUNDS_KEPT }).await;
             self.give_back().await;
+            // A Go peer unpins at a tombstone even if the pin lives on. Once blocks are gone, it gets a root afterwards.
+            match confirmed {
+                Some(plan) => self.send(History::Prune(plan)).await,
+                None if needs_root => seen.confirmed = self.plan_pruning(&mut seen.cursor, live).await?,
+                None => {}
+            }
         }
         Ok(())
+    }
+
+    /// Finds superseded adds, and returns them if every trusted member confirms that it has merged them.
+    async fn plan_pruning(
+        &self,
+        cursor: &mut Vec<u8>,
+        mut peers: Vec<PeerId>,
+    ) -> Result<Option<Plan>, core::Error> {
+        let (db, mut next) = (self.db.clone(), cursor.clone());
+        let found = tokio::task::spawn_blocking(move || {
+            kv::read(&db, |view| {
+                Ok::<_, core::Error>((prune::find(&mut next, view)?, members::all(view)?, next))
+            })
+        });
+        let (plan, members, next) =
+            found.await.map_err(|cause| store::Error::Database(cause.to_string()))??;
+        *cursor = next;
+        let Some(mut plan) = plan else { return Ok(None) };
+        peers.extend(members.into_iter().map(|member| member.peer));
+        peers.retain(|peer| *peer != self.me && self.trust.is_trusted(peer));
+        peers.sort_unstable();
+        peers.dedup();
+        let ours = plan.heads.clone();
+        for peer in peers {
+            match confirm::ask(&self.network, peer, &ours).await {
+                Ok(theirs) => plan.heads.extend(theirs),
+                Err(cause) => {
+                    debug!(target: "crdt", %peer, "superseded versions of pins are kept: {cause}");
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(plan))
     }
 
     fn is_history_long(&self) -> Result<bool, store::Error> {
         let tables = [Table::Blocks, Table::Adds, Table::Tombs].into_iter();
         let n_bytes: u64 = tables.map(|table| self.db.bytes_of(table)).sum::<Result<_, _>>()?;
-        Ok(n_bytes > MIN_HISTORY_BYTES && n_bytes > HISTORY_PARTS * self.db.bytes_of(Table::Values)?)
+        let allowed = self.config.history_ratio.saturating_mul(self.db.bytes_of(Table::Values)?);
+        Ok(n_bytes > self.config.min_history_bytes.max(allowed))
     }
 
     async fn send(&self, history: History) {

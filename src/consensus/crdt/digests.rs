@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::core::{self, share};
 use crate::store::{self, Db, KvRead, Table, kv};
-use crate::wire::set_pb::{Digest, Entry};
+use crate::wire::set_pb::Digest;
 
 /// Where the hash begins in the keys of CIDs of version 0, which all begin alike.
 const V0: &str = "/CIQ";
@@ -139,17 +139,18 @@ fn next_range(view: &dyn KvRead, after: &str) -> Result<Option<String>, store::E
 /// The sum of the digests of all keys, so that their order does not matter.
 fn digest_of(view: &dyn KvRead, range: &str) -> Result<[u8; 16], core::Error> {
     let mut sum = 0_u128;
-    share::each(view, range, "", &mut |entry| {
-        sum = sum.wrapping_add(digest_of_entry(&entry));
+    share::each_ref(view, range, "", &mut |entry| {
+        sum = sum.wrapping_add(digest_of_entry(&entry.key, entry.nodes()));
         ControlFlow::Continue(())
     })?;
     Ok(sum.to_be_bytes())
 }
 
-pub(super) fn digest_of_entry(entry: &Entry) -> u128 {
+/// The digest of a key, given the nodes of its living adds.
+pub(super) fn digest_of_entry<'a>(key: &str, nodes: impl Iterator<Item = &'a [u8]>) -> u128 {
     let mut hash = Sha256::new();
-    hash.update(entry.key.as_bytes());
-    let mut nodes: Vec<_> = entry.adds.iter().map(|add| &add.node).collect();
+    hash.update(key.as_bytes());
+    let mut nodes: Vec<_> = nodes.collect();
     nodes.sort_unstable();
     nodes.iter().for_each(|node| hash.update(node));
     let hash: [u8; 32] = hash.finalize().into();

@@ -22,7 +22,7 @@
 //! - What others announce is never dropped for coming too fast, and never makes a local write wait longer than a
 //!   round of the worker.
 //! - An acknowledged write is on disk; without batching it is also listed. With batching it is in the journal until
-//!   its batch becomes a node, and a restart goes on with it.
+//!   its batch becomes a node, and a restart commits that batch before the pinset can be read.
 //! - Events are sent in the order of the writes, after they are durable and before they are acknowledged.
 //! - Without batching, a write that waits alone is a node of its own, as in the reference; writes that wait for the
 //!   same transaction share one. A chain of nodes is what costs others time: an original takes 20 ms for each.
@@ -30,6 +30,7 @@
 mod announce;
 mod commands;
 mod company;
+mod confirm;
 pub mod core;
 mod differing;
 mod digests;
@@ -67,7 +68,7 @@ use tracing::{error, info};
 
 use self::announce::Announcer;
 use self::commands::{Cmd, OwnReplacement};
-use self::company::Company;
+use self::company::{AnnouncedHeads, Company};
 use self::digests::Digests;
 use self::fetch::{Arrival, Fetcher, Known as _};
 use self::inbox::Inbox;
@@ -233,17 +234,24 @@ impl Crdt {
                 walking: walking.clone(),
             };
             spawn_taker(&tasks, taker);
+            confirm::serve(&network, db.clone(), Arc::clone(&trust), commands.clone(), &tasks)
+                .map_err(|cause| Error::Message(cause.to_string()))?;
+            let announced = Arc::new(AnnouncedHeads::default());
             let company = Company {
                 me: peer,
                 network: network.clone(),
                 db: db.clone(),
                 members: Arc::clone(&members),
                 commands: commands.clone(),
+                config: config.compaction.clone(),
+                trust: Arc::clone(&trust),
+                announced: Arc::clone(&announced),
             };
+            let (awaits_checkpoint, max_hold) = (company.awaits_checkpoint(), company.checkpoint_delay());
             company.spawn(&tasks);
             spawn_repair(&tasks, config.repair_interval.to_std(), Arc::clone(&repair));
             let topic = topic(&config.cluster_name);
-            let gossip = join_topic(&network, &topic, Arc::clone(&trust), known)?;
+            let gossip = join_topic(&network, &topic, Arc::clone(&trust), known, announced)?;
             listeners = network.subscribers(&topic).unwrap_or(listeners);
             let announcer = Announcer {
                 publish: Arc::new(move |data| network.publish(&topic, data)),
@@ -255,6 +263,8 @@ impl Crdt {
                 repair,
                 listeners: listeners.clone(),
                 rebroadcast_interval: config.rebroadcast_interval.to_std(),
+                awaits_checkpoint,
+                max_hold,
             };
             tasks.spawn("crdt announcements", announcer.run(tasks.token()));
         }
@@ -477,13 +487,11 @@ fn join_topic(
     topic: &str,
     trust: Arc<Trust>,
     known: Arc<Recent>,
+    announced: Arc<AnnouncedHeads>,
 ) -> Result<mpsc::Receiver<crate::net::Message>, Error> {
     let accepts = move |peer: &PeerId, message: &[u8]| {
-        let heads = if trust.is_trusted(peer) {
-            Vec::new()
-        } else {
-            crdt_pb::decode_heads(message).unwrap_or_default()
-        };
+        let heads = crdt_pb::decode_heads(message).unwrap_or_default();
+        announced.record(*peer, &heads);
         trust.accepts_update_of(peer, &heads, std::time::Instant::now(), |head| known.is_processed(head))
     };
     let gossip = network.subscribe(topic, Arc::new(accepts));

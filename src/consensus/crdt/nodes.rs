@@ -20,7 +20,7 @@ use crate::store::{self, Db, KvRead, blocks, kv};
 use crate::task::Tasks;
 use crate::wire::crdt_pb;
 use crate::wire::nodes_pb::{MAX_REQUEST_BYTES, PROTOCOL, Request};
-use crate::wire::set_pb::MAX_FRAME_BYTES;
+use crate::wire::set_pb::MAX_ITEM_BYTES;
 
 /// Requests that wait for their turn.
 const WAITING_REQUESTS: usize = 64;
@@ -182,7 +182,7 @@ impl<S: AsyncRead + Unpin + Send> Nodes for Reading<S> {
 
 impl<S: AsyncRead + Unpin> Reading<S> {
     async fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
-        read_length_prefixed(&mut self.0, MAX_FRAME_BYTES).await
+        read_length_prefixed(&mut self.0, MAX_ITEM_BYTES).await
     }
 }
 

@@ -11,7 +11,7 @@ pub use super::super::Overrides;
 use super::super::import::{self, MAX_WRITE_BYTES, message};
 use super::core::{self, Event, State};
 use crate::state::{Sorted, index};
-use crate::store::{Kv, KvWrite, Reads, blocks, kv, members, orders};
+use crate::store::{Kv, KvWrite, Reads, Table, blocks, kv, members, orders};
 use crate::wire::crdt_pb;
 
 /// Replaces the whole pinset. All pins are read, and put in the order of their keys, before anything is written: where
@@ -55,6 +55,14 @@ fn write_some(state: &mut State, sorted: &mut Sorted, transaction: &mut dyn KvWr
 fn handle(state: &mut State, event: Event<'_>, transaction: &mut dyn KvWrite) -> Result<(), Error> {
     let effects = state.handle(event, transaction.as_read()).map_err(message)?;
     Ok(effects.apply(transaction)?)
+}
+
+/// Commits the batch that a crash left in the journal, so that an export has every acknowledged write.
+pub fn replay(kv: &dyn Kv) -> Result<(), Error> {
+    if kv::read(kv, |view| view.len(Table::Journal))? > 0 {
+        super::worker::replay(kv, &mut kv::read(kv, State::load).map_err(message)?)?;
+    }
+    Ok(())
 }
 
 /// Removes the whole pinset.
@@ -139,7 +147,7 @@ mod tests {
     use crate::consensus::crdt::SetReads;
     use crate::consensus::suite::{cid, pin};
     use crate::state::{Error as StateError, Pinset};
-    use crate::store::{Mem, Table};
+    use crate::store::Mem;
     use std::sync::Arc;
 
     fn pins(n_pins: u64) -> impl Iterator<Item = Result<Pin, StateError>> {

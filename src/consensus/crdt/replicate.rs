@@ -55,6 +55,8 @@ pub(super) struct Replication {
     /// Who may have what lies beneath an announced head.
     holders: HashMap<Cid, Vec<PeerId>>,
     holders_order: VecDeque<Cid>,
+    /// The Go members, which may have blocks that were compacted here.
+    pub(super) go_peers: Vec<PeerId>,
     /// When a peer's heads were last logged as unavailable.
     logged: HashMap<Option<PeerId>, Instant>,
     /// Nodes merged since the walks were last idle, and since when.
@@ -70,6 +72,7 @@ impl Replication {
             backlog: VecDeque::new(),
             holders,
             holders_order,
+            go_peers: Vec::new(),
             logged: HashMap::new(),
             sync: None,
         }
@@ -124,7 +127,11 @@ impl Replication {
     }
 
     fn want(&self, fetch: Fetch) {
-        let likely = self.holders.get(&fetch.tip).cloned().unwrap_or_default();
+        let likely = match self.holders.get(&fetch.tip) {
+            Some(holders) => holders.clone(),
+            None if fetch.tip == core::reconcile_tip() => self.go_peers.clone(),
+            None => Vec::new(),
+        };
         self.fetcher.want(Want { cid: fetch.cid, likely });
     }
 }

@@ -33,6 +33,7 @@ impl PartOf {
                 let rows = &rows[rows.partition_point(|row| row.key.as_str() <= after)..];
                 Step::Rows { range, after, to: to.as_deref(), rows }
             }
+            Self::Adds(entry) => Step::Adds(entry),
             Self::End { extent, .. } => Step::End(extent),
             Self::Abort => Step::Abort,
         })

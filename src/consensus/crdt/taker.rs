@@ -25,7 +25,8 @@ use super::trust::Trust;
 use crate::net::{Network, Stream};
 use crate::store::{Db, Table};
 use crate::wire::set_pb::{
-    Digest, Entry, Extent, Frame, MAX_FRAME_BYTES, MAX_UNTRUSTED_FRAME_BYTES, PROTOCOL, Request,
+    self, Digest, Entry, Extent, Frame, MAX_FRAME_BYTES, MAX_ITEM_BYTES, MAX_UNTRUSTED_FRAME_BYTES, PROTOCOL,
+    Request,
 };
 
 /// How long a walk may take before a set is requested. Most are over sooner.
@@ -75,6 +76,7 @@ pub(super) enum PartOf {
         to: Option<String>,
         rows: Vec<Entry>,
     },
+    Adds(Entry),
     End {
         extent: Extent,
         from: PeerId,
@@ -224,23 +226,23 @@ impl Taker {
             let ranges = rest.ranges.iter().take(MAX_RANGES).cloned().collect();
             let request = Request::Rows { ranges, after: rest.after.clone() };
             let mut answer = Answer::of(&self.network, peer, &request).await?;
-            let mut frame = answer.next().await;
+            let mut frame = answer.next_flagged().await;
             loop {
-                let rows = match frame? {
-                    Frame::Rows(rows) => rows,
-                    Frame::End => break,
-                    other => return Err(Failure::Peer(format!("sent {other:?} in place of rows"))),
+                let (rows, is_partial) = match frame? {
+                    (Frame::Rows(rows), is_partial) => (rows, is_partial),
+                    (Frame::End, _) => break,
+                    (other, _) => return Err(Failure::Peer(format!("sent {other:?} in place of rows"))),
                 };
                 // the next rows travel while these are written
-                let next = async { Ok(answer.next().await) };
-                ((), frame) = tokio::try_join!(self.take_page(rows, rest), next)?;
+                let next = async { Ok(answer.next_flagged().await) };
+                ((), frame) = tokio::try_join!(self.take_page(rows, is_partial, rest), next)?;
             }
         }
         Ok(())
     }
 
-    /// Hands on the next rows; none are the end of a range.
-    async fn take_page(&self, rows: Vec<Entry>, rest: &mut Rest) -> Result<(), Failure> {
+    /// Hands on the next rows; none are the end of a range. Partial rows hold some adds of a key that comes again.
+    async fn take_page(&self, rows: Vec<Entry>, is_partial: bool, rest: &mut Rest) -> Result<(), Failure> {
         let Some(range) = rest.ranges.front().cloned() else {
             return Err(Failure::Peer("sent more ranges than were requested".into()));
         };
@@ -251,6 +253,12 @@ impl Taker {
                 "sent other keys than those of {range:?} after {:?}",
                 rest.after
             )));
+        }
+        if is_partial {
+            for entry in rows {
+                self.hand(PartOf::Adds(entry)).await?;
+            }
+            return Ok(());
         }
         let to = rows.last().map(|last| last.key.clone());
         let after = rest.after.clone();
@@ -291,27 +299,52 @@ pub(super) async fn digests_of(network: &Network, peer: PeerId) -> Result<Vec<Di
 /// The frames of an answer.
 pub(super) struct Answer {
     stream: BufReader<Stream>,
-    max_frame_bytes: usize,
+    /// What the fragments of one frame may add up to.
+    max_joined_bytes: usize,
 }
 
 impl Answer {
     pub(super) async fn of(network: &Network, peer: PeerId, request: &Request) -> Result<Self, String> {
         let (mut stream, _) = network.open(peer, &[PROTOCOL]).await.map_err(|cause| cause.to_string())?;
         let sent = async {
-            stream.write_all(&request.encode()).await?;
+            stream.write_all(&set_pb::set_flag(&request.encode())).await?;
             stream.close().await
         };
         sent.await.map_err(|cause| cause.to_string())?;
-        let max_frame_bytes =
-            if network.has_trusted_quota(&peer) { MAX_FRAME_BYTES } else { MAX_UNTRUSTED_FRAME_BYTES };
-        Ok(Self { stream: BufReader::with_capacity(256 * 1024, stream), max_frame_bytes })
+        let max_joined_bytes =
+            if network.has_trusted_quota(&peer) { MAX_ITEM_BYTES } else { MAX_UNTRUSTED_FRAME_BYTES };
+        Ok(Self { stream: BufReader::with_capacity(256 * 1024, stream), max_joined_bytes })
     }
 
     pub(super) async fn next(&mut self) -> Result<Frame, String> {
-        let read = timeout(PATIENCE, read_length_prefixed(&mut self.stream, self.max_frame_bytes)).await;
-        let message =
-            read.map_err(|_| format!("silent for {PATIENCE:?}"))?.map_err(|cause| cause.to_string())?;
-        let message = message.ok_or("the stream ended before the answer")?;
-        Frame::decode(&message).map_err(|cause| cause.to_string())
+        Ok(self.next_flagged().await?.0)
+    }
+
+    /// The next frame, and whether more adds of its key follow.
+    pub(super) async fn next_flagged(&mut self) -> Result<(Frame, bool), String> {
+        let mut joined = Vec::new();
+        let message = loop {
+            let read = timeout(PATIENCE, read_length_prefixed(&mut self.stream, MAX_FRAME_BYTES)).await;
+            let message =
+                read.map_err(|_| format!("silent for {PATIENCE:?}"))?.map_err(|cause| cause.to_string())?;
+            let message = message.ok_or("the stream ended before the answer")?;
+            let bytes = match set_pb::as_fragment(&message) {
+                Some(bytes) if !bytes.is_empty() => bytes,
+                None if joined.is_empty() => break message,
+                _ => return Err("sent an incomplete frame".into()),
+            };
+            if joined.len() + bytes.len() > self.max_joined_bytes {
+                let limit = self.max_joined_bytes;
+                return Err(format!(
+                    "sent a pin of more than {limit} bytes: pin it again there with less metadata"
+                ));
+            }
+            joined.extend_from_slice(bytes);
+            if !set_pb::has_flag(&message) {
+                break joined;
+            }
+        };
+        let frame = Frame::decode(&message).map_err(|cause| cause.to_string())?;
+        Ok((frame, set_pb::has_flag(&message)))
     }
 }

@@ -287,10 +287,7 @@ async fn nothing_acknowledged_is_lost_by_a_kill(batch_size: i64) {
     }
     child.wait().unwrap();
     assert!(acknowledged.len() >= 300, "the child ended early");
-    // a batch that is still pending shows once it is committed, which stopping does
     let peer = Peer::start(folder.path(), batching(batch_size, GoDuration::from_secs(3600)));
-    peer.stop().await;
-    let peer = Peer::start(folder.path(), config::Crdt::default());
     for n in acknowledged {
         assert!(peer.crdt.pinset().contains(&cid(n)).unwrap(), "pin {n} was acknowledged and is lost");
     }
@@ -308,17 +305,19 @@ async fn a_killed_process_has_lost_no_batched_pin() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_left_over_is_committed_when_batching_is_off() {
-    let folder = TempDir::new().unwrap();
-    let db = Db::open(folder.path(), MAP).unwrap();
-    let (key, value) = (key::of_cid(&cid(1)), pin_pb::encode(&pin(1, "left")));
-    let row = [&[1][..], &(key.len() as u32).to_be_bytes(), key.as_bytes(), &value].concat();
-    store::kv::write(&db, |t| t.put(Table::Journal, &0u64.to_be_bytes(), &row)).unwrap();
-    drop(db);
-    let mut peer = Peer::start(folder.path(), config::Crdt::default());
-    next_event(&mut peer.events, "the pin of the last run").await;
-    assert_eq!(peer.pins().await, 1);
-    peer.stop().await;
+async fn a_batch_left_over_is_in_the_pinset_as_soon_as_it_can_be_read() {
+    for config in [config::Crdt::default(), batching(1000, GoDuration::from_secs(3600))] {
+        let folder = TempDir::new().unwrap();
+        let db = Db::open(folder.path(), MAP).unwrap();
+        let (key, value) = (key::of_cid(&cid(1)), pin_pb::encode(&pin(1, "left")));
+        let row = [&[1][..], &(key.len() as u32).to_be_bytes(), key.as_bytes(), &value].concat();
+        store::kv::write(&db, |t| t.put(Table::Journal, &0u64.to_be_bytes(), &row)).unwrap();
+        drop(db);
+        let mut peer = Peer::start(folder.path(), config);
+        assert_eq!((peer.pins().await, peer.crdt.heads().len()), (1, 1));
+        next_event(&mut peer.events, "the pin of the last run").await;
+        peer.stop().await;
+    }
 }
 
 #[tokio::test]

@@ -12,6 +12,12 @@ use crate::consensus::suite::{cid, pin};
 use crate::store::{Table, kv};
 
 impl Member {
+    /// Waits until it has all versions of the pins that it lists. An unpin only removes those that have arrived.
+    async fn catches_up(&self) {
+        let mut walking = self.peer.crdt.walking.clone();
+        tokio::time::timeout(LIMIT, walking.wait_for(Option::is_none)).await.unwrap().unwrap();
+    }
+
     /// Removes all nodes that are there, but the heads.
     async fn forget_history(&self) {
         for history in [History::End, History::Remove { n_kept: 0 }] {
@@ -198,7 +204,100 @@ async fn large_pins_reach_a_member_as_nodes_and_in_a_snapshot() {
     first.forget_history().await;
     let third = Member::start(config::Crdt::default(), &[&first]).await;
     agree(&[&first, &third]).await;
+    third.catches_up().await;
     third.unpin(1).await;
     agree(&[&first, &third]).await;
     assert_eq!(first.peer.pins().await, 1);
+}
+
+/// A member that has these versions of its pins, all of them alive.
+async fn member_with(versions: impl IntoIterator<Item = (u64, String)>) -> Member {
+    let folder = tempfile::TempDir::new().unwrap();
+    let db = Db::open(folder.path(), 1 << 30).unwrap();
+    let written = kv::write(&db, |t| {
+        let mut state = State::load(t.as_read())?;
+        for (n, name) in versions {
+            let (key, value) = (key::of_cid(&cid(n)), pin_pb::encode(&pin(n, &name)));
+            state.handle(Event::Put { key: &key, value: &value }, t.as_read())?.apply(t)?;
+        }
+        Ok::<_, core::Error>(())
+    });
+    written.unwrap();
+    drop(db);
+    Member::start_in(folder, config::Crdt::default(), &[]).await
+}
+
+/// The frames that answer an encoded request.
+async fn frames(asker: &Member, server: &Member, request: &[u8]) -> Vec<Vec<u8>> {
+    use futures::AsyncWriteExt as _;
+    let (mut stream, _) = asker.network.open(server.network.local_peer(), &[set_pb::PROTOCOL]).await.unwrap();
+    stream.write_all(request).await.unwrap();
+    stream.close().await.unwrap();
+    let mut frames = Vec::new();
+    while let Some(frame) = nodes::read_length_prefixed(&mut stream, set_pb::MAX_FRAME_BYTES).await.unwrap() {
+        frames.push(frame);
+    }
+    frames
+}
+
+fn all_rows() -> Vec<u8> {
+    set_pb::Request::Rows { ranges: vec![String::new()], after: String::new() }.encode()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_versions_and_large_values_travel_in_small_frames() {
+    let often = (0..150).map(|round| (1, format!("{round:060000}")));
+    let first =
+        member_with(often.chain([(2, "a".repeat(9 << 20)), (3, String::new()), (4, String::new())])).await;
+    first.forget_history().await;
+    let second = Member::start(config::Crdt::default(), &[&first]).await;
+    agree(&[&first, &second]).await;
+    let id = first.network.local_peer();
+    second.catches_up().await;
+    assert_eq!(second.peer.crdt.differing(id).await.unwrap(), Some(Vec::new()));
+    let split = frames(&second, &first, &set_pb::set_flag(&all_rows())).await;
+    assert!(split.iter().all(|frame| frame.len() <= set_pb::FRAGMENT_BYTES + 8));
+
+    // A split entry is compared as a whole.
+    let alone = Member::start(config::Crdt::default(), &[]).await;
+    let keys = differing::keys(&second.network, &alone.peer.db, &Arc::default(), id).await.unwrap();
+    assert_eq!(keys.unwrap().len(), 4);
+
+    // The delete names every version, so all of them have arrived.
+    second.unpin(1).await;
+    agree(&[&first, &second]).await;
+    assert_eq!(first.peer.pins().await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_that_cannot_read_split_entries_gets_whole_ones_or_the_reason() {
+    for (n_versions, fits) in [(100, true), (300, false)] {
+        let server = member_with((0..n_versions).map(|round| (1, format!("{round:060000}")))).await;
+        let asker = Member::start(trusting(&[PeerId::random()]), &[&server]).await;
+        let frames = frames(&asker, &server, &all_rows()).await;
+        match set_pb::Frame::decode(&frames[0]).unwrap() {
+            set_pb::Frame::Rows(rows) => assert!(fits && rows[0].adds.len() == n_versions),
+            set_pb::Frame::Refused(cause) => assert!(!fits && cause.ends_with("upgrade it"), "{cause}"),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_confirms_only_merged_heads_to_trusted_peers_and_commits_its_batch_first() {
+    let first = Member::start(config::Crdt::default(), &[]).await;
+    let mut config = trusting(&[first.network.local_peer()]);
+    config.batching.max_batch_size = 1000;
+    config.batching.max_batch_age = cluster_compat::go::time::Duration::from_secs(3600);
+    let second = Member::start(config, &[&first]).await;
+    let id = second.network.local_peer();
+    first.pin(1).await;
+    agree(&[&first, &second]).await;
+    let heads = first.peer.crdt.heads();
+    second.unpin(1).await;
+    assert!(confirm::ask(&first.network, id, &[crdt_pb::node_cid(b"unknown")]).await.is_err());
+    let theirs = confirm::ask(&first.network, id, &heads).await.unwrap();
+    assert!(theirs != heads && theirs == second.peer.crdt.heads());
+    second.peer.crdt.distrust(&first.network.local_peer());
+    assert!(confirm::ask(&first.network, id, &heads).await.is_err());
 }

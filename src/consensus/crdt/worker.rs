@@ -12,6 +12,7 @@ use tracing::{error, info};
 
 use super::super::{Error, PinsetEvent};
 use super::commands::{Cmd, History, OwnReplacement, answer};
+use super::company::Maintenance;
 use super::core::{self, Change, Effects, Event, Row, State, Write};
 use super::digests::Digests;
 use super::events::{reallocated, to_event};
@@ -93,6 +94,8 @@ pub(super) struct Worker {
     n_batched: usize,
     /// When the pending batch is due.
     due: watch::Sender<Option<Instant>>,
+    /// The batch of the last run, until the worker's thread publishes it.
+    replayed: Done,
 }
 
 /// What a transaction has done, published when it is durable.
@@ -113,6 +116,7 @@ pub(super) struct Done {
     pub(super) is_taken: bool,
     /// Keys whose adds have changed.
     pub(super) touched: Vec<String>,
+    pub(super) maintenance: Maintenance,
 }
 
 impl Done {
@@ -129,6 +133,7 @@ impl Done {
         self.changes.append(&mut effects.changes);
         self.stored.extend(effects.merged.into_iter().chain(effects.made));
         self.made.extend(effects.made);
+        self.maintenance.add(&effects);
         self.unsettled.append(&mut effects.unsettled);
         Ok(effects)
     }
@@ -151,10 +156,10 @@ impl Worker {
             on_stored,
             indexer,
         } = args;
-        let state = kv::read(&*kv, State::load).map_err(from_core)?;
+        let mut state = kv::read(&*kv, State::load).map_err(from_core)?;
+        let replayed = replay(&*kv, &mut state)?;
         let heads = watch::Sender::new(state.heads().list());
         replication.recent.add(&state.heads().list());
-        let n_batched = state.n_pending();
         let mut worker = Self {
             kv,
             state,
@@ -176,10 +181,10 @@ impl Worker {
             heads,
             n_made: watch::Sender::new(0),
             batching,
-            n_batched,
+            n_batched: 0,
             due: watch::Sender::new(None),
+            replayed,
         };
-        worker.set_due(false);
         worker.count(&Done::default());
         Ok(worker)
     }
@@ -206,15 +211,11 @@ impl Worker {
 
     /// Works until it is stopped, or until no sender of commands is left. Blocks its thread; waits on `runtime`.
     pub(super) fn run(mut self, runtime: &Handle) {
+        let replayed = std::mem::take(&mut self.replayed);
+        self.publish(replayed);
         match kv::read(&*self.kv, core::unsettled) {
             Ok(unsettled) => self.publish(Done { unsettled, ..Done::default() }),
             Err(cause) => error!(target: "crdt", "error reading what is to be deleted again: {cause}"),
-        }
-        if self.batching.is_none() && self.n_batched > 0 {
-            // batching was switched off since: what it had acknowledged is written now
-            if let Err(cause) = self.commit_batch("restart") {
-                error!(target: "crdt", "error committing the batch of the last run: {cause}");
-            }
         }
         loop {
             let (mut group, mut news) = runtime.block_on(self.wait());
@@ -311,10 +312,14 @@ impl Worker {
 
     fn write(&mut self, group: &[Cmd]) -> Result<Done, core::Error> {
         let (n_batched, due) = (self.n_batched, *self.due.borrow());
-        let must_flush = group.iter().any(|command| match command {
-            Cmd::Flush { key, .. } => key.as_ref().is_none_or(|key| self.state.has_pending_write(key)),
-            _ => false,
+        let must_flush = group.iter().any(|command| {
+            matches!(command, Cmd::Flush { key, .. } if key.as_ref().is_none_or(|key| self.state.has_pending_write(key)))
         });
+        for command in group {
+            if let Cmd::History(History::Reconcile { go_peers, .. }) = command {
+                self.replication.go_peers.clone_from(go_peers);
+            }
+        }
         let (state, batching, n_batched_now) = (&mut self.state, self.batching, &mut self.n_batched);
         let written = kv::write(&*self.kv, |transaction| {
             let mut done = Done::default();
@@ -383,13 +388,7 @@ impl Worker {
                         handle(Event::Settle { key }, &mut done)?;
                     }
                     (Cmd::History(history), _) => {
-                        let event = match history {
-                            History::Keep => Event::Lean(false),
-                            History::End => Event::Lean(true),
-                            History::Remove { n_kept } => Event::Compact(*n_kept),
-                            History::Root => Event::Root,
-                        };
-                        handle(event, &mut done)?;
+                        handle(history.event(), &mut done)?;
                     }
                     (Cmd::BatchAge(_) | Cmd::Flush { .. } | Cmd::Stop, _) => {}
                 }
@@ -418,14 +417,7 @@ impl Worker {
     }
 
     fn commit_batch(&mut self, why: &'static str) -> Result<(), Error> {
-        let n_items = self.n_batched;
-        let state = &mut self.state;
-        let done = kv::write(&*self.kv, |transaction| {
-            let mut done = Done { commits: vec![(why, n_items)], ..Done::default() };
-            done.handle(state, Event::Commit, transaction)?;
-            Ok::<_, core::Error>(done)
-        })
-        .map_err(from_core)?;
+        let done = commit(&*self.kv, &mut self.state, why, self.n_batched).map_err(from_core)?;
         self.n_batched = 0;
         self.publish(done);
         Ok(())
@@ -439,6 +431,7 @@ impl Worker {
         for (why, n_items) in &done.commits {
             info!(target: "crdt", "batch commit ({why}): {n_items} items");
         }
+        done.maintenance.log();
         self.set_due(!done.commits.is_empty());
         self.count(&done);
         if !done.stored.is_empty() || done.is_taken {
@@ -510,6 +503,25 @@ impl Worker {
             *due != before
         });
     }
+}
+
+/// Commits the batch that a crash left in the journal. It runs before the pinset can be read, because the batch has been
+/// acknowledged. Performs blocking I/O.
+pub(super) fn replay(kv: &dyn Kv, state: &mut State) -> Result<Done, Error> {
+    match state.n_pending() {
+        0 => Ok(Done::default()),
+        n_items => commit(kv, state, "restart", n_items).map_err(|cause| {
+            Error::Message(format!("cannot commit the {n_items} batched writes of the last run: {cause}"))
+        }),
+    }
+}
+
+fn commit(kv: &dyn Kv, state: &mut State, why: &'static str, n_items: usize) -> Result<Done, core::Error> {
+    kv::write(kv, |transaction| {
+        let mut done = Done { commits: vec![(why, n_items)], ..Done::default() };
+        done.handle(state, Event::Commit, transaction)?;
+        Ok(done)
+    })
 }
 
 /// Performs the writes of an event, and notes what they change: a peer that is killed before its tracker has received it

@@ -6,7 +6,8 @@
 
 use std::ops::ControlFlow;
 
-use super::{Add, Effects, Error, LEAN_KEY, Row, State, context, keys, root};
+use super::adds::AddRef;
+use super::{Effects, Error, LEAN_KEY, Row, State, context, keys, reconcile, root};
 use crate::store::{KvRead, Table, blocks};
 use crate::wire::crdt_pb;
 
@@ -39,6 +40,7 @@ impl State {
         self.is_lean = is_lean;
         if is_lean {
             self.filling = None;
+            self.reconciling = None;
             effects.put(Table::Meta, LEAN_KEY.to_vec(), Vec::new());
         } else {
             self.compacting = None;
@@ -62,6 +64,9 @@ impl State {
 
     /// Looks at the next blocks.
     pub(super) fn compact_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+        if reconcile::sweep(view, effects)? {
+            return Ok(());
+        }
         let Some(mut compacting) = self.compacting.take() else { return Ok(()) };
         let (mut n_rows, mut n_bytes, mut failure) = (0, 0, None);
         let after = (!compacting.after.is_empty()).then_some(compacting.after.clone());
@@ -125,13 +130,7 @@ impl State {
             // of several elements of one key the greatest counts from now on, as it does when a delete leaves it
             let same = delta.elements.iter().filter(|other| keys::clean(other.key) == key);
             let Some(greatest) = same.max_by_key(|other| other.value) else { continue };
-            let add = Add {
-                node: node.to_vec(),
-                priority: delta.priority,
-                value: greatest.value.to_vec(),
-                stands_for: Some(greatest.id.to_owned()).filter(|id| !id.is_empty()),
-            };
-            effects.put(Table::Adds, pair, add.row());
+            effects.put(Table::Adds, pair, AddRef::of_element(node, delta.priority, greatest).row());
         }
         effects.put(Table::Merged, node.to_vec(), context::Name { merged: 0, named: 0 }.row());
         effects.delete(Table::Blocks, node.to_vec());

@@ -80,7 +80,7 @@ impl State {
     ) -> Result<(), Error> {
         if let Some(filling) = &mut self.filling {
             filling.waiting.remove(cid);
-            filling.n_missing += 1;
+            filling.n_missing += usize::from(!is_covered(&blocks::key(cid), view)?);
             if filling.n_missing >= MAX_MISSING {
                 self.filling = None;
                 root::need(effects);
@@ -101,7 +101,8 @@ impl State {
             }
             let Some(cid) = filling.queue.pop_front() else { break };
             let node = blocks::key(&cid);
-            if !view.has(Table::Blocks, &node)?
+            if !is_covered(&node, view)?
+                && !view.has(Table::Blocks, &node)?
                 && context::is_merged(&node, view)?
                 && filling.waiting.insert(cid)
             {
@@ -116,6 +117,13 @@ impl State {
         }
         Ok(())
     }
+}
+
+/// Whether a checkpoint makes up for the block of a node. Looking for such blocks in vain would cause one checkpoint
+/// after another.
+fn is_covered(node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
+    let Some(checkpoint) = root::Checkpoint::load(view)? else { return Ok(false) };
+    Ok(context::name(node, view)?.is_some_and(|name| name.merged <= checkpoint.n_snapshots))
 }
 
 impl Fill {

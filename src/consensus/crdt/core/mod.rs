@@ -17,12 +17,16 @@
 mod adds;
 mod batch;
 mod compact;
+#[cfg(test)]
+mod compaction_tests;
 mod context;
 mod fill;
 #[cfg(test)]
 mod goldens;
 mod heads;
 pub mod keys;
+pub mod prune;
+mod reconcile;
 mod repair;
 mod root;
 mod set;
@@ -47,12 +51,14 @@ use self::compact::Compacting;
 pub use self::context::is_merged;
 use self::fill::Fill;
 pub use self::heads::Heads;
+use self::reconcile::Reconciling;
+pub use self::reconcile::fetch_tip as reconcile_tip;
 use self::repair::{Dirt, Repair};
 use self::root::Rooting;
 pub use self::root::is_needed as needs_root;
 pub use self::set::Row;
 pub use self::stand_in::{Replacement, split_into_nodes, unsettled};
-use self::take::{Step, Taking};
+use self::take::{SplitEntry, Step, Taking};
 use self::walk::Walk;
 use crate::store::{self, KvRead, KvWrite, Table, blocks};
 use crate::wire::crdt_pb::{self, Delta, Element};
@@ -65,6 +71,12 @@ const LEAN_KEY: &[u8] = b"crdt/lean";
 
 /// The row of [`DIRTY_KEY`] where [`Table::Unfinished`] lists what is missing.
 const UNFINISHED: &[u8] = b"unfinished";
+
+/// Longest delta of a node that is written here. The rest of a bitswap message is left for the links.
+const MAX_DELTA_BYTES: usize = crdt_pb::MAX_VALUE_BYTES + (16 << 10);
+
+/// Bytes of tombstones in each of the nodes that a longer delta is split into.
+const SPLIT_TOMBSTONE_BYTES: usize = 512 << 10;
 
 /// Why an event could not be handled. The state is to be loaded again.
 #[derive(Debug, thiserror::Error)]
@@ -150,6 +162,10 @@ pub enum Event<'a> {
     Compact(usize),
     /// Make a root that carries the whole set, for originals ([`needs_root`]).
     Root,
+    /// Remove superseded adds that every member has confirmed.
+    Prune(&'a prune::Plan),
+    /// Correct what Go peers still hold of the history behind the latest root. These are the heads that they announced.
+    Reconcile(&'a [Cid]),
 }
 
 /// One change of a row.
@@ -218,6 +234,10 @@ pub struct Effects {
     pub is_taken: bool,
     /// Blocks that were removed.
     pub n_compacted: usize,
+    /// Superseded adds that were removed.
+    pub n_pruned: usize,
+    /// Keys that were corrected for Go peers.
+    pub n_reconciled: usize,
 }
 
 /// A block to get.
@@ -277,6 +297,8 @@ pub struct State {
     /// Greatest heights at the last times that old blocks were to be removed.
     heights_before: VecDeque<u64>,
     rooting: Option<Rooting>,
+    reconciling: Option<Reconciling>,
+    split: SplitEntry,
     /// Whether it knows nothing but nodes, as originals do.
     #[cfg(test)]
     pub(super) is_original: bool,
@@ -300,6 +322,8 @@ impl State {
             compacting: None,
             heights_before: VecDeque::new(),
             rooting: None,
+            reconciling: None,
+            split: SplitEntry::default(),
             #[cfg(test)]
             is_original: false,
             is_lean: view.has(Table::Meta, LEAN_KEY)?,
@@ -348,6 +372,7 @@ impl State {
                     || self.repair.is_some()
                     || self.compacting.is_some()
                     || self.rooting.is_some()
+                    || self.reconciling.as_ref().is_some_and(Reconciling::has_more)
                     || self.filling.as_ref().is_some_and(Fill::has_more)
             }
         }
@@ -386,6 +411,7 @@ impl State {
                 if self.is_filling(&cid) {
                     self.fill(cid, &data, view, &mut effects)?;
                 }
+                self.reconcile_block(&cid, &data, &mut effects);
                 self.walk.on_block(cid, data);
                 self.walk_on(view, &mut effects)?;
             }
@@ -393,14 +419,20 @@ impl State {
                 if self.is_filling(&cid) {
                     self.fill_without(&cid, view, &mut effects)?;
                 }
+                self.reconcile_without(cid);
                 self.on_unavailable(cid, &mut effects);
             }
             Event::Continue => self.go_on(view, &mut effects)?,
-            Event::Repair => self.on_repair(),
+            Event::Repair => {
+                self.retry_reconciling();
+                self.on_repair();
+            }
             Event::MarkDirty(true) => self.walk.set_dirt(Dirt::Marked, &mut effects),
             Event::MarkDirty(false) => self.walk.set_dirt(Dirt::None, &mut effects),
             Event::Lean(is_lean) => self.on_lean(is_lean, &mut effects),
             Event::Root => self.on_root(),
+            Event::Prune(plan) => self.on_prune(plan, view, &mut effects)?,
+            Event::Reconcile(heads) => self.on_reconcile(heads, view, &mut effects)?,
             Event::Compact(n_kept) => self.on_compact(n_kept),
             Event::Take(step) => self.on_step(&step, view, &mut effects)?,
         }
@@ -421,6 +453,8 @@ impl State {
             self.root_on(view, effects)
         } else if self.compacting.is_some() {
             self.compact_on(view, effects)
+        } else if self.reconciling.as_ref().is_some_and(Reconciling::has_more) {
+            self.reconcile_on(view, effects)
         } else {
             self.fill_on(view, effects)
         }
@@ -450,28 +484,52 @@ impl State {
         Ok(())
     }
 
-    /// Writes a node over all heads; it becomes the only one.
+    /// Writes a node over all heads; it becomes the only one. Tombstones that would make it too large to fetch go into a
+    /// chain of nodes below it.
     fn make_node(
         &mut self,
         mut delta: Delta<'_>,
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        let parents = self.heads.list();
+        let mut parents = self.heads.list();
         // heights come from other peers as they like; the reference wraps around too
         delta.priority = self.heads.max_height().wrapping_add(1);
-        let block = crdt_pb::encode_node(&parents, &delta);
-        let cid = crdt_pb::node_cid(&block);
-        let multihash = blocks::key(&cid);
-        set::merge(&delta, &multihash, self.is_lean, view, effects)?;
-        effects.put(Table::Blocks, multihash, blocks::row(&block, true));
-        for parent in &parents {
-            self.heads.remove(parent, effects);
+        let mut top = delta.clone();
+        let mut n_bytes = top.encoded_len();
+        while n_bytes > MAX_DELTA_BYTES && !top.tombstones.is_empty() {
+            let (mut tombstones, rest) = (Vec::new(), n_bytes.saturating_sub(SPLIT_TOMBSTONE_BYTES));
+            while let Some(tombstone) = top.tombstones.pop_if(|_| n_bytes > rest) {
+                n_bytes -= tombstone.encoded_len();
+                tombstones.push(tombstone);
+            }
+            let below = Delta { elements: Vec::new(), tombstones, priority: top.priority };
+            parents = vec![store_node(&parents, &below, effects)];
+            top.priority = top.priority.wrapping_add(1);
         }
-        self.heads.add(cid, delta.priority, effects);
-        effects.made = Some(cid);
+        delta.priority = top.priority;
+        let cid = store_node(&parents, &top, effects);
+        set::merge(&delta, &blocks::key(&cid), self.is_lean, view, effects)?;
+        self.replace_heads(cid, delta.priority, effects);
         Ok(())
     }
+
+    /// Makes a node that was written here the only head.
+    fn replace_heads(&mut self, cid: Cid, height: u64, effects: &mut Effects) {
+        for head in self.heads.list() {
+            self.heads.remove(&head, effects);
+        }
+        self.heads.add(cid, height, effects);
+        effects.made = Some(cid);
+    }
+}
+
+/// Stores the block of a new node as processed.
+fn store_node(links: &[Cid], delta: &Delta<'_>, effects: &mut Effects) -> Cid {
+    let block = crdt_pb::encode_node(links, delta);
+    let cid = crdt_pb::node_cid(&block);
+    effects.put(Table::Blocks, blocks::key(&cid), blocks::row(&block, true));
+    cid
 }
 
 /// Whether a branch of the DAG is known to be incomplete.
@@ -501,12 +559,17 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     for table in tables {
         transaction.clear(table)?;
     }
-    let mut rows: Vec<Vec<u8>> =
-        [DIRTY_KEY, LEAN_KEY].iter().chain(&context::ROWS).map(|row| row.to_vec()).collect();
-    transaction.scan(Table::Meta, root::ROWS, None, &mut |row, _| {
-        rows.push(row.to_vec());
-        ControlFlow::Continue(())
-    })?;
+    let mut rows: Vec<Vec<u8>> = [DIRTY_KEY, LEAN_KEY, root::CHECKPOINT]
+        .iter()
+        .chain(&context::ROWS)
+        .map(|row| row.to_vec())
+        .collect();
+    for prefix in [root::ROWS, reconcile::ROWS] {
+        transaction.scan(Table::Meta, prefix, None, &mut |row, _| {
+            rows.push(row.to_vec());
+            ControlFlow::Continue(())
+        })?;
+    }
     rows.iter().try_for_each(|row| transaction.delete(Table::Meta, row).map(drop))?;
     stand_in::forget(transaction)
 }

@@ -12,13 +12,17 @@
 //!
 //! Nodes of a root have a tombstone of [`MARK`], a key that originals record and do nothing about. In a chunk its id is the
 //! name of the root, in a top those are the heads of before.
+//!
+//! If a key has too many adds for one `id`, further chunks list the rest. Their elements have no value and the priority 0,
+//! so Go peers never show them, but name them when they delete the key.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use cluster_compat::types::Cid;
 
-use super::{Effects, Error, Row, State, adds, keys, set, share};
+use super::adds::{self, AddRef};
+use super::{Effects, Error, MAX_DELTA_BYTES, Row, State, context, keys, set, share};
 use crate::store::{self, KvRead, Table, blocks};
 use crate::wire::crdt_pb::{self, Delta, Element, MAX_VALUE_BYTES, Node};
 use crate::wire::key::{spell, unspell};
@@ -41,11 +45,20 @@ const PLACE: &[u8] = b"crdt/root/place/";
 /// Before the name and the height of a root's chunks.
 const NAME: &[u8] = b"crdt/root/name/";
 
-/// Bytes of keys and values in a chunk, without what goes around them. A larger value gets a chunk of its own.
+/// The latest [`Checkpoint`], in [`Table::Meta`]. It is local, and is not part of a snapshot.
+pub(super) const CHECKPOINT: &[u8] = b"crdt/checkpoint";
+
+/// Bytes of the elements and tombstones of a chunk. A larger value gets a chunk of its own.
 const CHUNK_BYTES: usize = 600 * 1024;
 
+/// Adds that are listed beside a value. They take 14 KiB, which fits beside the longest value.
+const IDS_BESIDE_VALUE: usize = 256;
+
+/// Adds that are listed in a chunk without a value.
+const IDS_PER_CHUNK: usize = 8192;
+
 /// Heights of the chunks, and of those with what was written while they were made.
-const HEIGHTS: [u64; 2] = [1, 2];
+pub(super) const HEIGHTS: [u64; 2] = [1, 2];
 
 /// A root that is being made.
 #[derive(Debug)]
@@ -56,6 +69,40 @@ pub(super) struct Rooting {
     chunks: Vec<Cid>,
     /// Keys that have changed since they were put into one.
     changed: BTreeSet<String>,
+}
+
+/// The latest root, as long as no block has been removed since.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Checkpoint {
+    /// Height of its top. All nodes that it hides from Go peers are lower.
+    pub(super) height: u64,
+    /// Number of the last snapshot that this replica had merged by then.
+    pub(super) n_snapshots: u32,
+}
+
+impl Checkpoint {
+    pub(super) fn load(view: &dyn KvRead) -> Result<Option<Self>, store::Error> {
+        Ok(view.get(Table::Meta, CHECKPOINT)?.and_then(|row| {
+            let (height, rest) = row.split_first_chunk::<8>()?;
+            let n_snapshots = u32::from_be_bytes(rest.try_into().ok()?);
+            Some(Self { height: u64::from_be_bytes(*height), n_snapshots })
+        }))
+    }
+
+    /// Records the top of a root that was made or merged.
+    fn record(height: u64, view: &dyn KvRead, effects: &mut Effects) -> Result<(), store::Error> {
+        effects.delete(Table::Meta, NEEDED.to_vec());
+        if Self::load(view)?.is_none_or(|latest| latest.height <= height) {
+            let row = [&height.to_be_bytes()[..], &context::taken(view)?.to_be_bytes()].concat();
+            effects.put(Table::Meta, CHECKPOINT.to_vec(), row);
+        }
+        Ok(())
+    }
+}
+
+/// Whether a node is a chunk that deletes written here name ([`aliases`]).
+pub(super) fn is_known_chunk(multihash: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
+    view.has(Table::Meta, &[CHUNK, multihash].concat())
 }
 
 /// Whether a node belongs to a root.
@@ -95,6 +142,7 @@ pub fn is_needed(view: &dyn KvRead) -> Result<bool, store::Error> {
 /// Blocks are gone for good.
 pub(super) fn need(effects: &mut Effects) {
     effects.put(Table::Meta, NEEDED.to_vec(), Vec::new());
+    effects.delete(Table::Meta, CHECKPOINT.to_vec());
 }
 
 /// Notes a node of a root. What was deleted under the names of a chunk before that came here is deleted now.
@@ -108,7 +156,7 @@ pub(super) fn merge(
     let delta = &node.delta;
     let Some(mark) = delta.tombstones.first() else { return Ok(()) };
     if !covered(node).is_empty() {
-        effects.delete(Table::Meta, NEEDED.to_vec());
+        Checkpoint::record(delta.priority, view, effects)?;
     }
     let Some(last) = delta.elements.last() else { return Ok(()) };
     note(mark.id, delta.priority, last.key, multihash, effects);
@@ -173,7 +221,7 @@ pub(super) fn meant(
     let mut meant = Vec::new();
     for pair in dying {
         let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else { continue };
-        if !view.has(Table::Meta, &[CHUNK, node].concat())? {
+        if !is_known_chunk(node, view)? {
             continue;
         }
         let Some(block) = blocks::get(view, node)? else { continue };
@@ -184,13 +232,17 @@ pub(super) fn meant(
     Ok(meant)
 }
 
+/// The name of chunks that are made while a node is the first head. It is not the name of any node.
+pub(super) fn name_over(head: &Cid) -> String {
+    format!("/ROOT-{}", &spell(&blocks::key(head))[1..])
+}
+
 impl State {
     /// Begins to make a root, unless one is being made.
     pub(super) fn on_root(&mut self) {
         let Some(head) = self.heads.list().first().copied() else { return };
         self.rooting.get_or_insert_with(|| Rooting {
-            // no name of a node
-            name: format!("/ROOT-{}", &spell(&blocks::key(&head))[1..]),
+            name: name_over(&head),
             after: String::new(),
             chunks: Vec::new(),
             changed: BTreeSet::new(),
@@ -208,94 +260,124 @@ impl State {
     /// Makes the next chunk, or the top.
     pub(super) fn root_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let Some(mut rooting) = self.rooting.take() else { return Ok(()) };
-        let mut rows = share::rows(view, "", &rooting.after, CHUNK_BYTES)?;
-        if rows.len() > 1 {
-            rows.pop_if(|last| last.size() > CHUNK_BYTES);
-        }
-        if let Some(last) = rows.last() {
-            rooting.after.clone_from(&last.key);
-            let rows: Vec<_> = rows.into_iter().filter_map(|row| winner_of(row.key, row.adds)).collect();
-            let elements = rows.iter().map(|(key, id, value)| Element { key, id, value }).collect();
-            rooting.chunk(elements, Vec::new(), HEIGHTS[0], effects);
+        let mut writer = ChunkWriter::new(&rooting.name, HEIGHTS[0]);
+        let mut last = None;
+        share::each_ref(view, "", &rooting.after, &mut |entry| {
+            writer.add(&entry.key, Vec::new(), &entry.adds, effects);
+            last = Some(entry.key);
+            if writer.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        rooting.chunks.extend(writer.finish(effects));
+        if let Some(last) = last {
+            rooting.after = last;
             self.rooting = Some(rooting);
             return Ok(());
         }
-        rooting.add_changed(view, effects)?;
-        let mut links = rooting.chunks;
-        links.sort_unstable_by_key(Cid::to_bytes);
-        let heads = self.heads.list();
-        let ids: Vec<_> = heads.iter().map(|head| spell(&blocks::key(head))).collect();
-        let tombstones = ids.iter().map(|id| Element { key: MARK, id, value: b"" }).collect();
-        let priority = self.heads.max_height().wrapping_add(1);
-        let block = crdt_pb::encode_node(&links, &Delta { elements: Vec::new(), tombstones, priority });
-        let top = crdt_pb::node_cid(&block);
-        effects.put(Table::Blocks, blocks::key(&top), blocks::row(&block, true));
-        effects.delete(Table::Meta, NEEDED.to_vec());
-        for head in &heads {
-            self.heads.remove(head, effects);
-        }
-        self.heads.add(top, priority, effects);
-        effects.made = Some(top);
-        Ok(())
-    }
-}
-
-/// What a chunk holds of a key: the key, the ids of its adds, its value. A value that Go peers could not fetch is left
-/// out, because they would wait for its chunk forever.
-fn winner_of(key: String, adds: Vec<adds::Add>) -> Option<(String, String, Vec<u8>)> {
-    let ids = adds.iter().map(adds::Add::id).collect();
-    let value = adds::best(adds)?.value;
-    (value.len() <= MAX_VALUE_BYTES).then_some((key, ids, value))
-}
-
-impl Rooting {
-    fn chunk(
-        &mut self,
-        elements: Vec<Element<'_>>,
-        deleted: Vec<Element<'_>>,
-        priority: u64,
-        effects: &mut Effects,
-    ) {
-        let last = elements.last().map(|element| element.key.to_owned());
-        let mark = Element { key: MARK, id: &self.name, value: b"" };
-        let tombstones = [vec![mark], deleted].concat();
-        let block = crdt_pb::encode_node(&[], &Delta { elements, tombstones, priority });
-        let cid = crdt_pb::node_cid(&block);
-        let multihash = blocks::key(&cid);
-        if let Some(last) = last {
-            note(&self.name, priority, &last, &multihash, effects);
-        }
-        effects.put(Table::Blocks, multihash, blocks::row(&block, true));
-        self.chunks.push(cid);
-    }
-
-    /// What has changed since the chunks were made is in further ones, which count more.
-    fn add_changed(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-        let changed: Vec<String> = std::mem::take(&mut self.changed).into_iter().collect();
-        let (mut written, mut deleted, mut n_bytes) = (Vec::new(), Vec::new(), 0);
-        let mut flush = |written: &[(String, String, Vec<u8>)], deleted: &[(&String, String)]| {
-            let elements = written.iter().map(|(key, id, value)| Element { key, id, value }).collect();
-            let tombstones = deleted.iter().map(|(key, id)| Element { key, id, value: b"" }).collect();
-            self.chunk(elements, tombstones, HEIGHTS[1], effects);
-        };
-        for key in &changed {
-            let (winner, ids) = match Row::read(key, view)? {
-                Some(_) => (winner_of(key.clone(), adds::living(key, view)?), Vec::new()),
-                None => (None, aliases(key, view)?),
-            };
-            let size = (key.len() + 64) * ids.len().max(1)
-                + winner.as_ref().map_or(0, |(_, ids, value)| ids.len() + value.len());
-            if n_bytes > 0 && n_bytes + size > CHUNK_BYTES {
-                flush(&written, &deleted);
-                (written, deleted, n_bytes) = (Vec::new(), Vec::new(), 0);
+        // What has changed since the chunks were made goes into further ones, which count more.
+        let mut writer = ChunkWriter::new(&rooting.name, HEIGHTS[1]);
+        for key in &rooting.changed {
+            match Row::read(key, view)? {
+                Some(_) => writer.add(key, Vec::new(), &adds::living(key, view)?, effects),
+                None => writer.add(key, aliases(key, view)?, &[], effects),
             }
-            n_bytes += size;
-            written.extend(winner);
-            deleted.extend(ids.into_iter().map(|id| (key, id)));
         }
-        if n_bytes > 0 {
-            flush(&written, &deleted);
-        }
-        Ok(())
+        rooting.chunks.extend(writer.finish(effects));
+        let covered: Vec<_> = self.heads.list().iter().map(|head| spell(&blocks::key(head))).collect();
+        let height = self.make_top(rooting.chunks, &covered, effects);
+        Ok(Checkpoint::record(height, view, effects)?)
     }
+
+    /// Writes a top with these links and marks, which becomes the only head. Returns its height.
+    pub(super) fn make_top(&mut self, mut links: Vec<Cid>, marks: &[String], effects: &mut Effects) -> u64 {
+        links.sort_unstable_by_key(Cid::to_bytes);
+        let tombstones = marks.iter().map(|id| Element { key: MARK, id, value: b"" }).collect();
+        let priority = self.heads.max_height().wrapping_add(1);
+        let top = super::store_node(&links, &Delta { elements: Vec::new(), tombstones, priority }, effects);
+        self.replace_heads(top, priority, effects);
+        priority
+    }
+}
+
+/// Writes keys into chunks that Go peers can fetch, however many adds and tombstones a key has. Keys must come in order.
+pub(super) struct ChunkWriter<'a> {
+    name: &'a str,
+    priority: u64,
+    /// Key, listed adds and value.
+    elements: Vec<(String, String, &'a [u8])>,
+    /// Key and id.
+    tombstones: Vec<(String, String)>,
+    n_bytes: usize,
+    chunks: Vec<Cid>,
+}
+
+impl<'a> ChunkWriter<'a> {
+    pub(super) fn new(name: &'a str, priority: u64) -> Self {
+        Self { name, priority, elements: Vec::new(), tombstones: Vec::new(), n_bytes: 0, chunks: Vec::new() }
+    }
+
+    /// Whether enough has been written for one step.
+    pub(super) fn is_full(&self) -> bool {
+        !self.chunks.is_empty() || self.n_bytes >= CHUNK_BYTES * 9 / 10
+    }
+
+    /// Makes Go peers remove the adds `dead` of a key, and gives them the value of the best of the `living` ones.
+    /// A value that they could not fetch is left out, because they would wait for its chunk forever.
+    pub(super) fn add(&mut self, key: &str, dead: Vec<String>, living: &[AddRef<'a>], effects: &mut Effects) {
+        let value = adds::best(living).map(|add| add.value).filter(|value| value.len() <= MAX_VALUE_BYTES);
+        let (beside, more) = living.split_at(living.len().min(IDS_BESIDE_VALUE));
+        let ids: String = beside.iter().map(AddRef::id).collect();
+        let element_bytes = value.map_or(0, |value| Element { key, id: &ids, value }.encoded_len());
+        let tombstone_bytes = |id: &String| Element { key, id, value: b"" }.encoded_len();
+        // A Go peer unpins at every tombstone and pins at every new value, so both go into one chunk if they fit.
+        if self.n_bytes + element_bytes + dead.iter().map(tombstone_bytes).sum::<usize>() > CHUNK_BYTES {
+            self.flush(effects);
+        }
+        for id in dead {
+            if self.n_bytes >= CHUNK_BYTES {
+                self.flush(effects);
+            }
+            self.n_bytes += tombstone_bytes(&id);
+            self.tombstones.push((key.to_owned(), id));
+        }
+        let Some(value) = value else { return };
+        if self.n_bytes + element_bytes > MAX_DELTA_BYTES {
+            self.flush(effects);
+        }
+        self.n_bytes += element_bytes;
+        self.elements.push((key.to_owned(), ids, value));
+        for adds in more.chunks(IDS_PER_CHUNK) {
+            let ids: String = adds.iter().map(AddRef::id).collect();
+            let elements = vec![Element { key, id: &ids, value: b"" }];
+            self.chunks.push(write_chunk(self.name, Delta { elements, ..Delta::default() }, effects));
+        }
+    }
+
+    /// Returns all chunks.
+    pub(super) fn finish(mut self, effects: &mut Effects) -> Vec<Cid> {
+        self.flush(effects);
+        self.chunks
+    }
+
+    fn flush(&mut self, effects: &mut Effects) {
+        if std::mem::take(&mut self.n_bytes) == 0 {
+            return;
+        }
+        let (elements, tombstones) =
+            (std::mem::take(&mut self.elements), std::mem::take(&mut self.tombstones));
+        let delta = Delta {
+            elements: elements.iter().map(|(key, id, value)| Element { key, id, value }).collect(),
+            tombstones: tombstones.iter().map(|(key, id)| Element { key, id, value: b"" }).collect(),
+            priority: self.priority,
+        };
+        self.chunks.push(write_chunk(self.name, delta, effects));
+    }
+}
+
+fn write_chunk<'a>(name: &'a str, mut delta: Delta<'a>, effects: &mut Effects) -> Cid {
+    delta.tombstones.insert(0, Element { key: MARK, id: name, value: b"" });
+    let chunk = super::store_node(&[], &delta, effects);
+    if let Some(last) = delta.elements.last() {
+        note(name, delta.priority, last.key, &blocks::key(&chunk), effects);
+    }
+    chunk
 }

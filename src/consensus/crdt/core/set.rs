@@ -7,7 +7,7 @@
 //! delta has a key several times, each element is compared with what stood before the delta, so the last one that
 //! wins stays; a later recomputation takes the greatest.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use super::{Change, Effects, Error, adds as recorded, context, keys, root, stand_in};
@@ -190,7 +190,8 @@ struct Best {
 /// The best of the adds of a key that live on: neither dead in the store nor dying now. Reads the adding nodes.
 fn best_value(key: &str, prefix: &[u8], dying: &[Vec<u8>], view: &dyn KvRead) -> Result<Best, Error> {
     let mut best_priority = 0;
-    let mut best: Vec<u8> = Vec::new();
+    let mut best: &[u8] = b"";
+    let dying: HashSet<&Vec<u8>> = dying.iter().collect();
     let mut is_stand_in = false;
     for pair in adds(key, prefix, view)? {
         if dying.contains(&pair) || view.has(Table::Tombs, &pair)? {
@@ -204,7 +205,7 @@ fn best_value(key: &str, prefix: &[u8], dying: &[Vec<u8>], view: &dyn KvRead) ->
         }
     }
     // an empty best value counts as none, as in the reference
-    let row = (!best.is_empty()).then_some((best_priority, best));
+    let row = (!best.is_empty()).then(|| (best_priority, best.to_vec()));
     Ok(Best { row, is_stand_in })
 }
 
@@ -231,8 +232,7 @@ fn kept(row: &Row<'_>, lives: bool, view: &dyn KvRead) -> Result<Vec<u8>, Error>
     if !lives || view.has(Table::Blocks, row.add)? {
         return Ok(Vec::new());
     }
-    let (node, value) = (row.add.to_vec(), row.value.to_vec());
-    Ok(recorded::Add { node, priority: row.priority, value, stands_for: None }.row())
+    Ok(recorded::AddRef::of_row(row).row())
 }
 
 fn merge_elements(

@@ -6,11 +6,11 @@
 
 use std::ops::ControlFlow;
 
-use super::adds::{self, Add};
+use super::adds::{self, AddRef};
 use super::repair::Dirt;
 use super::{Error, Heads, Row, context, keys, root, stand_in};
 use crate::store::{self, KvRead, Table};
-use crate::wire::set_pb::{Entry, Extent};
+use crate::wire::set_pb::{Add, Entry, Extent};
 
 /// Nodes that are known and not merged, with which a set is still given away.
 const MAX_UNFINISHED: usize = 64 * 1024;
@@ -61,28 +61,98 @@ pub fn deletes_ahead(
     failure.map_or(Ok(()), Err)
 }
 
-/// The keys of a range (what they begin with) after one, with their adds: `max_bytes` of them and one more. An empty
-/// answer is the end.
-pub fn rows(view: &dyn KvRead, range: &str, after: &str, max_bytes: usize) -> Result<Vec<Entry>, Error> {
-    let (mut found, mut n_bytes) = (Vec::new(), 0);
-    each(view, range, after, &mut |entry| {
-        n_bytes += entry.size();
-        found.push(entry);
-        if n_bytes < max_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    Ok(found)
+/// A key and its living adds, whose values stay in the store.
+pub struct EntryRef<'a> {
+    /// The key.
+    pub key: String,
+    pub(super) adds: Vec<AddRef<'a>>,
 }
 
-/// Visits the keys of a range after one, with their adds.
+impl EntryRef<'_> {
+    /// An upper bound of its bytes in a frame.
+    pub fn size(&self) -> usize {
+        16 + self.key.len() + self.adds.iter().map(AddRef::size).sum::<usize>()
+    }
+
+    /// The multihashes of the nodes that added the key.
+    pub fn nodes(&self) -> impl Iterator<Item = &[u8]> {
+        self.adds.iter().map(|add| add.node.as_slice())
+    }
+
+    /// Copies all values.
+    pub fn to_entry(&self) -> Entry {
+        Entry { key: self.key.clone(), adds: self.adds.iter().map(AddRef::to_add).collect() }
+    }
+
+    /// Copies the adds in parts of `max_bytes`, or of one add that is larger. The add whose value counts comes first, so
+    /// that the receiver never shows a superseded value.
+    pub fn into_parts(self, max_bytes: usize) -> impl Iterator<Item = Entry> {
+        let Self { key, mut adds } = self;
+        adds.sort_by_key(AddRef::rank);
+        std::iter::from_fn(move || {
+            let first = adds.pop()?;
+            let mut n_bytes = first.size();
+            let mut part: Vec<Add> = vec![first.to_add()];
+            while let Some(add) = adds.pop_if(|add| n_bytes + add.size() <= max_bytes) {
+                n_bytes += add.size();
+                part.push(add.to_add());
+            }
+            Some(Entry { key: key.clone(), adds: part })
+        })
+    }
+}
+
+/// What fits into the next frame.
+pub enum Page<'a> {
+    /// Whole entries. An empty list is the end of the range.
+    Entries(Vec<Entry>),
+    /// One entry that is larger than a page.
+    Large(EntryRef<'a>),
+}
+
+/// The keys of a range (what they begin with) after one, with their adds, up to `max_bytes`.
+pub fn page<'a>(view: &'a dyn KvRead, range: &str, after: &str, max_bytes: usize) -> Result<Page<'a>, Error> {
+    let (mut found, mut large, mut n_bytes) = (Vec::new(), None, 0);
+    each_ref(view, range, after, &mut |entry| {
+        n_bytes += entry.size();
+        if n_bytes <= max_bytes {
+            found.push(entry.to_entry());
+            return ControlFlow::Continue(());
+        }
+        large = found.is_empty().then_some(entry);
+        ControlFlow::Break(())
+    })?;
+    Ok(large.map_or(Page::Entries(found), Page::Large))
+}
+
+/// As [`page`], with a large entry copied whole. An empty answer is the end.
+pub fn rows(view: &dyn KvRead, range: &str, after: &str, max_bytes: usize) -> Result<Vec<Entry>, Error> {
+    Ok(match page(view, range, after, max_bytes)? {
+        Page::Entries(entries) => entries,
+        Page::Large(entry) => vec![entry.to_entry()],
+    })
+}
+
+/// As [`each_ref`], with the values copied.
 pub fn each(
     view: &dyn KvRead,
     range: &str,
     after: &str,
     visit: &mut dyn FnMut(Entry) -> ControlFlow<()>,
 ) -> Result<(), Error> {
+    each_ref(view, range, after, &mut |entry| visit(entry.to_entry()))
+}
+
+/// Visits the keys of a range after one, with their adds.
+pub fn each_ref<'a>(
+    view: &'a dyn KvRead,
+    range: &str,
+    after: &str,
+    visit: &mut dyn FnMut(EntryRef<'a>) -> ControlFlow<()>,
+) -> Result<(), Error> {
     let mut failure = None;
     let after = (!after.is_empty()).then_some(after.as_bytes());
-    view.scan(Table::Values, range.as_bytes(), after, &mut |key, row| match entry(key, row, view) {
+    view.scan(Table::Values, range.as_bytes(), after, &mut |key, _| match entry(key, view) {
         Ok(entry) => visit(entry),
         Err(cause) => {
             failure = Some(cause);
@@ -92,21 +162,18 @@ pub fn each(
     failure.map_or(Ok(()), Err)
 }
 
-fn entry(key: &[u8], row: &[u8], view: &dyn KvRead) -> Result<Entry, Error> {
+fn entry<'a>(key: &[u8], view: &'a dyn KvRead) -> Result<EntryRef<'a>, Error> {
     let key = std::str::from_utf8(key)
         .map_err(|_| Error::Damaged(format!("key {} is no text", key.escape_ascii())))?
         .to_owned();
-    let row = Row::parse(row)?;
-    let mut is_alone = !row.add.is_empty();
+    let mut only = Row::read(&key, view)?.filter(|row| !row.add.is_empty());
     view.scan(Table::Adds, &keys::pair_prefix(&key), None, &mut |_, _| {
-        is_alone = false;
+        only = None;
         ControlFlow::Break(())
     })?;
-    let adds = if is_alone && !stand_in::is_winner(&key, view)? {
-        let (node, value) = (row.add.to_vec(), row.value.to_vec());
-        vec![Add { node, priority: row.priority, value, stands_for: None }]
-    } else {
-        adds::living(&key, view)?
+    let adds = match only {
+        Some(row) if !stand_in::is_winner(&key, view)? => vec![AddRef::of_row(&row)],
+        _ => adds::living(&key, view)?,
     };
-    Ok(Entry { key, adds })
+    Ok(EntryRef { key, adds })
 }

@@ -16,7 +16,7 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use super::adds::{Add, best, living};
+use super::adds::{AddRef, best, living};
 use super::set::{self, Row};
 use super::{Effects, Error, State};
 use crate::store::{self, KvRead, KvWrite, Table};
@@ -70,7 +70,7 @@ impl State {
             let is_as_read = Row::read(item.key, view)?.is_some_and(|row| row.value == item.read)
                 && !self.batch.touches(item.key)
                 && seen.insert(item.key);
-            let current = if is_as_read { best(living(item.key, view)?) } else { None };
+            let current = if is_as_read { best(&living(item.key, view)?).cloned() } else { None };
             names.push(
                 current.map(|add| n_edits.map(|n_edits| name_after(&add, n_edits)).unwrap_or_default()),
             );
@@ -101,7 +101,7 @@ impl State {
             Verdict::Undone(add) if add.value.len() > MAX_VALUE_BYTES => Ok(()),
             Verdict::Undone(add) => {
                 let id = name_after(&add, 0);
-                let elements = vec![Element { key, id: &id, value: &add.value }];
+                let elements = vec![Element { key, id: &id, value: add.value }];
                 self.make_node(Delta { elements, ..Delta::default() }, view, effects)
             }
         }
@@ -131,7 +131,7 @@ pub(super) fn on_element(
         effects.put(Table::Meta, row, Vec::new());
         let adds = living(key, view)?;
         let hides_edit = latest_edit(&adds, original, generation).is_some();
-        let originals = adds.into_iter().filter(|add| add.stands_for.is_none());
+        let originals = adds.iter().filter(|add| add.stands_for.is_none());
         if hides_edit
             || set::is_dead(key, original, view)?
             || best(originals).is_some_and(|add| add.id() != original)
@@ -150,8 +150,8 @@ fn split_name(name: &str) -> (&str, u64) {
 }
 
 /// The name of an add that replaces `add` with `n_edits` more edits.
-fn name_after(add: &Add, n_edits: u64) -> String {
-    let name = add.stands_for.clone().unwrap_or_else(|| add.id());
+fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
+    let name = add.stands_for.map_or_else(|| add.id(), str::to_owned);
     let (original, generation) = split_name(&name);
     match generation.saturating_add(n_edits) {
         0 => original.to_owned(),
@@ -160,8 +160,8 @@ fn name_after(add: &Add, n_edits: u64) -> String {
 }
 
 /// The stand-in for `original` with the most edits, if it has more than `generation`.
-fn latest_edit<'a>(adds: &'a [Add], original: &str, generation: u64) -> Option<&'a Add> {
-    let named = adds.iter().filter_map(|add| Some((split_name(add.stands_for.as_deref()?), add)));
+fn latest_edit<'a, 'b>(adds: &'b [AddRef<'a>], original: &str, generation: u64) -> Option<&'b AddRef<'a>> {
+    let named = adds.iter().filter_map(|add| Some((split_name(add.stands_for?), add)));
     let later = named.filter(|((id, other), _)| *id == original && *other > generation);
     later.max_by_key(|((_, generation), add)| (*generation, add.rank())).map(|(_, add)| add)
 }
@@ -236,27 +236,27 @@ pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> 
 
 /// Whether the current value of a key is the right one.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum Verdict<'a> {
     Right,
     /// What lives stands in for what is dead.
     Dead,
     /// A stand-in hides this later add.
-    Undone(Add),
+    Undone(AddRef<'a>),
 }
 
-pub(super) fn judge(key: &str, view: &dyn KvRead) -> Result<Verdict, Error> {
+pub(super) fn judge<'a>(key: &str, view: &'a dyn KvRead) -> Result<Verdict<'a>, Error> {
     judge_adds(&living(key, view)?, |id| set::is_dead(key, id, view))
 }
 
 /// [`judge`], given the living adds and which others are dead.
-pub(super) fn judge_adds(
-    adds: &[Add],
+pub(super) fn judge_adds<'a>(
+    adds: &[AddRef<'a>],
     is_dead: impl Fn(&str) -> Result<bool, Error>,
-) -> Result<Verdict, Error> {
-    let Some(name) = best(adds.iter().cloned()).and_then(|add| add.stands_for) else {
+) -> Result<Verdict<'a>, Error> {
+    let Some(name) = best(adds).and_then(|add| add.stands_for) else {
         return Ok(Verdict::Right);
     };
-    let (original, generation) = split_name(&name);
+    let (original, generation) = split_name(name);
     let edit = match judge_original(adds, original, is_dead)? {
         Verdict::Right => latest_edit(adds, original, generation),
         Verdict::Undone(add) => {
@@ -268,26 +268,26 @@ pub(super) fn judge_adds(
 }
 
 /// Whether it is right that the current value stands in for `original`.
-fn judge_original(
-    adds: &[Add],
+fn judge_original<'a>(
+    adds: &[AddRef<'a>],
     original: &str,
     is_dead: impl Fn(&str) -> Result<bool, Error>,
-) -> Result<Verdict, Error> {
+) -> Result<Verdict<'a>, Error> {
     let others = || adds.iter().filter(|add| add.stands_for.is_none());
     if !others().any(|add| add.id() == original) && !is_dead(original)? {
         // not known here yet: its own merge brings it up again
         return Ok(Verdict::Right);
     }
     // the same value written twice at one height is one
-    let is_latest = |add: &Add| {
+    let is_latest = |add: &AddRef<'_>| {
         let named = others().find(|other| other.id() == original);
         named.is_some_and(|named| named.rank() >= add.rank())
     };
-    match best(others().cloned()) {
-        Some(add) if is_latest(&add) => Ok(Verdict::Right),
-        Some(add) => Ok(Verdict::Undone(add)),
+    match best(others()) {
+        Some(add) if is_latest(add) => Ok(Verdict::Right),
+        Some(add) => Ok(Verdict::Undone(add.clone())),
         None => {
-            let names = adds.iter().filter_map(|add| add.stands_for.as_deref());
+            let names = adds.iter().filter_map(|add| add.stands_for);
             for name in names {
                 if !is_dead(split_name(name).0)? {
                     return Ok(Verdict::Right);

@@ -17,7 +17,7 @@ use std::ops::ControlFlow;
 
 use cluster_compat::types::Cid;
 
-use super::adds::{self, Add};
+use super::adds::{self, Add, AddRef};
 use super::{Change, Effects, Error, Row, State, context, keys, root, set, stand_in};
 use crate::store::{KvRead, Table, blocks};
 use crate::wire::crdt_pb::{Element, cid_of_multihash};
@@ -53,6 +53,9 @@ pub enum Step<'a> {
         /// In their order.
         rows: &'a [Entry],
     },
+    /// Some adds of a key that has too many for one frame. The key comes again in [`Step::Rows`] with the remaining ones,
+    /// and only then are adds removed that the other replica no longer has.
+    Adds(&'a Entry),
     /// That was all.
     End(&'a Extent),
     /// The rest will not come.
@@ -67,6 +70,13 @@ pub(super) enum Taking {
     Yes,
     /// The names of its nodes are being removed, after this one.
     Sweeping(Vec<u8>),
+}
+
+/// The adds that [`Step::Adds`] has brought of the key that is being split, as far as they live here.
+#[derive(Debug, Default)]
+pub(super) struct SplitEntry {
+    key: String,
+    nodes: HashSet<Vec<u8>>,
 }
 
 impl Taking {
@@ -127,10 +137,12 @@ impl State {
                 let (key, row) = context::taking_row(context::taken(view)?.wrapping_add(1));
                 effects.put(Table::Meta, key, row);
                 self.taking = Taking::Yes;
+                self.split = SplitEntry::default();
                 Ok(())
             }
             Step::Abort if self.is_taking() => {
                 self.taking = Taking::Sweeping(Vec::new());
+                self.split = SplitEntry::default();
                 Ok(())
             }
             _ if !self.is_taking() => Err(Error::Damaged("no set is being taken".into())),
@@ -142,7 +154,10 @@ impl State {
                     texts.iter().map(|(key, id)| Element { key, id, value: b"" }).collect();
                 set::merge_tombstones(&tombstones, self.is_lean, view, effects).map(drop)
             }
-            Step::Rows { range, after, to, rows } => on_rows(range, after, *to, rows, view, effects),
+            Step::Adds(entry) => self.split.add(entry, view, effects),
+            Step::Rows { range, after, to, rows } => {
+                on_rows(range, after, *to, rows, &mut self.split, view, effects)
+            }
             Step::End(extent) => self.on_end(extent, view, effects),
         }
     }
@@ -250,6 +265,7 @@ fn on_rows(
     after: &str,
     to: Option<&str>,
     rows: &[Entry],
+    split: &mut SplitEntry,
     view: &dyn KvRead,
     effects: &mut Effects,
 ) -> Result<(), Error> {
@@ -269,58 +285,94 @@ fn on_rows(
             break;
         }
         while let Some(key) = mine.next_if(|key| *key < entry.key) {
-            join(&key, &[], view, effects)?;
+            join(&key, &[], &HashSet::new(), view, effects)?;
         }
         let _ = mine.next_if(|key| *key == entry.key);
-        join(&entry.key, &entry.adds, view, effects)?;
+        let earlier = if split.key == entry.key { std::mem::take(split).nodes } else { HashSet::new() };
+        join(&entry.key, &entry.adds, &earlier, view, effects)?;
     }
-    mine.try_for_each(|key| join(&key, &[], view, effects))
+    mine.try_for_each(|key| join(&key, &[], &HashSet::new(), view, effects))
 }
 
-/// Joins the adds of a key.
-fn join(key: &str, theirs: &[Add], view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-    let prefix = keys::pair_prefix(key);
-    let before = Row::read(key, view)?;
-    let mine = set::living_adds(key, &prefix, view)?;
-    let (mut living, mut is_changed) = (Vec::new(), false);
-    for add in theirs {
-        let pair = keys::pair_of_node(prefix.clone(), &add.node);
-        if !mine.contains(&pair) {
-            if view.has(Table::Tombs, &pair)? || context::is_merged(&add.node, view)? {
-                continue;
+impl SplitEntry {
+    /// Stores the adds that are new here. It does not read the key's other adds, so that a part costs what it holds.
+    fn add(&mut self, entry: &Entry, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+        let key = entry.key.as_str();
+        if self.key != key {
+            *self = Self { key: key.to_owned(), nodes: HashSet::new() };
+        }
+        let mut new = Vec::new();
+        for add in &entry.adds {
+            if !adds::is_living(key, &add.node, view)? {
+                if !is_new(key, add, view)? {
+                    continue;
+                }
+                new.push(AddRef::from(add));
             }
-            is_changed = true;
+            self.nodes.insert(add.node.clone());
         }
-        living.push(add.clone());
+        let before = Row::read(key, view)?;
+        let winner = adds::best(&new).filter(|add| before.is_none_or(|row| add.rank() > row.rank()));
+        let is_stand_in = match winner {
+            Some(add) => add.stands_for.is_some(),
+            None => stand_in::is_winner(key, view)?,
+        };
+        stand_in::on_left(key, is_stand_in, view, effects)?;
+        let prefix = keys::pair_prefix(key);
+        let displaced = match before.filter(|row| winner.is_some() && !row.add.is_empty()) {
+            Some(row) => adds::read(key, &keys::pair_of_node(prefix.clone(), row.add), prefix.len(), view)?,
+            None => None,
+        };
+        write(key, before, winner, new.iter().chain(&displaced), effects);
+        Ok(())
     }
-    for pair in mine {
-        let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else { continue };
-        if theirs.iter().any(|add| add.node == node) {
-            continue;
-        }
-        if context::is_coming(node, view)? {
-            effects.delete(Table::Adds, pair);
-            is_changed = true;
-        } else {
-            living.extend(adds::read(key, &pair, prefix.len(), view)?);
-        }
-    }
-    // what the other knows may show that a stand-in should not count
-    if is_changed || living.iter().any(|add| add.stands_for.is_some()) {
-        write(key, prefix, before, living, view, effects)?;
-    }
-    Ok(())
 }
 
-fn write(
+/// Whether an add that does not live here has never been seen here. If it has, it is dead.
+fn is_new(key: &str, add: &Add, view: &dyn KvRead) -> Result<bool, Error> {
+    let pair = keys::pair_of_node(keys::pair_prefix(key), &add.node);
+    Ok(!view.has(Table::Tombs, &pair)? && !context::is_merged(&add.node, view)?)
+}
+
+/// Joins the adds of a key. `listed` names those of the other replica that came in earlier parts.
+fn join(
     key: &str,
-    prefix: Vec<u8>,
-    before: Option<Row<'_>>,
-    living: Vec<Add>,
+    theirs: &[Add],
+    listed: &HashSet<Vec<u8>>,
     view: &dyn KvRead,
     effects: &mut Effects,
 ) -> Result<(), Error> {
+    let prefix = keys::pair_prefix(key);
+    let before = Row::read(key, view)?;
+    let mine = set::living_adds(key, &prefix, view)?;
+    let known: HashSet<&[u8]> =
+        mine.iter().filter_map(|pair| keys::node_of_pair(&pair[prefix.len()..])).collect();
+    let (mut living, mut new, mut is_changed) = (Vec::new(), Vec::new(), false);
+    for add in theirs {
+        if known.contains(add.node.as_slice()) {
+            living.push(AddRef::from(add));
+        } else if is_new(key, add, view)? {
+            new.push(AddRef::from(add));
+        }
+    }
+    let given: HashSet<&[u8]> = theirs.iter().map(|add| add.node.as_slice()).collect();
+    for pair in &mine {
+        let node = keys::node_of_pair(&pair[prefix.len()..]);
+        let Some(node) = node.filter(|node| !given.contains(node)) else { continue };
+        if !listed.contains(node) && context::is_coming(node, view)? {
+            effects.delete(Table::Adds, pair.clone());
+            is_changed = true;
+        } else {
+            living.extend(adds::read(key, pair, prefix.len(), view)?);
+        }
+    }
+    living.extend(new.iter().cloned());
     let is_plain = living.iter().all(|add| add.stands_for.is_none());
+    // what the other knows may show that a stand-in should not count
+    if !is_changed && new.is_empty() && is_plain {
+        return Ok(());
+    }
+    let winner = adds::best(&living);
     if !is_plain || before.is_some() {
         let is_dead = |id: &str| -> Result<bool, Error> {
             let Some(node) = crate::wire::key::unspell(id.as_bytes()) else { return Ok(false) };
@@ -328,28 +380,36 @@ fn write(
                 && (set::is_dead(key, id, view)? || context::is_coming(&node, view)?))
         };
         let is_right = is_plain || stand_in::judge_adds(&living, is_dead)? == stand_in::Verdict::Right;
-        let winner = adds::best(living.iter().cloned());
         let is_stand_in = winner.is_some_and(|add| add.stands_for.is_some());
         stand_in::on_taken(key, is_stand_in, is_right, view, effects)?;
     }
-    let ranked = living.iter().enumerate().max_by(|(_, a), (_, b)| a.rank().cmp(&b.rank()));
-    let Some((best, _)) = ranked else {
-        if before.is_some() {
-            effects.delete(Table::Values, key.as_bytes().to_vec());
-            effects.changes.push(Change::Deleted { key: key.to_owned() });
-        }
-        return Ok(());
-    };
-    for (at, add) in living.iter().enumerate() {
-        if at != best || add.stands_for.is_some() {
-            effects.put(Table::Adds, keys::pair_of_node(prefix.clone(), &add.node), add.row());
+    if winner.is_none() && before.is_some() {
+        effects.delete(Table::Values, key.as_bytes().to_vec());
+        effects.changes.push(Change::Deleted { key: key.to_owned() });
+    }
+    let displaced = living.iter().find(|add| before.is_some_and(|row| row.add == add.node));
+    write(key, before, winner, new.iter().chain(displaced), effects);
+    Ok(())
+}
+
+/// Writes the row of a key if there is a `winner`, and a row for each add that may have none of its own yet: the new
+/// ones, and the one that the row of the key named before.
+fn write<'a, 'b: 'a>(
+    key: &str,
+    before: Option<Row<'_>>,
+    winner: Option<&AddRef<'_>>,
+    unwritten: impl Iterator<Item = &'a AddRef<'b>>,
+    effects: &mut Effects,
+) {
+    for add in unwritten {
+        if add.stands_for.is_some() || winner.is_none_or(|winner| winner.node != add.node) {
+            effects.put(Table::Adds, keys::pair_of_node(keys::pair_prefix(key), &add.node), add.row());
         }
     }
-    let Some(add) = living.into_iter().nth(best) else { return Ok(()) };
-    Row { priority: add.priority, add: &add.node, value: &add.value }.write(key, effects);
+    let Some(add) = winner else { return };
+    Row { priority: add.priority, add: &add.node, value: add.value }.write(key, effects);
     if before.is_none_or(|before| before.value != add.value) {
         let before = before.map(|before| before.value.to_vec());
-        effects.changes.push(Change::Put { key: key.to_owned(), value: add.value, before });
+        effects.changes.push(Change::Put { key: key.to_owned(), value: add.value.to_vec(), before });
     }
-    Ok(())
 }

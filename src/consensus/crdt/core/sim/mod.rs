@@ -7,6 +7,8 @@
 //! There are three kinds of histories ([`Kind`]): replicas that know nothing but nodes; such beside others that also take each
 //! other's whole sets ([`taking`]); and replicas that remove old blocks besides.
 
+mod pruning;
+mod rollback;
 mod taking;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -364,8 +366,11 @@ fn settle(world: &mut World, seed: u64) {
     }
     world.heal();
     for key in KEYS {
-        let verdict = store::kv::read(&world.replicas[0].kv, |view| stand_in::judge(key, view));
-        assert_eq!(verdict.unwrap(), stand_in::Verdict::Right, "seed {seed}: {key}");
+        let judged = store::kv::read(&world.replicas[0].kv, |view| {
+            assert_eq!(stand_in::judge(key, view)?, stand_in::Verdict::Right, "seed {seed}: {key}");
+            Ok::<_, Error>(())
+        });
+        judged.unwrap();
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use super::super::share;
+use super::super::share::{self, Page};
 use super::super::take::Step;
 use super::super::{Error, Event};
 use super::World;
 use crate::store::kv;
-use crate::wire::set_pb::Extent;
+use crate::wire::set_pb::{Entry, Extent};
 
 /// A set that is being taken.
 pub(super) struct Taking {
@@ -15,6 +15,8 @@ pub(super) struct Taking {
     extent: Extent,
     /// The last key that has come.
     after: String,
+    /// What is still to come of a split entry, last part first.
+    parts: Vec<Entry>,
 }
 
 impl World {
@@ -42,7 +44,7 @@ impl World {
         for step in [Step::Begin, Step::Nodes(&nodes), Step::Deletes(&deletes)] {
             self.feed(at, Event::Take(step));
         }
-        self.taking.insert(at, Taking { from, extent, after: String::new() });
+        self.taking.insert(at, Taking { from, extent, after: String::new(), parts: Vec::new() });
     }
 
     /// The next keys come, or the end.
@@ -52,9 +54,23 @@ impl World {
         if !self.are_together(at, taking.from) || breaks_off {
             return self.feed(at, Event::Take(Step::Abort));
         }
-        let rows = kv::read(&self.replicas[taking.from].kv, |view| share::rows(view, "", &taking.after, 1));
-        let rows: Result<_, Error> = rows;
-        let rows = rows.unwrap();
+        if taking.parts.is_empty() {
+            let part_bytes = [1, 200, usize::MAX][self.chance.below(3)];
+            let parts = kv::read(&self.replicas[taking.from].kv, |view| {
+                Ok::<_, Error>(match share::page(view, "", &taking.after, 1)? {
+                    Page::Large(entry) => entry.into_parts(part_bytes).collect(),
+                    Page::Entries(entries) => entries,
+                })
+            });
+            taking.parts = parts.unwrap();
+            taking.parts.reverse();
+        }
+        let rows = Vec::from_iter(taking.parts.pop());
+        if !taking.parts.is_empty() {
+            self.feed(at, Event::Take(Step::Adds(&rows[0])));
+            self.taking.insert(at, taking);
+            return;
+        }
         let to = rows.last().map(|entry| entry.key.clone());
         self.feed(
             at,

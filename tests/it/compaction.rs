@@ -1,0 +1,177 @@
+//! Whole CRDT peers after a compaction or a crash. The tests with Go peers need `IPFS_CLUSTER_GO`.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+
+use cluster_compat::testing::kubo::FakeKubo;
+use serde_json::{Value, json};
+
+use crate::lab::{LIMIT, original, tail};
+use crate::support::{Peer, SECRET, cid, eventually_within, free_port, set_member};
+
+/// A member that compacts within seconds. Go ignores the keys that it does not know.
+fn member(config: &mut Value) {
+    set_member(config, SECRET);
+    config["cluster"]["listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{}", free_port()).into();
+    config["consensus"]["crdt"]["rebroadcast_interval"] = "1s".into();
+    config["consensus"]["crdt"]["compaction"] =
+        json!({ "check_interval": "500ms", "delay": "1s", "min_history_bytes": 1, "history_ratio": 1 });
+}
+
+async fn pin(peer: &Peer, n: usize, name: &str) {
+    let reply = peer.rest("POST", &format!("/pins/{}?name={name}", cid(n))).await;
+    assert_eq!(reply.status, 200, "{}", reply.text());
+}
+
+async fn unpin(peer: &Peer, n: usize) {
+    let reply = peer.rest("DELETE", &format!("/pins/{}", cid(n))).await;
+    assert_eq!(reply.status, 200, "{}", reply.text());
+}
+
+/// Waits until a peer lists these pins with these names, and no others.
+async fn lists(peer: &Peer, expected: &[(usize, &str)]) {
+    let expected: BTreeMap<_, _> =
+        expected.iter().map(|(n, name)| (cid(*n).to_string(), (*name).to_owned())).collect();
+    // A Go peer that has followed heads into the compacted history waits for two minutes.
+    if eventually_within(LIMIT * 2, "the pins are listed", async || peer.pins().await == expected)
+        .await
+        .is_err()
+    {
+        panic!("{:?} instead of {expected:?}\n{}", peer.pins().await, tail(&peer.log()));
+    }
+}
+
+async fn logs(peer: &Peer, text: &str) {
+    let logged = eventually_within(LIMIT, text, async || !peer.logged(text).is_empty()).await;
+    logged.unwrap_or_else(|missing| panic!("{missing}\n{}", tail(&peer.log())));
+}
+
+/// Pins one CID so often that the history is worth compacting.
+async fn repin(peer: &Peer, n: usize) {
+    for round in 0..20 {
+        pin(peer, n, &format!("{round:03000}")).await;
+    }
+    pin(peer, n, "often").await;
+}
+
+/// What the pinset is after [`migrate_and_compact`].
+const COMPACTED: [(usize, &str); 5] = [(0, "old"), (2, "renamed"), (4, "renamed"), (5, "often"), (6, "new")];
+
+/// Two Go peers become Rust peers, which change the pinset before and after they begin to compact its history.
+async fn migrate_and_compact(go: &OsString, daemons: &[FakeKubo; 2]) -> [Peer; 2] {
+    let mut peers = daemons.each_ref().map(|daemon| Peer::init_program(go.clone(), daemon, member));
+    let addr = peers[0].addr();
+    peers[0].start().await;
+    peers[1].start_with(&["--bootstrap", &addr]).await;
+    for n in 0..5 {
+        pin(&peers[0], n, "old").await;
+    }
+    let old = [0, 1, 2, 3, 4].map(|n| (n, "old"));
+    for at in [1, 0] {
+        lists(&peers[at], &old).await;
+        assert!(peers[at].stop().await.success());
+        peers[at].becomes_ours();
+        peers[at].set_loglevel("info,crdt:debug");
+        let other = peers[1 - at].addr();
+        peers[at].start_with(&["--bootstrap", &other]).await;
+        lists(&peers[at], &old).await;
+    }
+    unpin(&peers[0], 1).await;
+    pin(&peers[0], 2, "renamed").await;
+    repin(&peers[0], 5).await;
+    logs(&peers[0], "the history of the pinset ends").await;
+    unpin(&peers[0], 3).await;
+    pin(&peers[0], 4, "renamed").await;
+    pin(&peers[0], 6, "new").await;
+    for peer in &peers {
+        lists(peer, &COMPACTED).await;
+        logs(peer, "removed the blocks of").await;
+    }
+    peers
+}
+
+async fn roll_back(peer: &mut Peer, go: &OsString, cleans_up: bool, other: &Peer) {
+    assert!(peer.stop().await.success());
+    peer.becomes(go.clone());
+    peer.set_loglevel("info");
+    std::fs::remove_file(peer.path("log")).unwrap();
+    if cleans_up {
+        // The state commands of Go sometimes panic after their work.
+        assert!((0..3).any(|_| peer.service(&["state", "cleanup", "--force"]).status.success()));
+    }
+    peer.start_with(&["--bootstrap", &other.addr()]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_is_rolled_back_after_a_compaction_as_the_manual_says() {
+    let Some(go) = original() else { return };
+    let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
+    let [mut last, mut first] = migrate_and_compact(&go, &daemons).await;
+
+    // While a Rust peer remains, a Go peer converges on its old datastore.
+    roll_back(&mut first, &go, false, &last).await;
+    lists(&first, &COMPACTED).await;
+    logs(&last, "pins that Go peers may hold from before").await;
+    let expected: Vec<_> = COMPACTED.iter().map(|(n, _)| cid(*n).to_string()).collect();
+    let is_in_step = async || {
+        let pinned = daemons[1].pins();
+        pinned.len() == expected.len() && expected.iter().all(|cid| pinned.contains_key(cid))
+    };
+    eventually_within(LIMIT, "its IPFS daemon has the pins, and no others", is_in_step).await.unwrap();
+
+    // No old version returns when either peer removes a pin.
+    unpin(&first, 2).await;
+    unpin(&last, 4).await;
+    let rest = [(0, "old"), (5, "often"), (6, "new")];
+    lists(&first, &rest).await;
+    lists(&last, &rest).await;
+
+    // No peer is left that could correct the last one, so it starts with an empty datastore.
+    roll_back(&mut last, &go, true, &first).await;
+    lists(&last, &rest).await;
+    pin(&last, 7, "later").await;
+    lists(&first, &[&rest[..], &[(7, "later")]].concat()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn superseded_versions_are_removed_and_a_new_member_joins() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peers = [(); 3].map(|()| Peer::init(&daemon, member));
+    let addr = peers[0].addr();
+    peers[0].reconfigure(|config| config["consensus"]["crdt"]["compaction"]["delay"] = "1h".into());
+    peers[0].start().await;
+    repin(&peers[0], 0).await;
+    assert!(peers[0].stop().await.success());
+    peers[0].reconfigure(|config| config["consensus"]["crdt"]["compaction"]["delay"] = "3s".into());
+    peers[1].reconfigure(|config| config["consensus"]["crdt"]["compaction"]["delay"] = "1h".into());
+    peers[0].set_loglevel("info,crdt:debug");
+    peers[0].start().await;
+    peers[1].start_with(&["--bootstrap", &addr]).await;
+    logs(&peers[0], "removed 20 superseded versions").await;
+    // It still has the history, and would serve that instead of a snapshot.
+    assert!(peers[1].stop().await.success());
+    peers[2].start_with(&["--bootstrap", &addr]).await;
+    lists(&peers[2], &[(0, "often")]).await;
+    logs(&peers[2], "took the pinset").await;
+    unpin(&peers[2], 0).await;
+    lists(&peers[0], &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_response_and_an_export_after_a_crash_have_the_pending_batch() {
+    let daemon = FakeKubo::start().await.unwrap();
+    let mut peer = Peer::init(&daemon, |config| {
+        config["consensus"]["crdt"]["batching"] = json!({ "max_batch_size": 1000, "max_batch_age": "1h" });
+    });
+    peer.start().await;
+    for n in 0..20 {
+        pin(&peer, n, "batched").await;
+    }
+    peer.kill();
+    peer.start().await;
+    assert_eq!(peer.pins().await.len(), 20);
+    pin(&peer, 20, "batched").await;
+    peer.kill();
+    let export = peer.service(&["state", "export"]);
+    assert_eq!(String::from_utf8(export.stdout).unwrap().lines().count(), 21);
+}
