@@ -117,6 +117,7 @@ fn blocks_that_a_checkpoint_replaces_are_not_looked_for_again() {
     replica.feed(Event::Lean(false));
     replica.feed(Event::Repair);
     assert!(kv::read(&replica.kv, needs_root).unwrap());
+    assert!(replica.feed_one(Event::Repair).is_empty());
     replica.feed(Event::Root);
     replica.feed(Event::Repair);
     assert!(!kv::read(&replica.kv, needs_root).unwrap());

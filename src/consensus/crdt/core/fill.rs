@@ -119,9 +119,12 @@ impl State {
     }
 }
 
-/// Whether a checkpoint makes up for the block of a node. Looking for such blocks in vain would cause one checkpoint
-/// after another.
+/// Whether a checkpoint makes up for the block of a node, or will. Looking for such blocks in vain would cause one
+/// checkpoint after another, and would delay the fetches of [`super::reconcile`] by minutes.
 fn is_covered(node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
+    if root::is_needed(view)? {
+        return Ok(true);
+    }
     let Some(checkpoint) = root::Checkpoint::load(view)? else { return Ok(false) };
     Ok(context::name(node, view)?.is_some_and(|name| name.merged <= checkpoint.n_snapshots))
 }
