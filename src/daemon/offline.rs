@@ -59,7 +59,7 @@ impl Offline {
 
     /// Writes all pins as JSON lines; returns how many.
     pub fn export(&self, out: impl Write) -> Result<u64, state::Error> {
-        offline::replay(&self.db).map_err(|cause| store::Error::Database(cause.to_string()))?;
+        offline::replay(&*self.db).map_err(|cause| store::Error::Database(cause.to_string()))?;
         state::export(&self.pinset(), out)
     }
 
