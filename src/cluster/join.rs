@@ -53,6 +53,10 @@ impl Cluster {
         let own = Writer::one(|out| out.peer(&inner.peer));
         self.ask(peer, Call::PeerAdd, &own, Some(JOIN_LIMIT)).await.map_err(failed)?;
         inner.monitor.assume_alive(peer, MET_PEER_LIFETIME);
+        if inner.consensus.can_remove() {
+            // A member that was added just before this one may be needed for the quorum at any moment.
+            self.meet_missing().await;
+        }
         self.inform_all().await;
         self.ping().await;
         self.connect_swarms_after(inner.config.monitor_ping_interval.to_std());

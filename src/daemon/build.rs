@@ -253,7 +253,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     if raft.is_none() {
         cluster.join_in_background(args.bootstrap.clone());
     }
-    let known_peers = KnownPeers::start(&cluster, &network, config.peerstore_path(), args.follows, &jobs);
+    let known_peers = KnownPeers::start(&cluster, &network, &args, &jobs);
     Ok(Running {
         cluster,
         consensus,

@@ -4,16 +4,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_compat::config::peerstore;
+use cluster_compat::config::{Consensus, peerstore};
 use parking_lot::Mutex;
 use tracing::error;
 
+use super::RunArgs;
 use crate::cluster::Cluster;
 use crate::net::Network;
 use crate::task::Tasks;
 
 /// How often the file is brought up to date: a peer that is killed has to find the others again.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
+
+/// The same in Raft mode, in which a member that misses one address may miss its quorum.
+const RAFT_SAVE_EVERY: Duration = Duration::from_millis(500);
 
 /// How long a follower runs before it first writes the file. Its template names the peers that it needs, and a Go follower
 /// writes the file only when it stops.
@@ -30,13 +34,10 @@ pub(super) struct KnownPeers {
 }
 
 impl KnownPeers {
-    pub(super) fn start(
-        cluster: &Cluster,
-        network: &Network,
-        file: PathBuf,
-        follows: bool,
-        tasks: &Tasks,
-    ) -> Self {
+    pub(super) fn start(cluster: &Cluster, network: &Network, args: &RunArgs, tasks: &Tasks) -> Self {
+        let (file, follows) = (args.config.peerstore_path(), args.follows);
+        let every =
+            if args.config.consensus() == Some(Consensus::Raft) { RAFT_SAVE_EVERY } else { SAVE_EVERY };
         let known =
             Self { cluster: cluster.clone(), network: network.clone(), file, written: Arc::default() };
         let saving = known.clone();
@@ -50,7 +51,7 @@ impl KnownPeers {
                 let saving = saving.clone();
                 // a runtime that is shut down writes no more
                 let _ = tokio::task::spawn_blocking(move || saving.save()).await;
-                tokio::time::sleep(SAVE_EVERY).await;
+                tokio::time::sleep(every).await;
             }
         });
         known

@@ -64,8 +64,8 @@ Everything is read and checked before the old pinset is touched.
 ";
 
 pub(super) const CLEANUP: &str = "
-Removes the pinset and everything else the consensus keeps on this peer, so that
-its next start is like its first. Configuration, identity and peerstore stay.
+Removes the pinset and the consensus state of this peer. Its configuration,
+identity and peerstore stay, so it rejoins its cluster at the next start.
 ";
 
 pub(super) const NODE: &str = "

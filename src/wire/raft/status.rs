@@ -54,7 +54,7 @@ impl fmt::Display for ClusterIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.id {
             Some(id) => write!(f, "cluster {}", hex::encode(id)),
-            None => f.write_str("a new cluster that has not elected a leader yet"),
+            None => write!(f, "the new cluster with origin {}", hex::encode(self.origin)),
         }
     }
 }
@@ -84,8 +84,8 @@ pub struct ClusterView {
     pub members_at: LogId,
     /// The last log entry.
     pub last: LogId,
-    /// Whether the pinset has any pins.
-    pub has_pins: bool,
+    /// The size of the pinset.
+    pub n_pins: u64,
     /// The leader, if the peer is in contact with one.
     pub leader: Option<PeerId>,
     /// The id of the data directory with which the asking peer is registered.
@@ -94,6 +94,8 @@ pub struct ClusterView {
     pub asker_seen_at: LogId,
     /// Whether another process answers Raft requests under the id of the asking peer.
     pub is_asker_running: bool,
+    /// Whether the peer is alone with an imported pinset and names the asking peer in its `--bootstrap`.
+    pub invites_asker: bool,
 }
 
 impl Status {
@@ -110,11 +112,12 @@ impl Status {
                 view.members.iter().for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
                 put_log_id(&mut out, 3, Some(&view.members_at));
                 put_log_id(&mut out, 4, Some(&view.last));
-                put_number_if_any(&mut out, 5, view.has_pins.into());
+                put_number_if_any(&mut out, 5, view.n_pins);
                 view.leader.iter().for_each(|peer| put_bytes(&mut out, 6, &peer.to_bytes()));
                 view.asker_directory.iter().for_each(|id| put_bytes(&mut out, 7, id));
                 put_log_id(&mut out, 8, Some(&view.asker_seen_at));
                 put_number_if_any(&mut out, 9, view.is_asker_running.into());
+                put_number_if_any(&mut out, 11, view.invites_asker.into());
             }
         }
         out
@@ -130,12 +133,13 @@ impl Status {
                 (2, Value::Bytes(bytes)) => view.members.push(decode_member(bytes)?.0),
                 (3, Value::Bytes(bytes)) => view.members_at = decode_log_id(bytes)?,
                 (4, Value::Bytes(bytes)) => view.last = decode_log_id(bytes)?,
-                (5, Value::Varint(number)) => view.has_pins = number != 0,
+                (5, Value::Varint(number)) => view.n_pins = number,
                 (6, Value::Bytes(bytes)) => view.leader = Some(decode_member(bytes)?.0),
                 (7, Value::Bytes(bytes)) => view.asker_directory = Some(bytes.to_vec()),
                 (8, Value::Bytes(bytes)) => view.asker_seen_at = decode_log_id(bytes)?,
                 (9, Value::Varint(number)) => view.is_asker_running = number != 0,
                 (10, Value::Bytes(bytes)) => would_found = Some(ClusterIdentity::decode(bytes)?.origin),
+                (11, Value::Varint(number)) => view.invites_asker = number != 0,
                 _ => {}
             }
         }
@@ -177,10 +181,11 @@ mod tests {
             members,
             members_at,
             last,
-            has_pins: rng.random(),
+            n_pins: rng.random(),
             asker_directory: rng.random::<bool>().then(|| rng.random::<[u8; 16]>().to_vec()),
             asker_seen_at,
             is_asker_running: rng.random(),
+            invites_asker: rng.random(),
         }))
     }
 

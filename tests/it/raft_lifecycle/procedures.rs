@@ -1,7 +1,7 @@
 //! The backup and recovery procedures of `docs/raft.md`, step by step.
 
-use super::{ALL, Deployment, Style, copy_directory, remove_directory};
-use crate::support::{Peer, SECRET, eventually};
+use super::{ALL, Deployment, Style, copy_directory, remove_directory, suggested_address};
+use crate::support::{Peer, SECRET, eventually, service};
 
 /// Takes a backup through the first peer, pins something that the backup lacks, and stops the cluster. Returns the file.
 async fn back_up_and_stop(cluster: &mut Deployment) -> String {
@@ -54,6 +54,57 @@ async fn a_backup_is_restored_with_bootstrap_command_lines() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_is_restored_with_init_peerset() {
     restore(Style::InitPeerset, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_restored_on_new_machines_through_a_peer_that_has_bootstrap() {
+    let mut cluster = Deployment::start(Style::Bootstrap).await;
+    let file = back_up_and_stop(&mut cluster).await;
+    for n in ALL {
+        remove_directory(&cluster.peer(n).path("raft"));
+        ["peerstore", "raft-member.json"]
+            .into_iter()
+            .for_each(|name| std::fs::remove_file(cluster.peer(n).path(name)).unwrap());
+    }
+    cluster.state(2, &["import", "--force", &file]);
+    cluster.spawn(2);
+    eventually("it waits", async || !cluster.peer(2).logged("waiting for other peers").is_empty())
+        .await
+        .unwrap();
+    cluster.spawn(0);
+    let is_decided = async || cluster.has_voters(0, &[0, 2]).await || !cluster.peer(2).is_running();
+    eventually("the first peer joins the import, or the import stops", is_decided).await.unwrap();
+    if !cluster.peer(2).is_running() {
+        // On an overloaded machine the first peer can found a cluster before it is contacted. The import must survive that.
+        assert!(!cluster.peer(2).path("raft.old.0").exists(), "{}", cluster.members.logs());
+        return;
+    }
+    cluster.heal(&ALL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_restored_on_the_last_peer_of_a_cluster_that_leaves_on_shutdown() {
+    let mut cluster = Deployment::init(Style::Bootstrap).await;
+    cluster.lines.iter_mut().for_each(|line| line.push("--leave".to_owned()));
+    cluster.heal(&ALL).await;
+    let n_in_backup = cluster.n_pins;
+    let file = back_up_and_stop(&mut cluster).await;
+    cluster.state(2, &["import", "--force", &file]);
+    [0, 1].into_iter().for_each(|n| cluster.state(n, &["cleanup", "--force"]));
+    cluster.heal(&ALL).await;
+    assert_later_pin_is_gone(&mut cluster, n_in_backup).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_pins_of_a_state_that_was_set_aside_are_exported() {
+    let mut cluster = Deployment::init(Style::Bootstrap).await;
+    cluster.heal(&[0]).await;
+    cluster.stop(&[0]).await;
+    cluster.state(0, &["cleanup", "--force"]);
+    let mut export = service(&cluster.peer(0).path(""), &["state", "export"]);
+    let output = export.env("CLUSTER_RAFT_DATAFOLDER", cluster.peer(0).path("raft.old.0")).output().unwrap();
+    let pins = String::from_utf8_lossy(&output.stdout);
+    assert!(cluster.acknowledged.iter().all(|cid| pins.contains(cid)), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -160,4 +211,13 @@ async fn a_second_peer_with_a_members_identity_and_no_bootstrap_stops() {
     assert_eq!(twin.logged("the same identity.json").len(), 1, "{}", twin.log());
     cluster.heal(&ALL).await;
     assert!(!cluster.peer(member).path("raft.old.0").exists());
+
+    // The remedy in its log makes it a fourth member.
+    let fresh = Peer::init_raft(&cluster.members.daemons[0], SECRET, |_| {});
+    std::fs::copy(fresh.path("identity.json"), twin.path("identity.json")).unwrap();
+    assert!(twin.service(&["state", "cleanup", "--force"]).status.success());
+    twin.start_with(&["--bootstrap", suggested_address(&twin.log()).unwrap()]).await;
+    eventually("it has the pinset", async || twin.pins().await.len() >= cluster.acknowledged.len())
+        .await
+        .unwrap();
 }

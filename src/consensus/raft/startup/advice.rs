@@ -26,9 +26,10 @@ impl Advisor {
         let (peerstore, member_file) = (quote(&self.peerstore_file), quote(&self.member_file));
         match obstacle {
             Obstacle::DuplicateIdentity { witness } => format!(
-                "a second peer runs with the same identity.json, and {witness} is in contact with it. Stop the other \
-                 peer, or give this one its own identity: delete its identity.json, peerstore and Raft directory, and \
-                 run `{service} init`"
+                "a second peer runs with the same identity.json, and {witness} is in contact with it. Stop one of the \
+                 two. To make this one a new member, run `ipfs-cluster-service --config NEW_DIRECTORY init`, replace \
+                 this peer's identity.json by the new one, and run `{service} state cleanup` and {}",
+                bootstrap(witness)
             ),
             Obstacle::GoCluster { via } => format!("{via} {ORIGINAL_PEER}"),
             Obstacle::NotAMember { via } => format!(
@@ -49,9 +50,9 @@ impl Advisor {
             ),
             Obstacle::OtherCluster { via } => format!(
                 "{via} belongs to another Raft cluster than the state of this peer, which was left unchanged. To \
-                 discard this peer's pinset and join that cluster, run `{service} state cleanup` and then {}. To keep \
-                 this peer's pinset, stop the other peers, run `ipfs-cluster-service state cleanup` on each of them, \
-                 and start this peer first",
+                 keep this peer's pinset, stop the other peers, run `ipfs-cluster-service state cleanup` on each of \
+                 them, and start this peer first. To discard this peer's pinset and join that cluster, run `{service} \
+                 state cleanup` and then {}",
                 bootstrap(via)
             ),
             Obstacle::MayHaveCluster { silent } => format!(

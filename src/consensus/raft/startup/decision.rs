@@ -60,7 +60,9 @@ pub(super) struct OwnLog {
     /// The latest membership, committed or not.
     pub(super) members: Vec<PeerId>,
     pub(super) members_at: LogId,
-    pub(super) has_pins: bool,
+    pub(super) n_pins: u64,
+    /// Whether the log began with `state import`.
+    pub(super) is_imported: bool,
     /// Whether the member file shows that the directory is an older copy.
     pub(super) is_restored: bool,
 }
@@ -182,7 +184,7 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
     if let Some(chosen) = bootstrap.filter(|(_, view)| is_established(view)) {
         return join(chosen);
     }
-    let accepts = |view: &ClusterView| facts.is_listed_in(view) || intent.always_joins;
+    let accepts = |view: &ClusterView| facts.is_wanted_by(view) || intent.always_joins;
     let mut homes = clusters.iter().filter(|(_, view)| is_established(view) && accepts(view));
     match (homes.next(), homes.next()) {
         (Some(home), None) => return join(*home),
@@ -271,7 +273,7 @@ fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
         // A copy from the time before the first join would elect itself.
         (knows_other_directory && is_replaced) || (is_alone && view.members_at > log.members_at)
     })?;
-    let is_import = log.cluster.id.is_none() && log.has_pins;
+    let is_import = log.cluster.id.is_none() && log.n_pins > 0;
     Some(match is_import {
         true => Decision::Refuse(Obstacle::OtherCluster { via }),
         false => Decision::SetAside(Obsolete::Superseded),
@@ -293,22 +295,19 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let is_alone = log.members == [facts.intent.peer];
     let was_always_alone = is_alone && log.members_at.index == 0;
     if was_always_alone && facts.intent.has_bootstrap {
-        return Some(match facts.bootstrap_cluster().is_some() || !log.has_pins {
-            true => Decision::SetAside(Obsolete::NeverShared),
-            false => Decision::Wait(Obstacle::NoClusterToJoin),
-        });
+        return give_way_to_bootstrap(facts, log);
     }
     let is_foreign = |(_, view): &Witness<'_>| !view.cluster.matches(&log.cluster) && is_established(view);
     let strangers: Vec<Witness<'_>> = facts.witnesses().filter(is_foreign).collect();
     let mut claimants = strangers.iter().filter(|(_, view)| facts.is_listed_in(view));
-    let is_unused = log.cluster.id.is_none() && !log.has_pins;
+    let is_unused = log.cluster.id.is_none() && log.n_pins == 0;
     let has_other_bootstrap = strangers.iter().any(|(peer, _)| facts.intent.bootstrap.contains(peer));
     if is_unused && (has_other_bootstrap || claimants.clone().next().is_some()) {
         return Some(Decision::SetAside(Obsolete::NeverShared));
     }
     // A leftover member of an abandoned cluster has no leader, and must not stop the cluster that replaces it.
     if is_alone && let Some((via, _)) = claimants.find(|(_, view)| view.leader.is_some()) {
-        return Some(match was_always_alone && !log.has_pins {
+        return Some(match was_always_alone && log.n_pins == 0 {
             true => Decision::SetAside(Obsolete::NeverShared),
             false => Decision::Refuse(Obstacle::OtherCluster { via: *via }),
         });
@@ -319,9 +318,27 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     lost.first().filter(|_| has_no_quorum).map(|via| Decision::Refuse(Obstacle::OtherCluster { via: *via }))
 }
 
+/// A peer that has only ever run alone joins the cluster of its bootstrap peer. But if it has imported a backup, the
+/// bootstrap peer may be the one that is being restored, and must join this peer instead.
+fn give_way_to_bootstrap(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
+    let is_empty_founder = |peer: &PeerId| {
+        matches!(facts.answers.get(peer), Some(Answer::Status(Status::Empty { would_found: Some(_), .. })))
+    };
+    match facts.bootstrap_cluster() {
+        // It has joined this peer a moment ago.
+        Some((_, view)) if view.cluster.matches(&log.cluster) => None,
+        Some((via, view)) if log.is_imported && view.n_pins < log.n_pins => {
+            Some(Decision::Refuse(Obstacle::OtherCluster { via }))
+        }
+        None if log.is_imported && facts.intent.bootstrap.iter().any(is_empty_founder) => None,
+        None if log.n_pins > 0 => Some(Decision::Wait(Obstacle::NoClusterToJoin)),
+        Some(_) | None => Some(Decision::SetAside(Obsolete::NeverShared)),
+    }
+}
+
 /// Whether a cluster has anything to lose: it has had a leader, or it holds imported pins.
 const fn is_established(view: &ClusterView) -> bool {
-    view.cluster.id.is_some() || view.has_pins
+    view.cluster.id.is_some() || view.n_pins > 0
 }
 
 impl<'a> Facts<'a> {
@@ -338,9 +355,9 @@ impl<'a> Facts<'a> {
         self.witnesses().filter(|(_, view)| view.cluster.matches(&log.cluster))
     }
 
-    /// The most recent view of each cluster. A peer that was merely discovered counts only if it lists this peer.
+    /// The most recent view of each cluster. A peer that was merely discovered counts only if it wants this peer.
     fn clusters(self) -> Vec<Witness<'a>> {
-        let is_relevant = |(peer, view): &Witness<'_>| self.knows(peer) || self.is_listed_in(view);
+        let is_relevant = |(peer, view): &Witness<'_>| self.knows(peer) || self.is_wanted_by(view);
         let mut views: Vec<Witness<'_>> = self.witnesses().filter(is_relevant).collect();
         views.sort_by_key(|(_, view)| {
             std::cmp::Reverse((view.cluster.id.is_some(), view.members_at, view.last))
@@ -367,6 +384,10 @@ impl<'a> Facts<'a> {
 
     fn is_listed_in(self, view: &ClusterView) -> bool {
         view.members.contains(&self.intent.peer)
+    }
+
+    fn is_wanted_by(self, view: &ClusterView) -> bool {
+        self.is_listed_in(view) || view.invites_asker
     }
 
     const fn wants_to_join(self) -> bool {

@@ -141,7 +141,8 @@ impl Startup {
     ) -> Result<Self, Error> {
         let would_found = (!surveyor.intent.has_bootstrap).then_some(surveyor.intent.origin);
         let when_empty = Status::Empty { former_members: surveyor.former_members.clone(), would_found };
-        let responder = Arc::new(Responder { source: Mutex::new(Source::Unknown), when_empty });
+        let bootstrap = surveyor.bootstrap.iter().filter_map(multiaddr_peer).collect();
+        let responder = Arc::new(Responder { source: Mutex::new(Source::Unknown), when_empty, bootstrap });
         responder.serve(&surveyor.network, tasks).map_err(message)?;
         Ok(Self { surveyor, responder, advisor, record, decision: decision::RESUME })
     }
@@ -157,7 +158,11 @@ impl Startup {
             let is_settled = began.elapsed() >= FOUNDING_DELAY;
             match decide(self.surveyor.survey(&state, STARTING).await.facts()) {
                 Decision::SetAside(reason) => {
-                    warn!(target: "raft", "setting the Raft state aside: {}", advice::describe(reason));
+                    let pins = match &state {
+                        State::Log(log) => format!(" with its {} pins", log.n_pins),
+                        _ => String::new(),
+                    };
+                    warn!(target: "raft", "setting the Raft state aside{pins}: {}", advice::describe(reason));
                     let obsolete = folder.clone();
                     blocking(move || offline::clean(&obsolete)).await?;
                     state = self.examine(folder).await?;

@@ -44,6 +44,7 @@ pub(super) struct Responder {
     pub(super) source: Mutex<Source>,
     /// The response while there is no log.
     pub(super) when_empty: Status,
+    pub(super) bootstrap: Vec<PeerId>,
 }
 
 impl Responder {
@@ -71,10 +72,10 @@ impl Responder {
         let source = self.source.lock().clone();
         let view = match source {
             Source::Unknown => return Ok(()),
-            Source::Stored(summary) => summary.map(|summary| summary.view_for(&asker)),
+            Source::Stored(summary) => summary.map(|summary| summary.view_for(&asker, &self.bootstrap)),
             Source::Running(local) => {
                 let Some(local) = local.upgrade() else { return Ok(()) };
-                live_view(&local, asker, request == STARTING).await?
+                live_view(&local, asker, &self.bootstrap, request == STARTING).await?
             }
         };
         let status = view.map_or_else(|| self.when_empty.clone(), |view| Status::Member(Box::new(view)));
@@ -83,9 +84,14 @@ impl Responder {
     }
 }
 
-async fn live_view(local: &Local, asker: PeerId, is_starting: bool) -> io::Result<Option<ClusterView>> {
+async fn live_view(
+    local: &Local,
+    asker: PeerId,
+    bootstrap: &[PeerId],
+    is_starting: bool,
+) -> io::Result<Option<ClusterView>> {
     let summary = kv::read(local.disk.kv(), Summary::read).map_err(io::Error::other)?;
-    let Some(mut view) = summary.map(|summary| summary.view_for(&asker)) else { return Ok(None) };
+    let Some(mut view) = summary.map(|summary| summary.view_for(&asker, bootstrap)) else { return Ok(None) };
     view.leader = local.leader();
     if is_starting && view.members.contains(&asker) {
         // A starting peer answers no Raft request, so a response can only come from another process.

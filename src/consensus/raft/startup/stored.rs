@@ -19,6 +19,7 @@ pub(super) struct Summary {
     /// The registered directory of each other member, and the latest membership under which it was seen.
     directories: BTreeMap<PeerId, (Vec<u8>, LogId)>,
     own_directory: Option<Vec<u8>>,
+    is_imported: bool,
 }
 
 impl Summary {
@@ -34,11 +35,7 @@ impl Summary {
         {
             committed = StoredMembership::new(Some(LogId::default()), first);
         }
-        let mut has_pins = false;
-        tables.scan(Table::Values, b"", None, &mut |_, _| {
-            has_pins = true;
-            ControlFlow::Break(())
-        })?;
+        let n_pins = tables.len(Table::Values)?;
         let (members, members_at) = unpack(&committed);
         let mut directories = BTreeMap::new();
         for member in &members {
@@ -47,14 +44,22 @@ impl Summary {
                 directories.insert(*member, (directory, seen_at));
             }
         }
-        let view = ClusterView { cluster, members, members_at, last, has_pins, ..ClusterView::default() };
-        Ok(Some(Self { view, directories, own_directory: rows::folder(tables)? }))
+        let view = ClusterView { cluster, members, members_at, last, n_pins, ..ClusterView::default() };
+        // Founding and joining both store a floor.
+        let is_imported = rows::floor(tables)?.is_none();
+        Ok(Some(Self { view, directories, own_directory: rows::folder(tables)?, is_imported }))
     }
 
-    /// The view that is reported to `asker`.
-    pub(super) fn view_for(&self, asker: &PeerId) -> ClusterView {
+    /// The view that is reported to `asker` by a peer with these bootstrap peers.
+    pub(super) fn view_for(&self, asker: &PeerId, bootstrap: &[PeerId]) -> ClusterView {
         let (asker_directory, seen_at) = self.directories.get(asker).cloned().unzip();
-        ClusterView { asker_directory, asker_seen_at: seen_at.unwrap_or_default(), ..self.view.clone() }
+        let is_alone = self.view.members.len() == 1 && self.view.members_at.index == 0;
+        ClusterView {
+            asker_directory,
+            asker_seen_at: seen_at.unwrap_or_default(),
+            invites_asker: self.is_imported && is_alone && bootstrap.contains(asker),
+            ..self.view.clone()
+        }
     }
 
     /// The log as its owner sees it. `latest` is the last membership in the log, if it may not be committed yet.
@@ -67,7 +72,8 @@ impl Summary {
             directory: self.own_directory.clone(),
             members,
             members_at,
-            has_pins: self.view.has_pins,
+            n_pins: self.view.n_pins,
+            is_imported: self.is_imported,
             is_restored: false,
         }
     }
@@ -98,7 +104,7 @@ pub(super) fn examine(
             return Ok((if was_always_alone { State::Unusable } else { State::OfAnotherMember }, None));
         }
         let generation = rows::generation(tables)?;
-        log.has_pins |= has_unapplied_writes;
+        log.n_pins = log.n_pins.max(has_unapplied_writes.into());
         log.is_restored = record.is_some_and(|record| record.is_newer_than(&log.cluster, generation));
         Ok((State::Log(Box::new(log)), Some(summary)))
     });

@@ -156,8 +156,8 @@ async fn status_of_older_peer(network: &Network, peer: PeerId, greeting: &[u8]) 
         cluster: ClusterIdentity { id, ..ClusterIdentity::default() },
         members,
         members_at: members_at.unwrap_or_default(),
-        // Such a peer does not tell, and assuming that it has pins is the safe choice.
-        has_pins: true,
+        // Such a peer does not tell, and its cluster must not look unused.
+        n_pins: u64::MAX,
         ..ClusterView::default()
     })))
 }

@@ -34,7 +34,7 @@ fn entry(index: u64) -> LogId {
 /// A cluster with pins whose membership is that of the entry `at`.
 fn view(cluster: ClusterIdentity, members: &[u8], at: u64) -> ClusterView {
     let (members, members_at, last) = (peers(members), entry(at), entry(at + 10));
-    ClusterView { cluster, members, members_at, last, has_pins: true, ..ClusterView::default() }
+    ClusterView { cluster, members, members_at, last, n_pins: 5, ..ClusterView::default() }
 }
 
 fn led(view: ClusterView) -> ClusterView {
@@ -42,7 +42,7 @@ fn led(view: ClusterView) -> ClusterView {
 }
 
 fn without_pins(view: ClusterView) -> ClusterView {
-    ClusterView { has_pins: false, ..view }
+    ClusterView { n_pins: 0, ..view }
 }
 
 /// The view of a member that knows B by another directory.
@@ -73,8 +73,16 @@ fn empty() -> Start {
 }
 
 fn with_log(view: ClusterView) -> Start {
-    let ClusterView { cluster, members, members_at, has_pins, .. } = view;
-    let log = OwnLog { cluster, directory: Some(vec![1]), members, members_at, has_pins, is_restored: false };
+    let ClusterView { cluster, members, members_at, n_pins, .. } = view;
+    let log = OwnLog {
+        cluster,
+        directory: Some(vec![1]),
+        members,
+        members_at,
+        n_pins,
+        is_imported: cluster.origin == IMPORT.origin,
+        is_restored: false,
+    };
     Start { state: State::Log(Box::new(log)), ..empty() }
 }
 
@@ -189,6 +197,7 @@ fn a_peer_without_a_log_joins_its_cluster_or_names_the_command() {
         ("--bootstrap names another cluster", empty().bootstrap(A).sees(A, view(OTHER, &[A], 0)).sees(C, home.clone()), join(OTHER, A)),
         ("--bootstrap names a founder", empty().bootstrap(A).sees(A, new_founder.clone()), join(NEW_HOME, A)),
         ("an import wins over a founder", empty().init_peerset().sees(A, new_founder).sees(C, view(IMPORT, ALL, 0)), join(IMPORT, C)),
+        ("a peer with an import names it in --bootstrap", empty().sees(C, ClusterView { invites_asker: true, ..view(IMPORT, &[C], 0) }), join(IMPORT, C)),
         ("it left when it stopped", empty().peerstore().leaves().sees(C, without_b.clone()), join(HOME, C)),
         ("it was removed", empty().peerstore().sees(A, home.clone()).sees(C, without_b.clone()), Decision::Refuse(Obstacle::NotAMember { via: peer(C) })),
         ("only another peer has a cluster", empty().bootstrap(A).peerstore().sees(C, without_b), Decision::AwaitBootstrap),
@@ -234,10 +243,16 @@ fn a_log_that_was_never_shared_gives_way_unless_its_pins_would_be_lost() {
     let set_aside = Decision::SetAside(Obsolete::NeverShared);
     let other_cluster = Decision::Refuse(Obstacle::OtherCluster { via: peer(A) });
     let imported = || with_log(view(IMPORT, ALL, 0));
+    let imported_alone = || with_log(view(IMPORT, &[B], 0)).bootstrap(A);
     let founder = || with_log(without_pins(view(NEW_HOME, ALL, 0)));
     check(vec![
         ("it joins another cluster", alone().bootstrap(A).sees(A, view(OTHER, &[A], 0)), set_aside.clone()),
         ("there is nothing to join yet", alone().bootstrap(A), Decision::Wait(Obstacle::NoClusterToJoin)),
+        ("its bootstrap peer is about to found", alone().bootstrap(A).sees_empty(A, &[], Some([7; 16])), Decision::Wait(Obstacle::NoClusterToJoin)),
+        ("the same after an import", imported_alone().sees_empty(A, &[], Some([7; 16])), RESUME),
+        ("an import, and a silent bootstrap peer", imported_alone(), Decision::Wait(Obstacle::NoClusterToJoin)),
+        ("an import, and an emptier cluster", imported_alone().sees(A, ClusterView { n_pins: 1, ..view(HOME, &[A], 0) }), other_cluster.clone()),
+        ("an import on the bootstrap peer too", imported_alone().sees(A, view(HOME, &[A], 0)), set_aside.clone()),
         ("it founded by mistake, no pins", with_log(without_pins(view(HOME, &[B], 0))).sees(A, led(view(OTHER, ALL, 5))), set_aside.clone()),
         ("it founded by mistake, with pins", alone().sees(A, led(view(OTHER, ALL, 5))), other_cluster.clone()),
         ("a leftover of an abandoned cluster", alone().sees(A, view(OTHER, ALL, 5)), RESUME),
