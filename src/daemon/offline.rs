@@ -111,6 +111,14 @@ fn rebuild<R>(
     config: &config::Config,
     job: impl FnOnce(&Db, &Path) -> Result<R, consensus::Error>,
 ) -> Result<R, consensus::Error> {
+    if let Some(found) = data::go_data(config, &config.folder) {
+        tracing::warn!(
+            target: "service",
+            "{} still holds a Go peer's pinset. If you return to the Go program, run its `state cleanup` first, or the \
+             pins that were removed since come back on all peers",
+            found.display()
+        );
+    }
     let path = data::path(config);
     let old = store::exists(&path).then(|| data::check(config, Scope::All).and_then(|()| data::open(config)));
     let db = match old {

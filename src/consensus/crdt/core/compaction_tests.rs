@@ -122,3 +122,20 @@ fn blocks_that_a_checkpoint_replaces_are_not_looked_for_again() {
     replica.feed(Event::Repair);
     assert!(!kv::read(&replica.kv, needs_root).unwrap());
 }
+
+#[test]
+fn a_pruned_key_is_added_again_for_go_peers_because_they_unpin_for_any_tombstone() {
+    for is_pruned in [false, true] {
+        let mut replica = with_many_adds(3, b"v");
+        if is_pruned {
+            replica.feed(Event::Prune(&find(&replica).unwrap()));
+        }
+        for event in [Event::Lean(false), Event::Repair, Event::Root] {
+            replica.feed(event);
+        }
+        let (checkpoint, values) = (replica.state.heads().list(), replica.values());
+        (0..3).for_each(|_| replica.feed(Event::Reconcile(&[])));
+        assert_eq!(replica.state.heads().list() != checkpoint, is_pruned, "whether a correction was written");
+        assert_eq!(replica.values(), values);
+    }
+}

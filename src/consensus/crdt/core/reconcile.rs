@@ -285,6 +285,14 @@ impl Reconciling {
                 effects.put(Table::Meta, stale_row(checkpoint, &key, &id), Vec::new());
             }
         }
+        // A Go peer unpins for every tombstone, even if the key has another add. Only a new add makes it pin again.
+        let mut seen: HashSet<&str> = decoded.delta.elements.iter().map(|element| element.key).collect();
+        for tombstone in decoded.delta.tombstones.iter().filter(|tombstone| seen.insert(tombstone.key)) {
+            let key = keys::clean(tombstone.key);
+            if view.has(Table::Values, key.as_bytes())? {
+                effects.put(Table::Meta, stale_row(checkpoint, &key, tombstone.id), Vec::new());
+            }
+        }
         Ok(())
     }
 }
