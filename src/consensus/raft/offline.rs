@@ -137,6 +137,14 @@ fn check_rows(view: &dyn KvRead, folder: &Path) -> Result<(), store::Error> {
     })
 }
 
+/// The other members according to the state of `peer`. There are none if the state cannot be read or does not list `peer`.
+/// Performs blocking I/O.
+pub fn fellows(folder: &Folder, peer: PeerId) -> Vec<PeerId> {
+    let stored = folder.members().ok().flatten().unwrap_or_default();
+    let members: Vec<PeerId> = stored.nodes().map(|(member, _)| member.0).collect();
+    members.iter().copied().filter(|member| *member != peer && members.contains(&peer)).collect()
+}
+
 /// Removes a member's state in one durable step, after keeping it as the newest backup unless it is empty. Performs
 /// blocking I/O.
 pub fn clean(folder: &Folder) -> Result<(), Error> {
