@@ -14,7 +14,7 @@ use cluster_compat::types::{AddParams, Cid, Layout, PeerId, Pin, PinOptions};
 use divan::Bencher;
 use divan::counter::{BytesCount, ItemsCount};
 use futures::StreamExt;
-use ipfs_cluster::adder::{Batch, Error, Hold, Host, import};
+use ipld::adder::{Batch, Error, Hold, Host, import};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use tokio::sync::{mpsc, oneshot};
 

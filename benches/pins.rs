@@ -8,24 +8,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
+use base::task::{GRACE, Tasks};
 use cluster_compat::config;
 use cluster_compat::go::json;
 use cluster_compat::types::{Document, NameMatch, PeerId, Pin, PinQuery, PinSort};
+use crdt::core::Row;
+use crdt::offline::Overrides;
+use crdt::{Crdt, CrdtArgs, SetReads, offline};
 use divan::Bencher;
 use divan::counter::ItemsCount;
 use futures::StreamExt;
-use ipfs_cluster::consensus::Consensus;
-use ipfs_cluster::consensus::crdt::core::Row;
-use ipfs_cluster::consensus::crdt::offline::{self, Overrides};
-use ipfs_cluster::consensus::crdt::{Crdt, CrdtArgs, SetReads};
-use ipfs_cluster::state::index::{self, Build};
-use ipfs_cluster::state::{self, Pinset};
-use ipfs_cluster::store::{Db, kv};
-use ipfs_cluster::task::{GRACE, Tasks};
-use ipfs_cluster::wire::{crdt_pb, pin, pin_pb};
+use state::consensus::Consensus;
+use state::index::Build;
+use state::{Pinset, index};
+use store::{Db, kv};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+use wire::{crdt_pb, pin, pin_pb};
 
 const MAP_SIZE_BYTES: u64 = 1 << 34;
 

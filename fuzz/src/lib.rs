@@ -11,14 +11,14 @@ use std::path::Path;
 
 use bytes::Bytes;
 use cluster_compat::types::{Cid, PeerId};
-use ipfs_cluster::consensus::crdt::core::{self, Event, State, keys};
-use ipfs_cluster::store::{Mem, Table, kv, wal};
-use ipfs_cluster::wire::bitswap_pb::{Builder, Message, Part};
-use ipfs_cluster::wire::msgpack::{Reader, Scanner};
-use ipfs_cluster::wire::{
-    add, call, crdt_pb, directives, edit, gc, id, key, metric, moves, pin, pin_pb, set_pb, status,
-};
+use crdt::core;
+use crdt::core::{Event, State, keys};
+use crdt::protocol::set_pb;
 use serde_json::Value;
+use store::{Mem, Table, kv, wal};
+use wire::bitswap_pb::{Builder, Message, Part};
+use wire::msgpack::{Reader, Scanner};
+use wire::{add, call, crdt_pb, directives, edit, gc, id, key, metric, moves, pin, pin_pb, status};
 
 /// A decoder under attack.
 pub struct Target {

@@ -10,14 +10,13 @@ mod libp2p;
 
 use std::process::ExitCode;
 
+use base::observe::log;
 use cluster_repl::cli::ctl::output::{Failure, Output};
 use cluster_repl::cli::ctl::{app, connect, run_command};
 
+pub(in crate::cli) use self::libp2p::dialer;
 use crate::cli::table::Parsed;
 use crate::cli::{complete, exit, offers};
-use crate::observe::log;
-
-pub(in crate::cli) use self::libp2p::dialer;
 
 /// Runs the program with the process's arguments.
 pub fn main() -> ExitCode {

@@ -5,19 +5,19 @@
 
 use std::sync::Arc;
 
+use base::task::{GRACE, Tasks};
 use cluster_compat::config::{Config, Consensus as Kind};
 use cluster_compat::types::{Alert, Multiaddr, PeerId, multiaddr_peer};
+use crdt::{Crdt, CrdtArgs};
+use net::Network;
+use net::monitor::{Members, Monitor, MonitorArgs};
+use raft::{Raft, RaftArgs, Startup, StartupArgs};
+use state::consensus::{Consensus, PinsetEvent};
+use store::Db;
 use tokio::sync::mpsc;
 use tracing::{error, warn};
 
 use super::{Error, RunArgs, offline};
-use crate::consensus::crdt::{Crdt, CrdtArgs};
-use crate::consensus::raft::{Raft, RaftArgs, Startup, StartupArgs};
-use crate::consensus::{Consensus, PinsetEvent, crdt, raft};
-use crate::monitor::{Members, Monitor, MonitorArgs};
-use crate::net::Network;
-use crate::store::Db;
-use crate::task::{GRACE, Tasks};
 
 /// What both need.
 pub(super) struct Needs<'a> {

@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::memory::Memory;
+use base::observe;
+use base::observe::trace;
+use base::task::Tasks;
 use cluster_compat::api::ClusterApi;
 use cluster_compat::config::{Config, Consensus as Kind, HttpApi, Section, go_error, peerstore};
 use cluster_compat::http::conn::Layer;
@@ -11,30 +15,24 @@ use cluster_compat::pinsvc::PinSvc;
 use cluster_compat::proxy::{self, Proxy};
 use cluster_compat::rest::Rest;
 use cluster_compat::types::Multiaddr;
+use net::{Network, NetworkArgs, rpc};
+use node::Node;
+use peer::cluster::{Cluster, ClusterArgs, DaemonSeen, Stage};
+use peer::informer::{Informer, QueueSize};
+use peer::tokens::{Tokens, TokensArgs};
+use raft::Raft;
+use state::consensus::Consensus;
+use store::pages::Scope;
+use store::{Db, Table};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
+use tracker::{Tracker, TrackerArgs};
 
 use super::addresses::Addresses;
 use super::agreement::{self, Needs, Started};
 use super::known::KnownPeers;
 use super::tunnel::Tunnel;
 use super::{Error, RunArgs, data, metrics, notify, ports, usage};
-use crate::cluster::{Cluster, ClusterArgs, DaemonSeen, Stage};
-use crate::consensus::Consensus;
-use crate::consensus::raft::Raft;
-use crate::informer::{Informer, QueueSize};
-use crate::ipfs;
-use crate::memory::Memory;
-use crate::net::{Network, NetworkArgs};
-use crate::node::Node;
-use crate::observe::{self, trace};
-use crate::rpc;
-use crate::store::pages::Scope;
-use crate::store::{Db, Table};
-use crate::task::Tasks;
-use crate::tokens::{Tokens, TokensArgs};
-use crate::tracker::{Tracker, TrackerArgs};
-use crate::wire;
 
 /// The part of `memory_limit` that pins may take that wait for the daemon; the rest is for uploads and lists.
 const QUEUES_PART: u64 = 4;
@@ -81,7 +79,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     let metrics_listeners = bind(metrics_addr.as_ref(), "setting up Metrics").await?;
     let trace_tasks = Tasks::new();
     let layer = start_tracing(&args.config, &trace_tasks).map_err(Error::step("setting up Tracing"))?;
-    let node = super::node::start(&mut args).await?;
+    let node = super::embedded::start(&mut args).await?;
     let RunArgs { config, identity, folder, .. } = &args;
 
     let network_tasks = Tasks::new();
@@ -121,7 +119,7 @@ pub(super) async fn build(mut args: RunArgs) -> Result<Running, Error> {
     let proxy_addrs = config.ipfsproxy.present.then_some(&config.ipfsproxy.listen_multiaddress);
     let proxy_listeners = bind(proxy_addrs, "creating IPFS Proxy component").await?;
     let ipfs =
-        ipfs::Client::new(&config.ipfshttp).map_err(Error::step("creating IPFS Connector component"))?;
+        kubo::Client::new(&config.ipfshttp).map_err(Error::step("creating IPFS Connector component"))?;
     let daemon_rules = daemon_rules(config, &ipfs, node.is_some());
     ipfs.open_keepers(Arc::new(db.clone())).map_err(Error::step("creating IPFS Connector component"))?;
 
@@ -362,7 +360,7 @@ fn knows_peers(RunArgs { config, bootstrap, .. }: &RunArgs) -> bool {
 }
 
 /// What the proxy must know about the access rules of the daemon.
-fn daemon_rules(config: &Config, ipfs: &ipfs::Client, is_embedded: bool) -> proxy::Daemon {
+fn daemon_rules(config: &Config, ipfs: &kubo::Client, is_embedded: bool) -> proxy::Daemon {
     let mut rules = proxy::Daemon::default();
     rules.secret = ipfs.authorization();
     rules.is_private = config.cluster.follower_mode;
@@ -376,7 +374,7 @@ fn daemon_rules(config: &Config, ipfs: &ipfs::Client, is_embedded: bool) -> prox
 async fn open_store(args: &RunArgs) -> Result<Db, Error> {
     let RunArgs { config, folder, start_empty, .. } = args;
     let is_raft = config.consensus() == Some(Kind::Raft);
-    let is_new = !crate::store::exists(&data::path(config));
+    let is_new = !store::exists(&data::path(config));
     // what another consensus has kept is another pinset
     let found = if is_raft { None } else { data::go_data(config, folder) };
     if is_new

@@ -7,10 +7,9 @@
 use std::path::{Path, PathBuf};
 
 use cluster_compat::config::{Config, Consensus};
-
-use crate::consensus::raft::offline::Folder;
-use crate::store::pages::{self, Scope};
-use crate::store::{self, Db, backups};
+use raft::offline::Folder;
+use store::pages::Scope;
+use store::{Db, backups, pages};
 
 /// The directory of a peer's database.
 pub(super) fn path(config: &Config) -> PathBuf {

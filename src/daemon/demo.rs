@@ -172,7 +172,7 @@ impl Demo {
 impl DemoPeer {
     async fn doing(&self) -> Doing {
         let cluster = &self.running.cluster;
-        let (n_blocks, n_bytes) = self.running.node.as_ref().map_or((0, 0), crate::node::Node::stat);
+        let (n_blocks, n_bytes) = self.running.node.as_ref().map_or((0, 0), node::Node::stat);
         let mut doing = Doing { n_blocks, n_bytes, ..Doing::default() };
         let pings = cluster.metrics("ping").await.unwrap_or_default();
         doing.n_peers = pings.iter().filter(|ping| ping.peer != Some(self.id)).count();

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::task::Tasks;
 use cluster_compat::config::{Consensus, peerstore};
+use net::Network;
 use parking_lot::Mutex;
+use peer::cluster::Cluster;
 use tracing::error;
 
 use super::RunArgs;
-use crate::cluster::Cluster;
-use crate::net::Network;
-use crate::task::Tasks;
 
 /// How often the file is brought up to date: a peer that is killed has to find the others again.
 const SAVE_EVERY: Duration = Duration::from_secs(10);

@@ -3,23 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::observe::page::{Kind, Page};
 use cluster_compat::http::conn::{self, ConnOptions, Handler};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::http::respond::{self, Body, Response};
 use cluster_compat::types::RaftHealth;
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
+use net::{Network, rpc};
+use peer::cluster::VERSION;
+use state::consensus::Consensus;
+use store::{Db, Table};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
+use tracker::Tracker;
 
 use super::process;
-use crate::cluster::VERSION;
-use crate::consensus::Consensus;
-use crate::net::Network;
-use crate::observe::page::{Kind, Page};
-use crate::rpc;
-use crate::store::{self, Db, Table};
-use crate::tracker::Tracker;
 
 /// The content type for Prometheus.
 const TEXT_FORMAT: HeaderValue =

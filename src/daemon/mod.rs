@@ -15,10 +15,11 @@ mod agreement;
 mod build;
 mod data;
 pub mod demo;
+mod embedded;
 mod known;
 pub mod lock;
 mod metrics;
-mod node;
+
 pub mod notify;
 pub mod offline;
 mod ports;
@@ -34,10 +35,9 @@ use std::sync::Arc;
 use cluster_compat::api::ClusterApi;
 use cluster_compat::config::{Config, Identity};
 use cluster_compat::types::Multiaddr;
+use node::{Node, NodeArgs};
+use peer::cluster::End;
 use tracing::error;
-
-use crate::cluster::End;
-use crate::node::{Node, NodeArgs};
 
 /// Why a peer could not be started, or stopped in error.
 #[derive(Debug, thiserror::Error)]
@@ -120,7 +120,7 @@ const MAX_CLIENTS: u64 = 16_384;
 
 /// Resolves when a database of this process cannot write any more.
 async fn database_failure() -> Error {
-    let cause = crate::store::fatal::failure().await;
+    let cause = store::fatal::failure().await;
     error!(target: "service", "stopping: {cause}");
     Error::Step { step: "writing to the database", cause }
 }

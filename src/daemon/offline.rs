@@ -6,16 +6,15 @@ use std::sync::Arc;
 
 use cluster_compat::config::{self, Consensus, peerstore};
 use cluster_compat::types::{PeerId, multiaddr_peer};
+use crdt::offline::Info;
+use crdt::{SetReads, offline};
+use state::consensus::Overrides;
+use state::{Pinset, consensus};
+use store::backups::DataDirectory;
+use store::pages::Scope;
+use store::{Db, Kv, Mem, Staged, Table, backups, former};
 
 use super::data;
-use crate::consensus::crdt::SetReads;
-use crate::consensus::crdt::offline::{self, Info};
-use crate::consensus::{self, Overrides, raft};
-use crate::ipfs;
-use crate::state::{self, Pinset};
-use crate::store::backups::{self, DataDirectory};
-use crate::store::pages::Scope;
-use crate::store::{self, Db, Kv, Mem, Staged, Table, former};
 
 /// How many damaged CRDT databases are kept.
 const DAMAGED_BACKUPS: usize = 6;
@@ -136,7 +135,7 @@ fn rebuild<R>(
             return Ok(answer);
         }
     };
-    let rows = ipfs::keeper_rows(&db)?;
+    let rows = kubo::keeper_rows(&db)?;
     db.rebuild(|old, next, scratch| {
         let answer = job(next, scratch)?;
         former::carry(old, &SetReads(old.clone()), next)?;

@@ -6,9 +6,9 @@ use cluster_compat::config::Config;
 use cluster_compat::http::Error as HttpError;
 use cluster_compat::types::Multiaddr;
 use libp2p::multiaddr::Protocol;
+use net::ports::{check_free, moved};
 
 use super::Error;
-use crate::net::ports::{check_free, moved};
 
 /// The key whose listener is the swarm's, which has an error message of its own.
 const SWARM: &str = "cluster.listen_multiaddress";

@@ -1,11 +1,11 @@
 //! Stopping a peer: one function, in order, with the reasons.
 
+use base::task::GRACE;
+use peer::cluster::End;
 use tracing::{error, info, warn};
 
 use super::agreement;
 use super::build::Running;
-use crate::cluster::End;
-use crate::task::GRACE;
 
 impl Running {
     /// Stops everything. Data that was acknowledged is on disk afterwards.

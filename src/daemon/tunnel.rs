@@ -3,19 +3,18 @@
 //! Each stream of `/libp2p-http` is a connection that carries HTTP/1.1. It gets to the same handlers as one by TCP;
 //! TLS is not in between, as libp2p encrypts, and credentials are needed all the same.
 
+use base::task::Tasks;
 use cluster_compat::config::HttpApi;
 use cluster_compat::http::conn::PeerAddr;
 use cluster_compat::http::listen;
 use cluster_compat::http::server::Server;
 use cluster_compat::types::PeerId;
 use futures::{StreamExt as _, stream};
+use net::host::{HTTP, Host, HostArgs};
+use net::{Network, Stream};
 use tokio::sync::mpsc;
 use tokio_util::compat::FuturesAsyncReadCompatExt as _;
 use tokio_util::sync::CancellationToken;
-
-use crate::net::host::{HTTP, Host, HostArgs};
-use crate::net::{self, Network, Stream};
-use crate::task::Tasks;
 
 /// Streams served at a time, of all peers. One more replaces an idle one, as on other listeners.
 const MAX_STREAMS: usize = 1024;

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use base::task::Tasks;
+use net::Network;
 use tracing::{Level, debug, enabled};
-
-use crate::net::Network;
-use crate::task::Tasks;
 
 /// Pause between two lines.
 const EVERY: Duration = Duration::from_secs(10);

@@ -27,11 +27,11 @@ const V2_HEADER_END: u64 = 51;
 const MAX_RESERVED_BYTES: usize = 4 * 1024 * 1024;
 
 /// Most bytes of a section's length.
-pub(crate) const MAX_LENGTH_BYTES: usize = 10;
+pub const MAX_LENGTH_BYTES: usize = 10;
 
 /// Why a file cannot be read.
 #[derive(Debug)]
-pub(crate) enum Error {
+pub enum Error {
     /// Its bytes did not arrive.
     Upload(api::Error),
     /// It is broken, or no CAR; the text is go-car's where that has one.
@@ -45,7 +45,7 @@ fn invalid(text: impl Into<String>) -> Error {
 }
 
 /// The header of a file with these roots, which is the body of its first section.
-pub(crate) fn header(roots: &[Cid]) -> Vec<u8> {
+pub fn header(roots: &[Cid]) -> Vec<u8> {
     encode_cbor(&Value::Map(vec![
         ("roots".into(), Value::List(roots.iter().map(|root| Value::link(*root, None)).collect())),
         ("version".into(), Value::Int(1)),
@@ -53,7 +53,7 @@ pub(crate) fn header(roots: &[Cid]) -> Vec<u8> {
 }
 
 /// Appends a section: its length, a head (the CID of a block) and a body.
-pub(crate) fn put_section(out: &mut impl BufMut, head: &[u8], body: &[u8]) {
+pub fn put_section(out: &mut impl BufMut, head: &[u8], body: &[u8]) {
     let mut buffer = unsigned_varint::encode::u64_buffer();
     out.put_slice(unsigned_varint::encode::u64((head.len() + body.len()) as u64, &mut buffer));
     out.put_slice(head);
@@ -61,7 +61,7 @@ pub(crate) fn put_section(out: &mut impl BufMut, head: &[u8], body: &[u8]) {
 }
 
 /// The block of a section: a CID and its bytes, which must belong together and be readable.
-pub(crate) fn check(section: Bytes) -> Result<Block, Error> {
+pub fn check(section: Bytes) -> Result<Block, Error> {
     let mut rest = &section[..];
     let cid = Cid::read_bytes(&mut rest).map_err(|error| invalid(format!("invalid cid: {error}")))?;
     let data = section.slice(section.len() - rest.len()..);

@@ -14,7 +14,7 @@ const EOF: &str = "unexpected EOF";
 const INDEFINITE: &str = "indefinite lengths are not allowed in DAG-CBOR";
 
 /// Reads a block. `links` is whether tag 42 has its meaning.
-pub(crate) fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
+pub fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
     read(bytes, links, Sink::Values(0))
 }
 
@@ -29,7 +29,7 @@ fn ended(rest: &[u8]) -> Result<(), String> {
 }
 
 /// Whether a block is DAG-CBOR by the letter, which is more than [`decode`] asks for. Copies nothing.
-pub(crate) fn check(mut block: &[u8]) -> Result<(), String> {
+pub fn check(mut block: &[u8]) -> Result<(), String> {
     skip(&mut block, 0)?;
     ended(block)
 }
@@ -209,7 +209,7 @@ fn half(bits: u16) -> f64 {
 }
 
 /// Writes a value canonically.
-pub(crate) fn encode(value: &Value) -> Vec<u8> {
+pub fn encode(value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
     put(&mut out, value);
     out

@@ -29,7 +29,7 @@ pub(crate) fn is_named(cid: &Cid, block: &[u8]) -> bool {
 
 /// How blocks of one import are named.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct CidBuilder {
+pub struct CidBuilder {
     version: i64,
     function: Function,
     /// Blocks up to this size stand in their CIDs. (Go: `cidutil.InlineBuilder`)
@@ -92,7 +92,7 @@ impl CidBuilder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipld::hash::digest;
+    use crate::hash::digest;
 
     #[test]
     fn version_zero_is_raised_for_other_hashes() {

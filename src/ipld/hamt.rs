@@ -2,7 +2,7 @@
 
 use cluster_compat::types::Cid;
 
-use super::build::{Link, Node, with_links};
+use super::builder::{Link, Node, with_links};
 use super::cids::CidBuilder;
 use super::pb::{self, PbLink};
 use super::unixfs;
@@ -18,7 +18,7 @@ const FANOUT: usize = 256;
 const LEVELS: usize = 8;
 
 /// The hash of a name; compared as a number it gives the order of the trie.
-pub(crate) use crate::ipld::hash::murmur3 as hash;
+pub use crate::hash::murmur3 as hash;
 
 /// A sharded directory that is built from entries in the order of their hashes: a node is complete when an entry
 /// beside it comes, so only the nodes on the way to the last entry are held.
@@ -95,7 +95,7 @@ impl Trie {
 }
 
 /// The nodes of a sharded directory, children before parents, the root last.
-pub(crate) fn build(links: Vec<Link>, cids: CidBuilder) -> Result<Vec<Node>, TooDeep> {
+pub fn build(links: Vec<Link>, cids: CidBuilder) -> Result<Vec<Node>, TooDeep> {
     let mut hashed: Vec<(u64, Link)> = links.into_iter().map(|link| (hash(&link.name), link)).collect();
     hashed.sort_by_key(|entry| entry.0);
     let next: Vec<u64> = hashed.iter().skip(1).map(|entry| entry.0).collect();
@@ -108,7 +108,7 @@ pub(crate) fn build(links: Vec<Link>, cids: CidBuilder) -> Result<Vec<Node>, Too
 }
 
 /// Hexadecimal digits in front of each name.
-pub(crate) fn prefix_len(fanout: u64) -> usize {
+pub fn prefix_len(fanout: u64) -> usize {
     fanout.saturating_sub(1).checked_ilog(16).map_or(1, |log| log as usize + 1)
 }
 
@@ -118,14 +118,14 @@ fn bits(fanout: u64) -> Option<u32> {
 }
 
 /// What one node of a directory has.
-pub(crate) enum Listed {
+pub enum Listed {
     Entry(PbLink),
     /// Another node of the same directory.
     Node(Cid),
 }
 
 /// A link of a node: an entry without its prefix, or the node that the prefix alone leads to.
-pub(crate) fn listed(mut link: PbLink, fanout: u64) -> Result<Listed, &'static str> {
+pub fn listed(mut link: PbLink, fanout: u64) -> Result<Listed, &'static str> {
     let width = prefix_len(fanout);
     match link.name.len() {
         len if len < width => Err("invalid link name in a sharded directory"),
@@ -138,19 +138,19 @@ pub(crate) fn listed(mut link: PbLink, fanout: u64) -> Result<Listed, &'static s
 }
 
 /// The search for one name, from the root down.
-pub(crate) struct Lookup {
+pub struct Lookup {
     name: Vec<u8>,
     hash: u64,
     n_bits_used: u32,
 }
 
 impl Lookup {
-    pub(crate) fn new(name: &[u8]) -> Self {
+    pub fn new(name: &[u8]) -> Self {
         Self { name: name.to_vec(), hash: hash(name), n_bits_used: 0 }
     }
 
     /// The entry among the links of the next node, or the node to go on with; `None` if the directory lacks the name.
-    pub(crate) fn step(&mut self, node: &[u8], fanout: u64) -> Result<Option<Listed>, String> {
+    pub fn step(&mut self, node: &[u8], fanout: u64) -> Result<Option<Listed>, String> {
         let n_bits = bits(fanout).ok_or("hamt size should be a power of two")?;
         if self.n_bits_used + n_bits > 64 {
             return Ok(None);

@@ -3,10 +3,9 @@
 use blake2::digest::{Update, VariableOutput};
 use blake2::{Blake2bVar, Blake2sVar};
 use cluster_compat::types::Cid;
-use md5::Md5;
+use md5::{Digest as _, Md5};
 use multihash::Multihash;
 use multihash_codetable::{Code, MultihashDigest};
-use sha2::Digest;
 use shake::digest::ExtendableOutput;
 use shake::{Shake128, Shake256};
 
@@ -120,7 +119,7 @@ pub fn digest(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
 }
 
 /// Whether a block matches its CID. An error is the CID of its bytes, or `None` where this table cannot compute it.
-pub(crate) fn verify(cid: &Cid, block: &[u8]) -> Result<(), Option<Cid>> {
+pub fn verify(cid: &Cid, block: &[u8]) -> Result<(), Option<Cid>> {
     let digest = digest(cid.hash().code(), cid.hash().size(), block).ok_or(None)?;
     if digest == *cid.hash() {
         return Ok(());
@@ -137,7 +136,7 @@ fn finish<H: Update + VariableOutput, E>(hasher: Result<H, E>, data: &[u8], out:
 }
 
 /// The first half of MurmurHash3 x64-128 with seed 0, by which names are spread over sharded directories.
-pub(crate) fn murmur3(data: &[u8]) -> u64 {
+pub fn murmur3(data: &[u8]) -> u64 {
     const C1: u64 = 0x87c3_7b91_1142_53d5;
     const C2: u64 = 0x4cf5_ad43_2745_937f;
     let (mut h1, mut h2) = (0u64, 0u64);

@@ -17,7 +17,7 @@ const MAX_BYTES: usize = 128;
 type Long = CidGeneric<MAX_BYTES>;
 
 /// The bytes of a CID that holds its block and is longer than ours.
-pub(crate) type LongCid = Box<[u8]>;
+pub type LongCid = Box<[u8]>;
 
 /// Reads the CID of a link; with its bytes, where it stands for a longer one.
 pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
@@ -32,7 +32,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
 }
 
 /// Reads a long CID from text; the block that it holds, and its bytes.
-pub(crate) fn parse(text: &str) -> Option<(Block, LongCid)> {
+pub fn parse(text: &str) -> Option<(Block, LongCid)> {
     cluster_compat::types::check_id_length(text).ok()?;
     let (_, bytes) = multibase::decode(text).ok()?;
     let long = Long::try_from(&bytes[..]).ok().filter(|long| long.hash().code() == IDENTITY)?;
@@ -40,7 +40,7 @@ pub(crate) fn parse(text: &str) -> Option<(Block, LongCid)> {
 }
 
 /// Takes the CID in front of a block; `None` where the CID is a long one and its block needs no place of its own.
-pub(crate) fn take(bytes: &mut &[u8]) -> Result<Option<Cid>, String> {
+pub fn take(bytes: &mut &[u8]) -> Result<Option<Cid>, String> {
     let mut rest = *bytes;
     match Cid::read_bytes(&mut rest) {
         Ok(cid) => {
@@ -63,7 +63,7 @@ fn inlined(long: &Long) -> Block {
 }
 
 /// The blocks that the long CIDs of a block hold, which have to be stored with it.
-pub(crate) fn stored_apart(block: &Block) -> Vec<Block> {
+pub fn stored_apart(block: &Block) -> Vec<Block> {
     if block.cid.codec() == RAW || !may_have_long_cid(&block.data) {
         return Vec::new();
     }

@@ -9,7 +9,7 @@ use super::sink::{MapBuilder, Sink};
 use super::{MAX_DEPTH, Value, inline, sorted};
 
 /// Reads a document. `links` is whether the key `/` has its meaning.
-pub(crate) fn decode(text: &[u8], links: bool) -> Result<Value, String> {
+pub fn decode(text: &[u8], links: bool) -> Result<Value, String> {
     read(text, links, Sink::Values(0))
 }
 
@@ -197,7 +197,7 @@ impl Reader<'_, '_> {
 }
 
 /// Writes a value. `links` is whether bytes and links can be written.
-pub(crate) fn encode(value: &Value, links: bool) -> Vec<u8> {
+pub fn encode(value: &Value, links: bool) -> Vec<u8> {
     let mut out = Vec::new();
     put(&mut out, value, links);
     out

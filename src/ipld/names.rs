@@ -1,16 +1,16 @@
 //! Names of codecs and hashes. (multicodec table; go-multihash `multihash.go`, `Names`)
 
 /// Multihash code of the identity, whose digest is the data.
-pub(crate) const IDENTITY: u64 = 0;
+pub const IDENTITY: u64 = 0;
 /// Multihash code of SHA-256.
-pub(crate) const SHA2_256: u64 = 0x12;
+pub const SHA2_256: u64 = 0x12;
 /// Multihash codes of BLAKE2b and BLAKE2s with digests of one byte; each further byte adds one.
 pub(super) const BLAKE2B_8: u64 = 0xb201;
 pub(super) const BLAKE2S_8: u64 = 0xb241;
 
 /// Shortest digest that names data: shorter ones are easy to forge, and daemons refuse them. (Go: boxo
 /// `verifcid`)
-pub(crate) const MIN_DIGEST_BYTES: u8 = 20;
+pub const MIN_DIGEST_BYTES: u8 = 20;
 
 /// Codecs of content, by their codes. (tags `ipld` and `serialization`)
 const CODECS: &[(u64, &str)] = &[
@@ -99,17 +99,17 @@ const HASHES: &[(&str, u64, Option<u8>)] = &[
 ];
 
 /// The name of a codec.
-pub(crate) fn codec_name(code: u64) -> Option<&'static str> {
+pub fn codec_name(code: u64) -> Option<&'static str> {
     CODECS.binary_search_by_key(&code, |(code, _)| *code).ok().map(|at| CODECS[at].1)
 }
 
 /// The code of a codec.
-pub(crate) fn codec_code(name: &str) -> Option<u64> {
+pub fn codec_code(name: &str) -> Option<u64> {
     CODECS.iter().find(|(_, known)| *known == name).map(|(code, _)| *code)
 }
 
 /// The code of a hash.
-pub(crate) fn hash_code(name: &str) -> Option<u64> {
+pub fn hash_code(name: &str) -> Option<u64> {
     if name == "identity" {
         return Some(IDENTITY);
     }
@@ -127,7 +127,7 @@ pub(crate) fn hash_code(name: &str) -> Option<u64> {
 }
 
 /// The name of a hash.
-pub(crate) fn hash_name(code: u64) -> Option<String> {
+pub fn hash_name(code: u64) -> Option<String> {
     match code {
         IDENTITY => Some("identity".into()),
         BLAKE2B_8..=0xb240 => Some(format!("blake2b-{}", (code - BLAKE2B_8 + 1) * 8)),
@@ -137,12 +137,12 @@ pub(crate) fn hash_name(code: u64) -> Option<String> {
 }
 
 /// The name of a hash, or its code where it has none.
-pub(crate) fn hash_label(code: u64) -> String {
+pub fn hash_label(code: u64) -> String {
     hash_name(code).unwrap_or_else(|| format!("{code:#x}"))
 }
 
 /// The length of a digest that is not cut; `None` where there is no function.
-pub(crate) fn natural_length(code: u64, data: &[u8]) -> Option<u8> {
+pub fn natural_length(code: u64, data: &[u8]) -> Option<u8> {
     match code {
         IDENTITY => u8::try_from(data.len()).ok().filter(|length| *length <= 64),
         BLAKE2B_8..=0xb240 => Some((code - BLAKE2B_8 + 1) as u8),
@@ -152,7 +152,7 @@ pub(crate) fn natural_length(code: u64, data: &[u8]) -> Option<u8> {
 }
 
 /// (Go: go-multihash `registry.go`)
-pub(crate) fn no_such_hash(code: u64) -> String {
+pub fn no_such_hash(code: u64) -> String {
     format!("invalid cid: unknown multihash code {code} ({code:#x}): no such hash registered")
 }
 

@@ -1,12 +1,12 @@
 //! dag-pb nodes, read and written.
 
+use base::protobuf::{
+    Fields, Value as Field, bytes_field_len, put_bytes, put_bytes_head, put_number, varint_len,
+};
 use cluster_compat::types::Cid;
 
 use super::sink::MAX_VALUES;
 use super::{LongCid, Value, inline};
-use crate::protobuf::{
-    Fields, Value as Field, bytes_field_len, put_bytes, put_bytes_head, put_number, varint_len,
-};
 
 /// Most links of a [`Node`], where each takes 150 bytes, and seven values in the data model. With SHA-256, a block of
 /// 4 MiB holds about 110,000. [`each_link`] has no limit.
@@ -14,24 +14,24 @@ const MAX_LINKS: usize = MAX_VALUES / 8;
 
 /// A link of a node. Links of other codecs have no name and no size.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PbLink {
-    pub(crate) name: Vec<u8>,
-    pub(crate) cid: Cid,
-    pub(crate) tsize: u64,
+pub struct PbLink {
+    pub name: Vec<u8>,
+    pub cid: Cid,
+    pub tsize: u64,
     has_name: bool,
     has_tsize: bool,
     /// The CID as it is written, where `cid` stands for a longer one.
-    pub(crate) long_cid: Option<Box<[u8]>>,
+    pub long_cid: Option<Box<[u8]>>,
 }
 
 impl PbLink {
     /// A link that is only a CID.
-    pub(crate) fn unnamed(cid: Cid, long_cid: Option<LongCid>) -> Self {
+    pub fn unnamed(cid: Cid, long_cid: Option<LongCid>) -> Self {
         Self { name: Vec::new(), cid, tsize: 0, has_name: false, has_tsize: false, long_cid }
     }
 
     /// Decodes the CID of a link.
-    pub(crate) fn decode(link: &RawLink<'_>) -> Result<Self, String> {
+    pub fn decode(link: &RawLink<'_>) -> Result<Self, String> {
         let (cid, long_cid) = inline::read(link.hash)?;
         Ok(Self {
             cid,
@@ -46,16 +46,16 @@ impl PbLink {
 
 /// A node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Node {
-    pub(crate) links: Vec<PbLink>,
-    pub(crate) data: Option<Vec<u8>>,
+pub struct Node {
+    pub links: Vec<PbLink>,
+    pub data: Option<Vec<u8>>,
 }
 
 /// A link as its node has it.
-pub(crate) struct RawLink<'a> {
-    pub(crate) hash: &'a [u8],
-    pub(crate) name: Option<&'a [u8]>,
-    pub(crate) tsize: Option<u64>,
+pub struct RawLink<'a> {
+    pub hash: &'a [u8],
+    pub name: Option<&'a [u8]>,
+    pub tsize: Option<u64>,
 }
 
 impl RawLink<'_> {
@@ -75,7 +75,7 @@ impl RawLink<'_> {
 }
 
 /// Reads a node as strictly as go-codec-dagpb, and copies nothing: its links in order, and its data.
-pub(crate) fn read<'a>(
+pub fn read<'a>(
     node: &'a [u8],
     mut on_link: impl FnMut(RawLink<'a>) -> Result<(), String>,
 ) -> Result<Option<&'a [u8]>, String> {
@@ -98,7 +98,7 @@ pub(crate) fn read<'a>(
 }
 
 /// Visits the links of a node without collecting them, and returns its data.
-pub(crate) fn each_link(
+pub fn each_link(
     node: &[u8],
     mut visit: impl FnMut(PbLink) -> Result<(), String>,
 ) -> Result<Option<&[u8]>, String> {
@@ -106,7 +106,7 @@ pub(crate) fn each_link(
 }
 
 /// The first link whose name is wanted.
-pub(crate) fn find_link(node: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Result<Option<PbLink>, String> {
+pub fn find_link(node: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Result<Option<PbLink>, String> {
     let mut found = None;
     read(node, |link| {
         if found.is_none() && is_wanted(link.name.unwrap_or_default()) {
@@ -148,7 +148,7 @@ fn read_link(link: &[u8]) -> Result<RawLink<'_>, String> {
 
 impl Node {
     /// Reads a node.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let mut links = Vec::new();
         let data = each_link(bytes, |link| {
             if links.len() == MAX_LINKS {
@@ -163,7 +163,7 @@ impl Node {
     }
 
     /// Writes it: links first, as the format has it.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for link in &self.links {
             let hash = link.long_cid.as_deref().map_or_else(|| link.cid.to_bytes(), <[u8]>::to_vec);

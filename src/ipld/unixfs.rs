@@ -1,13 +1,13 @@
 //! The UnixFS message inside a dag-pb node, read and written. (<https://specs.ipfs.tech/unixfs/>)
 
-use crate::protobuf::{Fields, Value as Field, put_bytes, put_bytes_head, put_number};
+use base::protobuf::{Fields, Value as Field, put_bytes, put_bytes_head, put_number};
 
 /// Multicodec of murmur3-x64-64, the hash of sharded directories.
 const HAMT_HASH: u64 = 0x22;
 
 /// What a UnixFS node is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     Raw = 0,
     Directory = 1,
     File = 2,
@@ -18,19 +18,19 @@ pub(crate) enum Kind {
 
 /// The UnixFS message of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct UnixFs {
-    pub(crate) kind: Kind,
-    pub(crate) data: Vec<u8>,
+pub struct UnixFs {
+    pub kind: Kind,
+    pub data: Vec<u8>,
     pub(crate) file_size: Option<u64>,
-    pub(crate) block_sizes: Vec<u64>,
-    pub(crate) fanout: u64,
-    pub(crate) mode: Option<u32>,
-    pub(crate) mtime: Option<(i64, u32)>,
+    pub block_sizes: Vec<u64>,
+    pub fanout: u64,
+    pub mode: Option<u32>,
+    pub mtime: Option<(i64, u32)>,
 }
 
 impl UnixFs {
     /// Reads the message.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let mut kind = None;
         let mut message = Self {
             kind: Kind::File,
@@ -88,11 +88,7 @@ impl UnixFs {
     }
 
     /// The message `bytes` with mode and time as given, and all else as it was.
-    pub(crate) fn with_meta(
-        bytes: &[u8],
-        mode: Option<u32>,
-        mtime: Option<(i64, u32)>,
-    ) -> Result<Vec<u8>, String> {
+    pub fn with_meta(bytes: &[u8], mode: Option<u32>, mtime: Option<(i64, u32)>) -> Result<Vec<u8>, String> {
         let mut out = Vec::with_capacity(bytes.len() + 24);
         let mut fields = Fields::new(bytes);
         loop {
@@ -118,13 +114,13 @@ impl UnixFs {
     }
 
     /// The message of a file whose content is in it. (Go: boxo `FilePBData`)
-    pub(crate) fn file(data: &[u8]) -> Vec<u8> {
+    pub fn file(data: &[u8]) -> Vec<u8> {
         let (before, behind) = around_content(Kind::File, data.len());
         [&before, data, &behind].concat()
     }
 
     /// Bytes of content beneath the node.
-    pub(crate) fn size(&self) -> u64 {
+    pub fn size(&self) -> u64 {
         match self.kind {
             Kind::File | Kind::Raw => self.file_size.unwrap_or(self.data.len() as u64),
             Kind::Symlink => self.data.len() as u64,

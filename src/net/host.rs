@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::task::Tasks;
 use cluster_compat::types::{Multiaddr, PeerId};
 use futures::StreamExt as _;
 use libp2p::connection_limits::ConnectionLimits;
@@ -31,7 +32,6 @@ use super::ports::check_free;
 use super::streams::{self, Refusal, Stream, Streams};
 use super::worker::reason;
 use super::{Error, addrs, transport};
-use crate::task::Tasks;
 
 /// The protocol under which HTTP is spoken. (Go: go-libp2p-http, `DefaultP2PProtocol`)
 pub const HTTP: &str = "/libp2p-http";

@@ -56,7 +56,7 @@ pub struct OpenArgs {
     /// How blocks from others are named.
     pub digest: Digest,
     /// Owner of the swarm's tasks.
-    pub tasks: crate::task::Tasks,
+    pub tasks: base::task::Tasks,
 }
 
 /// A peer's address that is known from the start.
@@ -90,7 +90,7 @@ pub(super) struct Plan {
     pub(super) dial_timeout: Duration,
     pub(super) discovery: Option<Service>,
     pub(super) known: Vec<Known>,
-    pub(super) tasks: crate::task::Tasks,
+    pub(super) tasks: base::task::Tasks,
 }
 
 /// What the worker needs of the configuration.

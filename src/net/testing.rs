@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use base::task::Tasks;
 use cluster_compat::config::Cluster;
 pub(super) use cluster_compat::testing::wait::{LIMIT, within};
 use cluster_compat::types::PeerId;
@@ -15,7 +16,6 @@ use tokio::sync::mpsc;
 
 use super::streams::{self, Stream, Streams};
 use super::{Network, NetworkArgs};
-use crate::task::Tasks;
 
 /// A network of our own.
 pub(super) struct TestPeer {

@@ -4,14 +4,13 @@ use std::collections::HashSet;
 
 use cluster_compat::config::ProvideStrategy;
 use cluster_compat::types::Cid;
+use ipld::unixfs::Kind;
 use tracing::warn;
 
 use super::lease::key;
 use super::repo::{PinKind, Repo};
 use super::walk::Fingerprint;
 use super::{Error, gc, unixfs};
-use crate::ipld;
-use crate::ipld::unixfs::Kind;
 
 /// CIDs of one page.
 const PAGE: usize = 1024;

@@ -5,15 +5,14 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use cluster_compat::types::Cid;
 use futures::{Stream, StreamExt as _, stream};
+use ipld::car::{MAX_LENGTH_BYTES, header, put_section};
+use ipld::pb;
+use ipld::unixfs::{Kind, UnixFs};
 use sha2::{Digest as _, Sha256};
 
 use super::source::{Source, compute};
 use super::walk::{Fingerprint, LinkList, Visited};
 use super::{Error, repo};
-use crate::ipld;
-use crate::ipld::car::{MAX_LENGTH_BYTES, header, put_section};
-use crate::ipld::pb;
-use crate::ipld::unixfs::{Kind, UnixFs};
 
 /// How much is wanted of what a block leads to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -1,16 +1,16 @@
-//! Reads directories, plain or sharded, one node at a time. The format of shards is in [`crate::ipld::hamt`].
+//! Reads directories, plain or sharded, one node at a time. The format of shards is in [`ipld::hamt`].
 
 use std::collections::HashSet;
 
 use cluster_compat::types::Cid;
+use ipld::hamt::{Listed, Lookup};
+use ipld::pb::PbLink;
+use ipld::unixfs::{Kind, UnixFs};
+use ipld::{RAW, hamt, pb};
 
 use super::source::{Source, compute};
 use super::walk::{Fingerprint, LinkList, MAX_LINK_BYTES};
 use super::{Error, unixfs};
-use crate::ipld::RAW;
-use crate::ipld::hamt::{self, Listed, Lookup};
-use crate::ipld::pb::{self, PbLink};
-use crate::ipld::unixfs::{Kind, UnixFs};
 
 /// Shards of a directory that are remembered in order to detect repetitions. A directory may have millions.
 const MAX_REMEMBERED_SHARDS: usize = 16_384;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::types::{Block, Cid, PeerId};
 use futures::StreamExt as _;
@@ -27,7 +28,6 @@ use tracing::debug;
 use super::Error;
 use super::source::Remote;
 use super::swarm::Swarm;
-use crate::task::Tasks;
 
 /// Kibibytes that wanted blocks are expected to take, all sessions together.
 const MAX_IN_FLIGHT_KIB: usize = 64 << 10;

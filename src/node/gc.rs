@@ -13,7 +13,6 @@ use super::Error;
 use super::lease::key;
 use super::repo::{PinKind, Repo};
 use super::walk::Fingerprint;
-use crate::ipld;
 
 /// Blocks that are marked together.
 const CHUNK: usize = 64;

@@ -8,11 +8,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, PeerId};
+use ipld::names::IDENTITY;
+use ipld::{LIBP2P_KEY, Value};
 use libp2p::identity::{Keypair, PublicKey};
 use prost::Message as _;
-
-use crate::ipld::names::IDENTITY;
-use crate::ipld::{self, LIBP2P_KEY, Value};
 
 /// Largest record that is read. (spec, "Record Size Limit")
 pub(super) const MAX_BYTES: usize = 10 << 10;

@@ -4,10 +4,10 @@
 use cluster_compat::http::Error as HttpError;
 use cluster_compat::http::listen::Listener;
 use cluster_compat::types::Multiaddr;
+use net::ports;
 use tracing::info;
 
 use super::Error;
-use crate::net::ports;
 
 /// How often another port is tried for the gateway. Each try fails only where another program takes the port at that moment.
 const TRIES: usize = 20;

@@ -8,19 +8,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster_compat::types::{Block, Cid};
+use ipld::adder::DirectoryEntry;
+use ipld::names::hash_label;
+use ipld::pb::Node;
+use ipld::unixfs::{Kind, UnixFs};
+use ipld::{DAG_PB, RAW, adder};
 use multihash_codetable::{Code, MultihashDigest as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::blocking;
 use super::directory::{self, Child, Entries};
 use super::lease::Lease;
 use super::source::Source;
-use super::{EMPTY_DIRECTORY, Error, gc, unixfs};
-use crate::adder::{self, DirectoryEntry};
-use crate::ipld::names::hash_label;
-use crate::ipld::pb::Node;
-use crate::ipld::unixfs::{Kind, UnixFs};
-use crate::ipld::{self, DAG_PB, RAW};
+use super::{EMPTY_DIRECTORY, Error, blocking, gc, unixfs};
 
 /// Most memory for the entries of all directories on the path of a change, which are rewritten as a whole. About
 /// 400,000 entries fit.

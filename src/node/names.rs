@@ -13,6 +13,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{PeerId, parse_cid};
+use ipld::LIBP2P_KEY;
 use libp2p::identity::Keypair;
 use multibase::Base;
 use parking_lot::Mutex;
@@ -20,14 +21,11 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::Error;
-use super::blocking;
 use super::dnslink::{DnsLinks, Followed, UNRESOLVED};
 use super::ipns::{self, Record, Signed};
 use super::repo::Repo;
 use super::swarm::Swarm;
-use crate::ipld::LIBP2P_KEY;
-use crate::net;
+use super::{Error, blocking};
 
 /// The node's own key.
 pub(super) const SELF: &str = "self";

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use cluster_compat::go::quote::quote;
 use cluster_compat::types::Cid;
+use ipld::{LongCid, Value};
 
 pub(super) use self::text::{MAX_PATH_BYTES, Namespace, Path, check_limits, parse};
 use super::Error;
 use super::directory::{self, Child};
 use super::source::Source;
-use crate::ipld::{self, LongCid, Value};
 
 /// What a path leads to.
 #[derive(Debug, Clone, PartialEq, Eq)]

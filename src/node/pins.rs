@@ -8,13 +8,12 @@ use cluster_compat::types::Cid;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use ipld::pb::PbLink;
 
-use super::Error;
-use super::blocking;
 use super::repo::{Pin, PinKind};
 use super::source::{Source, compute};
 use super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
-use crate::ipld::{self, pb::PbLink};
+use super::{Error, blocking};
 
 /// Blocks looked at together.
 const CHUNK: usize = 64;

@@ -8,17 +8,16 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::task::Tasks;
 use cluster_compat::types::Cid;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use net::Network;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
-
-use crate::net::{self, Network};
-use crate::task::Tasks;
 
 /// CIDs that wait for their turn, about 100 bytes each.
 const MAX_WAITING: usize = 65_536;

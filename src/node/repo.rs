@@ -25,16 +25,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_compat::types::{Block, Cid};
+use ipld::names::IDENTITY;
 use parking_lot::Mutex;
+use store::kv::read;
+use store::{Db, KvRead, Table};
 use tracing::debug;
 
 use self::writer::{room_bytes, run};
 use super::Error;
 use super::lease::{Leases, key};
-use crate::ipld;
-use crate::ipld::names::IDENTITY;
-use crate::store::kv::read;
-use crate::store::{Db, KvRead, Table};
 
 /// Changes that wait for the writing thread; filled by many clients at once.
 const MAX_QUEUED: usize = 256;
@@ -154,7 +153,7 @@ impl Repo {
         let number = |key: &'static [u8]| {
             read(&db, |view| {
                 let row = view.get(Table::Meta, key)?;
-                Ok::<_, crate::store::Error>(row.map_or(0, u64_of))
+                Ok::<_, store::Error>(row.map_or(0, u64_of))
             })
         };
         let shared = Arc::new(Shared {
@@ -408,7 +407,7 @@ impl Drop for Inner {
     }
 }
 
-impl crate::net::Blocks for Repo {
+impl net::Blocks for Repo {
     fn block(&self, cid: &Cid) -> Option<Vec<u8>> {
         Repo::get(self, cid).ok().flatten().map(Vec::from)
     }
@@ -455,7 +454,7 @@ fn pin_row(pin: &Pin) -> Vec<u8> {
 }
 
 fn damaged(table: Table, message: &str) -> Error {
-    Error::from(crate::store::Error::Damaged { table: table.name(), message: message.to_owned() })
+    Error::from(store::Error::Damaged { table: table.name(), message: message.to_owned() })
 }
 
 #[cfg(test)]

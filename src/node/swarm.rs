@@ -3,17 +3,16 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::task::Tasks;
 use cluster_compat::types::{Bandwidths, Cid, Multiaddr, PeerId};
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use libp2p::identity::Keypair;
-use rand::RngCore as _;
+use net::{Blocks, Connection, Contact, Fetched, Network, OpenArgs};
+use rand::Rng as _;
 use tokio::sync::{Notify, mpsc};
 
 use super::ipns;
 use super::providers::{Announced, Announcer};
-use crate::ipld;
-use crate::net::{self, Blocks, Connection, Contact, Fetched, Network, OpenArgs};
-use crate::task::Tasks;
 
 /// What is echoed. (Go: `go-libp2p/p2p/protocol/ping`)
 const PING: &str = "/ipfs/ping/1.0.0";

@@ -252,7 +252,6 @@ mod tests {
 
     use super::super::testing;
     use super::*;
-    use crate::ipld;
 
     #[tokio::test]
     async fn a_file_that_is_shorter_than_declared_ends_the_archive() {

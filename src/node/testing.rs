@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use cluster_compat::types::{Block, Cid};
+use ipld::Value;
 use multihash_codetable::{Code, MultihashDigest as _};
 
 use super::repo::Repo;
-use crate::ipld::{self, Value};
 
 /// A repository of its own.
 pub(super) fn repo() -> (tempfile::TempDir, Repo) {

@@ -8,13 +8,12 @@ use cluster_compat::types::Cid;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, Stream};
 use futures::{StreamExt as _, stream};
+use ipld::unixfs::{Kind, UnixFs};
+use ipld::{DAG_PB, RAW, pb};
 
 use super::Error;
 use super::source::{Source, compute};
 use super::walk::LinkList;
-use crate::ipld::pb;
-use crate::ipld::unixfs::{Kind, UnixFs};
-use crate::ipld::{DAG_PB, RAW};
 
 /// Blocks of a file that are fetched ahead.
 const AHEAD: usize = 8;

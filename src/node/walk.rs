@@ -5,10 +5,10 @@
 use std::collections::HashMap;
 
 use cluster_compat::types::Cid;
+use ipld::pb::PbLink;
 use sha2::{Digest as _, Sha256};
 
 use super::Error;
-use crate::ipld::{self, pb::PbLink};
 
 /// Most memory for the links that one request holds. About a million links fit.
 pub(super) const MAX_LINK_BYTES: usize = 64 << 20;

@@ -81,9 +81,9 @@ mod tests {
     use cluster_compat::backup::Encoder;
     use cluster_compat::go::time::Time;
     use cluster_compat::types::{PeerId, Pin, PinOptions};
+    use wire::crdt_pb::node_cid;
 
     use super::super::{Error, import};
-    use crate::wire::crdt_pb::node_cid;
 
     fn backup(n_pins: u8) -> String {
         let (mut encoder, header) = Encoder::begin(PeerId::random(), Time::now(), String::new()).unwrap();

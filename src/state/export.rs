@@ -63,11 +63,11 @@ mod tests {
     use std::sync::Arc;
 
     use serde_json::Value;
+    use store::{Error as StoreError, Mem, Table, kv};
+    use wire::{key, pin_pb};
 
     use super::super::import;
     use super::*;
-    use crate::store::{Error as StoreError, Mem, Table, kv};
-    use crate::wire::{key, pin_pb};
 
     /// Recorded pins as stored, and as the reference lists them.
     fn recorded() -> Vec<(Vec<u8>, Value)> {

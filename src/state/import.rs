@@ -4,10 +4,10 @@ use std::io::Read;
 
 use cluster_compat::text::Utf8Reader;
 use cluster_compat::types::{ImportedPin, Pin};
+use wire::pin_pb;
 
 use super::Error;
 use super::backup::BackupReader;
-use crate::wire::pin_pb;
 
 /// How much is read at a time.
 const CHUNK_BYTES: usize = 256 * 1024;

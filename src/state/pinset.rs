@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use cluster_compat::types::{Cid, MAX_PAGE_PINS, Page, Pin, PinQuery, PinType, PinTypes};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
+use store::kv::read;
+use store::{Reads, Table};
 use tokio::task::JoinHandle;
 use tracing::{error, warn};
+use wire::{key, pin_pb};
 
 use super::{Error, Sorted, Sorter, index};
-use crate::store::kv::read;
-use crate::store::{Reads, Table};
-use crate::wire::{key, pin_pb};
 
 /// Pins per page of a stream: a few hundred microseconds of one snapshot. A stream holds at most two pages.
 const PAGE_PINS: usize = 512;
@@ -36,19 +36,19 @@ pub struct Stored {
 }
 
 /// A copy of the pinset at one point in time.
-pub(crate) struct Snapshot {
+pub struct Snapshot {
     rows: Sorted,
     n_unreadable: u64,
 }
 
 impl Snapshot {
     /// The number of stored pins that are left out because they cannot be read.
-    pub(crate) const fn n_unreadable(&self) -> u64 {
+    pub const fn n_unreadable(&self) -> u64 {
         self.n_unreadable
     }
 
     /// The next pin in the order of the store. Performs blocking I/O.
-    pub(crate) fn next_pin(&mut self) -> Result<Option<Pin>, Error> {
+    pub fn next_pin(&mut self) -> Result<Option<Pin>, Error> {
         let changed = || Error::Aborted("the temporary copy of the pinset is damaged".to_owned());
         self.rows.next()?.map(|(key, value)| read_pin(key, value).ok_or_else(changed)).transpose()
     }
@@ -130,11 +130,7 @@ impl Pinset {
 
     /// Copies all pins out of one read transaction. What does not fit into memory goes into a nameless file in `scratch`.
     /// Performs blocking I/O.
-    pub(crate) fn snapshot(
-        &self,
-        scratch: &Path,
-        is_cancelled: impl Fn() -> bool,
-    ) -> Result<Snapshot, Error> {
+    pub fn snapshot(&self, scratch: &Path, is_cancelled: impl Fn() -> bool) -> Result<Snapshot, Error> {
         let (mut rows, mut n_unreadable, mut outcome) = (Sorter::new(scratch), 0, Ok(()));
         read(&*self.source, |view| {
             view.scan(Table::Values, b"", None, &mut |key, value| {
@@ -263,11 +259,12 @@ pub(super) fn read_pin(key: &[u8], value: &[u8]) -> Option<Pin> {
 
 #[cfg(test)]
 mod tests {
+    use store::{Error as StoreError, Mem, kv};
+
     use super::*;
-    use crate::store::{Error as StoreError, Mem, kv};
 
     fn cid(n: u64) -> Cid {
-        crate::wire::crdt_pb::node_cid(&n.to_be_bytes())
+        wire::crdt_pb::node_cid(&n.to_be_bytes())
     }
 
     fn pinset(n_pins: u64) -> (Arc<Mem>, Pinset) {

@@ -291,7 +291,8 @@ impl Cursor {
 mod tests {
     use std::collections::BTreeMap;
 
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

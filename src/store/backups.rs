@@ -43,24 +43,24 @@ pub fn set_aside(folder: &Path, keep: usize) -> io::Result<Option<PathBuf>> {
 }
 
 /// The directory of a closed database. All methods perform blocking I/O.
-pub(crate) struct DataDirectory {
+pub struct DataDirectory {
     /// Absolute, and without a slash at its end.
     path: PathBuf,
     files: &'static [&'static str],
 }
 
 impl DataDirectory {
-    pub(crate) fn raft(path: &Path) -> io::Result<Self> {
+    pub fn raft(path: &Path) -> io::Result<Self> {
         Ok(Self { path: std::path::absolute(path)?.components().collect(), files: RAFT_FILES })
     }
 
-    pub(crate) fn crdt(path: &Path) -> io::Result<Self> {
+    pub fn crdt(path: &Path) -> io::Result<Self> {
         Ok(Self { files: CRDT_FILES, ..Self::raft(path)? })
     }
 
     /// Makes the state the newest of at most `keep` backups, without changing it. Backups lie beside the directory, or
     /// within it if its parent cannot take them. Returns where the new one is.
-    pub(crate) fn back_up(&self, keep: usize) -> io::Result<PathBuf> {
+    pub fn back_up(&self, keep: usize) -> io::Result<PathBuf> {
         let name = self.path.file_name().unwrap_or("state".as_ref());
         let beside = self.path.parent().unwrap_or(&self.path).join(name);
         let backup = self.back_up_as(&beside, keep).or_else(|cause| {
@@ -72,14 +72,14 @@ impl DataDirectory {
     }
 
     /// Replaces the state by a new database.
-    pub(crate) fn install(&self, staged: Staged) -> Result<(), Error> {
+    pub fn install(&self, staged: Staged) -> Result<(), Error> {
         staged.commit()?;
         self.remove(&self.files[1..])
             .map_err(|cause| Error::Open { folder: self.path.clone(), message: cause.to_string() })
     }
 
     /// Removes the state, and the directory too if that is possible.
-    pub(crate) fn clear(&self) -> io::Result<()> {
+    pub fn clear(&self) -> io::Result<()> {
         self.remove(self.files)?;
         // A mount point, a symbolic link and a directory with other files stay. Without its files it has no state.
         let _ = fs::remove_dir(&self.path);

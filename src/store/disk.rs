@@ -22,7 +22,7 @@ use tracing::warn;
 use self::commit::Writer;
 pub(super) use self::space::LOCKS_FILE;
 use self::space::Readers;
-pub(crate) use self::staged::Staged;
+pub use self::staged::Staged;
 use self::view::Published;
 use super::{Error, Table, fatal, kv, pending};
 

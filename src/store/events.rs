@@ -84,8 +84,8 @@ fn parse(key: &[u8], row: &[u8]) -> Result<Chunk, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Mem;
-    use crate::store::kv::{read, write};
+    use crate::Mem;
+    use crate::kv::{read, write};
 
     fn chunk(after: u64, last: u64) -> Chunk {
         Chunk { after, last, lines: vec![b'x'; 92] }

@@ -23,7 +23,7 @@ pub(super) fn report(folder: &Path, cause: &dyn std::fmt::Display) {
 }
 
 /// Resolves with a message once a database of this process can never write again.
-pub(crate) async fn failure() -> String {
+pub async fn failure() -> String {
     let mut failure = FAILURE.subscribe();
     // The sender is never dropped.
     failure.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()).unwrap_or_default()

@@ -61,7 +61,7 @@ pub fn forget(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Mem;
+    use crate::Mem;
 
     #[test]
     fn pins_that_a_new_database_lacks_are_taken_over_once_and_again() {

@@ -39,7 +39,7 @@ pub enum Table {
     Former,
     /// What has happened lately ([`super::events`]).
     Events,
-    /// From values to the pins that have them ([`crate::state::index`]).
+    /// From values to the pins that have them ([`state::index`]).
     Index,
     /// How far the index is, and the transaction it is valid for.
     IndexState,

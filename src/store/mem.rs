@@ -125,7 +125,7 @@ impl Kv for Mem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::suite;
+    use crate::suite;
 
     #[test]
     fn passes_the_suite() {

@@ -261,7 +261,7 @@ fn parse_end(key: &[u8], row: &[u8]) -> Option<DrainEnd> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{Mem, kv};
+    use crate::{Mem, kv};
 
     fn cid(n: u8) -> Cid {
         Cid::new_v1(0x55, multihash::Multihash::wrap(0, &[n]).unwrap())

@@ -294,7 +294,7 @@ mod tests {
     use cluster_compat::testing::chance::Chance;
 
     use super::*;
-    use crate::store::{Db, kv};
+    use crate::{Db, kv};
 
     const MAP: u64 = 1 << 30;
     const TABLES: [Table; 2] = [Table::Values, Table::RaftLog];

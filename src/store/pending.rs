@@ -138,8 +138,8 @@ pub fn decode(bytes: &[u8]) -> Result<Row, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Mem;
-    use crate::store::kv::{read, write};
+    use crate::Mem;
+    use crate::kv::{read, write};
 
     fn row(kv: &Mem) -> Option<Row> {
         read(kv, |view| get(view, b"/K")).unwrap()

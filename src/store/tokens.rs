@@ -8,7 +8,7 @@ use super::{Error, KvRead, KvWrite, Table};
 const TOKEN: &[u8] = b"token/";
 
 /// The records of all tokens.
-pub(crate) fn all(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
+pub fn all(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     let mut rows = Vec::new();
     view.scan(Table::Meta, TOKEN, None, &mut |_, row| {
         rows.push(row.to_vec());
@@ -18,17 +18,17 @@ pub(crate) fn all(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
 }
 
 /// Adds or replaces a record.
-pub(crate) fn put(transaction: &mut dyn KvWrite, id: &str, record: &[u8]) -> Result<(), Error> {
+pub fn put(transaction: &mut dyn KvWrite, id: &str, record: &[u8]) -> Result<(), Error> {
     transaction.put(Table::Meta, &[TOKEN, id.as_bytes()].concat(), record)
 }
 
 /// Removes a record.
-pub(crate) fn remove(transaction: &mut dyn KvWrite, id: &str) -> Result<(), Error> {
+pub fn remove(transaction: &mut dyn KvWrite, id: &str) -> Result<(), Error> {
     transaction.delete(Table::Meta, &[TOKEN, id.as_bytes()].concat()).map(drop)
 }
 
 /// Removes all records. The peer may join another cluster next, which must not inherit them.
-pub(crate) fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
+pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     let mut keys = Vec::new();
     transaction.scan(Table::Meta, TOKEN, None, &mut |key, _| {
         keys.push(key.to_vec());

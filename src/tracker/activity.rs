@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use cluster_compat::types::{Activity, Cid, FetchedPin};
 use tokio::time::Instant;
+use wire::activity::MAX_FETCHING;
 
 use super::operation::Kind;
 use super::{Shared, Tracker};
-use crate::wire::activity::MAX_FETCHING;
 
 /// How long blocks are counted. Daemons report their progress twice a second.
 const COUNTED_FOR: Duration = Duration::from_secs(1);

@@ -9,13 +9,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_compat::types::{Cid, Pin, TrackerStatus};
+use state::Cursor;
+use store::{Table, kv};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::{Error, Shared, Tracker, verify};
-use crate::state::Cursor;
-use crate::store::{self, Table, kv};
 
 /// Pins that are compared at once.
 pub(super) const N_AT_ONCE: u64 = 20_000;

@@ -25,7 +25,6 @@ use tokio::time::Instant;
 use super::Shared;
 use super::fingerprints::Fingerprints;
 use super::status::LISTED_TYPES;
-use crate::{ipfs, state};
 
 /// How long the daemon may list before the pinset is read beside it. A list that fails sooner shows no pin.
 const BESIDE_AFTER: Duration = Duration::from_millis(20);
@@ -43,7 +42,7 @@ const N_AHEAD: usize = if cfg!(test) { 64 } else { 32_768 };
 const N_WAITING: usize = if cfg!(test) { 32 } else { 16_384 };
 
 /// A pin of the daemon, or why its list ends.
-type Item = Result<(Cid, ipfs::IpfsPinStatus), ipfs::Error>;
+type Item = Result<(Cid, kubo::IpfsPinStatus), kubo::Error>;
 
 /// Both lists, as far as they are.
 pub(super) struct Beside {
@@ -73,7 +72,7 @@ pub(super) enum Next {
     /// Nothing that could be shown.
     Progress,
     /// The daemon's list ends early.
-    DaemonFailed(ipfs::Error),
+    DaemonFailed(kubo::Error),
     /// The pinset cannot be read.
     PinsetFailed(state::Error),
     /// Both are over.

@@ -1,7 +1,7 @@
 //! The handover rule: a peer keeps its replica of a pin until enough allocated peers report `pinned`.
 //!
 //! Every removal of a daemon pin that is still in the pinset goes through [`Shared::retention_of`]. A retained replica
-//! keeps its row in the outbox ([`crate::store::pending`]), so it is checked again after a restart. `docs/placement.md`
+//! keeps its row in the outbox ([`store::pending`]), so it is checked again after a restart. `docs/placement.md`
 //! explains why two peers cannot release their replicas because of each other.
 
 use std::collections::{BTreeSet, HashMap};
@@ -13,7 +13,6 @@ use cluster_compat::types::{Cid, PeerId, Pin, Retention};
 use tokio::time::Instant;
 
 use super::{Shared, Tracker};
-use crate::ipfs;
 
 /// First and longest pause between two checks of a retained replica.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
@@ -141,7 +140,7 @@ impl Shared {
         &self,
         cid: &Cid,
         is_current: impl FnOnce(&super::State) -> bool,
-    ) -> Result<(), ipfs::Error> {
+    ) -> Result<(), kubo::Error> {
         {
             let mut state = self.lock();
             if !is_current(&state) || !state.releasing.insert(*cid) {

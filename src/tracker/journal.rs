@@ -10,13 +10,12 @@ use std::time::Duration;
 
 use cluster_compat::types::Cid;
 use parking_lot::{Mutex, MutexGuard};
+use store::pending::Row;
+use store::{Error, Kv, Table, former, kv, pending};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
-
-use crate::store::pending::{self, Row};
-use crate::store::{Error, Kv, Table, former, kv};
-use crate::wire::key;
+use wire::key;
 
 /// How long news is gathered.
 const GATHER: Duration = Duration::from_millis(500);

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Pin, TrackerStatus};
+use store::pending;
 
 use super::queue::Place;
 use super::retry::Cause;
-use crate::store::pending;
 
 /// Names one operation among all that ever were; later ones are larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use cluster_compat::types::{Cid, Orphan, Pin, PinType};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
+use store::{former, kv};
 use tracing::{info, warn};
+use wire::orphan::Wanted;
+use wire::{key, pin_pb};
 
 use super::operation::Kind;
 use super::status::LISTED_TYPES;
 use super::{Error, Shared, Tracker};
-use crate::store::{former, kv};
-use crate::wire::orphan::Wanted;
-use crate::wire::{key, pin_pb};
 
 /// Why a pin of others stays.
 const FROM_OTHERS: &str = "the cluster did not pin it, so it stays: `ipfs pin rm` removes it";
@@ -68,10 +68,10 @@ impl Shared {
         let former = kv::read(&*self.kv, |view| {
             let value = former::get(view, key.as_bytes())?;
             // one that cannot be read does not show who pinned it
-            Ok::<_, crate::store::Error>(value.and_then(|value| pin_pb::decode_as(*cid, value).ok()))
+            Ok::<_, store::Error>(value.and_then(|value| pin_pb::decode_as(*cid, value).ok()))
         });
-        let former = former.map_err(crate::state::Error::from)?.filter(|pin| !pin.is_remote(&self.peer));
-        let is_pending = self.journal.get(cid).map_err(crate::state::Error::from)?.is_some();
+        let former = former.map_err(state::Error::from)?.filter(|pin| !pin.is_remote(&self.peer));
+        let is_pending = self.journal.get(cid).map_err(state::Error::from)?.is_some();
         Ok(Some(Orphan {
             cid: Some(*cid),
             from_cluster: is_pending || former.is_some(),

@@ -7,12 +7,12 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use cluster_compat::types::{Cid, Pin};
+use kubo::LocalContent;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::operation::{Kind, Phase};
 use super::{Shared, Tracker};
-use crate::ipfs::LocalContent;
 
 /// How long the result of a lookup saves the worker its own.
 const LOOKUP_LIFETIME: Duration = Duration::from_secs(5);
@@ -89,7 +89,7 @@ impl Tracker {
 
     /// Reconciles the daemon with an unchanged pin whose content the daemon has just received: it keeps the content if the
     /// pin is allocated to this peer, and otherwise hands it over.
-    pub(crate) async fn resync(&self, cid: Cid) {
+    pub async fn resync(&self, cid: Cid) {
         let tracker = self.clone();
         let noted = tokio::task::spawn_blocking(move || {
             tracker.shared.journal.note(&cid).map(|()| tracker.sync(&cid))
@@ -123,7 +123,7 @@ impl Shared {
     }
 
     /// Makes up for a [`Tracker::protect`] that did not succeed, if there was one for this pin.
-    pub(super) async fn protect_late(&self, pin: &Pin) -> Result<(), crate::ipfs::Error> {
+    pub(super) async fn protect_late(&self, pin: &Pin) -> Result<(), kubo::Error> {
         if self.lock().lookups.0.get(&pin.cid).is_some_and(|lookup| lookup.content.is_none()) {
             self.ipfs.pin_local(pin).await?;
         }

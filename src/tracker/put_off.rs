@@ -105,7 +105,7 @@ impl Shared {
     }
 
     /// Enters the rows behind a key that the table does not know; returns the key to go on after. Blocks.
-    fn take_up_page(&self, after: Option<&[u8]>) -> Result<Option<Vec<u8>>, crate::store::Error> {
+    fn take_up_page(&self, after: Option<&[u8]>) -> Result<Option<Vec<u8>>, store::Error> {
         let (rows, last) = self.journal.rows(after, ROWS_PER_PAGE.min(self.n_room().div_ceil(2)))?;
         for (_, cid, row) in rows {
             let in_table = self.lock().ops.get(&cid).and_then(|operation| operation.noted_by);

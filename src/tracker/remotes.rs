@@ -15,8 +15,6 @@ use tracing::{debug, error};
 use super::Shared;
 use super::fingerprints::Fingerprints;
 use super::status::{LISTED_TYPES, Listing};
-use crate::ipfs;
-use crate::store;
 
 /// Pins for other peers in the table, waiting, under way or failed.
 pub(super) const N_IN_TABLE: usize = 1024;
@@ -101,7 +99,7 @@ impl Shared {
         }
     }
 
-    async fn list_held(&self) -> Result<Fingerprints, ipfs::Error> {
+    async fn list_held(&self) -> Result<Fingerprints, kubo::Error> {
         let mut held = Fingerprints::default();
         let mut listed = self.ipfs.pin_ls(LISTED_TYPES);
         while let Some(item) = listed.next().await {

@@ -2,8 +2,6 @@
 
 use cluster_compat::go::time::{Duration, Time};
 
-use crate::ipfs;
-
 /// Pause after the first failure; it doubles from one to the next, up to `pin_recover_interval`.
 const FIRST_PAUSE: Duration = Duration::from_mins(1);
 
@@ -50,13 +48,13 @@ pub(super) struct Failure {
     pub(super) text: String,
 }
 
-impl From<ipfs::Error> for Failure {
-    fn from(error: ipfs::Error) -> Self {
+impl From<kubo::Error> for Failure {
+    fn from(error: kubo::Error) -> Self {
         let cause = match &error {
             error if error.is_stall() => Cause::Stalled,
             error if error.is_late() => Cause::Unanswered,
-            ipfs::Error::Unreachable { .. } => Cause::NotTried,
-            ipfs::Error::UnpinDisabled => Cause::Forbidden,
+            kubo::Error::Unreachable { .. } => Cause::NotTried,
+            kubo::Error::UnpinDisabled => Cause::Forbidden,
             _ => Cause::Refused,
         };
         Self { cause, text: error.to_string() }
@@ -153,20 +151,20 @@ mod tests {
 
     #[test]
     fn calls_that_were_ended_here_have_a_cause_of_their_own() {
-        let cause = |error: ipfs::Error| Failure::from(error).cause;
-        let unreachable = |cause: &str| ipfs::Error::Unreachable {
+        let cause = |error: kubo::Error| Failure::from(error).cause;
+        let unreachable = |cause: &str| kubo::Error::Unreachable {
             method: "Post",
             url: "http://127.0.0.1:5001".into(),
             cause: cause.into(),
         };
         for (canceled, late) in [
-            (ipfs::Error::Limit(ipfs::Cause::Canceled), ipfs::Error::Limit(ipfs::Cause::DeadlineExceeded)),
+            (kubo::Error::Limit(kubo::Cause::Canceled), kubo::Error::Limit(kubo::Cause::DeadlineExceeded)),
             (unreachable("context canceled"), unreachable("context deadline exceeded")),
         ] {
             assert_eq!((cause(canceled), cause(late)), (Cause::Stalled, Cause::Unanswered));
         }
         assert_eq!(cause(unreachable("connection refused")), Cause::NotTried);
-        assert_eq!(cause(ipfs::Error::UnpinDisabled), Cause::Forbidden);
+        assert_eq!(cause(kubo::Error::UnpinDisabled), Cause::Forbidden);
     }
 
     #[test]

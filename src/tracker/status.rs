@@ -13,7 +13,6 @@ use tracing::error;
 use super::beside::{Beside, Next};
 use super::operation::OpId;
 use super::{Error, Me, Shared, Tracker, UNEXPECTEDLY_UNPINNED};
-use crate::state;
 
 /// Statuses that only the pinset decides. A list of others is a list of operations.
 const OF_THE_PINSET: TrackerStatus = TrackerStatus(

@@ -9,15 +9,15 @@ use std::time::Duration;
 use cluster_compat::config;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, Pin, PinType};
-use rand::Rng as _;
+use kubo::Verified;
+use rand::RngExt as _;
+use state::Cursor;
+use store::{Table, kv};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
 
 use super::Shared;
-use crate::ipfs::{self, Verified};
-use crate::state::{self, Cursor};
-use crate::store::{self, Table, kv};
 
 /// Where the place of the round is kept.
 const ROUND: &[u8] = b"tracker round";
@@ -191,7 +191,7 @@ impl Shared {
             // the recover of lost pins sees to it
             Ok(Verified::NotPinned) => debug!(target: "pintracker", %cid, "not pinned on the daemon"),
             Ok(Verified::Damaged(message)) => self.on_damaged(cid, message),
-            Err(cause @ ipfs::Error::Unreachable { .. }) if !cause.is_late() => return Check::Failed,
+            Err(cause @ kubo::Error::Unreachable { .. }) if !cause.is_late() => return Check::Failed,
             Err(cause) => debug!(target: "pintracker", %cid, "could not be checked: {cause}"),
         }
         Check::Made

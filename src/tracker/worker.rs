@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use base::task::Tasks;
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{Pin, Retention, TrackerStatus};
-use rand::Rng as _;
+use rand::RngExt as _;
+use store::pending::Row;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
@@ -13,9 +15,6 @@ use super::operation::Kind;
 use super::ops::{Finished, Job, Lane};
 use super::retry::{Cause, Failure};
 use super::{Running, Shared};
-use crate::ipfs;
-use crate::store::pending::Row;
-use crate::task::Tasks;
 
 /// Unpins of pins that are for other peers, at a time. The reference runs them in line with the events that cause
 /// them, any number at once; a limit keeps a burst of allocations from flooding the daemon.
@@ -55,7 +54,7 @@ impl Shared {
         loop {
             // one question in place of an attempt for each pin
             if self.is_daemon_away.load(Ordering::Relaxed)
-                && matches!(self.ipfs.id().await, Err(ipfs::Error::Unreachable { .. }))
+                && matches!(self.ipfs.id().await, Err(kubo::Error::Unreachable { .. }))
             {
                 tokio::time::sleep(self.daemon_pause.to_std()).await;
                 continue;
@@ -77,13 +76,13 @@ impl Shared {
 /// A job that a worker has.
 struct Run {
     start: Instant,
-    progress: Arc<ipfs::Progress>,
+    progress: Arc<kubo::Progress>,
     /// Whether the table knows how long that took.
     is_counted: AtomicBool,
 }
 
 impl Run {
-    fn of(lane: Lane, progress: Arc<ipfs::Progress>) -> Self {
+    fn of(lane: Lane, progress: Arc<kubo::Progress>) -> Self {
         let is_seen = lane != Lane::Pins;
         progress.has_begun.store(is_seen, Ordering::Relaxed);
         Self { start: Instant::now(), progress, is_counted: is_seen.into() }
@@ -163,7 +162,7 @@ impl Worker {
     }
 
     /// The rare paths are boxed, because the future is moved for every job.
-    async fn work(&self, job: &Job, progress: &ipfs::Progress) -> Result<Worked, ipfs::Error> {
+    async fn work(&self, job: &Job, progress: &kubo::Progress) -> Result<Worked, kubo::Error> {
         let (ipfs, cid) = (&self.shared.ipfs, &job.pin.cid);
         debug!(target: "pintracker", %cid, kind = ?job.kind, "asking the daemon");
         self.shared.wait_for_release(cid).await;
@@ -180,7 +179,7 @@ impl Worker {
     }
 
     /// Other peers are asked only if the daemon has the pin.
-    async fn check_handover(&self, pin: &Pin) -> Result<Worked, ipfs::Error> {
+    async fn check_handover(&self, pin: &Pin) -> Result<Worked, kubo::Error> {
         let shared = &self.shared;
         shared.protect_late(pin).await?;
         if !shared.ipfs.has_pin(&pin.cid).await? {

@@ -300,7 +300,7 @@ impl From<&Message<'_>> for Builder {
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
     use serde_json::Value as Json;
 
     use super::*;

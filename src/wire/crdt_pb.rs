@@ -149,6 +149,9 @@ pub fn encode_node(links: &[Cid], delta: &Delta<'_>) -> Vec<u8> {
     out
 }
 
+/// The protocol of snapshot transfers. Only Rust peers speak it, so it also tells them from Go peers.
+pub const SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/set/1.0.0";
+
 /// The CID of a node's block.
 pub fn node_cid(block: &[u8]) -> Cid {
     let mut multihash = [0u8; 34];
@@ -267,7 +270,7 @@ mod tests {
         let block = encode_node(&[], &Delta { elements, tombstones: vec![], priority: 1 });
         let first = node_cid(&block);
         assert_eq!(first.to_string(), "bafybeichkobqq3enzvdvmf33zehps5gxgvij3nwzhhmpsgsiq7qfdf7uxi");
-        let id = crate::wire::key::spell(&first.hash().to_bytes());
+        let id = crate::key::spell(&first.hash().to_bytes());
         let tombstones = vec![Element { key, id: &id, value: b"" }];
         let block = encode_node(&[first], &Delta { elements: vec![], tombstones, priority: 2 });
         assert_eq!(

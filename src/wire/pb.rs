@@ -1,22 +1,23 @@
 //! What our messages ask of protobuf beyond its wire format.
 
-use super::Error;
-pub(super) use crate::protobuf::{
+pub use base::protobuf::{
     Fields, Value, bytes_field_len, put_bytes, put_bytes_head, put_bytes_if_any, put_number_if_any,
     put_sint32_if_any, put_varint, sint32, varint_len,
 };
 
-impl From<crate::protobuf::Error> for Error {
-    fn from(error: crate::protobuf::Error) -> Self {
+use super::Error;
+
+impl From<base::protobuf::Error> for Error {
+    fn from(error: base::protobuf::Error) -> Self {
         malformed(error.to_string())
     }
 }
 
-pub(super) fn malformed(message: String) -> Error {
+pub fn malformed(message: String) -> Error {
     Error::Protobuf(message)
 }
 
 /// A string field: protobuf 3 demands UTF-8.
-pub(super) fn text<'a>(bytes: &'a [u8], field: &str) -> Result<&'a str, Error> {
+pub fn text<'a>(bytes: &'a [u8], field: &str) -> Result<&'a str, Error> {
     std::str::from_utf8(bytes).map_err(|_| malformed(format!("{field} is not UTF-8")))
 }

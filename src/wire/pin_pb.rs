@@ -193,7 +193,7 @@ fn parse_time(seconds: u64) -> Time {
 }
 
 /// A CID that takes all the bytes, or none.
-pub(crate) fn parse_cid(mut bytes: &[u8]) -> Option<Cid> {
+pub fn parse_cid(mut bytes: &[u8]) -> Option<Cid> {
     let cid = Cid::read_bytes(&mut bytes).ok()?;
     bytes.is_empty().then_some(cid)
 }
@@ -203,7 +203,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::wire::{key, pin};
+    use crate::{key, pin};
 
     fn recorded() -> Vec<Value> {
         let recorded: Value = serde_json::from_str(include_str!("../../fixtures/wire/pins.json")).unwrap();
@@ -242,14 +242,14 @@ mod tests {
         let value = hex::decode("321a3206 0a0161120131 3206 0a0162120131 5206 0a0162120132".replace(' ', ""))
             .unwrap();
         let value = [&[0x32, 24][..], &value[2..]].concat();
-        let pin = decode_as(crate::wire::crdt_pb::node_cid(b""), &value).unwrap();
+        let pin = decode_as(crate::crdt_pb::node_cid(b""), &value).unwrap();
         let metadata: Vec<_> = pin.options.metadata.unwrap().into_iter().collect();
         assert_eq!(metadata, [("a".to_owned(), "1".to_owned()), ("b".to_owned(), "2".to_owned())]);
     }
 
     #[test]
     fn an_empty_value_is_a_pin_of_bad_type() {
-        let pin = decode_as(crate::wire::crdt_pb::node_cid(b""), b"").unwrap();
+        let pin = decode_as(crate::crdt_pb::node_cid(b""), b"").unwrap();
         assert_eq!((pin.pin_type, pin.max_depth, pin.options.mode), (PinType::Bad, 0, PinMode::Direct));
         assert!(decode(b"").is_err());
     }
@@ -259,8 +259,7 @@ mod tests {
         for (value, part) in
             [("1a0101", "allocation 01"), ("32041a02fffe", "name is not UTF-8"), ("4a", "protobuf")]
         {
-            let refused =
-                decode_as(crate::wire::crdt_pb::node_cid(b""), &hex::decode(value).unwrap()).unwrap_err();
+            let refused = decode_as(crate::crdt_pb::node_cid(b""), &hex::decode(value).unwrap()).unwrap_err();
             assert!(refused.to_string().contains(part), "{refused}");
         }
     }

@@ -12,31 +12,31 @@ use cluster_compat::types::Token;
 use serde::{Deserialize, Serialize};
 
 /// The protocol's name. Go peers do not offer it.
-pub(crate) const PROTOCOL: &str = "/ipfs-cluster-rs/tokens/1.0.0";
+pub const PROTOCOL: &str = "/ipfs-cluster-rs/tokens/1.0.0";
 
 /// A token as it is stored and exchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub struct Record {
     #[serde(flatten)]
-    pub(crate) token: Token,
+    pub token: Token,
     /// SHA-256 of the secret, in hexadecimal.
-    pub(crate) sha256: String,
+    pub sha256: String,
 }
 
 /// The first message.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Hello {
+pub struct Hello {
     /// Distinguishes clusters that share a secret.
-    pub(crate) cluster: String,
+    pub cluster: String,
     /// A digest of all records of the initiator.
-    pub(crate) digest: String,
+    pub digest: String,
 }
 
 /// The response to [`Hello`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Offer {
+pub struct Offer {
     /// All records of the responder; `None` if both have the same.
-    pub(crate) records: Option<Vec<Record>>,
+    pub records: Option<Vec<Record>>,
     /// Whether the responder trusts the initiator and waits for its records.
-    pub(crate) wants_records: bool,
+    pub wants_records: bool,
 }

@@ -6,14 +6,14 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use base::task::Tasks;
 use cluster_compat::config::Cluster;
 use cluster_compat::testing::program_of;
 use cluster_compat::types::{Cid, Multiaddr, PeerId};
-use ipfs_cluster::net::{Blocks, Network, NetworkArgs};
-use ipfs_cluster::task::Tasks;
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
 use multihash_codetable::{Code, MultihashDigest as _};
+use net::{Blocks, Network, NetworkArgs};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use base::task::Tasks;
 use cluster_compat::config::Cluster;
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use cluster_compat::types::{Multiaddr, PeerId};
-use ipfs_cluster::net::{Network, NetworkArgs};
-use ipfs_cluster::rpc::{Call, Client};
-use ipfs_cluster::task::Tasks;
 use libp2p::identity::Keypair;
+use net::rpc::{Call, Client};
+use net::{Network, NetworkArgs};
 use tokio::time::Instant;
 
 use crate::support::Peer;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use cluster_compat::types::{Multiaddr, PeerId};
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
-use ipfs_cluster::net::{Message, Stream};
 use libp2p::core::{PeerRecord, SignedEnvelope};
 use libp2p::identity::{Keypair, PublicKey};
 use libp2p::multiaddr::Protocol;
+use net::{Message, Stream};
 use prost::Message as _;
 use serde_json::Value;
 use tokio::sync::mpsc;

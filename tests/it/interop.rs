@@ -4,13 +4,12 @@ use std::ffi::OsStr;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use base::task::Tasks;
 use cluster_compat::config::Cluster;
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::types::{Metric, Multiaddr, PeerId};
-use ipfs_cluster::net::{Network, NetworkArgs};
-use ipfs_cluster::task::Tasks;
-use ipfs_cluster::wire;
 use libp2p::identity::Keypair;
+use net::{Network, NetworkArgs};
 use tempfile::TempDir;
 
 use crate::lab::original;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::types::{Cid, Pin};
-use ipfs_cluster::wire::{key, pin_pb};
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use wire::{key, pin_pb};
 
 use crate::scripted::Scripted;
 use crate::support::{Peer, SECRET, cid, eventually};

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::task::Tasks;
 use cluster_compat::config::Cluster;
 use cluster_compat::types::{Cid, PeerId};
-use ipfs_cluster::net::{Blocks, Message, Network, NetworkArgs, PeerEvent};
-use ipfs_cluster::task::Tasks;
-use ipfs_cluster::wire::crdt_pb::node_cid;
 use libp2p::identity::Keypair;
+use net::{Blocks, Message, Network, NetworkArgs, PeerEvent};
 use tokio::sync::mpsc;
+use wire::crdt_pb::node_cid;
 
 use crate::scripted::Scripted;
 use crate::support::SECRET;

@@ -68,7 +68,7 @@ mod raft_lifecycle;
 mod raft_odd;
 mod raft_quorum;
 mod raw;
-#[path = "../../src/adder/tests/recipes.rs"]
+#[path = "../../src/ipld/adder/tests/recipes.rs"]
 mod recipes;
 mod recordings;
 mod recovery;

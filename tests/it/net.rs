@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::task::Tasks;
 use cluster_compat::config::Cluster;
 use cluster_compat::testing::skip;
 use cluster_compat::types::{Multiaddr, PeerId};
-use ipfs_cluster::net::{Error, Message, Network, NetworkArgs, Validator};
-use ipfs_cluster::task::Tasks;
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
+use net::{Error, Message, Network, NetworkArgs, Validator};
 use tokio::sync::mpsc;
 
 use crate::support::eventually;

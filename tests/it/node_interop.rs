@@ -9,18 +9,18 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use base::task::Tasks;
 use cluster_compat::config::Embedded;
 use cluster_compat::testing::skip;
 use cluster_compat::testing::wait::within;
 use cluster_compat::types::{Cid, Multiaddr, PeerId};
 use futures::StreamExt as _;
-use ipfs_cluster::net::{Blocks, Network};
-use ipfs_cluster::node::{Node, NodeArgs};
-use ipfs_cluster::task::Tasks;
 use multihash_codetable::{Code, MultihashDigest as _};
+use net::{Blocks, Network};
+use node::{Node, NodeArgs};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use serde_json::json;
 
 use crate::kubo::{self, Kubo, Rpc};

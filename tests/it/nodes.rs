@@ -3,7 +3,7 @@
 use cluster_compat::config::Embedded;
 pub(crate) use cluster_compat::testing::wait::within;
 use cluster_compat::types::Multiaddr;
-use ipfs_cluster::node::{Node, NodeArgs};
+use node::{Node, NodeArgs};
 
 use crate::kubo::Rpc;
 

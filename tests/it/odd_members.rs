@@ -6,10 +6,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::types::{Id, Metric};
-use ipfs_cluster::wire::call::{Response, ServiceId};
-use ipfs_cluster::wire::{id, metric};
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use wire::call::{Response, ServiceId};
+use wire::{id, metric};
 
 use crate::scripted::Scripted;
 use crate::support::{Peer, SECRET, cid, eventually};

@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use base::task::Tasks;
 use cluster_compat::testing::wait::within;
 use cluster_compat::types::{Cid, Multiaddr};
 use futures::StreamExt as _;
-use ipfs_cluster::net::{Blocks, Network, OpenArgs};
-use ipfs_cluster::task::Tasks;
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
 use multihash_codetable::{Code, MultihashDigest as _};
+use net::{Blocks, Network, OpenArgs};
 
 use crate::kubo::{self, Kubo};
 
@@ -44,7 +44,7 @@ pub(crate) async fn start_open(listen: Vec<Multiaddr>, blocks: Arc<dyn Blocks>, 
         bootstrap: Vec::new(),
         mdns: false,
         blocks,
-        digest: ipfs_cluster::adder::digest,
+        digest: ipld::adder::digest,
         tasks: tasks.clone(),
     });
     network.await.unwrap()

@@ -11,9 +11,9 @@ use std::path::PathBuf;
 use cluster_compat::testing::chance::Chance;
 use cluster_compat::testing::skip;
 use cluster_compat::types::Cid;
-use ipfs_cluster::wire::crdt_pb::{self, Delta, Element};
-use ipfs_cluster::wire::key;
 use serde_json::{Value, json};
+use wire::crdt_pb::{Delta, Element};
+use wire::{crdt_pb, key};
 
 use crate::scripted::Scripted;
 use crate::support::{cid, eventually};

@@ -5,7 +5,7 @@ mod faults;
 use std::fs;
 
 use cluster_compat::testing::kubo::FakeKubo;
-use ipfs_cluster::store::{self, Db, Table, kv};
+use store::{Db, Table, kv};
 
 use crate::backup::{MODES, exported, import, peer_of, pins_file, run};
 use crate::raft::three;

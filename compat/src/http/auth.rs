@@ -9,10 +9,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use base64::Engine as _;
-use base64::alphabet;
 use base64::engine::DecodePaddingMode;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, PAD, URL_SAFE_NO_PAD};
+use base64::{Engine as _, alphabet};
 use bytes::Bytes;
 use hmac::{Hmac, Mac};
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
@@ -229,7 +228,7 @@ fn digest(text: impl AsRef<[u8]>) -> Vec<u8> {
 
 #[allow(clippy::expect_used, reason = "HMAC takes keys of any length")]
 fn mac<M: Mac + hmac::digest::KeyInit>(password: &str, signed: impl AsRef<[u8]>) -> M {
-    let mut mac = <M as Mac>::new_from_slice(password.as_bytes()).expect("HMAC takes keys of any length");
+    let mut mac = M::new_from_slice(password.as_bytes()).expect("HMAC takes keys of any length");
     mac.update(signed.as_ref());
     mac
 }

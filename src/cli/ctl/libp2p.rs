@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
+use base::task::Tasks;
 use cluster_compat::client::Dialer;
 use cluster_compat::http::listen::Duplex;
 use cluster_compat::types::{Multiaddr, multiaddr_peer};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
+use net::Error;
+use net::host::{HTTP, Host, HostArgs};
 use tokio::sync::OnceCell;
 use tokio_util::compat::FuturesAsyncReadCompatExt as _;
-
-use crate::net::Error;
-use crate::net::host::{HTTP, Host, HostArgs};
-use crate::task::Tasks;
 
 /// Dials with an identity made for the occasion, as a holder of `secret` if there is one. All calls of a command
 /// share the host.

@@ -11,8 +11,6 @@ use super::app::NAME;
 use super::{Follower, caused};
 use crate::cli::exit::{Failure, print};
 use crate::daemon::offline::Offline;
-use crate::ipfs;
-use crate::node;
 
 /// Pins that are read from disk at once.
 const PAGE_PINS: usize = 1024;
@@ -80,7 +78,7 @@ pub(super) async fn info(follower: &Follower) -> Result<(), Failure> {
     ));
     let is_online = follower.client().await?.version().await.is_ok();
     print(&format!("Cluster Peer online: {is_online}\n"));
-    let is_online = match ipfs::Client::new(&daemon) {
+    let is_online = match kubo::Client::new(&daemon) {
         Ok(client) => client.id().await.is_ok(),
         Err(_) => false,
     };
@@ -142,7 +140,7 @@ fn list_offline(follower: &Follower) -> Result<(), Failure> {
     let doing = "error obtaining the pinset";
     let mut config = Config::defaults(Consensus::Crdt, Engine::Pebble, &follower.folder);
     config.apply_env(&follower.env, false).map_err(|cause| caused(cause, doing))?;
-    if !crate::store::exists(&config.datastore.lmdb.path(&config.folder)) {
+    if !store::exists(&config.datastore.lmdb.path(&config.folder)) {
         return match config
             .datastore
             .reference_folders(&config.folder)

@@ -22,6 +22,8 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use base::observe::log;
+use base::observe::log::{LogArgs, Program};
 use cluster_compat::client::{Options, RestClient};
 use cluster_compat::config::{Config, Env, Error, Identity};
 use cluster_compat::types::{Multiaddr, parse_multiaddr};
@@ -30,7 +32,6 @@ use self::app::{NAME, Request, What};
 use super::exit::{self, Failure, failed, print};
 use super::folder;
 use super::table::Values;
-use crate::observe::log::{self, LogArgs, Program};
 
 /// The variable that replaces the address of a running peer's REST API. (Go: `getClient`)
 const API_VARIABLE: &str = "CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS";

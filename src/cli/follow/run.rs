@@ -3,6 +3,7 @@
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
+use base::observe::log::Program;
 use cluster_compat::config::{Config, HttpApi, IpfsHttp, Metrics, Section, Tracing, go_error};
 use cluster_compat::text::one_line;
 
@@ -13,8 +14,6 @@ use crate::cli::table::Values;
 use crate::daemon::lock::Lock;
 use crate::daemon::signals::Signals;
 use crate::daemon::{self, Ended, RunArgs};
-use crate::ipfs;
-use crate::observe::log::Program;
 
 /// Longest time for the daemon to come up. (Go: `runCmd`)
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(120);
@@ -94,7 +93,7 @@ async fn prepare(
 async fn wait_for_daemon(follower: &Follower) -> Result<(), Failure> {
     print("Checking if IPFS is online (will wait for 2 minutes)...\n");
     let config = IpfsHttp::from_env(&follower.env).unwrap_or_default();
-    let client = ipfs::Client::new(&config)
+    let client = kubo::Client::new(&config)
         .map_err(|cause| caused(cause, "error creating an ipfshttp instance to wait for IPFS"))?;
     let waiting = async {
         let mut n_looks = 0;

@@ -16,14 +16,13 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use base::observe::log::{LogArgs, Program};
 use cluster_compat::config::{self, Config, Env, Identity, Lmdb, make_folder};
 
-use super::complete;
 use super::exit::{self, Failure, failed};
-use super::folder;
 use super::table::{App, Command, Flag, Parsed, Run, Values};
+use super::{complete, folder};
 use crate::daemon::lock::Lock;
-use crate::observe::log::{LogArgs, Program};
 
 /// The version of the reference, which tools compare.
 pub const VERSION: &str = "1.1.6";
@@ -130,7 +129,7 @@ fn start(run: &Run, env: &dyn Fn(&str) -> Option<String>) -> Result<(), Failure>
         (value, ..) => value,
     };
     let log = LogArgs { program: Program::Service, levels, debug: run.globals.bool("debug"), env: &log_env };
-    for line in crate::observe::log::init(&log).map_err(failed("setting up logging"))? {
+    for line in base::observe::log::init(&log).map_err(failed("setting up logging"))? {
         exit::print(&format!("{line}\n"));
     }
     if run.path == ["version"] {

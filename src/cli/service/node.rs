@@ -1,11 +1,11 @@
 //! `node`: runs the embedded IPFS node alone.
 
 use cluster_compat::config::{Config, Consensus, Engine};
+use node::{Node, NodeArgs};
 
 use super::{Context, released};
 use crate::cli::exit::{Failure, failed, print};
 use crate::daemon::run_node;
-use crate::node::{Node, NodeArgs};
 
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let lock = context.lock()?;

@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 
 use cluster_compat::config::{Config, Consensus, go_error};
 use cluster_compat::types::{PeerId, parse_peer_id};
+use state::consensus::Overrides;
 
 use super::{Context, prompt, released};
 use crate::cli::exit::{Failure, failed, print};
 use crate::cli::table::Run;
-use crate::consensus::Overrides;
 use crate::daemon::offline::{self, Offline};
-use crate::store;
 
 /// What is written at once.
 const WRITE_BYTES: usize = 256 << 10;

@@ -11,8 +11,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};
 
 use cluster_compat::types::{Cid, PeerId};
-
-use crate::wire::bitswap_pb::Want;
+use wire::bitswap_pb::Want;
 
 /// Questions that one peer has not answered with a block; originals remember as many.
 pub(super) const MAX_ASKS_PER_PEER: usize = 1024;

@@ -7,11 +7,11 @@ use std::time::Duration;
 use cluster_compat::types::PeerId;
 use futures::io::BufReader;
 use futures::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use wire::bitswap_pb::MAX_MESSAGE_BYTES;
 
 use super::Stream;
-use crate::net::streams::Activity;
-use crate::net::{Admission, Permit, Quota};
-use crate::wire::bitswap_pb::MAX_MESSAGE_BYTES;
+use crate::streams::Activity;
+use crate::{Admission, Permit, Quota};
 
 /// Bytes of messages that are read and not yet digested.
 const TRUSTED_BYTES: Quota = Quota::each(4 * MAX_MESSAGE_BYTES);

@@ -4,17 +4,17 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use base::task::Tasks;
 use cluster_compat::types::{Cid, PeerId};
 use futures::AsyncReadExt as _;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
+use wire::bitswap_pb::{Builder, Entry, MAX_BLOCK_BYTES, Message, Want};
 
 use super::serve::{Item, Outcome, Wantlist};
 use super::{Blocks, Error, Network, PROTOCOLS, Stream, frames, prefix};
-use crate::task::Tasks;
-use crate::wire::bitswap_pb::{Builder, Entry, MAX_BLOCK_BYTES, Message, Want};
 
 /// Blocks of one message, about; the rest goes into the next one.
 const GOAL_BYTES: usize = 512 << 10;
@@ -37,7 +37,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 /// The serving side.
 #[derive(Default)]
-pub(in crate::net) struct Server {
+pub(crate) struct Server {
     blocks: OnceLock<Arc<dyn Blocks>>,
     /// Peers that want something or did. Taken for a moment by readers, by `stored` and by the worker.
     ledgers: Mutex<HashMap<PeerId, Arc<Ledger>>>,

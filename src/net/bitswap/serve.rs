@@ -6,8 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use cluster_compat::types::Cid;
-
-use crate::wire::bitswap_pb::{Entry, MAX_CID_BYTES, Message, Part, Want};
+use wire::bitswap_pb::{Entry, MAX_CID_BYTES, Message, Part, Want};
 
 /// Wants of one peer that are remembered; an original keeps as many.
 pub(super) const MAX_WANTS: usize = 1024;
@@ -201,9 +200,9 @@ impl Wantlist {
 #[cfg(test)]
 mod tests {
     use multihash_codetable::{Code, MultihashDigest as _};
+    use wire::bitswap_pb::Builder;
 
     use super::*;
-    use crate::wire::bitswap_pb::Builder;
 
     fn cid(n: u32) -> Cid {
         Cid::new_v1(0x70, Code::Sha2_256.digest(&n.to_be_bytes()))

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use futures::AsyncWriteExt as _;
 use tokio::sync::mpsc;
+use wire::bitswap_pb::{Builder, Entry, Message, Part, Want};
 
 use super::frames::{Allowance, Reader};
 use super::*;
-use crate::net::testing::{RawPeer, TestPeer, within};
-use crate::wire::bitswap_pb::{Builder, Entry, Message, Part, Want};
+use crate::testing::{RawPeer, TestPeer, within};
 
 const BITSWAP: &str = PROTOCOLS[0];
 
@@ -181,7 +181,7 @@ async fn a_chain_of_blocks_is_fetched_one_after_another_and_many_at_once() {
     assert_eq!(fetched(&b, cid, &[]).await, large);
 }
 
-const MAX_TEST_BLOCK: usize = crate::wire::bitswap_pb::MAX_BLOCK_BYTES;
+const MAX_TEST_BLOCK: usize = wire::bitswap_pb::MAX_BLOCK_BYTES;
 
 #[tokio::test]
 async fn a_block_that_comes_later_is_sent_to_waiting_peers_and_to_many_waiting_here() {

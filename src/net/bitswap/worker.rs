@@ -4,20 +4,19 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use base::task::Tasks;
 use bytes::Bytes;
 use cluster_compat::types::{Cid, PeerId};
 use tokio::sync::{broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
+use wire::bitswap_pb::{Message, Part};
 
 use super::super::PeerEvent;
 use super::fetch::{Effect, Wants};
 use super::frames::{self, Allowance, Reader};
 use super::peer::{self, Outbox};
-use super::{Asker, Fetched, Named};
-use super::{Error, Event, Network, PROTOCOLS, Received, Stream, name};
-use crate::task::Tasks;
-use crate::wire::bitswap_pb::{Message, Part};
+use super::{Asker, Error, Event, Fetched, Named, Network, PROTOCOLS, Received, Stream, name};
 
 /// Streams of all peers that wait for their reader to be started.
 const MAX_STREAMS: usize = 256;
@@ -29,7 +28,7 @@ const MAX_BURST: usize = 256;
 const OLD_PREFIXES: [[u8; 4]; 2] = [[0, 0x70, 0x12, 0x20], [1, 0x70, 0x12, 0x20]];
 
 /// The worker's end of what [`super::Bitswap`] sends.
-pub(in crate::net) struct Inbox(mpsc::Receiver<Event>);
+pub(crate) struct Inbox(mpsc::Receiver<Event>);
 
 impl Inbox {
     pub(super) const fn new(events: mpsc::Receiver<Event>) -> Self {
@@ -38,7 +37,7 @@ impl Inbox {
 }
 
 /// Begins to accept streams, to serve and to fetch.
-pub(in crate::net) fn start(network: &Network, inbox: Inbox, tasks: &Tasks) -> Result<(), Error> {
+pub(crate) fn start(network: &Network, inbox: Inbox, tasks: &Tasks) -> Result<(), Error> {
     let streams = network.accept(&PROTOCOLS, MAX_STREAMS)?;
     let worker = Worker {
         peer_events: network.peer_events(),

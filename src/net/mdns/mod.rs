@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::types::{Multiaddr, PeerId};
-use rand::Rng as _;
+use rand::RngExt as _;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;

@@ -9,11 +9,11 @@ use hickory_proto::rr::rdata::{A, AAAA, PTR, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use libp2p::multiaddr::Protocol;
 
-use crate::net::addrs;
+use crate::addrs;
 
 /// Who is looked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::net) enum Service {
+pub(crate) enum Service {
     /// Peers of a cluster.
     Cluster,
     /// IPFS peers.
@@ -164,7 +164,7 @@ fn name(text: &str) -> Option<Name> {
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     use super::*;
 

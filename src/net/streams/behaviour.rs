@@ -32,12 +32,12 @@ use super::{
 };
 
 /// Keeps [`Streams`] up to date about connections.
-pub(in crate::net) struct Behaviour {
+pub(crate) struct Behaviour {
     streams: Arc<Streams>,
 }
 
 impl Behaviour {
-    pub(in crate::net) const fn new(streams: Arc<Streams>) -> Self {
+    pub(crate) const fn new(streams: Arc<Streams>) -> Self {
         Self { streams }
     }
 }
@@ -137,7 +137,7 @@ impl NetworkBehaviour for Behaviour {
 }
 
 /// The streams of one connection that are not with their reader yet.
-pub(in crate::net) struct Handler {
+pub(crate) struct Handler {
     peer: PeerId,
     streams: Arc<Streams>,
     /// The other end of `inbox`, for the streams.
@@ -292,7 +292,7 @@ impl ConnectionHandler for Handler {
 }
 
 /// The protocols that have an acceptor.
-pub(in crate::net) struct Accepted(Arc<[&'static str]>);
+pub(crate) struct Accepted(Arc<[&'static str]>);
 
 impl UpgradeInfo for Accepted {
     type Info = &'static str;
@@ -314,7 +314,7 @@ impl InboundUpgrade<libp2p::Stream> for Accepted {
 }
 
 /// The protocols of a request, in order of preference.
-pub(in crate::net) struct Proposed(Vec<&'static str>);
+pub(crate) struct Proposed(Vec<&'static str>);
 
 impl UpgradeInfo for Proposed {
     type Info = &'static str;

@@ -11,7 +11,7 @@ const LINGER: Duration = Duration::from_secs(60);
 
 /// What is exchanged with one peer.
 #[derive(Debug, Default)]
-pub(in crate::net) struct Activity {
+pub(crate) struct Activity {
     n_transfers: AtomicUsize,
     /// When the last block came or went. Taken for a moment.
     moved_at: Mutex<Option<Instant>>,
@@ -19,22 +19,22 @@ pub(in crate::net) struct Activity {
 
 /// One exchange, for as long as it lives.
 #[derive(Debug)]
-pub(in crate::net) struct Transfer(Arc<Activity>);
+pub(crate) struct Transfer(Arc<Activity>);
 
 impl Activity {
     /// An exchange begins.
-    pub(in crate::net) fn begin(self: &Arc<Self>) -> Transfer {
+    pub(crate) fn begin(self: &Arc<Self>) -> Transfer {
         self.n_transfers.fetch_add(1, Ordering::Relaxed);
         Transfer(Arc::clone(self))
     }
 
     /// A block came or went.
-    pub(in crate::net) fn moved(&self, now: Instant) {
+    pub(crate) fn moved(&self, now: Instant) {
         *self.moved_at.lock() = Some(now);
     }
 
     /// Whether something is being exchanged.
-    pub(in crate::net) fn is_busy(&self, now: Instant) -> bool {
+    pub(crate) fn is_busy(&self, now: Instant) -> bool {
         let moved_at = *self.moved_at.lock();
         self.n_transfers.load(Ordering::Relaxed) > 0
             || moved_at.is_some_and(|at| now.saturating_duration_since(at) < LINGER)

@@ -10,8 +10,8 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 
 use super::Worker;
-use crate::net::dht::{self, Dht, Scope};
-use crate::net::{Contact, Error, addrs};
+use crate::dht::{Dht, Scope};
+use crate::{Contact, Error, addrs, dht};
 
 /// Searches at the same time; one more finds no peer.
 const MAX_FINDS: usize = 128;

@@ -11,9 +11,9 @@ use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
 use super::Worker;
-use crate::net::bootstrap::{LOOKS_PER_PRIORITY_ROUND, Round};
-use crate::net::peerstore::{RECENT_TTL, UNREACHABLE};
-use crate::net::{Error, addrs};
+use crate::bootstrap::{LOOKS_PER_PRIORITY_ROUND, Round};
+use crate::peerstore::{RECENT_TTL, UNREACHABLE};
+use crate::{Error, addrs};
 
 /// Attempts under way beyond which a peer that is merely found has to wait until it is found again.
 const MAX_DISCOVERED_DIALS: usize = 64;
@@ -262,7 +262,7 @@ impl Worker {
 
 /// The causes of a failed dial, without the library's layers around them; clients read them, so they are worded as
 /// go-libp2p's where that is known.
-pub(in crate::net) fn reason(error: &DialError) -> String {
+pub(crate) fn reason(error: &DialError) -> String {
     match error {
         DialError::NoAddresses => "no addresses".to_owned(),
         DialError::Transport(failures) => {

@@ -9,15 +9,15 @@ use libp2p::swarm::SwarmEvent;
 use tracing::{debug, error, warn};
 
 use super::Worker;
-use crate::net::ports::check_free;
-use crate::net::{Error, addrs};
+use crate::ports::check_free;
+use crate::{Error, addrs};
 
 /// Longest wait for the first address of each listener.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Worker {
     /// Binds all listen addresses and waits until each has its address.
-    pub(in crate::net) async fn listen(&mut self) -> Result<(), Error> {
+    pub(crate) async fn listen(&mut self) -> Result<(), Error> {
         let configured = self.config.listen.clone();
         let mut usable = Vec::new();
         for addr in &configured {

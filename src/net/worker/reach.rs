@@ -15,7 +15,8 @@ use libp2p::{StreamProtocol, autonat, dcutr, kad, relay, upnp};
 use tracing::{debug, error, info};
 
 use super::Worker;
-use crate::net::addrs::{self, Reach};
+use crate::addrs;
+use crate::addrs::Reach;
 
 /// What a relay speaks.
 const HOP_PROTOCOL: StreamProtocol = StreamProtocol::new("/libp2p/circuit/relay/0.2.0/hop");

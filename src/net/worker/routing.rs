@@ -9,8 +9,9 @@ use libp2p::kad::{self, InboundRequest, QueryId, QueryResult};
 use tracing::debug;
 
 use super::Worker;
-use crate::net::dht::{self, Dht, MAX_ADDRS_PER_PEER, Scope};
-use crate::net::peerstore::RECENT_TTL;
+use crate::dht;
+use crate::dht::{Dht, MAX_ADDRS_PER_PEER, Scope};
+use crate::peerstore::RECENT_TTL;
 
 /// Searches at the same time; one more is refused.
 const MAX_SEARCHES: usize = 64;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use base::task::Tasks;
 use cluster_compat::config::Cluster;
 use cluster_compat::testing::wait::{LIMIT, eventually};
 use cluster_compat::types::{Cid, Multiaddr, PeerId};
@@ -10,12 +11,11 @@ use libp2p::multiaddr::Protocol;
 use multihash_codetable::{Code, MultihashDigest as _};
 
 use super::*;
-use crate::net::bitswap::{self, Bitswap, Blocks};
-use crate::net::limits::Marks;
-use crate::net::streams::Streams;
-use crate::net::testing::TestPeer;
-use crate::net::{MAX_COMMANDS, Network, NetworkArgs, OpenArgs};
-use crate::task::Tasks;
+use crate::bitswap::{Bitswap, Blocks};
+use crate::limits::Marks;
+use crate::streams::Streams;
+use crate::testing::TestPeer;
+use crate::{MAX_COMMANDS, Network, NetworkArgs, OpenArgs, bitswap};
 
 /// A peer with a secret whose worker was changed before it runs.
 async fn start(change: impl FnOnce(&mut Worker)) -> TestPeer {

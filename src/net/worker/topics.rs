@@ -4,14 +4,14 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::observe::metrics;
 use cluster_compat::types::PeerId;
 use libp2p::gossipsub::{self, MessageAcceptance, PublishError, TopicHash};
 use tokio::sync::mpsc;
 use tracing::{debug, error, warn};
 
 use super::Worker;
-use crate::net::{MAX_MESSAGES, Message, Quota, Topic, Validator};
-use crate::observe::metrics;
+use crate::{MAX_MESSAGES, Message, Quota, Topic, Validator};
 
 /// Bytes of gossip that untrusted signers may send in one second. The rest is neither delivered nor forwarded.
 const UNTRUSTED_BYTES: Quota = Quota { per_peer: 64 << 10, total: 1 << 20 };

@@ -12,12 +12,11 @@ use http::header::{
     ACCESS_CONTROL_EXPOSE_HEADERS, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue,
     LOCATION, X_CONTENT_TYPE_OPTIONS,
 };
-
 use hyper::body::{Body as _, Frame};
 use tracing::debug;
 
 use super::pages;
-use crate::node::Error;
+use crate::Error;
 
 /// Longest wait for what an answer begins with, and then for each next piece of it. (Kubo: `Gateway.RetrievalTimeout`)
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);

@@ -12,9 +12,8 @@ use super::format::{Format, shows_pages};
 use super::headers::{self, Disposition};
 use super::ranges::{self, Part};
 use super::{ContentRequest, listing, pages, preview};
-use crate::ipld;
-use crate::node::path::Resolved;
-use crate::node::source::Source;
+use crate::path::Resolved;
+use crate::source::Source;
 
 /// The block at the end of a path.
 pub(super) async fn raw(

@@ -12,10 +12,10 @@ use super::answer::{Refusal, begun};
 use super::format::Format;
 use super::headers::{Disposition, name_of};
 use super::{IMMUTABLE, X_IPFS_ROOTS, block, listing};
-use crate::node::car::{Reach, Wanted, write};
-use crate::node::path::Resolved;
-use crate::node::source::Source;
-use crate::node::{Error, unixfs};
+use crate::car::{Reach, Wanted, write};
+use crate::path::Resolved;
+use crate::source::Source;
+use crate::{Error, unixfs};
 
 /// The CID that holds nothing: the root of a CAR whose path leads nowhere. (Go: boxo `gateway`, `emptyRoot`)
 const NOWHERE: &str = "bafkqaaa";

@@ -8,8 +8,9 @@ use super::ContentRequest;
 use super::answer::{Refusal, begun};
 use super::headers::{self, Disposition};
 use super::ranges::{self, Part};
-use crate::node::source::Source;
-use crate::node::unixfs::{self, Entry};
+use crate::source::Source;
+use crate::unixfs;
+use crate::unixfs::Entry;
 
 /// Serves a file; its path gives `name`, its content `etag`.
 pub(super) async fn serve(

@@ -6,7 +6,6 @@ use http::StatusCode;
 use http::header::{ACCEPT, HeaderMap};
 
 use super::answer::Refusal;
-use crate::ipld;
 
 /// A form that a client names. Without one, files and pages are served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

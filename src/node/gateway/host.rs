@@ -18,14 +18,14 @@ use cluster_compat::types::{Cid, parse_cid};
 use http::StatusCode;
 use http::header::{HOST, HeaderMap};
 use http::request::Parts;
+use ipld::LIBP2P_KEY;
 use multibase::Base;
 
 use super::answer::Refusal;
 use super::headers;
-use crate::ipld::LIBP2P_KEY;
-use crate::node::dnslink::DnsLinks;
-use crate::node::ipns;
-use crate::node::names::peer_of;
+use crate::dnslink::DnsLinks;
+use crate::ipns;
+use crate::names::peer_of;
 
 /// Longest label in DNS. (RFC 1034, 3.1)
 const MAX_LABEL: usize = 63;

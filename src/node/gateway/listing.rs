@@ -8,16 +8,15 @@ use cluster_compat::http::respond::{self, Response};
 use cluster_compat::types::Cid;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, ETAG, HeaderValue};
+use ipld::pb::PbLink;
 
 use super::answer::{Refusal, moved};
 use super::{ContentRequest, file, headers, pages};
-use crate::ipld;
-use crate::ipld::pb::PbLink;
-use crate::node::Error;
-use crate::node::directory::Entries;
-use crate::node::path::{self, Namespace, Path, Resolved};
-use crate::node::source::Source;
-use crate::node::unixfs::{self, Entry, EntryKind};
+use crate::directory::Entries;
+use crate::path::{Namespace, Path, Resolved};
+use crate::source::Source;
+use crate::unixfs::{Entry, EntryKind};
+use crate::{Error, path, unixfs};
 
 /// Names of a directory that are shown; more make a page too long to read.
 const MAX_LISTED: usize = 10_000;

@@ -6,10 +6,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use cluster_compat::go::size;
 use cluster_compat::types::Cid;
+use ipld::Value;
 
 use super::format::Format;
 use super::{ContentRequest, pages};
-use crate::ipld::Value;
 
 /// Values that are shown; a small block can have a million of them.
 const MAX_SHOWN: usize = 5_000;

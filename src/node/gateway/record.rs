@@ -12,8 +12,9 @@ use super::block::attach;
 use super::format::Format;
 use super::headers::Disposition;
 use super::{ContentRequest, headers, ranges};
-use crate::node::names::{self, Names};
-use crate::node::path::Path;
+use crate::names;
+use crate::names::Names;
+use crate::path::Path;
 
 /// Serves the record that counts now.
 pub(super) async fn serve(

@@ -2,7 +2,7 @@
 //! (<https://specs.ipfs.tech/http-gateways/web-redirects-file/>; error messages of `go-ipfs-redirects-file`)
 
 use super::headers;
-use crate::node::path::MAX_PATH_BYTES;
+use crate::path::MAX_PATH_BYTES;
 
 /// Largest file that is read.
 pub(super) const MAX_BYTES: usize = 65_536;

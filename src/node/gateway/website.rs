@@ -10,10 +10,10 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use super::answer::{Refusal, begun, moved};
 use super::redirects::{self, Rule};
 use super::{ContentRequest, headers};
-use crate::node::path::{self, Path};
-use crate::node::source::Source;
-use crate::node::unixfs::{self, EntryKind};
-use crate::node::{Error, blocking};
+use crate::path::Path;
+use crate::source::Source;
+use crate::unixfs::EntryKind;
+use crate::{Error, blocking, path, unixfs};
 
 /// What no header of a redirect can have.
 const UNSAFE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');

@@ -2,18 +2,18 @@
 
 use cluster_compat::go::path::ContentPath;
 use cluster_compat::types::{Block, Cid, parse_cid};
+use ipld::LongCid;
 
-use crate::ipld::{self, LongCid};
-use crate::node::Error;
+use crate::Error;
 
 /// Longest path, twice that of Linux.
-pub(in crate::node) const MAX_PATH_BYTES: usize = 8192;
+pub(crate) const MAX_PATH_BYTES: usize = 8192;
 /// Most segments of a path. Each costs a block read and an entry in `X-Ipfs-Roots`.
 const MAX_SEGMENTS: usize = 1024;
 
 /// How a path is read, by its first component.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::node) enum Namespace {
+pub(crate) enum Namespace {
     /// Files.
     Ipfs,
     /// The data model.
@@ -31,7 +31,7 @@ impl Namespace {
 
 /// A path that was parsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::node) enum Path {
+pub(crate) enum Path {
     Immutable {
         namespace: Namespace,
         root: Cid,
@@ -60,7 +60,7 @@ impl std::fmt::Display for Path {
 }
 
 /// Refuses a path that is too long or too deep.
-pub(in crate::node) fn check_limits(text: &str) -> Result<(), Error> {
+pub(crate) fn check_limits(text: &str) -> Result<(), Error> {
     if text.len() > MAX_PATH_BYTES {
         return Err(Error::BadPath(format!("of {} bytes: the limit is {MAX_PATH_BYTES} bytes", text.len())));
     }
@@ -74,7 +74,7 @@ pub(in crate::node) fn check_limits(text: &str) -> Result<(), Error> {
 }
 
 /// Parses a path, or a CID alone; the error is that of the text as it came. (Go: `cmdutils.PathOrCidPath`)
-pub(in crate::node) fn parse(text: &str) -> Result<Path, Error> {
+pub(crate) fn parse(text: &str) -> Result<Path, Error> {
     check_limits(text)?;
     strict(text).or_else(|cause| strict(&format!("/ipfs/{text}")).map_err(|_| cause))
 }

@@ -2,7 +2,6 @@
 
 use super::super::testing::{block, named, repo};
 use super::*;
-use crate::ipld;
 
 fn pin(kind: PinKind, name: &str) -> Pin {
     Pin { kind, name: name.into() }

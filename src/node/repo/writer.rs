@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 
 use cluster_compat::types::{Block, Cid};
+use store::kv::write;
+use store::{Db, KvWrite, Table};
 
 use super::super::Error;
 use super::{
     Change, DISK_RESERVE_BYTES, Job, MAX_BATCH, MAX_BATCH_BYTES, N_BYTES, N_OBJECTS, Outcome, Pin, PinKind,
     Pinning, Row, SEQUENCE, Shared, Stat, key, pin_of, pin_row, sequence_of, size_row, u64_of,
 };
-use crate::store::kv::write;
-use crate::store::{Db, KvWrite, Table};
 
 /// The writing thread: takes what has queued up, writes it in one transaction, answers.
 pub(super) fn run(db: &Db, shared: &Shared, queue: &Receiver<Job>) {
@@ -44,7 +44,7 @@ fn commit(db: &Db, shared: &Shared, batch: Vec<Job>) {
     let has_blocks = batch.iter().any(|job| matches!(job.change, Change::Put(_)));
     let has_room = !has_blocks || room_bytes(db, &shared.folder) > DISK_RESERVE_BYTES;
     let mut written = write_all(db, shared, &batch, has_room);
-    if has_blocks && matches!(written, Err(crate::store::Error::DiskFull(_))) {
+    if has_blocks && matches!(written, Err(store::Error::DiskFull(_))) {
         // there is room, but not in one piece: what stores nothing, and perhaps frees some, goes on
         written = write_all(db, shared, &batch, false);
     }
@@ -66,7 +66,7 @@ fn commit(db: &Db, shared: &Shared, batch: Vec<Job>) {
     }
 }
 
-type Written = Result<(Vec<Result<Outcome, Error>>, Stat), crate::store::Error>;
+type Written = Result<(Vec<Result<Outcome, Error>>, Stat), store::Error>;
 
 /// One transaction of all changes.
 fn write_all(db: &Db, shared: &Shared, batch: &[Job], has_room: bool) -> Written {
@@ -127,7 +127,7 @@ struct Batch<'t> {
     has_room: bool,
 }
 
-type Changed = Result<Result<Outcome, Error>, crate::store::Error>;
+type Changed = Result<Result<Outcome, Error>, store::Error>;
 
 impl Batch<'_> {
     fn put(&mut self, blocks: &[Block]) -> Changed {
@@ -154,7 +154,7 @@ impl Batch<'_> {
         Ok(Ok(Outcome::Done))
     }
 
-    fn remove_key(&mut self, key: &[u8]) -> Result<bool, crate::store::Error> {
+    fn remove_key(&mut self, key: &[u8]) -> Result<bool, store::Error> {
         let Some(size) = self.transaction.get(Table::Sizes, key)?.map(u64_of) else { return Ok(false) };
         self.transaction.delete(Table::Sizes, key)?;
         self.transaction.delete(Table::Blocks, key)?;
@@ -182,9 +182,9 @@ impl Batch<'_> {
         Ok(Ok(Outcome::Removed(removed)))
     }
 
-    fn pinned(&self, cid: &Cid) -> Result<Option<Pin>, crate::store::Error> {
+    fn pinned(&self, cid: &Cid) -> Result<Option<Pin>, store::Error> {
         let row = self.transaction.get(Table::Pins, &cid.to_bytes())?;
-        row.map(pin_of).transpose().map_err(|cause| crate::store::Error::Database(cause.to_string()))
+        row.map(pin_of).transpose().map_err(|cause| store::Error::Database(cause.to_string()))
     }
 
     fn pin(&mut self, pinning: &Pinning) -> Changed {
@@ -233,7 +233,7 @@ impl Batch<'_> {
         Ok(Ok(Outcome::Done))
     }
 
-    fn finish(&mut self) -> Result<(), crate::store::Error> {
+    fn finish(&mut self) -> Result<(), store::Error> {
         for (key, number) in
             [(N_OBJECTS, self.stat.n_objects), (N_BYTES, self.stat.n_bytes), (SEQUENCE, self.sequence)]
         {

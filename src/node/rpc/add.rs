@@ -8,6 +8,8 @@ use bytes::Bytes;
 use cluster_compat::api::{Entry, EntryKind, Result as ApiResult, Upload};
 use cluster_compat::types::{AddParams, AddedOutput, Cid, Layout};
 use futures::StreamExt as _;
+use ipld::adder::{Shape, import_shaped};
+use ipld::{adder, names};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -16,8 +18,6 @@ use super::answer::{Answer, Failure};
 use super::call::{Call, Files};
 use super::host::NodeHost;
 use super::mfs;
-use crate::adder::{self, Shape, import_shaped};
-use crate::ipld::names;
 
 /// Options of Kubo's that this node does not serve: adding without them would make other content than was requested.
 const UNSERVED: [&str; 9] = [

@@ -31,10 +31,10 @@ const MAX_CHUNK: usize = 64 << 10;
 const MAX_COLLECTED_BYTES: usize = 4 << 20;
 
 /// Documents, each with its line feed, or the failure that ends them.
-pub(in crate::node) type Lines = BoxStream<'static, Result<Bytes, Failure>>;
+pub(crate) type Lines = BoxStream<'static, Result<Bytes, Failure>>;
 
 /// What an endpoint answers.
-pub(in crate::node) enum Answer {
+pub(crate) enum Answer {
     /// One document.
     One(Bytes),
     /// One document that is too long to hold, in pieces.
@@ -50,7 +50,7 @@ pub(in crate::node) enum Answer {
 
 /// Why a call failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::node) struct Failure {
+pub(crate) struct Failure {
     message: String,
     kind: FailureKind,
 }
@@ -68,22 +68,22 @@ enum FailureKind {
 
 impl Failure {
     /// Kubo's message.
-    pub(in crate::node) fn new(message: impl Into<String>) -> Self {
+    pub(crate) fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), kind: FailureKind::Server }
     }
 
     /// Of a request that makes no sense.
-    pub(in crate::node) fn request(message: impl Into<String>) -> Self {
+    pub(crate) fn request(message: impl Into<String>) -> Self {
         Self { message: message.into(), kind: FailureKind::Request }
     }
 
     /// Of options that contradict each other.
-    pub(in crate::node) fn client(message: impl Into<String>) -> Self {
+    pub(crate) fn client(message: impl Into<String>) -> Self {
         Self { message: message.into(), kind: FailureKind::Client }
     }
 
     /// The call's own limit.
-    pub(in crate::node) fn deadline() -> Self {
+    pub(crate) fn deadline() -> Self {
         Self::new("context deadline exceeded")
     }
 }
@@ -101,14 +101,14 @@ impl From<Error> for Failure {
 }
 
 /// A document with its line feed.
-pub(in crate::node) fn line<T: Serialize + ?Sized>(value: &T) -> Bytes {
+pub(crate) fn line<T: Serialize + ?Sized>(value: &T) -> Bytes {
     let mut text = json::to_vec(value);
     text.push(b'\n');
     text.into()
 }
 
 /// The pieces of a JSON array or object: its members, each already encoded, with commas between them.
-pub(in crate::node) fn enclosed(
+pub(crate) fn enclosed(
     opening: impl Into<Bytes>,
     members: impl Stream<Item = Result<Vec<u8>, Failure>> + Send + 'static,
     closing: &'static str,
@@ -122,12 +122,12 @@ pub(in crate::node) fn enclosed(
 
 impl Answer {
     /// One document.
-    pub(in crate::node) fn one<T: Serialize + ?Sized>(value: &T) -> Self {
+    pub(crate) fn one<T: Serialize + ?Sized>(value: &T) -> Self {
         Self::One(line(value))
     }
 
     /// One document of any length. A long one is streamed, and a late failure is then in the trailer.
-    pub(in crate::node) async fn document(mut pieces: Lines) -> Result<Self, Failure> {
+    pub(crate) async fn document(mut pieces: Lines) -> Result<Self, Failure> {
         let mut collected = Vec::new();
         while let Some(piece) = pieces.next().await {
             collected.extend_from_slice(&piece?);
@@ -139,9 +139,7 @@ impl Answer {
     }
 
     /// Documents as they come.
-    pub(in crate::node) fn many<T: Serialize>(
-        items: impl Stream<Item = Result<T, Failure>> + Send + 'static,
-    ) -> Self {
+    pub(crate) fn many<T: Serialize>(items: impl Stream<Item = Result<T, Failure>> + Send + 'static) -> Self {
         Self::Many(items.map(|item| item.map(|item| line(&item))).boxed())
     }
 
@@ -281,7 +279,7 @@ fn failed(failure: &Failure) -> Response {
 }
 
 /// What Go's `http.Error` sends.
-pub(in crate::node) fn plain(status: StatusCode, message: &str) -> Response {
+pub(crate) fn plain(status: StatusCode, message: &str) -> Response {
     let mut response = Response::new(Body::whole(format!("{message}\n")));
     *response.status_mut() = status;
     let headers = response.headers_mut();

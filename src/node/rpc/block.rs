@@ -6,18 +6,17 @@ use bytes::Bytes;
 use cluster_compat::api::{EntryKind, Upload as _};
 use cluster_compat::types::{Block, Cid};
 use futures::{StreamExt as _, stream};
+use ipld::names;
 use serde::Serialize;
 
-use super::super::blocking;
 use super::super::lease::Lease;
 use super::super::pins::{self, Progress};
 use super::super::repo::{Pin, PinKind};
 use super::super::source::{Source, compute};
-use super::super::{Core, Error};
+use super::super::{Core, Error, blocking};
 use super::answer::{Answer, Failure};
 use super::call::{Call, Encoder, Files, content, failed};
 use super::pin::root_of;
-use crate::ipld::names;
 
 /// Largest block that others can get. (Go: `cmdutils.SoftBlockLimit`)
 const SOFT_LIMIT: usize = 2 << 20;
@@ -89,7 +88,7 @@ impl Naming {
                 if hash != names::SHA2_256 || length.is_some_and(|length| length != 32) {
                     return Err(Failure::new("only sha2-255-32 is allowed with CIDv0"));
                 }
-                return Ok(Self { is_v0: true, codec: crate::ipld::DAG_PB, hash, length: None });
+                return Ok(Self { is_v0: true, codec: ipld::DAG_PB, hash, length: None });
             }
             "protobuf" => "dag-pb",
             "cbor" => "dag-cbor",
@@ -101,7 +100,7 @@ impl Naming {
     }
 
     fn name(self, data: &[u8]) -> Result<Cid, Error> {
-        let whole = crate::ipld::hash::digest(self.hash, u8::MAX, data);
+        let whole = ipld::hash::digest(self.hash, u8::MAX, data);
         let natural = names::natural_length(self.hash, data)
             .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
         let length = self.length.unwrap_or(natural);
@@ -117,7 +116,7 @@ impl Naming {
         }
         let hash = whole
             .filter(|_| self.hash == 0)
-            .or_else(|| crate::ipld::hash::digest(self.hash, length, data))
+            .or_else(|| ipld::hash::digest(self.hash, length, data))
             .ok_or_else(|| Error::message(names::no_such_hash(self.hash)))?;
         if self.is_v0 {
             return Cid::new_v0(hash).map_err(|cause| Error::message(cause.to_string()));

@@ -21,18 +21,18 @@ use super::table::{ArgKind, Endpoint, GLOBAL, Kind, Opt};
 const MAX_BODY_ARG: usize = 1 << 20;
 
 /// A request.
-pub(in crate::node) struct Call {
+pub(crate) struct Call {
     /// Arguments in their order.
-    pub(in crate::node) args: Vec<String>,
+    pub args: Vec<String>,
     options: Vec<(&'static str, String)>,
-    pub(in crate::node) headers: HeaderMap,
-    pub(in crate::node) body: RequestBody,
+    pub(crate) headers: HeaderMap,
+    pub body: RequestBody,
     /// When it has to be answered.
-    pub(in crate::node) deadline: Option<Instant>,
+    pub deadline: Option<Instant>,
 }
 
 /// The files of a request.
-pub(in crate::node) type Files = Multipart<RequestBody>;
+pub(crate) type Files = Multipart<RequestBody>;
 
 impl Call {
     /// Reads a request; the error is the text of a 400.
@@ -65,32 +65,32 @@ impl Call {
     }
 
     /// The value of an option, or its default.
-    pub(in crate::node) fn text(&self, name: &str) -> &str {
+    pub(crate) fn text(&self, name: &str) -> &str {
         self.options.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value.as_str())
     }
 
     /// Whether an option was given.
-    pub(in crate::node) fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         self.options.iter().any(|(known, _)| *known == name)
     }
 
     /// A switch; `None` where it was not given and has no default.
-    pub(in crate::node) fn maybe(&self, name: &str) -> Option<bool> {
+    pub(crate) fn maybe(&self, name: &str) -> Option<bool> {
         self.options.iter().find(|(known, _)| *known == name).and_then(|(_, value)| parse_switch(value))
     }
 
     /// A switch that is off unless it is on.
-    pub(in crate::node) fn is(&self, name: &str) -> bool {
+    pub(crate) fn is(&self, name: &str) -> bool {
         self.maybe(name).unwrap_or(false)
     }
 
     /// A number.
-    pub(in crate::node) fn number(&self, name: &str) -> Option<i64> {
+    pub(crate) fn number(&self, name: &str) -> Option<i64> {
         self.options.iter().find(|(known, _)| *known == name).and_then(|(_, value)| parse_int(value))
     }
 
     /// Whether only what is here shall be looked at.
-    pub(in crate::node) fn is_offline(&self) -> bool {
+    pub(crate) fn is_offline(&self) -> bool {
         self.is("offline")
     }
 
@@ -104,7 +104,7 @@ impl Call {
     }
 
     /// How CIDs are written.
-    pub(in crate::node) fn encoder(&self) -> Result<Encoder, Failure> {
+    pub(crate) fn encoder(&self) -> Result<Encoder, Failure> {
         let name = self.text("cid-base");
         if name.is_empty() {
             return Ok(Encoder { base: None });
@@ -116,7 +116,7 @@ impl Call {
     }
 
     /// The files of the body.
-    pub(in crate::node) fn files(self) -> Result<Files, Failure> {
+    pub(crate) fn files(self) -> Result<Files, Failure> {
         let (files, _) = Multipart::new(&self.headers, self.body).map_err(Failure::request)?;
         Ok(files)
     }
@@ -133,7 +133,7 @@ impl Call {
     }
 
     /// Arguments, and those that stand in the body, one a line.
-    pub(in crate::node) async fn take_args(&mut self) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn take_args(&mut self) -> Result<Vec<String>, Failure> {
         let mut args = std::mem::take(&mut self.args);
         let is_form = self.headers.get(CONTENT_TYPE).is_some();
         if !args.is_empty() || !is_form {
@@ -201,14 +201,14 @@ pub(super) fn base(name: &str) -> Option<Base> {
 
 /// Writes CIDs as the caller wants them.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::node) struct Encoder {
+pub(crate) struct Encoder {
     /// The base, and whether CIDs of version 0 become version 1.
     base: Option<(Base, bool)>,
 }
 
 impl Encoder {
     /// The CID of a link, which may stand for a longer one.
-    pub(in crate::node) fn link(self, cid: &Cid, long: Option<&[u8]>) -> String {
+    pub(crate) fn link(self, cid: &Cid, long: Option<&[u8]>) -> String {
         match long {
             None => self.text(cid),
             Some(long) => multibase::encode(self.base.map_or(Base::Base32Lower, |(base, _)| base), long),
@@ -216,7 +216,7 @@ impl Encoder {
     }
 
     /// A CID as text.
-    pub(in crate::node) fn text(self, cid: &Cid) -> String {
+    pub(crate) fn text(self, cid: &Cid) -> String {
         match self.base {
             None => cid.to_string(),
             Some((_, false)) if cid.version() == cid::Version::V0 => cid.to_string(),

@@ -8,23 +8,22 @@ use cluster_compat::api::{EntryKind, Upload as _};
 use cluster_compat::types::kubo::Link;
 use cluster_compat::types::{Block, Cid};
 use futures::StreamExt as _;
+use ipld::Value;
+use ipld::hash::verify;
+use ipld::names::no_such_hash;
 use serde::Serialize;
 
-use super::super::blocking;
 use super::super::car::{self, Reach, Wanted};
 use super::super::pins::{self, Progress};
 use super::super::repo::{Pin, PinKind};
 use super::super::source::{Source, compute};
 use super::super::walk::MAX_VISITED;
-use super::super::{Core, Error};
+use super::super::{Core, Error, blocking};
 use super::answer::{Answer, Failure};
 use super::block::check_size;
 use super::call::{Call, Files, failed};
 use super::pin::root_of;
 use super::refs::async_rows;
-use crate::ipld::hash::verify;
-use crate::ipld::names::no_such_hash;
-use crate::ipld::{self, Value};
 
 /// Longest header or section. (Go: `go-car/v2`, `DefaultMaxAllowedSectionSize`)
 const MAX_SECTION_BYTES: u64 = 8 << 20;

@@ -6,20 +6,18 @@ use bytes::Bytes;
 use cluster_compat::types::kubo::Link;
 use cluster_compat::types::{Block, Cid};
 use futures::{StreamExt as _, stream};
+use ipld::names;
 use serde::Serialize;
 
-use super::super::blocking;
 use super::super::pins::{self, Progress};
 use super::super::repo::{Pin, PinKind};
 use super::super::source::compute;
 use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
-use super::super::{Core, Error, path};
+use super::super::{Core, Error, blocking, path};
 use super::answer::{Answer, Failure};
 use super::block::{HARD_LIMIT, check_size, next_file};
 use super::call::Call;
 use super::refs::async_rows;
-use crate::ipld;
-use crate::ipld::names;
 
 /// A codec by its name.
 fn codec(name: &str) -> Result<u64, Failure> {

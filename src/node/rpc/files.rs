@@ -11,6 +11,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use ipld::pb::PbLink;
+use ipld::{DAG_PB, pb};
 use serde::Serialize;
 
 use super::super::directory::Entries;
@@ -20,8 +22,6 @@ use super::super::walk::LinkList;
 use super::super::{Core, Error, path, tar};
 use super::answer::{Answer, Failure, enclosed};
 use super::call::{Call, Encoder};
-use crate::ipld::DAG_PB;
-use crate::ipld::pb::{self, PbLink};
 
 /// Entries of one directory that are looked at together.
 const AHEAD: usize = 16;

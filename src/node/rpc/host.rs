@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster_compat::types::{Cid, PeerId, Pin as ClusterPin, PinOptions};
+use ipld::adder;
+use ipld::adder::{Batch, Hold, Host};
 use tokio::sync::{mpsc, oneshot};
 
-use super::super::Core;
-use super::super::blocking;
 use super::super::lease::Lease;
 use super::super::repo::{Pin, PinKind};
-use crate::adder::{self, Batch, Hold, Host};
+use super::super::{Core, blocking};
 
 /// Bytes of blocks that are written together: one sync for many.
 const WRITE_BYTES: usize = 8 << 20;

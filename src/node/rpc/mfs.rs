@@ -9,26 +9,22 @@ use cluster_compat::api::{EntryKind as PartKind, Upload as _};
 use cluster_compat::go::json;
 use cluster_compat::types::{AddParams, Block, Cid, Layout};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use ipld::adder::import;
+use ipld::pb::{Node, PbLink};
+use ipld::{DAG_PB, RAW, names};
 use serde::Serialize;
 
-use super::super::blocking;
 use super::super::directory::Entries;
 use super::super::mfs::{self, Edit, Form};
 use super::super::source::Source;
 use super::super::unixfs::{self, EntryKind};
 use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
-use super::super::{Core, Error, path};
+use super::super::{Core, Error, blocking, path};
 use super::answer::{Answer, Failure, enclosed};
 use super::call::Call;
 use super::files::with_entries;
 use super::host::NodeHost;
 use super::patch::{Content, Patched};
-use crate::adder::import;
-use crate::ipld::names;
-use crate::ipld::{
-    DAG_PB, RAW,
-    pb::{Node, PbLink},
-};
 
 /// A path of the tree: cleaned, a slash at its end kept.
 fn checked(path: &str) -> Result<String, Failure> {
@@ -543,7 +539,7 @@ async fn collapsed(source: &Source, root: Cid, was_raw: bool) -> Result<Cid, Fai
         [only] if only.cid.codec() == RAW => Ok(only.cid),
         [] if was_raw => {
             let (code, len) = (root.hash().code(), root.hash().size());
-            let Some(hash) = crate::ipld::hash::digest(code, len, b"") else { return Ok(root) };
+            let Some(hash) = ipld::hash::digest(code, len, b"") else { return Ok(root) };
             let block = Block { cid: Cid::new_v1(RAW, hash), data: Bytes::new(), is_spare: false };
             let (repo, cid) = (source.repo().clone(), block.cid);
             blocking(move || repo.put(&[block])).await?;

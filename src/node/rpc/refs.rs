@@ -4,18 +4,17 @@ use std::sync::Arc;
 
 use cluster_compat::types::Cid;
 use futures::stream;
+use ipld::pb::PbLink;
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::super::blocking;
 use super::super::source::Source;
 use super::super::walk::{Fingerprint, LinkList, MAX_VISITED, Visited};
-use super::super::{Core, Error, gc};
+use super::super::{Core, Error, blocking, gc};
 use super::answer::{Answer, Failure};
 use super::call::{Call, Encoder};
 use super::pin::root_of;
-use crate::ipld::{self, pb::PbLink};
 
 /// Rows on their way to a reader. Writer and reader share a task, and a row can be as large as a block.
 const MAX_QUEUED: usize = 4;

@@ -8,12 +8,10 @@ use futures::stream;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use super::super::blocking;
-use super::super::{Core, gc};
+use super::super::{Core, blocking, gc};
 use super::answer::{Answer, Failure};
 use super::call::Call;
 use super::misc::REPO_VERSION;
-use crate::ipld;
 
 /// Rows on their way to a reader.
 const MAX_QUEUED: usize = 256;

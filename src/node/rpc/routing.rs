@@ -7,15 +7,14 @@ use base64::engine::general_purpose::STANDARD;
 use cluster_compat::types::{Cid, Multiaddr, PeerId};
 use futures::{StreamExt as _, stream};
 use libp2p::multiaddr::Protocol;
+use net::Contact;
 use serde::Serialize;
 
-use super::super::blocking;
 use super::super::names::peer_of;
-use super::super::{Core, ipns};
+use super::super::{Core, blocking, ipns};
 use super::answer::{Answer, Failure};
 use super::call::Call;
 use super::swarm::peer_id;
-use crate::net::{self, Contact};
 
 /// Providers that are looked for unless the call has another number.
 const N_PROVIDERS: i64 = 20;

@@ -10,6 +10,7 @@ use cluster_compat::go::time::Duration as GoDuration;
 use cluster_compat::types::{Multiaddr, PeerId};
 use futures::{StreamExt as _, stream};
 use libp2p::multiaddr::Protocol;
+use net::{Connection, Contact, Identity};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -17,7 +18,6 @@ use super::super::Core;
 use super::super::swarm::{Pinger, Swarm};
 use super::answer::{Answer, Failure};
 use super::call::Call;
-use crate::net::{self, Connection, Contact, Identity};
 
 /// Pause between two pings.
 const PING_EVERY: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use icu_normalizer::DecomposingNormalizerBorrowed;
 use sha2::{Digest as _, Sha256};
 
-use crate::node::walk::Fingerprint;
+use crate::walk::Fingerprint;
 
 /// Most symbolic links in one archive; each is remembered until the end.
 const MAX_SYMLINKS: usize = 1_000_000;

@@ -13,12 +13,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use store::{Kv, KvRead, KvWrite, Table, kv};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::super::{Error, Sorted, Sorter};
 use super::{LOGGED, PHASE, Phase, apply, clear, decode_logged, phase, put_count, rows, set_phase};
-use crate::store::{self, Kv, KvRead, KvWrite, Table, kv};
 
 /// The row of [`Table::IndexState`] that records which row was written last; [`ALL`] after the last one.
 const WRITTEN: &[u8] = b"written";

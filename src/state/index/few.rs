@@ -4,10 +4,10 @@ use std::ops::ControlFlow;
 
 use cluster_compat::types::{Page, Pin, PinQuery, PinSort, Shortlist, is_cut, sorted_text, sorted_time};
 use memchr::memmem;
+use store::{KvRead, Table};
 
 use super::super::Error;
 use super::{Phase, phase, rows};
-use crate::store::{KvRead, Table};
 
 /// Rows of a condition that are counted, and pins that are sorted in memory.
 pub(super) const FEW: usize = if cfg!(test) { 48 } else { 4096 };
@@ -39,7 +39,7 @@ pub(super) fn by_range(view: &dyn KvRead, query: &PinQuery) -> Found {
 }
 
 /// By a part of names, for a list in another order. Reads up to all names, which is much quicker than reading their pins.
-pub(in crate::state) fn by_part_of_name(view: &dyn KvRead, query: &PinQuery) -> Found {
+pub(crate) fn by_part_of_name(view: &dyn KvRead, query: &PinQuery) -> Found {
     let is_part = query.matching.is_partial() && !query.matching.is_prefix();
     // the search for a text has cursors of its own
     if !is_part || !has_name_beside_order(query) || !query.text.is_empty() || phase(view)? != Phase::Ready {

@@ -16,13 +16,13 @@ use cluster_compat::types::{
     MAX_PAGE_PINS, Page, Pin, PinQuery, PinSort, PinType, is_cut, place, sorted_text, sorted_time,
 };
 use memchr::memmem;
+use store::{KvRead, Table};
 
 use super::super::Error;
 use super::super::pinset::read_pin;
 use super::few::{self, FEW};
 use super::rows::{self, Reference, pins_of};
 use super::{Phase, phase, text};
-use crate::store::{KvRead, Table};
 
 /// Rows of the index, or of the pinset, that one walk passes: some 50 ms.
 pub(super) const MAX_ROWS: usize = 500_000;
@@ -31,10 +31,10 @@ pub(super) const MAX_ROWS: usize = 500_000;
 pub(super) const MAX_MISSES: usize = if cfg!(test) { 50 } else { 20_000 };
 
 /// What a walk gives; `None` where the query needs an index, and there is none.
-pub(in crate::state) type Found = Option<Page<Pin>>;
+pub(crate) type Found = Option<Page<Pin>>;
 
 /// A page of a query, or as much of it as one walk finds.
-pub(in crate::state) fn find(view: &dyn KvRead, query: &PinQuery) -> Result<Found, Error> {
+pub(crate) fn find(view: &dyn KvRead, query: &PinQuery) -> Result<Found, Error> {
     let position = query.position().map_err(Error::Query)?;
     let order = query.order();
     let needs_index = query.finds_by_value() || order != PinSort::Cid;

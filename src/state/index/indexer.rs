@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::task::Tasks;
+use store::{Db, Error, KvWrite};
 use tokio::sync::Notify;
 use tracing::error;
 
 use super::{Build, Phase, ValueOf, clear, phase};
-use crate::store::{Db, Error, KvWrite};
-use crate::task::Tasks;
 
 /// Pause before a build that has failed begins again.
 const FAILURE_PAUSE: Duration = Duration::from_secs(600);

@@ -21,11 +21,12 @@ mod text;
 
 use std::collections::BTreeSet;
 
+use store::{Error, KvRead, KvWrite, Table};
+
 pub use self::build::{Build, ValueOf};
 pub(super) use self::few::by_part_of_name;
 pub(super) use self::find::find;
 pub use self::indexer::{Indexer, Suspension};
-use crate::store::{Error, KvRead, KvWrite, Table};
 
 /// The row of [`Table::IndexState`] that records how far the index is.
 const PHASE: &[u8] = b"phase";

@@ -14,11 +14,11 @@
 use std::ops::ControlFlow;
 
 use cluster_compat::types::{PeerId, Pin, PinSort, PinType, expires, sorted_text, sorted_time};
+use store::{KvRead, Table};
+use wire::{key, pin_pb};
 
-use crate::state::Error;
-use crate::state::pinset::read_pin;
-use crate::store::{KvRead, Table};
-use crate::wire::{key, pin_pb};
+use crate::Error;
+use crate::pinset::read_pin;
 
 pub(super) const NAME: u8 = 1;
 pub(super) const METADATA: u8 = 2;
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn references_are_in_the_order_of_the_keys_and_lead_back_to_them() {
         let mut keys: Vec<String> =
-            (0..2000u64).map(|n| key::of_cid(&crate::wire::crdt_pb::node_cid(&n.to_be_bytes()))).collect();
+            (0..2000u64).map(|n| key::of_cid(&wire::crdt_pb::node_cid(&n.to_be_bytes()))).collect();
         keys.extend(["/AFKQAAA".to_owned(), "/AFKQAAI2".to_owned()]);
         keys.sort();
         let references: Vec<Reference> = keys.iter().map(|key| reference(key.as_bytes())).collect();

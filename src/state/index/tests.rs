@@ -6,13 +6,13 @@ use std::sync::Arc;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{NameMatch, PeerId, Pin, PinQuery, PinSort, PinType, PinTypes, Shortlist};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
+use store::{Db, kv};
 use tokio_util::sync::CancellationToken;
+use wire::{crdt_pb, key, pin_pb};
 
 use super::*;
-use crate::state::Pinset;
-use crate::store::{Db, kv};
-use crate::wire::{crdt_pb, key, pin_pb};
+use crate::Pinset;
 
 const MAP: u64 = 1 << 30;
 

@@ -7,13 +7,13 @@ use std::ops::ControlFlow;
 
 use cluster_compat::types::{Page, Pin, PinQuery, cid_begins, is_cut, sorted_text};
 use memchr::memmem;
+use store::{KvRead, Table};
+use wire::key;
 
 use super::super::Error;
 use super::super::pinset::read_pin;
 use super::find::{MAX_MISSES, MAX_ROWS};
 use super::rows;
-use crate::store::{KvRead, Table};
-use crate::wire::key;
 
 /// The walks, in their order. Places in the order of the CIDs, which other lists have, begin with 0.
 const CIDS: u8 = 1;
@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn keys_of_a_cids_beginning_are_few_and_none_is_missing() {
         for n in 0..500_u64 {
-            let v1 = crate::wire::crdt_pb::node_cid(&n.to_be_bytes());
+            let v1 = wire::crdt_pb::node_cid(&n.to_be_bytes());
             let v0 = cluster_compat::types::Cid::new_v0(*v1.hash()).unwrap();
             for cid in [v0, v1] {
                 let (text, key) = (cid.to_string(), key::of_cid(&cid));

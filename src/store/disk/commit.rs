@@ -21,8 +21,8 @@ use super::overlay::Overlay;
 use super::transaction::Transaction;
 use super::view::Published;
 use super::{Db, FORMAT, FORMAT_KEY, FORMAT_LOGGING, Inner, Mode};
-use crate::store::wal::{self, Epoch, Wal};
-use crate::store::{Error, Kv, KvRead as _, KvWrite, Outcome, Table};
+use crate::wal::{Epoch, Wal};
+use crate::{Error, Kv, KvRead as _, KvWrite, Outcome, Table, wal};
 
 /// The row of [`Table::Meta`] with the epoch of the log, during a burst.
 const EPOCH_KEY: &[u8] = b"wal epoch";

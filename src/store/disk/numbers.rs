@@ -8,7 +8,7 @@ use tracing::info;
 
 use super::Db;
 use super::transaction::Transaction;
-use crate::store::{Error, KvRead as _, KvWrite as _, Table};
+use crate::{Error, KvRead as _, KvWrite as _, Table};
 
 /// The row of [`Table::IndexState`] with the number.
 const NUMBER: &[u8] = b"number";

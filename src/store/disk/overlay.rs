@@ -4,9 +4,9 @@ use std::cmp::Ordering;
 
 use rpds::RedBlackTreeMapSync;
 
-use crate::store::rows::{Order, Range};
-use crate::store::wal::Change;
-use crate::store::{Table, Visit};
+use crate::rows::{Order, Range};
+use crate::wal::Change;
+use crate::{Table, Visit};
 
 /// A clone is cheap, and stays as it is while the original changes: readers and the writer never wait for each other.
 #[derive(Clone, Default)]

@@ -8,13 +8,12 @@
 use std::collections::BTreeMap;
 use std::ffi::{CString, c_int, c_uint};
 use std::fs::File;
-use std::io;
 use std::ops::Range;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
-use std::ptr;
 use std::time::{Duration, Instant};
+use std::{io, ptr};
 
 use heed::{RoTxn, WithoutTls};
 use lmdb_master_sys as ffi;
@@ -23,14 +22,14 @@ use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
 use super::{Db, Error, Inner, Table};
-use crate::store::KvWrite as _;
+use crate::KvWrite as _;
 
 /// Free pages that keep their place on disk, in bytes, for removals on a full one.
 const KEPT_BYTES: u64 = 8 << 20;
 /// What a file of locks with [`super::MAX_READERS`] places takes, and more.
 const LOCKS_BYTES: u64 = 256 << 10;
 /// LMDB's name for the file of its locks.
-pub(in crate::store) const LOCKS_FILE: &str = "lock.mdb";
+pub(crate) const LOCKS_FILE: &str = "lock.mdb";
 /// How long writers wait while pages are given back.
 const LONGEST_TURN: Duration = Duration::from_millis(50);
 /// The tree of free pages. (LMDB: `FREE_DBI`)
@@ -101,8 +100,7 @@ impl Db {
     }
 
     /// Bytes of the pages of a table.
-    #[cfg(test)]
-    pub(crate) fn table_bytes(&self, table: Table) -> u64 {
+    pub fn table_bytes(&self, table: Table) -> u64 {
         let transaction = self.inner.env.read_txn().unwrap();
         self.inner.rows(table).stat(&transaction).unwrap().non_free_page_size() as u64
     }

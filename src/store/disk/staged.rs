@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use cluster_compat::file::sync_directory;
 
 use super::{DATA_FILE, Db, Mode, NEXT};
-use crate::store::{Error, remove_path};
+use crate::{Error, remove_path};
 
 /// A database that is not in use yet. Dropping it discards it.
-pub(crate) struct Staged {
+pub struct Staged {
     folder: PathBuf,
     /// Whether `folder` was created for it.
     is_folder_new: bool,
@@ -21,7 +21,7 @@ pub(crate) struct Staged {
 
 impl Staged {
     /// Lets `job` fill an empty database, in any number of transactions. The job also gets a directory for temporary files.
-    pub(crate) fn build<R, E: From<Error>>(
+    pub fn build<R, E: From<Error>>(
         folder: &Path,
         map_size_bytes: u64,
         job: impl FnOnce(&Db, &Path) -> Result<R, E>,
@@ -37,7 +37,7 @@ impl Staged {
     }
 
     /// Puts it in the place of the old database, which must be closed. The change is durable when this returns.
-    pub(crate) fn commit(self) -> Result<(), Error> {
+    pub fn commit(self) -> Result<(), Error> {
         let next = self.folder.join(NEXT).join(DATA_FILE);
         File::open(&next)
             .and_then(|file| file.sync_all())

@@ -5,8 +5,8 @@ mod bursts;
 use std::ops::ControlFlow;
 
 use super::*;
-use crate::store::kv::{read, write};
-use crate::store::suite;
+use crate::kv::{read, write};
+use crate::suite;
 
 const MAP: u64 = 64 * 1024 * 1024;
 

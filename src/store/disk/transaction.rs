@@ -6,9 +6,9 @@ use heed::{MdbError, PutFlags, RwTxn};
 use super::Inner;
 use super::overlay::Overlay;
 use super::view::View;
-use crate::store::rows::{Order, Range, Rows, stored_key, stored_row};
-use crate::store::wal::Change;
-use crate::store::{Error, KvRead, KvWrite, Table, Visit};
+use crate::rows::{Order, Range, Rows, stored_key, stored_row};
+use crate::wal::Change;
+use crate::{Error, KvRead, KvWrite, Table, Visit};
 
 /// What a change takes in a record beside its key and its row.
 const CHANGE_BYTES: usize = 7;

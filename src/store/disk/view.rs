@@ -6,8 +6,8 @@ use heed::RoTxn;
 
 use super::overlay::Overlay;
 use super::{Db, Inner};
-use crate::store::rows::{Order, Range, Rows};
-use crate::store::{Error, KvRead, Reads, Table, Visit};
+use crate::rows::{Order, Range, Rows};
+use crate::{Error, KvRead, Reads, Table, Visit};
 
 /// The tables at one moment.
 #[derive(Clone, Copy)]

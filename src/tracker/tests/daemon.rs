@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use base::task::Tasks;
 use cluster_compat::types::Cid;
+use kubo::{Client, Options};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
-
-use crate::ipfs::{Client, Options};
-use crate::task::Tasks;
 
 /// What the daemon holds and how it behaves; tests change it at will.
 #[derive(Default)]

@@ -11,11 +11,11 @@ use std::time::Duration as Span;
 use cluster_compat::go::time::Duration;
 use cluster_compat::testing::wait::eventually_within;
 use futures::StreamExt;
+use store::{KvWrite, Mem, Reads, Table, kv, pending};
+use wire::{key, pin_pb};
 
 use self::daemon::Daemon;
 use super::*;
-use crate::store::{KvWrite, Mem, Reads, Table, kv, pending};
-use crate::wire::{key, pin_pb};
 
 /// Longest wait for something that happens at once on a quiet machine.
 const LIMIT: Span = Span::from_mins(1);
@@ -89,7 +89,7 @@ impl TestPinset {
     }
 }
 
-fn put(t: &mut dyn KvWrite, pin: &Pin) -> Result<(), crate::store::Error> {
+fn put(t: &mut dyn KvWrite, pin: &Pin) -> Result<(), store::Error> {
     t.put(Table::Values, key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(pin))
 }
 

@@ -7,7 +7,7 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, Multiaddr, PeerId};
 
 use super::NIL;
-use crate::wire::Error;
+use crate::Error;
 
 /// The first bytes of a value, understood.
 #[derive(Debug, Clone, Copy, PartialEq)]

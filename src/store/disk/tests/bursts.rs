@@ -7,7 +7,7 @@ use cluster_compat::testing::wait::eventually;
 use tempfile::TempDir;
 
 use super::*;
-use crate::store::{KvRead, KvWrite, Mem, wal};
+use crate::{KvRead, KvWrite, Mem, wal};
 
 const TABLES: [Table; 2] = [Table::Values, Table::Heads];
 

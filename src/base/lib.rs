@@ -1,0 +1,6 @@
+//! What every other crate of the peer uses: named tasks, the memory limit, logs, metrics, traces and protobuf encoding.
+
+pub mod memory;
+pub mod observe;
+pub mod protobuf;
+pub mod task;

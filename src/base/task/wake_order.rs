@@ -1,0 +1,111 @@
+//! For simulations: makes the order in which tasks run depend on a seed alone.
+//!
+//! Tokio's single-threaded scheduler runs tasks in the order in which they were woken. But a `watch` channel wakes its
+//! receivers in a random order, from a generator that only unstable builds of Tokio can seed. So the wake-ups that a task
+//! causes are held back until its poll ends, and are then passed on in an order that the seed decides.
+
+use std::cell::{Cell, RefCell};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+
+use futures::future::BoxFuture;
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
+
+thread_local! {
+    /// Decides the order, while a simulation runs on this thread.
+    static ORDER: RefCell<Option<StdRng>> = const { RefCell::new(None) };
+    /// Whether an ordered task is being polled.
+    static IS_POLLING: Cell<bool> = const { Cell::new(false) };
+    /// The tasks that this poll has woken.
+    static WOKEN: RefCell<Vec<Arc<HeldWaker>>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Wake-ups on this thread follow the seed until this is dropped.
+pub struct SeededWakeOrder(());
+
+impl SeededWakeOrder {
+    pub fn new(seed: u64) -> Self {
+        ORDER.set(Some(StdRng::seed_from_u64(seed)));
+        Self(())
+    }
+}
+
+impl Drop for SeededWakeOrder {
+    fn drop(&mut self) {
+        ORDER.set(None);
+    }
+}
+
+/// Orders the wake-ups of a task if a simulation runs on this thread. Otherwise returns the task unchanged.
+pub(super) fn apply(future: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+    if ORDER.with_borrow(Option::is_none) { future } else { Box::pin(Ordered::new(future)) }
+}
+
+/// A task whose wake-ups are ordered. Without a [`SeededWakeOrder`] it is the plain future.
+pub struct Ordered<F> {
+    future: Pin<Box<F>>,
+    number: u64,
+    /// Made at the first ordered poll. The waker of a Tokio task never changes.
+    waker: Option<Waker>,
+}
+
+impl<F> Ordered<F> {
+    pub fn new(future: F) -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self { future: Box::pin(future), number: NEXT.fetch_add(1, Ordering::Relaxed), waker: None }
+    }
+}
+
+impl<F: Future> Future for Ordered<F> {
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let Self { future, number, waker } = &mut *self;
+        if waker.is_none() && ORDER.with_borrow(Option::is_none) {
+            return future.as_mut().poll(cx);
+        }
+        let waker = waker
+            .get_or_insert_with(|| Arc::new(HeldWaker { number: *number, task: cx.waker().clone() }).into());
+        IS_POLLING.set(true);
+        let _release = Release;
+        future.as_mut().poll(&mut Context::from_waker(waker))
+    }
+}
+
+/// Passes on the wake-ups of a poll, even if it panics.
+struct Release;
+
+impl Drop for Release {
+    fn drop(&mut self) {
+        IS_POLLING.set(false);
+        WOKEN.with_borrow_mut(|woken| {
+            if woken.len() > 1 {
+                woken.sort_unstable_by_key(|held| held.number);
+                woken.dedup_by_key(|held| held.number);
+                ORDER.with_borrow_mut(|order| order.iter_mut().for_each(|rng| woken.shuffle(rng)));
+            }
+            while let Some(held) = woken.pop() {
+                held.task.wake_by_ref();
+            }
+        });
+    }
+}
+
+struct HeldWaker {
+    number: u64,
+    task: Waker,
+}
+
+impl Wake for HeldWaker {
+    fn wake(self: Arc<Self>) {
+        if IS_POLLING.get() {
+            WOKEN.with_borrow_mut(|woken| woken.push(self));
+        } else {
+            self.task.wake_by_ref();
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! Whether all members are peers of ours, and what follows for the history.
+//!
+//! Originals, and peers of ours from before sets could be taken as a whole, need the nodes of the DAG. While there is one,
+//! nothing is removed; where nodes are gone already, one peer of ours makes a root that carries the whole set. A member that is
+//! away, and was not seen to be one of ours, counts as an original until it is forgotten (`DELETE /peers/{peer}`).
+//!
+//! Each round also removes superseded adds ([`core::prune`]), or corrects what Go peers hold of the compacted history.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::config::Compaction;
+use cluster_compat::types::{Cid, PeerId};
+use net::Network;
+use parking_lot::Mutex;
+use store::{Db, Table, kv, members};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tracing::{debug, error, info};
+
+use super::commands::{Cmd, History};
+use super::core::prune::{self, Plan};
+use super::trust::Trust;
+use super::{confirm, core};
+use crate::protocol::set_pb::PROTOCOL;
+
+/// Peers whose announcements are remembered for one round, and heads of each.
+const MAX_ANNOUNCERS: usize = 1024;
+const MAX_ANNOUNCED_HEADS: usize = 256;
+
+/// How long the first ping of a new member takes at the default interval, at most.
+const FIRST_PING_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Nodes stay for so many rounds, for those who are behind.
+const ROUNDS_KEPT: usize = 2;
+
+/// Before the id of a member that was seen to be a peer of ours, in [`Table::Meta`].
+const OURS: &[u8] = b"crdt/ours/";
+
+/// Free room of the database, as a part of what it holds on disk, that is given back.
+const FREE_PART: u64 = 4;
+
+/// Less is not worth it.
+const MIN_FREE_BYTES: u64 = 64 << 20;
+
+/// What is known of the members.
+pub(super) struct Company {
+    pub(super) me: PeerId,
+    pub(super) network: Network,
+    pub(super) db: Db,
+    /// The peers with a live ping.
+    pub(super) members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
+    pub(super) commands: mpsc::Sender<Cmd>,
+    pub(super) config: Compaction,
+    pub(super) trust: Arc<Trust>,
+    pub(super) announced: Arc<AnnouncedHeads>,
+}
+
+/// The heads that each peer announced since the last round. Untrusted peers are included, since followers roll back too.
+#[derive(Default)]
+pub(super) struct AnnouncedHeads(
+    /// Taken by the gossip validator and once a round; no await inside.
+    Mutex<HashMap<PeerId, Vec<Cid>>>,
+);
+
+impl AnnouncedHeads {
+    pub(super) fn record(&self, peer: PeerId, heads: &[Cid]) {
+        let mut announced = self.0.lock();
+        if !heads.is_empty() && (announced.len() < MAX_ANNOUNCERS || announced.contains_key(&peer)) {
+            announced.insert(peer, heads.iter().take(MAX_ANNOUNCED_HEADS).copied().collect());
+        }
+    }
+}
+
+/// What a transaction has done to the history, for the log.
+#[derive(Default)]
+pub(super) struct Maintenance {
+    n_compacted: usize,
+    n_pruned: usize,
+    n_reconciled: usize,
+}
+
+impl Maintenance {
+    pub(super) fn add(&mut self, effects: &core::Effects) {
+        self.n_compacted += effects.n_compacted;
+        self.n_pruned += effects.n_pruned;
+        self.n_reconciled += effects.n_reconciled;
+    }
+
+    pub(super) fn log(&self) {
+        let Self { n_compacted, n_pruned, n_reconciled } = *self;
+        if n_compacted > 0 {
+            debug!(target: "crdt", "removed the blocks of {n_compacted} DAG nodes");
+        }
+        if n_pruned > 0 {
+            info!(target: "crdt", "removed {n_pruned} superseded versions of pins");
+        }
+        if n_reconciled > 0 {
+            info!(target: "crdt", "corrected {n_reconciled} pins that Go peers may hold from before the compaction");
+        }
+    }
+}
+
+/// What was seen last.
+#[derive(Default)]
+struct Seen {
+    /// Since when there are none but peers of ours.
+    ours_since: Option<Instant>,
+    /// Connected peers that did not announce our protocol.
+    silent: Vec<PeerId>,
+    /// The peers last logged as holding up compaction.
+    logged: Option<PeerId>,
+    /// Where the search for superseded adds continues.
+    cursor: Vec<u8>,
+    /// What the members confirmed in the last round. Their heads have had a round to arrive.
+    confirmed: Option<Plan>,
+}
+
+impl Company {
+    /// See [`Announcer::awaits_checkpoint`](super::announce::Announcer::awaits_checkpoint).
+    pub(super) fn awaits_checkpoint(&self) -> Box<dyn Fn(usize) -> bool + Send + Sync> {
+        let (network, db) = (self.network.clone(), self.db.clone());
+        Box::new(move |n_subscribers| {
+            let n_ours =
+                network.connected_peers().iter().filter(|peer| network.speaks(peer, PROTOCOL)).count();
+            // If the store cannot be read, the worker reports it.
+            n_subscribers > n_ours && kv::read(&db, core::needs_root).unwrap_or(false)
+        })
+    }
+
+    /// How long a new Go member waits for a checkpoint: two rounds after its first ping, and time for that ping.
+    pub(super) fn checkpoint_delay(&self) -> Duration {
+        self.config.check_interval.to_std().saturating_mul(2).saturating_add(FIRST_PING_TIMEOUT)
+    }
+
+    /// Looks at the members until the tasks stop.
+    pub(super) fn spawn(self, tasks: &Tasks) {
+        tasks.spawn_until_stopped("crdt history", async move {
+            let mut seen = Seen::default();
+            loop {
+                tokio::time::sleep(self.config.check_interval.to_std()).await;
+                if let Err(cause) = self.look(&mut seen).await {
+                    error!(target: "crdt", "error looking after the history: {cause}");
+                }
+            }
+        });
+    }
+
+    async fn look(&self, seen: &mut Seen) -> Result<(), core::Error> {
+        let confirmed = seen.confirmed.take();
+        let live: Vec<PeerId> = (self.members)().into_iter().filter(|peer| *peer != self.me).collect();
+        let (ours, others): (Vec<_>, Vec<_>) =
+            live.iter().copied().partition(|peer| self.network.speaks(peer, PROTOCOL));
+        // a peer announces its protocols a moment after it has connected
+        let connected = self.network.connected_peers();
+        let silent: Vec<_> = others.iter().copied().filter(|peer| connected.contains(peer)).collect();
+        let originals = silent.iter().copied().filter(|peer| seen.silent.contains(peer)).collect::<Vec<_>>();
+        seen.silent = silent;
+        let away = note(&self.db, &self.me, &ours, &live)?;
+        let (is_lean, needs_root) = kv::read(&self.db, |view| {
+            Ok::<_, store::Error>((core::is_lean(view)?, core::needs_root(view)?))
+        })?;
+        if let Some(original) = others.first().or(away.first()) {
+            seen.ours_since = None;
+            let is_original = originals.contains(original) || away.contains(original);
+            if is_original && seen.logged.replace(*original) != Some(*original) {
+                info!(
+                    target: "crdt",
+                    "{original} is, or may be, an original peer: the history of the pinset is kept while it is a member"
+                );
+            }
+            if is_lean {
+                self.send(History::Keep).await;
+            }
+            // One writer is enough, but the nodes of an untrusted one would not count.
+            if originals.is_empty() || ours.iter().any(|peer| *peer < self.me && self.trust.is_trusted(peer))
+            {
+                return Ok(());
+            }
+            if needs_root {
+                info!(target: "crdt", "writing the whole pinset anew for {}, since its history has ended", originals[0]);
+                self.send(History::Root).await;
+            } else {
+                let mut announced = std::mem::take(&mut *self.announced.0.lock());
+                let heads = others.iter().filter_map(|peer| announced.remove(peer)).flatten().collect();
+                self.send(History::Reconcile { heads, go_peers: originals }).await;
+            }
+            return Ok(());
+        }
+        seen.logged = None;
+        let since = *seen.ours_since.get_or_insert_with(Instant::now);
+        if !is_lean {
+            if since.elapsed() < self.config.delay.to_std() || !self.is_history_long()? {
+                return Ok(());
+            }
+            info!(target: "crdt", "all members are peers of this program: the history of the pinset ends from now on");
+            self.send(History::End).await;
+        } else {
+            self.send(History::Remove { n_kept: ROUNDS_KEPT }).await;
+            self.give_back().await;
+            // A Go peer unpins at a tombstone even if the pin lives on. Once blocks are gone, it gets a root afterwards.
+            match confirmed {
+                Some(plan) => self.send(History::Prune(plan)).await,
+                None if needs_root => seen.confirmed = self.plan_pruning(&mut seen.cursor, live).await?,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds superseded adds, and returns them if every trusted member confirms that it has merged them.
+    async fn plan_pruning(
+        &self,
+        cursor: &mut Vec<u8>,
+        mut peers: Vec<PeerId>,
+    ) -> Result<Option<Plan>, core::Error> {
+        let (db, mut next) = (self.db.clone(), cursor.clone());
+        let found = tokio::task::spawn_blocking(move || {
+            kv::read(&db, |view| {
+                Ok::<_, core::Error>((prune::find(&mut next, view)?, members::all(view)?, next))
+            })
+        });
+        let (plan, members, next) =
+            found.await.map_err(|cause| store::Error::Database(cause.to_string()))??;
+        *cursor = next;
+        let Some(mut plan) = plan else { return Ok(None) };
+        peers.extend(members.into_iter().map(|member| member.peer));
+        peers.retain(|peer| *peer != self.me && self.trust.is_trusted(peer));
+        peers.sort_unstable();
+        peers.dedup();
+        let ours = plan.heads.clone();
+        for peer in peers {
+            match confirm::ask(&self.network, peer, &ours).await {
+                Ok(theirs) => plan.heads.extend(theirs),
+                Err(cause) => {
+                    debug!(target: "crdt", %peer, "superseded versions of pins are kept: {cause}");
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(plan))
+    }
+
+    fn is_history_long(&self) -> Result<bool, store::Error> {
+        let tables = [Table::Blocks, Table::Adds, Table::Tombs].into_iter();
+        let n_bytes: u64 = tables.map(|table| self.db.bytes_of(table)).sum::<Result<_, _>>()?;
+        let allowed = self.config.history_ratio.saturating_mul(self.db.bytes_of(Table::Values)?);
+        Ok(n_bytes > self.config.min_history_bytes.max(allowed))
+    }
+
+    async fn send(&self, history: History) {
+        // a worker that has ended needs no history
+        let _ = self.commands.send(Cmd::History(history)).await;
+    }
+
+    /// Room that removed nodes have left goes back to the file system, where it is much.
+    async fn give_back(&self) {
+        let db = self.db.clone();
+        let given = tokio::task::spawn_blocking(move || {
+            let free = db.free_bytes()?;
+            let is_much = free >= MIN_FREE_BYTES && free >= db.size_bytes()? / FREE_PART;
+            if is_much { db.give_back() } else { Ok(0) }
+        });
+        if let Ok(Err(cause)) = given.await {
+            error!(target: "crdt", "error giving back room on disk: {cause}");
+        }
+    }
+}
+
+/// Remembers which members are peers of ours; returns which members are away and may be originals.
+fn note(db: &Db, me: &PeerId, ours: &[PeerId], live: &[PeerId]) -> Result<Vec<PeerId>, store::Error> {
+    let row = |peer: &PeerId| [OURS, &peer.to_bytes()].concat();
+    let (known, members) = kv::read(db, |view| {
+        let mut known = Vec::new();
+        view.scan(Table::Meta, OURS, None, &mut |key, _| {
+            known.extend(key.strip_prefix(OURS).and_then(|id| PeerId::from_bytes(id).ok()));
+            std::ops::ControlFlow::Continue(())
+        })?;
+        let members = members::all(view)?.into_iter().map(|member| member.peer);
+        Ok::<_, store::Error>((known, members.collect::<Vec<_>>()))
+    })?;
+    let gone: Vec<PeerId> =
+        known.iter().copied().filter(|peer| !live.contains(peer) && !members.contains(peer)).collect();
+    let new: Vec<PeerId> = ours.iter().copied().filter(|peer| !known.contains(peer)).collect();
+    if !gone.is_empty() || !new.is_empty() {
+        kv::write(db, |t| {
+            gone.iter().try_for_each(|peer| t.delete(Table::Meta, &row(peer)).map(drop))?;
+            new.iter().try_for_each(|peer| t.put(Table::Meta, &row(peer), b""))
+        })?;
+    }
+    let is_away = |peer: &PeerId| peer != me && !live.contains(peer) && !known.contains(peer);
+    Ok(members.into_iter().filter(is_away).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_is_away_may_be_an_original_until_it_is_known_or_forgotten() {
+        let folder = tempfile::tempdir().unwrap();
+        let db = Db::open(folder.path(), 1 << 24).unwrap();
+        let [me, ours, unknown] = std::array::from_fn(|_| PeerId::random());
+        let remember = |peer| {
+            let member = members::Member { peer, name: String::new(), seen_at: 1 };
+            kv::write(&db, |t| members::put(t, &member)).unwrap();
+        };
+        [me, ours, unknown].into_iter().for_each(remember);
+        let note = |ours: &[PeerId], live: &[PeerId]| note(&db, &me, ours, live).unwrap();
+        assert_eq!(note(&[ours], &[ours, unknown]), []);
+        assert_eq!(note(&[], &[]), [unknown]);
+        kv::write(&db, |t| members::remove(t, &unknown)).unwrap();
+        assert_eq!(note(&[], &[]), []);
+        // one that was forgotten may come back as an original
+        kv::write(&db, |t| members::remove(t, &ours)).unwrap();
+        assert_eq!(note(&[], &[]), []);
+        remember(ours);
+        assert_eq!(note(&[], &[]), [ours]);
+    }
+}

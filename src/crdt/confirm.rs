@@ -1,0 +1,82 @@
+//! Asks members whether they have merged some heads, so that superseded adds can be removed ([`core::prune`]).
+
+use std::io;
+use std::sync::Arc;
+
+use base::task::Tasks;
+use cluster_compat::types::{Cid, PeerId};
+use futures::io::AsyncWriteExt as _;
+use net::{Admission, Network, Quota, Stream};
+use store::{Db, kv};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use wire::crdt_pb::{decode_heads, encode_heads};
+
+use super::commands::Cmd;
+use super::core::{self, prune};
+use super::nodes::{PATIENCE, answer_each, read_request};
+use super::trust::Trust;
+use crate::protocol::set_pb::CONFIRM_PROTOCOL;
+
+/// Requests that wait for their turn.
+const WAITING_REQUESTS: usize = 16;
+
+/// Requests that are answered at the same time. A peer sends one in each round of compaction.
+const REQUESTS: Quota = Quota { per_peer: 1, total: 8 };
+
+/// Longest request or response: about 6,000 heads.
+const MAX_MESSAGE_BYTES: usize = 256 << 10;
+
+/// Answers the requests of trusted peers. The tombstones of other peers would not count here.
+pub(super) fn serve(
+    network: &Network,
+    db: Db,
+    trust: Arc<Trust>,
+    commands: mpsc::Sender<Cmd>,
+    tasks: &Tasks,
+) -> Result<(), net::Error> {
+    let streams = network.accept(&[CONFIRM_PROTOCOL], WAITING_REQUESTS)?;
+    let admission = (network.clone(), Admission::new(REQUESTS, REQUESTS));
+    let answer = move |peer, stream| {
+        let (is_trusted, answered) = (trust.is_trusted(&peer), answer(stream, db.clone(), commands.clone()));
+        async move { if is_trusted { answered.await } else { Err(io::Error::other("the peer is not trusted")) } }
+    };
+    tasks.spawn("crdt confirmations", answer_each(streams, "confirmation", admission, answer, tasks.clone()));
+    Ok(())
+}
+
+async fn answer(mut stream: Stream, db: Db, commands: mpsc::Sender<Cmd>) -> io::Result<()> {
+    let request = read_request(&mut stream, MAX_MESSAGE_BYTES).await?;
+    let theirs = decode_heads(&request).map_err(io::Error::other)?;
+    let mut heads = complete_heads(&db, theirs).await?;
+    if !heads.is_empty() {
+        // A delete that waits in the batch may be older than the merge, so it has to lie below the heads of the response.
+        let (respond_to, flushed) = oneshot::channel();
+        let sent = commands.send(Cmd::Flush { key: None, respond_to }).await;
+        sent.map_err(|_| io::Error::other("the peer is stopping"))?;
+        flushed.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
+        heads = complete_heads(&db, Vec::new()).await?;
+    }
+    timeout(PATIENCE, stream.write_all(&encode_heads(&heads))).await??;
+    timeout(PATIENCE, stream.close()).await?
+}
+
+async fn complete_heads(db: &Db, merged: Vec<Cid>) -> io::Result<Vec<Cid>> {
+    let db = db.clone();
+    let read =
+        tokio::task::spawn_blocking(move || kv::read(&db, |view| prune::complete_heads(&merged, view)));
+    let heads: Result<_, core::Error> = read.await.map_err(io::Error::other)?;
+    Ok(heads.map_err(io::Error::other)?.unwrap_or_default())
+}
+
+/// Returns the heads of a peer if it has merged these.
+pub(super) async fn ask(network: &Network, peer: PeerId, heads: &[Cid]) -> io::Result<Vec<Cid>> {
+    let asked = async {
+        let (mut stream, _) = network.open(peer, &[CONFIRM_PROTOCOL]).await.map_err(io::Error::other)?;
+        stream.write_all(&encode_heads(heads)).await?;
+        stream.close().await?;
+        read_request(&mut stream, MAX_MESSAGE_BYTES).await
+    };
+    let theirs = decode_heads(&timeout(PATIENCE, asked).await??).map_err(io::Error::other)?;
+    if theirs.is_empty() { Err(io::Error::other("it has not merged all updates yet")) } else { Ok(theirs) }
+}

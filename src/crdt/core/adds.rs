@@ -1,0 +1,130 @@
+//! The content of an add: from the block of its node, or kept with the add where that block is not here.
+//!
+//! Of a living add whose node has no block here, either the row of its key holds the value, because it is the current one,
+//! or its own row in [`Table::Adds`] does. That of an add that stands in for another always does.
+
+use store::{KvRead, Table, blocks};
+use wire::crdt_pb;
+use wire::crdt_pb::Element;
+use wire::key::spell;
+
+use super::{Error, Row, keys, set};
+pub use crate::protocol::set_pb::Add;
+
+/// An add whose content is borrowed from the store or from a frame, so that listing the adds of a key copies no values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct AddRef<'a> {
+    /// Multihash of the node that added the key.
+    pub(super) node: Vec<u8>,
+    pub(super) priority: u64,
+    pub(super) value: &'a [u8],
+    /// The id of the add it stands in for, if any.
+    pub(super) stands_for: Option<&'a str>,
+}
+
+impl<'a> From<&'a Add> for AddRef<'a> {
+    fn from(add: &'a Add) -> Self {
+        let stands_for = add.stands_for.as_deref();
+        Self { node: add.node.clone(), priority: add.priority, value: &add.value, stands_for }
+    }
+}
+
+impl<'a> AddRef<'a> {
+    /// The add that the row of a key names, with the value of that row.
+    pub(super) fn of_row(row: &Row<'a>) -> Self {
+        Self { node: row.add.to_vec(), priority: row.priority, value: row.value, stands_for: None }
+    }
+
+    /// The add of an element of a node.
+    pub(super) fn of_element(node: &[u8], priority: u64, element: &Element<'a>) -> Self {
+        let stands_for = Some(element.id).filter(|id| !id.is_empty());
+        Self { node: node.to_vec(), priority, value: element.value, stands_for }
+    }
+
+    pub(super) fn to_add(&self) -> Add {
+        let stands_for = self.stands_for.map(str::to_owned);
+        Add { node: self.node.clone(), priority: self.priority, value: self.value.to_vec(), stands_for }
+    }
+
+    /// As a delete names it.
+    pub(super) fn id(&self) -> String {
+        spell(&self.node)
+    }
+
+    /// Which of several counts.
+    pub(super) fn rank(&self) -> (u64, &'a [u8]) {
+        (self.priority, self.value)
+    }
+
+    /// An upper bound of its bytes in a frame.
+    pub(super) fn size(&self) -> usize {
+        32 + self.node.len() + self.value.len() + self.stands_for.map_or(0, str::len)
+    }
+
+    /// Its row in [`Table::Adds`] where its node has no block here: priority, length of the id it stands in for, that
+    /// id, value.
+    pub(super) fn row(&self) -> Vec<u8> {
+        let id = self.stands_for.unwrap_or_default().as_bytes();
+        let mut row = Vec::with_capacity(12 + id.len() + self.value.len());
+        row.extend_from_slice(&self.priority.to_be_bytes());
+        row.extend_from_slice(&u32::try_from(id.len()).unwrap_or(0).to_be_bytes());
+        row.extend_from_slice(id);
+        row.extend_from_slice(self.value);
+        row
+    }
+
+    fn parse(node: &[u8], row: &'a [u8]) -> Option<Self> {
+        let (priority, rest) = row.split_first_chunk::<8>()?;
+        let (length, rest) = rest.split_first_chunk::<4>()?;
+        let (id, value) = rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
+        let element = Element { key: "", id: std::str::from_utf8(id).ok()?, value };
+        Some(Self::of_element(node, u64::from_be_bytes(*priority), &element))
+    }
+}
+
+/// Reads an add, given its pair and the length of the pair's prefix. `None` where the id is that of no node.
+pub(super) fn read<'a>(
+    key: &str,
+    pair: &[u8],
+    prefix_len: usize,
+    view: &'a dyn KvRead,
+) -> Result<Option<AddRef<'a>>, Error> {
+    let Some(node) = keys::node_of_pair(&pair[prefix_len..]) else { return Ok(None) };
+    if let Some(block) = blocks::get(view, node)? {
+        let decoded = crdt_pb::decode_node(block.data);
+        let delta = decoded.map_err(|e| Error::Damaged(format!("node {}: {e}", spell(node))))?.delta;
+        let elements = delta.elements.iter().filter(|element| keys::clean(element.key) == key);
+        let element = elements.max_by_key(|element| element.value).copied().unwrap_or_default();
+        return Ok(Some(AddRef::of_element(node, delta.priority, &element)));
+    }
+    if let Some(add) = view.get(Table::Adds, pair)?.and_then(|row| AddRef::parse(node, row)) {
+        return Ok(Some(add));
+    }
+    match Row::read(key, view)? {
+        Some(row) if row.add == node => Ok(Some(AddRef::of_row(&row))),
+        _ => Err(Error::MissingBlock(spell(node))),
+    }
+}
+
+/// The living adds of a key.
+pub(super) fn living<'a>(key: &str, view: &'a dyn KvRead) -> Result<Vec<AddRef<'a>>, Error> {
+    let prefix = keys::pair_prefix(key);
+    let mut found = Vec::new();
+    for pair in set::living_adds(key, &prefix, view)? {
+        found.extend(read(key, &pair, prefix.len(), view)?);
+    }
+    Ok(found)
+}
+
+/// Whether the add of a key by a node is among the living ones. It does not read the other adds.
+pub(super) fn is_living(key: &str, node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
+    let pair = keys::pair_of_node(keys::pair_prefix(key), node);
+    let is_recorded =
+        view.has(Table::Adds, &pair)? || Row::read(key, view)?.is_some_and(|row| row.add == node);
+    Ok(is_recorded && !view.has(Table::Tombs, &pair)?)
+}
+
+/// The add whose value counts.
+pub(super) fn best<'a, 'b>(adds: impl IntoIterator<Item = &'b AddRef<'a>>) -> Option<&'b AddRef<'a>> {
+    adds.into_iter().max_by_key(|add| add.rank())
+}

@@ -1,0 +1,142 @@
+//! Keys with very many adds, and the removal of superseded ones.
+
+use store::kv;
+use wire::bitswap_pb::MAX_BLOCK_BYTES;
+
+use super::tests::Replica;
+use super::*;
+use crate::protocol::set_pb::{Entry, Extent};
+
+/// Lets one replica merge all nodes of another.
+fn receive(from: &Replica, to: &mut Replica) {
+    for (key, row) in from.rows(Table::Blocks) {
+        assert!(row.len() <= MAX_BLOCK_BYTES, "Go peers cannot fetch a node of {} bytes", row.len());
+        to.known.insert(crdt_pb::cid_of_multihash(&key).unwrap(), row[1..].to_vec());
+    }
+    to.feed(Event::Announced(&from.state.heads().list()));
+}
+
+fn find(replica: &Replica) -> Option<prune::Plan> {
+    kv::read(&replica.kv, |view| prune::find(&mut Vec::new(), view)).unwrap()
+}
+
+/// A replica whose key has so many living adds, from a snapshot. The last one has the given value.
+fn with_many_adds(n_adds: u64, value: &[u8]) -> Replica {
+    let cid = |n: u64| crdt_pb::node_cid(&n.to_be_bytes());
+    let add = |n| {
+        let value = if n == n_adds { value.to_vec() } else { b"old".to_vec() };
+        Add { node: blocks::key(&cid(n)), priority: n, value, stands_for: None }
+    };
+    let rows = [Entry { key: "/K".into(), adds: (1..=n_adds).map(add).collect() }];
+    let nodes: Vec<_> = rows[0].adds.iter().map(|add| add.node.clone()).collect();
+    let extent = Extent { heads: vec![(cid(n_adds), n_adds)], ..Extent::default() };
+    let mut replica = Replica::new();
+    replica.feed(Event::Lean(true));
+    let rows = Step::Rows { range: "", after: "", to: None, rows: &rows };
+    for step in [Step::Begin, Step::Nodes(&nodes), rows, Step::End(&extent)] {
+        replica.feed(Event::Take(step));
+    }
+    replica
+}
+
+#[test]
+fn pruning_leaves_one_add_of_a_key_that_was_written_often() {
+    let mut replica = with_many_adds(100, b"new");
+    let plan = find(&replica).unwrap();
+    replica.changes.clear();
+    replica.feed(Event::Prune(&plan));
+    assert_eq!(replica.living(&["/K"])[0].len(), 1);
+    assert_eq!(replica.values()["/K"], (100, b"new".to_vec()));
+    assert!(replica.changes.is_empty() && replica.rows(Table::Adds).is_empty() && find(&replica).is_none());
+}
+
+#[test]
+fn pruning_keeps_an_add_that_a_late_delete_has_not_seen() {
+    let (mut one, mut other) = (Replica::new(), Replica::new());
+    one.feed(Event::Put { key: "/K", value: b"concurrent" });
+    other.feed(Event::Put { key: "/OTHER", value: b"v" });
+    other.feed(Event::Put { key: "/K", value: b"higher" });
+    receive(&other, &mut one);
+    other.feed(Event::Delete { key: "/K" });
+    one.feed(Event::Lean(true));
+    let mut plan = find(&one).unwrap();
+    let confirm =
+        |other: &Replica| kv::read(&other.kv, |view| prune::complete_heads(&plan.heads, view)).unwrap();
+    assert_eq!(confirm(&other), None);
+    receive(&one, &mut other);
+    let theirs = confirm(&other).unwrap();
+    plan.heads.extend(theirs);
+    // Neither before nor after the delete arrives.
+    one.feed(Event::Prune(&plan));
+    receive(&other, &mut one);
+    one.feed(Event::Prune(&plan));
+    assert_eq!(one.values()["/K"].1, b"concurrent");
+}
+
+#[test]
+fn pruning_keeps_the_add_that_a_repair_stands_in_for() {
+    let mut replica = with_many_adds(3, b"pinned");
+    for (read, value) in [(&b"pinned"[..], &b"repaired"[..]), (b"repaired", b"again")] {
+        replica.feed(Event::Replace(&[Replacement { key: "/K", read, value }]));
+    }
+    let plan = find(&replica).unwrap();
+    replica.feed(Event::Prune(&plan));
+    replica.feed(Event::Settle { key: "/K" });
+    assert_eq!(replica.living(&["/K"])[0].len(), 2);
+    assert_eq!(replica.values()["/K"].1, b"again");
+}
+
+#[test]
+fn the_tombstones_of_many_adds_are_split_into_nodes_that_go_peers_can_fetch() {
+    let largest = vec![7; crdt_pb::MAX_VALUE_BYTES];
+    for (n_adds, value) in [(70_000, None), (1000, Some(&largest))] {
+        let (mut replica, mut other) = (with_many_adds(n_adds, b"v"), with_many_adds(n_adds, b"v"));
+        replica.feed(value.map_or(Event::Delete { key: "/K" }, |value| Event::Put { key: "/K", value }));
+        receive(&replica, &mut other);
+        assert_eq!(other.living(&["/K"])[0].len(), usize::from(value.is_some()));
+        assert!(other.values() == replica.values());
+        assert_eq!(other.rows(Table::Heads), replica.rows(Table::Heads));
+    }
+}
+
+#[test]
+fn a_go_peer_reads_and_deletes_a_key_with_many_adds_in_a_checkpoint() {
+    let value = vec![7; crdt_pb::MAX_VALUE_BYTES];
+    let (mut replica, mut go) = (with_many_adds(9000, &value), Replica::new());
+    go.make_original();
+    replica.feed(Event::Root);
+    receive(&replica, &mut go);
+    assert!(go.values()["/K"].1 == value);
+    go.feed(Event::Delete { key: "/K" });
+    receive(&go, &mut replica);
+    assert_eq!(replica.values().len(), 0);
+}
+
+#[test]
+fn blocks_that_a_checkpoint_replaces_are_not_looked_for_again() {
+    let mut replica = with_many_adds(3, b"v");
+    replica.feed(Event::Lean(false));
+    replica.feed(Event::Repair);
+    assert!(kv::read(&replica.kv, needs_root).unwrap());
+    assert!(replica.feed_one(Event::Repair).is_empty());
+    replica.feed(Event::Root);
+    replica.feed(Event::Repair);
+    assert!(!kv::read(&replica.kv, needs_root).unwrap());
+}
+
+#[test]
+fn a_pruned_key_is_added_again_for_go_peers_because_they_unpin_for_any_tombstone() {
+    for is_pruned in [false, true] {
+        let mut replica = with_many_adds(3, b"v");
+        if is_pruned {
+            replica.feed(Event::Prune(&find(&replica).unwrap()));
+        }
+        for event in [Event::Lean(false), Event::Repair, Event::Root] {
+            replica.feed(event);
+        }
+        let (checkpoint, values) = (replica.state.heads().list(), replica.values());
+        (0..3).for_each(|_| replica.feed(Event::Reconcile(&[])));
+        assert_eq!(replica.state.heads().list() != checkpoint, is_pruned, "whether a correction was written");
+        assert_eq!(replica.values(), values);
+    }
+}

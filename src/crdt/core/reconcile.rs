@@ -1,0 +1,329 @@
+//! Makes Go peers converge that hold a part of the history which a checkpoint ([`super::root`]) hides from them.
+//!
+//! A Go peer that returns on an old datastore has adds whose tombstones were compacted. It only drops an add for a tombstone
+//! that names the add's node, and those names are forgotten here. But the Go peer still serves the blocks:
+//!
+//! 1. The DAG is walked down from the heads that Go peers announce, and from the local ones. Missing blocks are fetched.
+//! 2. An add below the checkpoint is stale if it is dead here, or if its key has another value now. So is the add of a
+//!    chunk if a concurrent delete has removed its key without naming it.
+//! 3. For each key with a stale add, a chunk removes all adds that Go peers may have, and adds the current value.
+//!
+//! Rust peers ignore the tombstones of chunks, so this cannot change their pinset. The walk is stored in [`Table::Meta`]: it
+//! visits a node once for each checkpoint, survives restarts, and is removed by the next compaction.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
+
+use cluster_compat::types::Cid;
+use store::{KvRead, Table, blocks};
+use wire::crdt_pb;
+use wire::key::{spell, unspell};
+
+use super::root::{self, Checkpoint, ChunkWriter};
+use super::{Effects, Error, Fetch, Row, State, adds, context, keys};
+
+/// The prefix of all rows. The height of the checkpoint and one of the kinds below follow.
+pub(super) const ROWS: &[u8] = b"crdt/reconcile/";
+
+/// A node that is to be visited. Its multihash follows.
+const QUEUED: u8 = b'q';
+
+/// A node that was visited. Its multihash follows.
+const VISITED: u8 = b'v';
+
+/// A stale add. Its key, a zero byte and its id follow, so that the rows are in the order of the keys.
+const STALE: u8 = b's';
+
+/// Blocks that are fetched at the same time: half of what one peer may be asked for, since some never come.
+const MAX_FETCHES: usize = 8;
+
+/// Rows that one step reads or removes, unless one key has more stale adds.
+const STEP_ROWS: usize = 2048;
+
+/// The part of the walk that is not stored.
+#[derive(Debug, Default)]
+pub(super) struct Reconciling {
+    /// Whether a queued node may be ready.
+    has_work: bool,
+    /// Whether a node below the checkpoint was visited since the last [`Event::Reconcile`](super::Event::Reconcile).
+    has_advanced: bool,
+    waiting: HashSet<Cid>,
+    /// Blocks that no peer served. They are requested again at the next repair.
+    unavailable: HashSet<Cid>,
+    /// While corrections are written: the name of their chunks. The walk pauses, so that keys stay in order.
+    writing: Option<String>,
+}
+
+impl Reconciling {
+    pub(super) fn has_more(&self) -> bool {
+        self.has_work || self.writing.is_some()
+    }
+}
+
+/// The [`Fetch::tip`] of blocks that Go peers are expected to have.
+pub fn fetch_tip() -> Cid {
+    crdt_pb::node_cid(ROWS)
+}
+
+fn row(checkpoint: Checkpoint, kind: u8, rest: &[u8]) -> Vec<u8> {
+    [ROWS, &checkpoint.height.to_be_bytes(), &[kind], rest].concat()
+}
+
+fn stale_row(checkpoint: Checkpoint, key: &str, id: &str) -> Vec<u8> {
+    row(checkpoint, STALE, format!("{key}\0{id}").as_bytes())
+}
+
+fn enqueue(
+    node: &[u8],
+    checkpoint: Checkpoint,
+    view: &dyn KvRead,
+    effects: &mut Effects,
+) -> Result<(), Error> {
+    if !view.has(Table::Meta, &row(checkpoint, VISITED, node))? {
+        effects.put(Table::Meta, row(checkpoint, QUEUED, node), Vec::new());
+    }
+    Ok(())
+}
+
+/// Removes some rows of walks whose checkpoint has been compacted. Returns whether there were any.
+pub(super) fn sweep(view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Error> {
+    let mut n_rows = 0;
+    if Checkpoint::load(view)?.is_none() {
+        view.scan(Table::Meta, ROWS, None, &mut |key, _| {
+            effects.delete(Table::Meta, key.to_vec());
+            n_rows += 1;
+            if n_rows < STEP_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+    }
+    Ok(n_rows > 0)
+}
+
+impl State {
+    /// Queues the heads. If the walk has not advanced since the last call, the corrections that it found are written: some
+    /// blocks never come, so the walk has no definite end.
+    pub(super) fn on_reconcile(
+        &mut self,
+        announced: &[Cid],
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        let Some(checkpoint) = Checkpoint::load(view)?.filter(|_| !self.is_lean) else { return Ok(()) };
+        let heads = self.heads.list();
+        for head in announced.iter().chain(&heads) {
+            let node = blocks::key(head);
+            if context::is_merged(&node, view)? {
+                enqueue(&node, checkpoint, view, effects)?;
+            }
+        }
+        let reconciling = self.reconciling.get_or_insert_default();
+        reconciling.has_work = true;
+        if !std::mem::take(&mut reconciling.has_advanced) && reconciling.writing.is_none() {
+            reconciling.writing = heads.first().map(root::name_over);
+        }
+        Ok(())
+    }
+
+    /// Stores a block that the walk waits for. Later writes of its Go peer link to it, so other Go peers will need it too.
+    pub(super) fn reconcile_block(&mut self, cid: &Cid, data: &[u8], effects: &mut Effects) {
+        if let Some(reconciling) = &mut self.reconciling
+            && reconciling.waiting.remove(cid)
+        {
+            reconciling.has_work = true;
+            effects.put(Table::Blocks, blocks::key(cid), blocks::row(data, true));
+        }
+    }
+
+    pub(super) fn reconcile_without(&mut self, cid: Cid) {
+        if let Some(reconciling) = &mut self.reconciling
+            && reconciling.waiting.remove(&cid)
+        {
+            reconciling.has_work = true;
+            reconciling.unavailable.insert(cid);
+        }
+    }
+
+    pub(super) fn retry_reconciling(&mut self) {
+        if let Some(reconciling) = &mut self.reconciling {
+            reconciling.unavailable.clear();
+        }
+    }
+
+    /// Writes the next corrections, or visits the next node.
+    pub(super) fn reconcile_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+        let (Some(checkpoint), Some(mut reconciling)) = (Checkpoint::load(view)?, self.reconciling.take())
+        else {
+            return Ok(());
+        };
+        match reconciling.writing.take() {
+            Some(name) => {
+                let has_more = self.write_corrections(&name, checkpoint, view, effects)?;
+                reconciling.writing = has_more.then_some(name);
+            }
+            None => reconciling.walk_on(checkpoint, view, effects)?,
+        }
+        self.reconciling = Some(reconciling);
+        Ok(())
+    }
+
+    /// Corrects the first keys that have stale adds. Returns whether there were any.
+    fn write_corrections(
+        &mut self,
+        name: &str,
+        checkpoint: Checkpoint,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<bool, Error> {
+        let stale = stale_adds(checkpoint, view)?;
+        if stale.is_empty() {
+            return Ok(false);
+        }
+        if self.batch.n_items() > 0 {
+            // A delete in the batch would not name the chunks that are written now.
+            self.on_commit(view, effects)?;
+            return Ok(true);
+        }
+        let mut writer = ChunkWriter::new(name, root::HEIGHTS[1]);
+        for (key, mut dead) in stale {
+            if writer.is_full() {
+                break;
+            }
+            for id in &dead {
+                effects.delete(Table::Meta, stale_row(checkpoint, &key, id));
+            }
+            // With all other adds gone the new one wins, which makes the Go peer pin again after the tombstones.
+            let living = adds::living(&key, view)?;
+            dead.extend(living.iter().map(adds::AddRef::id).chain(root::aliases(&key, view)?));
+            dead.sort_unstable();
+            dead.dedup();
+            writer.add(&key, dead, &living, effects);
+            effects.n_reconciled += 1;
+        }
+        let links = [writer.finish(effects), self.heads.list()].concat();
+        self.make_top(links, &[name.to_owned()], effects);
+        Ok(true)
+    }
+}
+
+/// The first keys that have stale adds, each with the ids of all of them.
+fn stale_adds(checkpoint: Checkpoint, view: &dyn KvRead) -> Result<Vec<(String, Vec<String>)>, Error> {
+    let prefix = row(checkpoint, STALE, b"");
+    let (mut found, mut n_rows) = (Vec::<(String, Vec<String>)>::new(), 0);
+    view.scan(Table::Meta, &prefix, None, &mut |row, _| {
+        let text = row.get(prefix.len()..).and_then(|rest| std::str::from_utf8(rest).ok());
+        let Some((key, id)) = text.and_then(|text| text.rsplit_once('\0')) else {
+            return ControlFlow::Continue(());
+        };
+        match found.last_mut() {
+            Some((last, ids)) if last == key => ids.push(id.to_owned()),
+            _ if n_rows >= STEP_ROWS => return ControlFlow::Break(()),
+            _ => found.push((key.to_owned(), vec![id.to_owned()])),
+        }
+        n_rows += 1;
+        ControlFlow::Continue(())
+    })?;
+    Ok(found)
+}
+
+impl Reconciling {
+    /// Visits the first queued node whose block is here, and requests missing blocks on the way.
+    fn walk_on(
+        &mut self,
+        checkpoint: Checkpoint,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        let prefix = row(checkpoint, QUEUED, b"");
+        let mut queued = Vec::new();
+        view.scan(Table::Meta, &prefix, None, &mut |row, _| {
+            let cid = row.get(prefix.len()..).and_then(crdt_pb::cid_of_multihash);
+            queued.extend(cid.filter(|cid| !self.waiting.contains(cid) && !self.unavailable.contains(cid)));
+            if queued.len() < STEP_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        for cid in queued {
+            let node = blocks::key(&cid);
+            if !context::is_merged(&node, view)? {
+                continue;
+            }
+            if let Some(block) = blocks::get(view, &node)? {
+                return self.visit(&node, block.data, checkpoint, view, effects);
+            }
+            if self.waiting.len() < MAX_FETCHES {
+                self.waiting.insert(cid);
+                effects.fetch.push(Fetch { cid, tip: fetch_tip() });
+            }
+        }
+        self.has_work = false;
+        Ok(())
+    }
+
+    fn visit(
+        &mut self,
+        node: &[u8],
+        block: &[u8],
+        checkpoint: Checkpoint,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        let id = spell(node);
+        let decoded = crdt_pb::decode_node(block).map_err(|e| Error::Damaged(format!("node {id}: {e}")))?;
+        for parent in root::parents(&decoded) {
+            enqueue(&blocks::key(&parent), checkpoint, view, effects)?;
+        }
+        effects.delete(Table::Meta, row(checkpoint, QUEUED, node));
+        effects.put(Table::Meta, row(checkpoint, VISITED, node), Vec::new());
+        if !root::is_root(&decoded) {
+            mark_missed_chunks(&decoded.delta, checkpoint, view, effects)?;
+        }
+        if decoded.delta.priority >= checkpoint.height || root::is_known_chunk(node, view)? {
+            return Ok(());
+        }
+        self.has_advanced = true;
+        for element in &decoded.delta.elements {
+            let key = keys::clean(element.key);
+            let is_current = Row::read(&key, view)?.is_some_and(|row| row.value == element.value);
+            if !is_current || !adds::is_living(&key, node, view)? {
+                effects.put(Table::Meta, stale_row(checkpoint, &key, &id), Vec::new());
+            }
+        }
+        // A Go peer unpins for every tombstone, even if the key has another add. Only a new add makes it pin again.
+        let mut seen: HashSet<&str> = decoded.delta.elements.iter().map(|element| element.key).collect();
+        for tombstone in decoded.delta.tombstones.iter().filter(|tombstone| seen.insert(tombstone.key)) {
+            let key = keys::clean(tombstone.key);
+            if view.has(Table::Values, key.as_bytes())? {
+                effects.put(Table::Meta, stale_row(checkpoint, &key, tombstone.id), Vec::new());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Marks the adds of chunks as stale whose keys a delta has removed without naming them.
+fn mark_missed_chunks(
+    delta: &crdt_pb::Delta<'_>,
+    checkpoint: Checkpoint,
+    view: &dyn KvRead,
+    effects: &mut Effects,
+) -> Result<(), Error> {
+    let mut keys_by_chunk: HashMap<String, HashSet<&str>> = HashMap::new();
+    for key in delta.tombstones.iter().map(|tombstone| tombstone.key).collect::<HashSet<_>>() {
+        if view.has(Table::Values, key.as_bytes())? {
+            continue;
+        }
+        for id in root::aliases(key, view)? {
+            if view.has(Table::Tombs, &keys::pair(&keys::pair_prefix(key), &id))? {
+                continue;
+            }
+            let block = blocks::get(view, &unspell(id.as_bytes()).unwrap_or_default())?;
+            let Some(block) = block else { continue };
+            let keys = keys_by_chunk.entry(id.clone()).or_insert_with(|| {
+                let elements =
+                    crdt_pb::decode_node(block.data).into_iter().flat_map(|node| node.delta.elements);
+                elements.map(|element| element.key).collect()
+            });
+            if keys.contains(key) {
+                effects.put(Table::Meta, stale_row(checkpoint, key, &id), Vec::new());
+            }
+        }
+    }
+    Ok(())
+}

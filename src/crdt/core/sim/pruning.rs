@@ -1,0 +1,118 @@
+//! Superseded adds are removed while the replicas keep writing, and no removed add would ever have counted again.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use store::kv;
+use wire::key::unspell;
+
+use super::super::prune::{self, Plan};
+use super::*;
+
+/// A plan of the first replica, and the members that have not confirmed it yet.
+struct Round {
+    plan: Plan,
+    heads: Vec<Cid>,
+    unconfirmed: Vec<usize>,
+}
+
+/// What the result would be without pruning can be told from this.
+#[derive(Default)]
+struct Oracle {
+    /// Key, node and priority of each add that was pruned.
+    pruned: Vec<(String, Vec<u8>, u64)>,
+    /// The key of each tombstone that a user caused, and all nodes that its writer knew. Without pruning it would have
+    /// named their adds.
+    deletes: Vec<(String, BTreeSet<Vec<u8>>)>,
+}
+
+impl World {
+    fn observed_step(&mut self, oracle: &mut Oracle) {
+        let before: Vec<_> =
+            self.replicas.iter().map(|replica| (replica.made.len(), replica.merged())).collect();
+        self.step();
+        for (replica, (n_made, merged)) in self.replicas.iter().zip(before) {
+            for cid in &replica.made[n_made..] {
+                let block = blocks::load(&replica.kv, cid).unwrap().unwrap();
+                for tombstone in crdt_pb::decode_node(&block).unwrap().delta.tombstones {
+                    let known = merged.iter().cloned().chain(unspell(tombstone.id.as_bytes()));
+                    oracle.deletes.push((tombstone.key.to_owned(), known.collect()));
+                }
+            }
+        }
+    }
+
+    /// The next step of a round. Replicas often catch up before it, or few rounds would end.
+    fn prune_on(&mut self, round: Option<Round>, oracle: &mut Oracle) -> Option<Round> {
+        let n_replicas = self.replicas.len();
+        let Some(mut round) = round else {
+            let from = self.chance.below(n_replicas);
+            self.take_all(0, from);
+            let plan = kv::read(&self.replicas[0].kv, |view| prune::find(&mut Vec::new(), view)).unwrap()?;
+            return Some(Round { heads: plan.heads.clone(), plan, unconfirmed: (1..n_replicas).collect() });
+        };
+        if let Some(&member) = round.unconfirmed.last() {
+            if !self.chance.one_in(3) {
+                self.take_all(member, 0);
+            }
+            let heads = kv::read(&self.replicas[member].kv, |view| prune::complete_heads(&round.heads, view));
+            if let Some(heads) = heads.unwrap() {
+                round.plan.heads.extend(heads);
+                round.unconfirmed.pop();
+            }
+            return Some(round);
+        }
+        if !self.chance.one_in(3) {
+            (1..n_replicas).for_each(|from| self.take_all(0, from));
+        }
+        let before = living(&self.replicas[0]);
+        let values = self.replicas[0].values();
+        self.feed(0, Event::Prune(&round.plan));
+        assert_eq!(self.replicas[0].values(), values);
+        oracle.pruned.extend(before.difference(&living(&self.replicas[0])).cloned());
+        None
+    }
+}
+
+fn living(replica: &Replica) -> BTreeSet<(String, Vec<u8>, u64)> {
+    let read = kv::read(&replica.kv, |view| {
+        let mut found = BTreeSet::new();
+        for key in KEYS {
+            found.extend(
+                adds::living(key, view)?.into_iter().map(|add| (key.to_owned(), add.node, add.priority)),
+            );
+        }
+        Ok::<_, Error>(found)
+    });
+    read.unwrap()
+}
+
+#[test]
+fn pruning_never_removes_an_add_that_would_count_again() {
+    let n_pruned = AtomicUsize::new(0);
+    histories("SIM", 300, |seed| {
+        let mut world = World::new(seed * 3 + 2);
+        // The others keep the adds that they overwrite, so that there is something to prune.
+        (1..world.replicas.len()).for_each(|at| world.feed(at, Event::Lean(false)));
+        let (mut oracle, mut round) = (Oracle::default(), None);
+        for _ in 0..150 {
+            world.observed_step(&mut oracle);
+            if world.chance.one_in(5) {
+                round = world.prune_on(round, &mut oracle);
+            }
+        }
+        world.heal();
+        all_alike(&world, seed);
+        let values = world.replicas[0].values();
+        for (key, node, priority) in &oracle.pruned {
+            let is_superseded = values.get(key).is_some_and(|(current, _)| current > priority);
+            let is_deleted =
+                oracle.deletes.iter().any(|(deleted, known)| deleted == key && known.contains(node));
+            assert!(is_superseded || is_deleted, "seed {seed}: {key} has lost an add of height {priority}");
+        }
+        settle(&mut world, seed);
+        all_alike(&world, seed);
+        values_follow_the_rule(&world, seed);
+        n_pruned.fetch_add(oracle.pruned.len(), Ordering::Relaxed);
+    });
+    assert!(n_pruned.into_inner() > 0 || std::env::var_os("SIM_SEED").is_some(), "nothing was pruned");
+}

@@ -1,0 +1,407 @@
+//! Writes that stand in for an earlier one: a pin that gets other peers, and that no user has pinned again.
+//!
+//! An add wins over a delete that has not seen it, and the later of two adds over the earlier one. That is right for what
+//! users write. What a peer writes to repair a pin must neither bring back one that was unpinned elsewhere at the same time,
+//! nor undo what was pinned anew there. So such an add names the one it stands in for, and counts as if it were that one:
+//! - where all adds that live stand in for dead ones, the key is deleted again;
+//! - where a later add lives than the one it stands in for, the value of that one is written again.
+//!
+//! A user's edit is such an add too, with a generation after the name (`name#2`) that counts the edits so far. If the current
+//! value has a lower generation than another living add with the same name, a repair has hidden an edit, and the edit is
+//! written again.
+//!
+//! These are ordinary nodes, which originals understand. The name travels in the field `id` of an element, which go-ds-crdt
+//! 0.6.8 overwrites in adds (`set.go`, `putElems`).
+
+use std::collections::HashSet;
+use std::ops::ControlFlow;
+
+use store::{KvRead, KvWrite, Table};
+use wire::crdt_pb::{Delta, Element, MAX_VALUE_BYTES};
+
+use super::adds::{AddRef, best, living};
+use super::set::{self, Row};
+use super::{Effects, Error, State};
+
+/// Before the key of one whose value may have to be written or deleted again, in [`Table::Meta`].
+const UNSETTLED: &[u8] = b"crdt/unsettled";
+
+/// Before the key of one whose current value is a stand-in's, in [`Table::Meta`].
+const WINNER: &[u8] = b"crdt/stand-in";
+
+/// A value that is written only where the key still has the one that was read.
+#[derive(Debug, Clone, Copy)]
+pub struct Replacement<'a> {
+    /// See [`keys`].
+    pub key: &'a str,
+    /// The value that was read.
+    pub read: &'a [u8],
+    /// The new one.
+    pub value: &'a [u8],
+}
+
+/// Splits replacements into runs that are small enough for one node each.
+pub fn split_into_nodes<'a, 'b>(items: &'a [Replacement<'b>]) -> impl Iterator<Item = &'a [Replacement<'b>]> {
+    let mut rest = items;
+    std::iter::from_fn(move || {
+        let mut n_bytes = 0;
+        let fitting = rest.iter().take_while(|item| {
+            n_bytes += item.key.len() + item.value.len();
+            n_bytes <= super::MAX_BATCHED_VALUE_BYTES
+        });
+        let run;
+        (run, rest) = rest.split_at_checked(fitting.count().max(1))?;
+        Some(run)
+    })
+}
+
+impl State {
+    /// Writes the values that still replace what was read, in one node; returns for each whether it does. They are
+    /// `n_edits` generations after the current value, or plain adds if that is `None`.
+    pub(super) fn on_replace(
+        &mut self,
+        items: &[Replacement<'_>],
+        n_edits: Option<u64>,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        let mut seen = HashSet::new();
+        let mut names = Vec::with_capacity(items.len());
+        for item in items {
+            let is_as_read = Row::read(item.key, view)?.is_some_and(|row| row.value == item.read)
+                && !self.batch.touches(item.key)
+                && seen.insert(item.key);
+            let current = if is_as_read { best(&living(item.key, view)?).cloned() } else { None };
+            names.push(
+                current.map(|add| n_edits.map(|n_edits| name_after(&add, n_edits)).unwrap_or_default()),
+            );
+        }
+        effects.replaced = names.iter().map(Option::is_some).collect();
+        let elements: Vec<_> = items
+            .iter()
+            .zip(&names)
+            .filter_map(|(item, id)| Some(Element { key: item.key, id: id.as_deref()?, value: item.value }))
+            .collect();
+        if elements.is_empty() {
+            return Ok(());
+        }
+        self.make_node(Delta { elements, ..Delta::default() }, view, effects)
+    }
+
+    /// Makes right what a stand-in has brought back or undone.
+    pub(super) fn on_settle(
+        &mut self,
+        key: &str,
+        view: &dyn KvRead,
+        effects: &mut Effects,
+    ) -> Result<(), Error> {
+        effects.delete(Table::Meta, row_of(UNSETTLED, key));
+        match judge(key, view)? {
+            Verdict::Right => Ok(()),
+            Verdict::Dead => self.on_delete(key, view, effects),
+            Verdict::Undone(add) if add.value.len() > MAX_VALUE_BYTES => Ok(()),
+            Verdict::Undone(add) => {
+                let id = name_after(&add, 0);
+                let elements = vec![Element { key, id: &id, value: add.value }];
+                self.make_node(Delta { elements, ..Delta::default() }, view, effects)
+            }
+        }
+    }
+}
+
+/// Notes what an element means for stand-ins. `wins` is whether its value becomes the current one.
+pub(super) fn on_element(
+    key: &str,
+    element: &Element<'_>,
+    wins: bool,
+    view: &dyn KvRead,
+    effects: &mut Effects,
+) -> Result<(), Error> {
+    let row = row_of(WINNER, key);
+    let was_stand_in = view.has(Table::Meta, &row)?;
+    if element.id.is_empty() {
+        match wins {
+            true if was_stand_in => effects.delete(Table::Meta, row),
+            false if was_stand_in => note(key, effects),
+            _ => {}
+        }
+        return Ok(());
+    }
+    let (original, generation) = split_name(element.id);
+    if wins {
+        effects.put(Table::Meta, row, Vec::new());
+        let adds = living(key, view)?;
+        let hides_edit = latest_edit(&adds, original, generation).is_some();
+        let originals = adds.iter().filter(|add| add.stands_for.is_none());
+        if hides_edit
+            || set::is_dead(key, original, view)?
+            || best(originals).is_some_and(|add| add.id() != original)
+        {
+            note(key, effects);
+        }
+    } else if generation > 0 {
+        note(key, effects);
+    }
+    Ok(())
+}
+
+/// The id of the add that a name stands in for, and the number of edits since that add.
+fn split_name(name: &str) -> (&str, u64) {
+    name.split_once('#').and_then(|(id, n)| Some((id, n.parse().ok()?))).unwrap_or((name, 0))
+}
+
+/// The name of an add that replaces `add` with `n_edits` more edits.
+fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
+    let name = add.stands_for.map_or_else(|| add.id(), str::to_owned);
+    let (original, generation) = split_name(&name);
+    match generation.saturating_add(n_edits) {
+        0 => original.to_owned(),
+        generation => format!("{original}#{generation}"),
+    }
+}
+
+/// The stand-in for `original` with the most edits, if it has more than `generation`.
+fn latest_edit<'a, 'b>(adds: &'b [AddRef<'a>], original: &str, generation: u64) -> Option<&'b AddRef<'a>> {
+    let named = adds.iter().filter_map(|add| Some((split_name(add.stands_for?), add)));
+    let later = named.filter(|((id, other), _)| *id == original && *other > generation);
+    later.max_by_key(|((_, generation), add)| (*generation, add.rank())).map(|(_, add)| add)
+}
+
+/// Notes what a delete has left: nothing, or a value that is a stand-in's or not.
+pub(super) fn on_left(
+    key: &str,
+    is_stand_in: bool,
+    view: &dyn KvRead,
+    effects: &mut Effects,
+) -> Result<(), Error> {
+    on_taken(key, is_stand_in, !is_stand_in, view, effects)
+}
+
+/// Notes a key that was taken from another replica: whether its value is a stand-in's, and whether that is right.
+pub(super) fn on_taken(
+    key: &str,
+    is_stand_in: bool,
+    is_right: bool,
+    view: &dyn KvRead,
+    effects: &mut Effects,
+) -> Result<(), Error> {
+    let row = row_of(WINNER, key);
+    if is_stand_in {
+        effects.put(Table::Meta, row, Vec::new());
+    } else if view.has(Table::Meta, &row)? {
+        effects.delete(Table::Meta, row);
+    }
+    if !is_right {
+        note(key, effects);
+    }
+    Ok(())
+}
+
+/// Whether the current value of a key is that of a stand-in.
+pub(super) fn is_winner(key: &str, view: &dyn KvRead) -> Result<bool, store::Error> {
+    view.has(Table::Meta, &row_of(WINNER, key))
+}
+
+fn note(key: &str, effects: &mut Effects) {
+    effects.put(Table::Meta, row_of(UNSETTLED, key), Vec::new());
+    effects.unsettled.push(key.to_owned());
+}
+
+fn row_of(what: &[u8], key: &str) -> Vec<u8> {
+    [what, key.as_bytes()].concat()
+}
+
+/// The keys that were noted and not settled yet.
+pub fn unsettled(view: &dyn KvRead) -> Result<Vec<String>, store::Error> {
+    noted(UNSETTLED, view)
+}
+
+fn noted(what: &[u8], view: &dyn KvRead) -> Result<Vec<String>, store::Error> {
+    let mut found = Vec::new();
+    view.scan(Table::Meta, what, None, &mut |row, _| {
+        found.extend(row.get(what.len()..).and_then(|key| String::from_utf8(key.to_vec()).ok()));
+        ControlFlow::Continue(())
+    })?;
+    Ok(found)
+}
+
+/// Forgets all that was noted.
+pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
+    for what in [UNSETTLED, WINNER] {
+        for key in noted(what, transaction.as_read())? {
+            transaction.delete(Table::Meta, &row_of(what, &key))?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the current value of a key is the right one.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Verdict<'a> {
+    Right,
+    /// What lives stands in for what is dead.
+    Dead,
+    /// A stand-in hides this later add.
+    Undone(AddRef<'a>),
+}
+
+pub(super) fn judge<'a>(key: &str, view: &'a dyn KvRead) -> Result<Verdict<'a>, Error> {
+    judge_adds(&living(key, view)?, |id| set::is_dead(key, id, view))
+}
+
+/// [`judge`], given the living adds and which others are dead.
+pub(super) fn judge_adds<'a>(
+    adds: &[AddRef<'a>],
+    is_dead: impl Fn(&str) -> Result<bool, Error>,
+) -> Result<Verdict<'a>, Error> {
+    let Some(name) = best(adds).and_then(|add| add.stands_for) else {
+        return Ok(Verdict::Right);
+    };
+    let (original, generation) = split_name(name);
+    let edit = match judge_original(adds, original, is_dead)? {
+        Verdict::Right => latest_edit(adds, original, generation),
+        Verdict::Undone(add) => {
+            return Ok(Verdict::Undone(latest_edit(adds, &add.id(), 0).cloned().unwrap_or(add)));
+        }
+        Verdict::Dead => return Ok(Verdict::Dead),
+    };
+    Ok(edit.cloned().map_or(Verdict::Right, Verdict::Undone))
+}
+
+/// Whether it is right that the current value stands in for `original`.
+fn judge_original<'a>(
+    adds: &[AddRef<'a>],
+    original: &str,
+    is_dead: impl Fn(&str) -> Result<bool, Error>,
+) -> Result<Verdict<'a>, Error> {
+    let others = || adds.iter().filter(|add| add.stands_for.is_none());
+    if !others().any(|add| add.id() == original) && !is_dead(original)? {
+        // not known here yet: its own merge brings it up again
+        return Ok(Verdict::Right);
+    }
+    // the same value written twice at one height is one
+    let is_latest = |add: &AddRef<'_>| {
+        let named = others().find(|other| other.id() == original);
+        named.is_some_and(|named| named.rank() >= add.rank())
+    };
+    match best(others()) {
+        Some(add) if is_latest(add) => Ok(Verdict::Right),
+        Some(add) => Ok(Verdict::Undone(add.clone())),
+        None => {
+            let names = adds.iter().filter_map(|add| add.stands_for);
+            for name in names {
+                if !is_dead(split_name(name).0)? {
+                    return Ok(Verdict::Right);
+                }
+            }
+            Ok(Verdict::Dead)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::crdt_pb;
+
+    use super::super::Event;
+    use super::super::tests::Replica;
+    use super::*;
+
+    /// Two replicas with one key, cut off from each other.
+    fn two() -> [Replica; 2] {
+        let (mut one, mut other) = (Replica::new(), Replica::new());
+        one.feed(Event::Put { key: "/K", value: b"read" });
+        exchange(&mut one, &mut other);
+        [one, other]
+    }
+
+    fn exchange(one: &mut Replica, other: &mut Replica) {
+        receive(one, other);
+        receive(other, one);
+    }
+
+    fn receive(from: &Replica, to: &mut Replica) {
+        for (key, row) in from.rows(Table::Blocks) {
+            if let Some(cid) = crdt_pb::cid_of_multihash(&key) {
+                to.known.insert(cid, row[1..].to_vec());
+            }
+        }
+        to.feed(Event::Announced(&from.state.heads().list()));
+    }
+
+    fn replace(replica: &mut Replica, read: &[u8], value: &[u8]) {
+        replica.feed(Event::Replace(&[Replacement { key: "/K", read, value }]));
+    }
+
+    fn settled(one: &mut Replica, other: &mut Replica) -> Option<String> {
+        exchange(one, other);
+        one.feed(Event::Settle { key: "/K" });
+        exchange(one, other);
+        let value = |replica: &Replica| {
+            replica.values().remove("/K").map(|(_, value)| String::from_utf8(value).unwrap())
+        };
+        assert_eq!(value(one), value(other));
+        value(one)
+    }
+
+    #[test]
+    fn a_key_that_was_deleted_while_it_was_replaced_is_deleted() {
+        let [mut one, mut other] = two();
+        one.feed(Event::Delete { key: "/K" });
+        replace(&mut other, b"read", b"replaced");
+        replace(&mut other, b"replaced", b"again");
+        assert_eq!(settled(&mut one, &mut other), None);
+    }
+
+    #[test]
+    fn a_value_that_was_written_meanwhile_counts() {
+        let [mut one, mut other] = two();
+        one.feed(Event::Put { key: "/K", value: b"anew" });
+        replace(&mut other, b"read", b"replaced");
+        replace(&mut other, b"replaced", b"z");
+        assert_eq!(settled(&mut one, &mut other).as_deref(), Some("anew"));
+
+        let [mut one, mut other] = two();
+        one.feed(Event::Delete { key: "/K" });
+        one.feed(Event::Put { key: "/K", value: b"anew" });
+        replace(&mut other, b"read", b"replaced");
+        assert_eq!(settled(&mut one, &mut other).as_deref(), Some("anew"));
+    }
+
+    fn edit(replica: &mut Replica, read: &[u8], value: &[u8], survives_deletes: bool) {
+        replica.feed(Event::Edit { item: Replacement { key: "/K", read, value }, survives_deletes });
+    }
+
+    #[test]
+    fn an_edit_wins_over_any_number_of_concurrent_repairs() {
+        for survives_deletes in [false, true] {
+            let [mut one, mut other] = two();
+            edit(&mut one, b"read", b"edited", survives_deletes);
+            replace(&mut other, b"read", b"replaced");
+            replace(&mut other, b"replaced", b"z");
+            assert_eq!(settled(&mut one, &mut other).as_deref(), Some("edited"));
+            // A repair that has seen the edit stands.
+            replace(&mut other, b"edited", b"a repair");
+            assert_eq!(settled(&mut one, &mut other).as_deref(), Some("a repair"));
+        }
+    }
+
+    #[test]
+    fn only_an_edit_of_the_expiry_wins_over_a_concurrent_delete() {
+        for (survives_deletes, expected) in [(false, None), (true, Some("edited"))] {
+            let [mut one, mut other] = two();
+            edit(&mut one, b"read", b"edited", survives_deletes);
+            other.feed(Event::Delete { key: "/K" });
+            assert_eq!(settled(&mut one, &mut other).as_deref(), expected);
+        }
+    }
+
+    #[test]
+    fn nothing_is_replaced_that_is_not_as_it_was_read() {
+        let [mut one, _] = two();
+        replace(&mut one, b"something else", b"replaced");
+        one.feed(Event::Queue { key: "/K", value: None, is_journalled: true });
+        replace(&mut one, b"read", b"replaced");
+        assert_eq!(one.made.len(), 1);
+    }
+}

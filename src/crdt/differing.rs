@@ -1,0 +1,116 @@
+//! On which keys another peer's set differs from the one here: digests of ranges show where to look, and the rows of those
+//! ranges are compared.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use cluster_compat::types::PeerId;
+use net::Network;
+use store::{Db, kv};
+
+use super::core::{self, share};
+use super::digests::{Digests, differing, digest_of_entry};
+use super::taker::{Answer, MAX_RANGES, digests_of};
+use crate::protocol::set_pb::{Frame, Request};
+
+/// Keys that are found at most. With more of them a list of all pins costs no more.
+const MAX_KEYS: usize = 100_000;
+
+/// Adds of one key that are compared at most.
+const MAX_ADDS: usize = 100_000;
+
+/// A key and the digest of its adds.
+type Row = (String, u128);
+
+/// The keys whose living adds differ; `None` where those are too many.
+pub(super) async fn keys(
+    network: &Network,
+    db: &Db,
+    digests: &Arc<Digests>,
+    peer: PeerId,
+) -> Result<Option<Vec<String>>, String> {
+    let theirs = digests_of(network, peer).await?;
+    let (own_db, own_digests) = (db.clone(), Arc::clone(digests));
+    let ours = tokio::task::spawn_blocking(move || own_digests.list(&own_db)).await;
+    let ours = ours.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())?;
+    let mut found = Vec::new();
+    for ranges in differing(&ours, &theirs).chunks(MAX_RANGES) {
+        let request = Request::Rows { ranges: ranges.to_vec(), after: String::new() };
+        let mut answer = Answer::of(network, peer, &request).await?;
+        for range in ranges {
+            let mut after = String::new();
+            loop {
+                let Some(rows) = next_rows(&mut answer).await.map_err(|cause| format!("{peer}: {cause}"))?
+                else {
+                    return Ok(None);
+                };
+                let last = rows.last().map(|(key, _)| key.clone());
+                let ours = until(db.clone(), range.clone(), after, last.clone()).await?;
+                found.extend(between(&ours, &rows));
+                if found.len() > MAX_KEYS {
+                    return Ok(None);
+                }
+                let Some(last) = last else { break };
+                after = last;
+            }
+        }
+    }
+    Ok(Some(found))
+}
+
+/// The next keys of a response; `None` if one has too many adds. The values of a split entry are not kept.
+async fn next_rows(answer: &mut Answer) -> Result<Option<Vec<Row>>, String> {
+    let mut nodes = Vec::new();
+    while nodes.len() <= MAX_ADDS {
+        let (Frame::Rows(rows), is_partial) = answer.next_flagged().await? else {
+            return Err("sent no rows of a range".into());
+        };
+        if is_partial && rows.is_empty() {
+            return Err("sent an empty part of an entry".into());
+        }
+        let mut found = Vec::new();
+        for entry in rows {
+            nodes.extend(entry.adds.into_iter().map(|add| add.node));
+            if !is_partial {
+                let digest =
+                    digest_of_entry(&entry.key, std::mem::take(&mut nodes).iter().map(Vec::as_slice));
+                found.push((entry.key, digest));
+            }
+        }
+        if !is_partial {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// The keys of a range here after one, up to another one or to its end.
+async fn until(db: Db, range: String, after: String, last: Option<String>) -> Result<Vec<Row>, String> {
+    let read = tokio::task::spawn_blocking(move || {
+        let mut found = Vec::new();
+        kv::read(&db, |view| {
+            share::each_ref(view, &range, &after, &mut |entry| {
+                if last.as_ref().is_some_and(|last| entry.key > *last) || found.len() > MAX_KEYS {
+                    return ControlFlow::Break(());
+                }
+                let digest = digest_of_entry(&entry.key, entry.nodes());
+                found.push((entry.key, digest));
+                ControlFlow::Continue(())
+            })
+        })?;
+        Ok::<_, core::Error>(found)
+    });
+    read.await.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())
+}
+
+/// The keys that one of two lists lacks, or has with other adds.
+fn between(ours: &[Row], theirs: &[Row]) -> Vec<String> {
+    let mut digests: BTreeMap<&str, [Option<u128>; 2]> = BTreeMap::new();
+    for (side, entries) in [ours, theirs].into_iter().enumerate() {
+        for (key, digest) in entries {
+            digests.entry(key).or_default()[side] = Some(*digest);
+        }
+    }
+    digests.into_iter().filter(|(_, [one, other])| one != other).map(|(key, _)| key.to_owned()).collect()
+}

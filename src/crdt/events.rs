@@ -1,0 +1,65 @@
+//! The events that the tracker gets for a change of the set.
+
+use state::consensus::PinsetEvent;
+use tracing::{error, info, warn};
+use wire::{key, pin_pb};
+
+use super::core::Change;
+
+/// The event where a pin took the place of one that was for other peers.
+pub(super) fn reallocated(change: &Change) -> Option<PinsetEvent> {
+    let Change::Put { key, value, before: Some(before) } = change else { return None };
+    let cid = key::to_cid(key.as_bytes())?;
+    let pin = |value| pin_pb::decode_as(cid, value).ok();
+    PinsetEvent::of_peers(&pin(before)?, &pin(value)?)
+}
+
+/// The events of a change; keys that are no CID and values that are no pin are logged and left out.
+pub(super) fn to_event(change: Change, is_logged: bool) -> Option<PinsetEvent> {
+    let Some(cid) = key::to_cid(change.key().as_bytes()) else {
+        let key = change.key();
+        warn!(target: "crdt", "bad key (ignoring). key: {key} error: not the base32 of a CID");
+        return None;
+    };
+    match change {
+        Change::Put { value, .. } => match pin_pb::decode_as(cid, &value) {
+            Ok(pin) => {
+                if is_logged {
+                    info!(target: "crdt", "new pin added: {cid}");
+                }
+                Some(PinsetEvent::Pinned(Box::new(pin)))
+            }
+            Err(cause) => {
+                error!(target: "crdt", "error deserializing pin ({cid}): {cause}");
+                None
+            }
+        },
+        Change::Deleted { .. } => {
+            if is_logged {
+                info!(target: "crdt", "pin removed: {cid}");
+            }
+            Some(PinsetEvent::Unpinned(cid))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use consensus_suite::{cid, pin};
+
+    use super::*;
+
+    #[test]
+    fn the_tracker_gets_the_cid_in_the_key() {
+        let value = pin_pb::encode(&pin(2, "odd"));
+        let change = Change::Put { key: key::of_cid(&cid(1)), value, before: None };
+        assert!(matches!(to_event(change, true), Some(PinsetEvent::Pinned(pin)) if pin.cid == cid(1)));
+    }
+
+    #[test]
+    fn rows_that_are_no_pins_are_no_events() {
+        for (key, value) in [("/NOTACID".to_owned(), vec![]), (key::of_cid(&cid(1)), vec![0xff])] {
+            assert!(to_event(Change::Put { key, value, before: None }, true).is_none());
+        }
+    }
+}

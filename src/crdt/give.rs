@@ -1,0 +1,228 @@
+//! Gives the whole pinset to peers of ours that ask for it ([`crate::protocol::set_pb`]).
+
+use std::io;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use futures::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use net::{Admission, Network, Quota};
+use store::{Db, kv};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::core::share::Page;
+use super::core::{self, share};
+use super::digests::Digests;
+use super::nodes::{PATIENCE, answer_each, read_request};
+use crate::protocol::set_pb;
+use crate::protocol::set_pb::{FRAGMENT_BYTES, Frame, MAX_FRAME_BYTES, MAX_REQUEST_BYTES, PROTOCOL, Request};
+
+/// Requests that wait for their turn.
+const WAITING_REQUESTS: usize = 16;
+
+/// Requests that are answered at the same time; each reads as fast as the disk and the asker allow.
+const TRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 8 };
+const UNTRUSTED_REQUESTS: Quota = Quota { per_peer: 1, total: 4 };
+
+/// How long an untrusted peer may take to read one response. The database cannot reuse pages while an extent is sent,
+/// and other followers may be waiting. A transfer of rows resumes where it was cut off.
+const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Bytes of keys and values in one frame.
+const PAGE_BYTES: usize = 512 * 1024;
+
+/// Digests in one frame.
+const DIGESTS: usize = 8192;
+
+/// Frames that are read ahead of what is sent.
+const FRAMES_AHEAD: usize = 4;
+
+/// Answers requests for the pinset.
+pub(super) fn serve(
+    network: &Network,
+    db: Db,
+    digests: Arc<Digests>,
+    tasks: &Tasks,
+) -> Result<(), net::Error> {
+    let streams = network.accept(&[PROTOCOL], WAITING_REQUESTS)?;
+    let admission = (network.clone(), Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS));
+    let network = network.clone();
+    let answer = move |peer, stream| {
+        let answered = answer(stream, db.clone(), Arc::clone(&digests));
+        let is_trusted = network.has_trusted_quota(&peer);
+        async move { if is_trusted { answered.await } else { timeout(UNTRUSTED_TIMEOUT, answered).await? } }
+    };
+    tasks.spawn("crdt sets", answer_each(streams, "set", admission, answer, tasks.clone()));
+    Ok(())
+}
+
+/// Reads one request and sends what it asks for.
+async fn answer(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    db: Db,
+    digests: Arc<Digests>,
+) -> io::Result<()> {
+    let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
+    let request = Request::decode(&message).map_err(io::Error::other)?;
+    let (out, mut frames) = mpsc::channel(FRAMES_AHEAD);
+    let out = Out { frames: out, can_split: set_pb::has_flag(&message) };
+    let reading = tokio::task::spawn_blocking(move || give(&db, &digests, request, &out));
+    while let Some(frame) = frames.recv().await {
+        timeout(PATIENCE, stream.write_all(&frame)).await??;
+    }
+    reading.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
+    timeout(PATIENCE, stream.close()).await?
+}
+
+/// Where encoded frames go; a receiver that does not want them any more has closed it.
+struct Out {
+    frames: mpsc::Sender<Vec<u8>>,
+    /// Whether the receiver reads split responses.
+    can_split: bool,
+}
+
+/// The names that are collected for one frame.
+#[derive(Default)]
+struct Names {
+    items: Vec<Vec<u8>>,
+    n_bytes: usize,
+}
+
+impl Out {
+    fn send(&self, frame: &Frame) -> ControlFlow<()> {
+        self.send_encoded(&frame.encode())
+    }
+
+    fn send_encoded(&self, message: &[u8]) -> ControlFlow<()> {
+        if self.can_split && message.len() > FRAGMENT_BYTES {
+            return set_pb::fragments(message).try_for_each(|fragment| self.write(&fragment));
+        }
+        self.write(message)
+    }
+
+    fn write(&self, message: &[u8]) -> ControlFlow<()> {
+        let mut length = unsigned_varint::encode::usize_buffer();
+        let length = unsigned_varint::encode::usize(message.len(), &mut length);
+        match self.frames.blocking_send([length, message].concat()) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(_) => ControlFlow::Break(()),
+        }
+    }
+
+    /// Adds an item to a frame, and sends it when it is full.
+    fn add(&self, names: &mut Names, item: &[u8], make: fn(Vec<Vec<u8>>) -> Frame) -> ControlFlow<()> {
+        names.items.push(item.to_vec());
+        names.n_bytes += item.len();
+        if names.n_bytes < PAGE_BYTES { ControlFlow::Continue(()) } else { self.finish(names, make) }
+    }
+
+    fn finish(&self, names: &mut Names, make: fn(Vec<Vec<u8>>) -> Frame) -> ControlFlow<()> {
+        let items = std::mem::take(names).items;
+        if items.is_empty() { ControlFlow::Continue(()) } else { self.send(&make(items)) }
+    }
+
+    /// Sends a page. Returns its last key, if it has any.
+    fn send_page(&self, page: Page<'_>) -> ControlFlow<(), Option<String>> {
+        let entry = match page {
+            Page::Large(entry) => entry,
+            Page::Entries(rows) => {
+                let last = rows.last().map(|last| last.key.clone());
+                self.send(&Frame::Rows(rows))?;
+                return ControlFlow::Continue(last);
+            }
+        };
+        let (key, n_bytes) = (entry.key.clone(), entry.size());
+        if self.can_split {
+            let mut parts = entry.into_parts(PAGE_BYTES).peekable();
+            while let Some(part) = parts.next() {
+                let message = Frame::Rows(vec![part]).encode();
+                self.send_encoded(&if parts.peek().is_some() {
+                    set_pb::set_flag(&message)
+                } else {
+                    message
+                })?;
+            }
+        } else if n_bytes <= 2 * MAX_FRAME_BYTES {
+            // The size is an upper bound, so the receiver decides whether the frame fits.
+            self.send(&Frame::Rows(vec![entry.to_entry()]))?;
+        } else {
+            self.send(&Frame::Refused(format!(
+                "the versions of {key} take {n_bytes} bytes, and this peer reads at most {MAX_FRAME_BYTES}: upgrade it"
+            )))?;
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(Some(key))
+    }
+}
+
+/// Reads what was requested; blocks.
+fn give(db: &Db, digests: &Digests, request: Request, out: &Out) -> Result<(), core::Error> {
+    match request {
+        Request::Extent => kv::read(db, |view| give_extent(view, out)),
+        Request::Digests => {
+            for digests in digests.list(db)?.chunks(DIGESTS) {
+                if out.send(&Frame::Digests(digests.to_vec())).is_break() {
+                    return Ok(());
+                }
+            }
+            let _ = out.send(&Frame::End);
+            Ok(())
+        }
+        Request::Rows { ranges, after } => give_rows(db, &ranges, after, out),
+    }
+}
+
+fn give_rows(db: &Db, ranges: &[String], mut after: String, out: &Out) -> Result<(), core::Error> {
+    for range in ranges {
+        loop {
+            // All parts of a large entry come from one snapshot of the store. Other pages release it before they are sent.
+            let sent = kv::read(db, |view| {
+                Ok::<_, core::Error>(match share::page(view, range, &after, PAGE_BYTES)? {
+                    Page::Entries(rows) => Err(rows),
+                    large => Ok(out.send_page(large)),
+                })
+            })?;
+            match sent.unwrap_or_else(|rows| out.send_page(Page::Entries(rows))) {
+                ControlFlow::Continue(Some(last)) => after = last,
+                ControlFlow::Continue(None) => break,
+                ControlFlow::Break(()) => return Ok(()),
+            }
+        }
+        after.clear();
+    }
+    let _ = out.send(&Frame::End);
+    Ok(())
+}
+
+fn give_extent(view: &dyn store::KvRead, out: &Out) -> Result<(), core::Error> {
+    let Some(extent) = share::extent(view)? else {
+        let _ = out.send(&Frame::Refused("its own pinset is not whole".into()));
+        return Ok(());
+    };
+    let mut flow = out.send(&Frame::Extent(extent));
+    let mut items = Names::default();
+    if flow.is_continue() {
+        share::nodes(view, &mut |node| {
+            flow = out.add(&mut items, node, Frame::Nodes);
+            flow
+        })?;
+    }
+    if flow.is_continue() {
+        flow = out.finish(&mut items, Frame::Nodes);
+    }
+    if flow.is_continue() {
+        share::deletes_ahead(view, &mut |pair| {
+            flow = out.add(&mut items, pair, Frame::Deletes);
+            flow
+        })?;
+    }
+    if flow.is_continue() {
+        flow = out.finish(&mut items, Frame::Deletes);
+    }
+    if flow.is_continue() {
+        let _ = out.send(&Frame::End);
+    }
+    Ok(())
+}

@@ -1,0 +1,571 @@
+//! The agreed pinset as a CRDT: every peer writes its own, the Merkle DAGs merge.
+//!
+//! ```text
+//!  log_pin ─┐                     ┌─▶ events (tracker)
+//!  log_pin ─┼─▶ worker ─▶ core ───┤
+//!  log_pin ─┘   ▲  ▲  │           ├─▶ heads ─▶ announcer ─▶ gossip
+//!               │  │  │           └─▶ nodes to fetch ─▶ fetcher ─▶ bitswap, streams of nodes
+//!  gossip ─▶ inbox │  └─ one transaction, one fsync for all that wait
+//!                  └───── nodes that have come
+//! ```
+//!
+//! [`core`] decides, the worker writes; the [`Pinset`] reads the store beside it.
+//!
+//! Where walking the DAG would take long, the taker takes the whole set of a trusted peer of ours, and the worker joins it with
+//! its own ([`core::take`]). Such a peer has merged nodes without having their blocks. It announces heads as any other does:
+//! those of its own writes it serves, what lies beneath it others serve, or a set; the missing blocks it fetches in the
+//! background. While all members are ours the history ends ([`company`]): old blocks are removed, and a peer that asks for them
+//! takes a set. For originals that join later a root carries the whole set.
+//!
+//! Invariants:
+//! - A head is announced only when its node is on disk, where those who ask for it get it.
+//! - What others announce is never dropped for coming too fast, and never makes a local write wait longer than a
+//!   round of the worker.
+//! - An acknowledged write is on disk; without batching it is also listed. With batching it is in the journal until
+//!   its batch becomes a node, and a restart commits that batch before the pinset can be read.
+//! - Events are sent in the order of the writes, after they are durable and before they are acknowledged.
+//! - Without batching, a write that waits alone is a node of its own, as in the reference; writes that wait for the
+//!   same transaction share one. A chain of nodes is what costs others time: an original takes 20 ms for each.
+
+mod announce;
+mod commands;
+mod company;
+mod confirm;
+pub mod core;
+mod differing;
+mod digests;
+mod events;
+mod fetch;
+mod give;
+mod inbox;
+mod nodes;
+pub mod offline;
+pub mod protocol;
+mod replicate;
+mod taken;
+mod taker;
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod together;
+mod trust;
+mod unfetched;
+mod view;
+#[cfg(test)]
+mod whole;
+mod worker;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use base::task::Tasks;
+use cluster_compat::config;
+use cluster_compat::types::{Cid, PeerId, Pin};
+use md5::{Digest, Md5};
+use net::Network;
+use state::consensus::{Consensus, Error, PinsetEvent, Replacement};
+use state::{Pinset, index};
+use store::Db;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::time::Instant;
+use tracing::{error, info};
+use wire::{crdt_pb, key, pin_pb};
+
+use self::announce::Announcer;
+use self::commands::{Cmd, OwnReplacement};
+use self::company::{AnnouncedHeads, Company};
+use self::digests::Digests;
+use self::fetch::{Arrival, Fetcher, Known as _};
+use self::inbox::Inbox;
+use self::nodes::Stored;
+use self::replicate::{Recent, Replication};
+use self::taker::Taker;
+use self::trust::Trust;
+use self::unfetched::Unfetched;
+pub use self::view::SetReads;
+use self::worker::{Batching, OnStored, SHUTTING_DOWN, Worker, WorkerArgs};
+use crate::protocol::set_pb;
+
+/// Fetched nodes that wait for the worker, of up to 4 MiB each as a rule; more make the fetches wait.
+const WAITING_NODES: usize = 32;
+
+/// Writes that may wait for the worker; more make their callers wait. Filled while a group is written.
+const WAITING_WRITES: usize = 1024;
+
+/// Longest wait for a moment at which every announced node is merged.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Longest wait for the last writes when stopping.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// consensus/crdt/consensus.go: a batch queue that is full.
+const QUEUE_FULL: &str = "error batching item: batching max_queue_size reached. Too many operations are waiting to be \
+                          batched. Try increasing the max_queue_size or adjusting the batching options";
+
+/// consensus/crdt/consensus.go: removing a peer.
+const NO_REMOVAL: &str = "crdt consensus component cannot remove peers";
+
+/// What a CRDT is started with.
+pub struct CrdtArgs {
+    /// The `crdt` section.
+    pub config: config::Crdt,
+    /// This peer.
+    pub peer: PeerId,
+    /// Its database.
+    pub db: Db,
+    /// Where heads are sent and received; `None` offline and in tests.
+    pub network: Option<Network>,
+    /// The peers with a live ping.
+    pub members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
+    /// Where changes of the pinset are sent.
+    pub events: mpsc::Sender<PinsetEvent>,
+    /// The owner of its tasks.
+    pub tasks: Tasks,
+    /// Peers to trust besides those of the configuration.
+    pub trusted: Vec<PeerId>,
+}
+
+/// The CRDT of a running peer.
+pub struct Crdt {
+    db: Db,
+    peer: PeerId,
+    commands: mpsc::Sender<Cmd>,
+    is_batching: bool,
+    heads: watch::Receiver<Vec<Cid>>,
+    members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
+    trust: Arc<Trust>,
+    unfetched: Arc<Unfetched>,
+    network: Option<Network>,
+    digests: Arc<Digests>,
+    /// How many others listen to the cluster's topic.
+    listeners: watch::Receiver<usize>,
+    /// Since when nodes are known that are not merged.
+    walking: watch::Receiver<Option<Instant>>,
+    stopped: watch::Receiver<bool>,
+}
+
+/// Name of the gossip topic of a cluster: the base58 of an MD5 multihash.
+pub fn topic(cluster_name: &str) -> String {
+    let mut multihash = vec![0xd5, 0x01, 0x10];
+    multihash.extend_from_slice(&Md5::digest(cluster_name));
+    multibase::Base::Base58Btc.encode(multihash)
+}
+
+impl Crdt {
+    /// Reads the state and starts its worker.
+    pub fn start(args: CrdtArgs) -> Result<Arc<Self>, Error> {
+        let CrdtArgs { config, peer, db, network, members, events, tasks, trusted } = args;
+        let trust =
+            Arc::new(Trust::new(peer, config.trust_all, config.trusted_peers.iter().copied().chain(trusted)));
+        if let Some(network) = &network {
+            let (named, trust) = (trust.named().unwrap_or_default(), Arc::clone(&trust));
+            network.reserve_for(Arc::new(move |peer| trust.is_trusted(peer)), named);
+        }
+        let batching = batching(&config);
+        let capacity = match batching {
+            Some(_) => usize::try_from(config.batching.max_queue_size).unwrap_or(1).max(1),
+            None => WAITING_WRITES,
+        };
+        let (commands, receiver) = mpsc::channel(capacity);
+        let (arrivals_tx, arrivals) = mpsc::channel(WAITING_NODES);
+        let (parts_tx, parts) = mpsc::channel(1);
+        let (inbox, repair) = (Arc::new(Inbox::default()), Arc::new(Notify::new()));
+        let (unfetched, digests) = (Arc::new(Unfetched::default()), Arc::new(Digests::default()));
+        let (fetcher, recent) = (Arc::new(Fetcher::default()), Arc::new(Recent::new(db.clone())));
+        let worker = Worker::new(WorkerArgs {
+            kv: Arc::new(db.clone()),
+            commands: receiver,
+            events,
+            batching,
+            inbox: Arc::clone(&inbox),
+            arrivals,
+            parts,
+            repair: Arc::clone(&repair),
+            replication: Replication::new(Arc::clone(&fetcher), Arc::clone(&recent)),
+            unfetched: Arc::clone(&unfetched),
+            digests: Arc::clone(&digests),
+            on_stored: on_stored(network.clone()),
+            indexer: index::Indexer::start(&tasks, &db, |row| Ok(core::Row::parse(row)?.value)),
+        })?;
+        let (heads, n_made, due) = (worker.heads(), worker.n_made(), worker.due());
+        let walking = worker.walking();
+        if !worker.state().can_take() {
+            info!(target: "crdt", "the pinset of another peer was not taken whole when this one stopped: it is begun anew");
+        }
+        info!(
+            target: "crdt",
+            "crdt Datastore created. Number of heads: {}. Current max-height: {}. Dirty: {}",
+            worker.state().heads().list().len(),
+            worker.state().heads().max_height(),
+            store::kv::read(&db, core::is_dirty)?,
+        );
+        if config.trust_all {
+            info!(target: "crdt", "'trust all' mode enabled. Any peer in the cluster can modify the pinset.");
+        }
+        let (stopped_tx, stopped) = watch::channel(false);
+        spawn_worker(&tasks, worker, stopped_tx);
+        spawn_stopper(&tasks, commands.clone());
+        if let Some(batching) = batching {
+            let (size, age) = (batching.max_size, config.batching.max_batch_age);
+            info!(target: "crdt", "'crdt batching' enabled: {size} items / {age}");
+            tasks.spawn("crdt batch age", watch_age(due, commands.clone()));
+        }
+        let mut listeners = watch::channel(0).1;
+        let (way, known_digests) = (network.clone(), Arc::clone(&digests));
+        if let Some(network) = &network {
+            // weak: who names the members may hold the network itself
+            let (trust, members) = (Arc::clone(&trust), Arc::downgrade(&members));
+            network.protect_members(Arc::new(move || {
+                trust.named().or_else(|| Some(members.upgrade()?())).unwrap_or_default()
+            }));
+        }
+        if let Some(network) = network {
+            let stored = Stored { db: db.clone(), unfetched: Arc::clone(&unfetched) };
+            let known = Arc::clone(&recent);
+            spawn_fetcher(&tasks, &network, stored, fetcher, recent, arrivals_tx)?;
+            give::serve(&network, db.clone(), Arc::clone(&digests), &tasks)
+                .map_err(|cause| Error::Message(cause.to_string()))?;
+            let taker = Taker {
+                network: network.clone(),
+                trust: Arc::clone(&trust),
+                parts: parts_tx,
+                db: db.clone(),
+                digests,
+                walking: walking.clone(),
+            };
+            spawn_taker(&tasks, taker);
+            confirm::serve(&network, db.clone(), Arc::clone(&trust), commands.clone(), &tasks)
+                .map_err(|cause| Error::Message(cause.to_string()))?;
+            let announced = Arc::new(AnnouncedHeads::default());
+            let company = Company {
+                me: peer,
+                network: network.clone(),
+                db: db.clone(),
+                members: Arc::clone(&members),
+                commands: commands.clone(),
+                config: config.compaction.clone(),
+                trust: Arc::clone(&trust),
+                announced: Arc::clone(&announced),
+            };
+            let (awaits_checkpoint, max_hold) = (company.awaits_checkpoint(), company.checkpoint_delay());
+            company.spawn(&tasks);
+            spawn_repair(&tasks, config.repair_interval.to_std(), Arc::clone(&repair));
+            let topic = topic(&config.cluster_name);
+            let gossip = join_topic(&network, &topic, Arc::clone(&trust), known, announced)?;
+            listeners = network.subscribers(&topic).unwrap_or(listeners);
+            let announcer = Announcer {
+                publish: Arc::new(move |data| network.publish(&topic, data)),
+                heads: heads.clone(),
+                n_made,
+                gossip,
+                inbox,
+                unfetched: Arc::clone(&unfetched),
+                repair,
+                listeners: listeners.clone(),
+                rebroadcast_interval: config.rebroadcast_interval.to_std(),
+                awaits_checkpoint,
+                max_hold,
+            };
+            tasks.spawn("crdt announcements", announcer.run(tasks.token()));
+        }
+        Ok(Arc::new(Self {
+            db,
+            peer,
+            commands,
+            is_batching: batching.is_some(),
+            heads,
+            members,
+            trust,
+            unfetched,
+            network: way,
+            digests: known_digests,
+            listeners,
+            walking,
+            stopped,
+        }))
+    }
+
+    /// The current heads, sorted by their bytes.
+    pub fn heads(&self) -> Vec<Cid> {
+        self.heads.borrow().clone()
+    }
+
+    /// From now on, until the process ends, a peer's writes count.
+    pub fn trust(&self, peer: PeerId) {
+        self.trust.add(peer);
+    }
+
+    /// Takes back [`Crdt::trust`].
+    pub fn distrust(&self, peer: &PeerId) {
+        self.trust.remove(peer);
+    }
+
+    async fn write(&self, key: String, value: Option<Vec<u8>>) -> Result<(), Error> {
+        let late = || Error::Message(SHUTTING_DOWN.into());
+        value.as_deref().map_or(Ok(()), check_size)?;
+        let (respond_to, answer) = oneshot::channel();
+        let command = Cmd::Write { key, value, respond_to };
+        if self.is_batching {
+            self.commands.try_send(command).map_err(|refused| match refused {
+                mpsc::error::TrySendError::Full(_) => {
+                    error!(target: "crdt", "{QUEUE_FULL}");
+                    Error::Message(QUEUE_FULL.into())
+                }
+                mpsc::error::TrySendError::Closed(_) => late(),
+            })?;
+        } else {
+            self.commands.send(command).await.map_err(|_| late())?;
+        }
+        answer.await.unwrap_or_else(|_| Err(late()))
+    }
+
+    /// Has the worker do something that is no part of a batch.
+    async fn command<T>(
+        &self,
+        make: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> Cmd,
+    ) -> Result<T, Error> {
+        let late = || Error::Message(SHUTTING_DOWN.into());
+        let (respond_to, answer) = oneshot::channel();
+        self.commands.send(make(respond_to)).await.map_err(|_| late())?;
+        answer.await.unwrap_or_else(|_| Err(late()))
+    }
+}
+
+#[async_trait]
+impl Consensus for Crdt {
+    async fn log_pin(&self, pin: Pin) -> Result<(), Error> {
+        self.write(key::of_cid(&pin.cid), Some(pin_pb::encode(&pin))).await
+    }
+
+    async fn log_unpin(&self, pin: Pin) -> Result<(), Error> {
+        self.write(key::of_cid(&pin.cid), None).await
+    }
+
+    async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error> {
+        let items: Vec<_> = replacements.into_iter().map(OwnReplacement::from).collect();
+        items.iter().try_for_each(|item| check_size(&item.value))?;
+        self.command(|respond_to| Cmd::Replace { items, respond_to }).await
+    }
+
+    async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
+        let expire_at = replacement.read.pin.options.expire_at;
+        // A member that has missed the edit may expire the pin, and only a plain add survives that.
+        let survives_deletes = !expire_at.is_zero() && expire_at != replacement.pin.options.expire_at;
+        let item = OwnReplacement::from(replacement);
+        check_size(&item.value)?;
+        Ok(self.command(|respond_to| Cmd::Edit { item, survives_deletes, respond_to }).await? == [true])
+    }
+
+    async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
+        match self.is_batching {
+            true => self.command(|respond_to| Cmd::Flush { key: Some(key::of_cid(cid)), respond_to }).await,
+            false => Ok(()),
+        }
+    }
+
+    fn version_of(&self, cid: &Cid) -> Option<u64> {
+        let version = store::kv::read(&self.db, |view| {
+            let row = view.get(store::Table::Values, key::of_cid(cid).as_bytes())?;
+            Ok::<_, store::Error>(row.map(core::Row::parse).transpose()?.map(|row| row.priority))
+        });
+        // A pin that cannot be read fails the edit itself.
+        Some(version.ok().flatten().unwrap_or(0))
+    }
+
+    async fn is_caught_up(&self) -> bool {
+        let mut walking = self.walking.clone();
+        tokio::time::timeout(CATCH_UP_TIMEOUT, walking.wait_for(Option::is_none))
+            .await
+            .is_ok_and(|idle| idle.is_ok())
+    }
+
+    async fn settle(&self, cid: &Cid) -> Result<(), Error> {
+        let key = key::of_cid(cid);
+        self.command(|respond_to| Cmd::Settle { key, respond_to }).await
+    }
+
+    fn kind(&self) -> &'static str {
+        "crdt"
+    }
+
+    fn pinset(&self) -> Pinset {
+        Pinset::new(Arc::new(SetReads(self.db.clone())))
+    }
+
+    async fn peers(&self) -> Result<Vec<PeerId>, Error> {
+        let mut peers = (self.members)();
+        peers.push(self.peer);
+        peers.sort_unstable_by_key(|peer| peer.to_bytes());
+        peers.dedup();
+        Ok(peers)
+    }
+
+    fn is_trusted(&self, peer: &PeerId) -> bool {
+        self.trust.is_trusted(peer)
+    }
+
+    async fn differing(&self, peer: PeerId) -> Result<Option<Vec<Cid>>, Error> {
+        let Some(network) = self.network.as_ref().filter(|network| network.speaks(&peer, set_pb::PROTOCOL))
+        else {
+            return Ok(None);
+        };
+        let keys = differing::keys(network, &self.db, &self.digests, peer).await.map_err(Error::Message)?;
+        Ok(keys.map(|keys| keys.iter().filter_map(|key| key::to_cid(key.as_bytes())).collect()))
+    }
+
+    /// Members are the peers that ping: nothing to do.
+    async fn add_peer(&self, _peer: PeerId) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn rm_peer(&self, _peer: PeerId) -> Result<(), Error> {
+        Err(Error::Message(NO_REMOVAL.into()))
+    }
+
+    async fn prepare_backup(&self) -> Result<(), Error> {
+        self.command(|respond_to| Cmd::Flush { key: None, respond_to }).await?;
+        match self.is_caught_up().await {
+            true => Ok(()),
+            false => Err(Error::Message("it is still fetching changes from other peers".into())),
+        }
+    }
+
+    async fn stop(&self) -> Result<(), Error> {
+        info!(target: "crdt", "stopping Consensus component");
+        // a worker that has ended has already flushed
+        let _ = self.commands.send(Cmd::Stop).await;
+        let mut stopped = self.stopped.clone();
+        if tokio::time::timeout(STOP_TIMEOUT, stopped.wait_for(|stopped| *stopped)).await.is_err() {
+            return Err(Error::Message(format!("the last writes took longer than {STOP_TIMEOUT:?}")));
+        }
+        // what no other peer has is gone with this peer until it comes back
+        self.unfetched.wait(self.listeners.clone()).await;
+        Ok(())
+    }
+}
+
+fn check_size(value: &[u8]) -> Result<(), Error> {
+    crdt_pb::check_value_size(value.len()).map_err(Error::Message)
+}
+
+fn batching(config: &config::Crdt) -> Option<Batching> {
+    let max_size = usize::try_from(config.batching.max_batch_size).ok()?;
+    let max_age = config.batching.max_batch_age.to_std();
+    config.batching.is_enabled().then_some(Batching { max_size, max_age })
+}
+
+/// The worker blocks, so it has a thread; its task ends with it, and panics as it does.
+fn spawn_worker(tasks: &Tasks, worker: Worker, stopped: watch::Sender<bool>) {
+    tasks.spawn("crdt worker", async move {
+        let runtime = Handle::current();
+        let ended = tokio::task::spawn_blocking(move || worker.run(&runtime)).await;
+        let _ = stopped.send(true);
+        if let Err(failure) = ended
+            && failure.is_panic()
+        {
+            std::panic::resume_unwind(failure.into_panic());
+        }
+    });
+}
+
+/// Where the tasks are stopped without [`Consensus::stop`], the worker flushes all the same.
+fn spawn_stopper(tasks: &Tasks, commands: mpsc::Sender<Cmd>) {
+    let stop = tasks.token();
+    tasks.spawn("crdt stop", async move {
+        tokio::select! {
+            () = commands.closed() => {}
+            () = stop.cancelled() => {
+                let _ = commands.send(Cmd::Stop).await;
+            }
+        }
+    });
+}
+
+/// Joins the cluster's topic. Messages of untrusted peers are dropped, and not passed on.
+fn join_topic(
+    network: &Network,
+    topic: &str,
+    trust: Arc<Trust>,
+    known: Arc<Recent>,
+    announced: Arc<AnnouncedHeads>,
+) -> Result<mpsc::Receiver<net::Message>, Error> {
+    let accepts = move |peer: &PeerId, message: &[u8]| {
+        let heads = crdt_pb::decode_heads(message).unwrap_or_default();
+        announced.record(*peer, &heads);
+        trust.accepts_update_of(peer, &heads, std::time::Instant::now(), |head| known.is_processed(head))
+    };
+    let gossip = network.subscribe(topic, Arc::new(accepts));
+    gossip.map_err(|cause| Error::Message(cause.to_string()))
+}
+
+/// Others get our nodes, and we theirs.
+fn spawn_fetcher(
+    tasks: &Tasks,
+    network: &Network,
+    stored: Stored,
+    fetcher: Arc<Fetcher>,
+    recent: Arc<Recent>,
+    arrivals: mpsc::Sender<Arrival>,
+) -> Result<(), Error> {
+    network.serve_blocks(Arc::new(stored.clone()));
+    nodes::serve(network, stored, tasks).map_err(|cause| Error::Message(cause.to_string()))?;
+    let exchange = Arc::new(network.clone());
+    tasks.spawn("crdt fetcher", fetcher.run(exchange, recent, arrivals, tasks.token()));
+    Ok(())
+}
+
+/// Sets that are taken as a whole; what is under way when the tasks stop is begun anew.
+fn spawn_taker(tasks: &Tasks, taker: Taker) {
+    tasks.spawn_until_stopped("crdt taker", async move { taker.run().await });
+}
+
+/// At the start and every interval, what could not be had is tried again; 0 is never, as in the reference.
+fn spawn_repair(tasks: &Tasks, interval: Duration, repair: Arc<Notify>) {
+    repair.notify_one();
+    if !interval.is_zero() {
+        tasks.every("crdt repair", interval, false, move || {
+            repair.notify_one();
+            std::future::ready(())
+        });
+    }
+}
+
+/// What a worker does with nodes it has stored: peers that wait for one get it.
+fn on_stored(network: Option<Network>) -> OnStored {
+    match network {
+        Some(network) => Arc::new(move |cids| network.blocks_stored(cids)),
+        None => Arc::new(|_| {}),
+    }
+}
+
+/// Wakes the worker when its batch is old enough.
+async fn watch_age(mut due: watch::Receiver<Option<Instant>>, commands: mpsc::Sender<Cmd>) {
+    loop {
+        let at = *due.borrow_and_update();
+        let is_due = async {
+            match at {
+                Some(at) => tokio::time::sleep_until(at).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            changed = due.changed() => {
+                if changed.is_err() {
+                    return;
+                }
+            }
+            () = is_due => {
+                if let Some(at) = at
+                    && commands.send(Cmd::BatchAge(at)).await.is_err()
+                {
+                    return;
+                }
+                if due.changed().await.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Whose writes count.
+
+use std::collections::{HashMap, HashSet};
+use std::time::{Duration, Instant};
+
+use cluster_compat::types::{Cid, PeerId};
+use parking_lot::{Mutex, RwLock};
+use tracing::warn;
+
+/// The trusted peers: everyone, or this peer and those named. Changes last until the process ends.
+pub(super) struct Trust {
+    me: PeerId,
+    trusts_all: bool,
+    /// Taken for a look-up or a change; no await inside.
+    peers: RwLock<HashSet<PeerId>>,
+    /// Peers whose updates were refused; taken for a look-up, no await inside.
+    untrusted: Mutex<HashMap<PeerId, Untrusted>>,
+}
+
+/// What is known of a peer whose updates are refused.
+enum Untrusted {
+    /// It announced this node, which was unknown here at that moment.
+    Announced(Cid, Instant),
+    /// The log has named it.
+    Named,
+}
+
+/// Untrusted peers that are remembered; more are refused in silence.
+const MAX_UNTRUSTED: usize = 1024;
+
+/// Heads of an announcement that are looked at.
+const MAX_HEADS: usize = 64;
+
+/// How long a node may take to come from a trusted peer too.
+const FOREIGN_AFTER: Duration = Duration::from_secs(60);
+
+impl Trust {
+    pub(super) fn new(me: PeerId, trusts_all: bool, peers: impl IntoIterator<Item = PeerId>) -> Self {
+        Self { me, trusts_all, peers: RwLock::new(peers.into_iter().collect()), untrusted: Mutex::default() }
+    }
+
+    pub(super) fn is_trusted(&self, peer: &PeerId) -> bool {
+        self.trusts_all || *peer == self.me || self.peers.read().contains(peer)
+    }
+
+    /// [`Trust::is_trusted`], for the sender of an update. An untrusted peer that writes is named once in the log; one that
+    /// only announces what trusted peers have written, as followers do, is not. `is_known` returns whether a node has been
+    /// taken into the pinset here.
+    pub(super) fn accepts_update_of(
+        &self,
+        peer: &PeerId,
+        heads: &[Cid],
+        now: Instant,
+        is_known: impl Fn(&Cid) -> bool,
+    ) -> bool {
+        if self.is_trusted(peer) {
+            return true;
+        }
+        let mut untrusted = self.untrusted.lock();
+        match untrusted.get(peer) {
+            Some(Untrusted::Named) => return false,
+            Some(Untrusted::Announced(head, _)) if is_known(head) => drop(untrusted.remove(peer)),
+            Some(Untrusted::Announced(_, since)) if now.duration_since(*since) < FOREIGN_AFTER => {
+                return false;
+            }
+            Some(Untrusted::Announced(..)) => {
+                untrusted.insert(*peer, Untrusted::Named);
+                warn!(
+                    target: "crdt",
+                    "ignoring the pinset updates of {peer}: it is not among the trusted_peers of this peer"
+                );
+                return false;
+            }
+            None => {}
+        }
+        let news = heads.iter().take(MAX_HEADS).find(|head| !is_known(head));
+        if let Some(head) = news.filter(|_| untrusted.len() < MAX_UNTRUSTED) {
+            untrusted.insert(*peer, Untrusted::Announced(*head, now));
+        }
+        false
+    }
+
+    /// Those that are trusted by name; `None` where everyone is.
+    pub(super) fn named(&self) -> Option<Vec<PeerId>> {
+        let named = || self.peers.read().iter().copied().collect();
+        (!self.trusts_all).then(named)
+    }
+
+    pub(super) fn add(&self, peer: PeerId) {
+        self.peers.write().insert(peer);
+    }
+
+    pub(super) fn remove(&self, peer: &PeerId) {
+        self.peers.write().remove(peer);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peers_that_write_are_named_and_followers_are_not() {
+        let [me, follower, writer] = std::array::from_fn(|_| PeerId::random());
+        let trust = Trust::new(me, false, []);
+        let [ours, late, foreign] = [1_u8, 2, 3].map(|n| wire::crdt_pb::node_cid(&[n]));
+        let begun = Instant::now();
+        let update = |peer: &PeerId, head, known: &[Cid], seconds| {
+            let now = begun + Duration::from_secs(seconds);
+            assert!(!trust.accepts_update_of(peer, &[head], now, |head| known.contains(head)));
+        };
+        let is_named = |peer: &PeerId| matches!(trust.untrusted.lock().get(peer), Some(Untrusted::Named));
+        for seconds in [0, 30, 90, 150] {
+            // what a trusted peer has written reaches the follower first
+            let known = if seconds < 60 { vec![ours] } else { vec![ours, late] };
+            update(&follower, late, &known, seconds);
+            update(&writer, foreign, &known, seconds);
+        }
+        assert!(!is_named(&follower) && is_named(&writer));
+        assert!(trust.accepts_update_of(&me, &[foreign], begun, |_| false));
+    }
+}

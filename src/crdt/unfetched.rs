@@ -1,0 +1,99 @@
+//! Heads made here that no other peer has taken in yet: a peer that leaves waits for them to be fetched.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cluster_compat::types::Cid;
+use tokio::sync::watch;
+use tracing::warn;
+
+/// Longest wait of a leaving peer. Others fetch an announced head within milliseconds, if at all.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The heads made here since the start that no other peer is known to have.
+pub(super) struct Unfetched {
+    heads: watch::Sender<BTreeSet<Cid>>,
+}
+
+impl Default for Unfetched {
+    fn default() -> Self {
+        Self { heads: watch::Sender::new(BTreeSet::new()) }
+    }
+}
+
+impl Unfetched {
+    /// These nodes were made or merged, and `heads` are the heads now. A head of before is among its descendants'
+    /// ancestors: a peer that fetches those fetches it.
+    pub(super) fn on_heads(&self, made: &[Cid], heads: &[Cid]) {
+        self.heads.send_if_modified(|unfetched| {
+            let n_before = unfetched.len();
+            unfetched.retain(|head| heads.contains(head));
+            let n_left = unfetched.len();
+            unfetched.extend(made.iter().filter(|cid| heads.contains(cid)));
+            n_left != n_before || unfetched.len() != n_left
+        });
+    }
+
+    /// Another peer has these: it fetched or announced them.
+    pub(super) fn on_fetched(&self, cids: &[Cid]) {
+        if self.heads.borrow().is_empty() {
+            return;
+        }
+        self.heads.send_if_modified(|unfetched| {
+            let n_before = unfetched.len();
+            unfetched.retain(|head| !cids.contains(head));
+            unfetched.len() != n_before
+        });
+    }
+
+    /// Waits until others have them all, if any peer subscribes.
+    pub(super) async fn wait(&self, mut listeners: watch::Receiver<usize>) {
+        let mut heads = self.heads.subscribe();
+        let received = async {
+            tokio::select! {
+                _ = heads.wait_for(BTreeSet::is_empty) => {}
+                _ = listeners.wait_for(|n_listeners| *n_listeners == 0) => {}
+            }
+        };
+        if tokio::time::timeout(PATIENCE, received).await.is_err() {
+            let n_heads = self.heads.borrow().len();
+            warn!(
+                target: "crdt",
+                "{n_heads} heads written here were fetched by nobody within {PATIENCE:?}; they are announced again \
+                 at the next start"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::crdt_pb::node_cid;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_leaver_waits_for_its_own_newest_heads_only() {
+        let [old, new, other] = [1u8, 2, 3].map(|n| node_cid(&[n]));
+        let unfetched = Unfetched::default();
+        unfetched.on_heads(&[old], &[old]);
+        unfetched.on_heads(&[new], &[new, other]);
+        assert_eq!(*unfetched.heads.borrow(), BTreeSet::from([new]));
+        let (_listeners, one) = watch::channel(1);
+        let wait = unfetched.wait(one);
+        tokio::pin!(wait);
+        assert!(futures::poll!(&mut wait).is_pending());
+        unfetched.on_fetched(&[other]);
+        assert!(futures::poll!(&mut wait).is_pending());
+        unfetched.on_fetched(&[new, old]);
+        wait.await;
+    }
+
+    #[tokio::test]
+    async fn a_peer_without_subscribers_does_not_wait() {
+        let unfetched = Unfetched::default();
+        let head = node_cid(b"a");
+        unfetched.on_heads(&[head], &[head]);
+        unfetched.wait(watch::channel(0).1).await;
+    }
+}

@@ -1,0 +1,84 @@
+//! The set as a store of its own: what [`state::Pinset`] reads.
+
+use std::ops::ControlFlow;
+
+use store::{Error, KvRead, Reads, Table, Visit};
+
+use super::core::Row;
+
+/// The current values of the set in a store, without their priorities, and their index. Other tables look empty.
+pub struct SetReads<K>(
+    /// The store of the set.
+    pub K,
+);
+
+struct SetView<'a>(&'a dyn KvRead);
+
+impl<K: Reads> Reads for SetReads<K> {
+    fn with_snapshot(&self, job: &mut dyn FnMut(&dyn KvRead)) -> Result<(), Error> {
+        self.0.with_snapshot(&mut |view| job(&SetView(view)))
+    }
+}
+
+impl KvRead for SetView<'_> {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<&[u8]>, Error> {
+        if is_index(table) {
+            return self.0.get(table, key);
+        }
+        if table != Table::Values {
+            return Ok(None);
+        }
+        self.0.get(table, key)?.map(|row| Ok(Row::parse(row)?.value)).transpose()
+    }
+
+    fn scan(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        values(table, visit, &mut |visit| self.0.scan(table, prefix, after, visit))
+    }
+
+    fn scan_back(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        before: Option<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        values(table, visit, &mut |visit| self.0.scan_back(table, prefix, before, visit))
+    }
+
+    fn len(&self, table: Table) -> Result<u64, Error> {
+        if table == Table::Values || is_index(table) { self.0.len(table) } else { Ok(0) }
+    }
+}
+
+const fn is_index(table: Table) -> bool {
+    matches!(table, Table::Index | Table::IndexState)
+}
+
+/// Shows the rows of a scan to `visit`, as far as they are of interest.
+fn values(
+    table: Table,
+    visit: &mut Visit<'_>,
+    scan: &mut dyn FnMut(&mut Visit<'_>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    if is_index(table) {
+        return scan(visit);
+    }
+    if table != Table::Values {
+        return Ok(());
+    }
+    let mut damaged = None;
+    scan(&mut |key, row| match Row::parse(row) {
+        Ok(row) => visit(key, row.value),
+        Err(cause) => {
+            damaged = Some(cause);
+            ControlFlow::Break(())
+        }
+    })?;
+    damaged.map_or(Ok(()), Err)
+}

@@ -1,0 +1,304 @@
+//! Peers that take each other's pinset as a whole, over swarms of their own.
+
+use std::time::Instant as StdInstant;
+
+use consensus_suite::{cid, pin};
+use store::{Table, kv};
+
+use super::commands::History;
+use super::core::{Event, State};
+use super::tests::Peer;
+use super::together::{LIMIT, Member, agree, trusting};
+use super::worker::perform;
+use super::*;
+
+impl Member {
+    /// Waits until it has all versions of the pins that it lists. An unpin only removes those that have arrived.
+    async fn catches_up(&self) {
+        let mut walking = self.peer.crdt.walking.clone();
+        tokio::time::timeout(LIMIT, walking.wait_for(Option::is_none)).await.unwrap().unwrap();
+    }
+
+    /// Removes all nodes that are there, but the heads.
+    async fn forget_history(&self) {
+        for history in [History::End, History::Remove { n_kept: 0 }] {
+            self.peer.crdt.commands.send(Cmd::History(history)).await.unwrap();
+        }
+        let n_heads = self.peer.crdt.heads().len() as u64;
+        let removed = async {
+            while self.peer.db.len(Table::Blocks).unwrap() > n_heads {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(LIMIT, removed).await.expect("old nodes are removed");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fresh_peer_takes_the_pinset_of_one_whose_history_has_ended() {
+    let first = Member::start(config::Crdt::default(), &[]).await;
+    for n in 0..50 {
+        first.pin(n).await;
+    }
+    first.unpin(7).await;
+    first.forget_history().await;
+    let mut second = Member::start(config::Crdt::default(), &[&first]).await;
+    let mut n_pinned = 0;
+    while n_pinned < 49 {
+        let event = tokio::time::timeout(LIMIT, second.peer.events.recv()).await;
+        n_pinned += usize::from(matches!(event.expect("all pins arrive"), Some(PinsetEvent::Pinned(_))));
+    }
+    agree(&[&first, &second]).await;
+    // both go on with what they have
+    second.unpin(8).await;
+    first.pin(7).await;
+    agree(&[&first, &second]).await;
+    assert_eq!(first.peer.pins().await, 49);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_that_was_away_while_the_history_ended_loses_nothing_it_wrote() {
+    let first = Member::start(config::Crdt::default(), &[]).await;
+    let second = Member::start(config::Crdt::default(), &[&first]).await;
+    for n in 0..10 {
+        first.pin(n).await;
+    }
+    agree(&[&first, &second]).await;
+    let folder = second.stop().await;
+    // pinned here, unpinned there, and the other way round
+    let alone = Peer::start_in(folder.path(), config::Crdt::default(), None);
+    alone.crdt.log_pin(pin(20, "")).await.unwrap();
+    alone.crdt.log_unpin(pin(1, "")).await.unwrap();
+    alone.stop().await;
+    first.unpin(2).await;
+    first.pin(21).await;
+    first.pin(3).await;
+    first.forget_history().await;
+    let second = Member::start_in(folder, config::Crdt::default(), &[&first]).await;
+    agree(&[&first, &second]).await;
+    let is_pinned = |n| first.peer.crdt.pinset().contains(&cid(n)).unwrap();
+    assert_eq!([1, 2, 3, 20, 21].map(is_pinned), [false, false, true, true, true]);
+    assert_eq!(first.peer.pins().await, 10);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_taken_from_a_peer_that_is_not_trusted() {
+    let first = Member::start(config::Crdt::default(), &[]).await;
+    let untrusted = Member::start(config::Crdt::default(), &[&first]).await;
+    let trusted = first.network.local_peer();
+    let careful = Member::start(trusting(&[trusted]), &[&first, &untrusted]).await;
+    first.pin(1).await;
+    agree(&[&first, &untrusted, &careful]).await;
+    let (parts, _parts) = mpsc::channel(1);
+    let trust = Arc::clone(&careful.peer.crdt.trust);
+    let walking = watch::channel(None).1;
+    let (db, digests) = (careful.peer.db.clone(), Arc::default());
+    let taker = Taker { network: careful.network.clone(), trust, parts, db, digests, walking };
+    assert!(careful.network.connected_peers().contains(&untrusted.network.local_peer()));
+    assert_eq!(taker.givers(), [trusted]);
+}
+
+/// Writes each of so many pins once more, in one batch after another.
+fn rewrite(db: &Db, n_pins: u64, round: u64) {
+    let mut state = kv::read(db, State::load).unwrap();
+    let mut step = |events: &mut dyn Iterator<Item = (String, Vec<u8>)>| {
+        kv::write(db, |t| {
+            for (key, value) in events {
+                let event = Event::Queue { key: &key, value: Some(&value), is_journalled: false };
+                let effects = state.handle(event, t.as_read())?;
+                effects.apply(t)?;
+            }
+            state.handle(Event::Commit, t.as_read())?.apply(t)?;
+            Ok::<_, core::Error>(())
+        })
+        .unwrap();
+    };
+    let name = format!("round {round}");
+    let mut pins = (0..n_pins).map(|n| (key::of_cid(&cid(n)), pin_pb::encode(&pin(n, &name)))).peekable();
+    while pins.peek().is_some() {
+        step(&mut pins.by_ref().take(10_000));
+    }
+    let mut next = Some(Event::Compact(0));
+    while let Some(event) = next.take() {
+        let effects = kv::write(db, |t| {
+            let effects = state.handle(event, t.as_read())?;
+            perform(&effects, t)?;
+            Ok::<_, core::Error>(effects)
+        });
+        next = effects.unwrap().more.then_some(Event::Continue);
+    }
+}
+
+/// `CRDT_PINS=10000000 CRDT_REWRITES=10 cargo test --release --lib a_fresh_peer_holds -- --nocapture`
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fresh_peer_holds_a_large_pinset_in_time_that_follows_its_size() {
+    let number = |name| std::env::var(name).ok().and_then(|text: String| text.parse().ok());
+    let n_pins = number("CRDT_PINS").unwrap_or(12_000_u64);
+    let n_rewrites = number("CRDT_REWRITES").unwrap_or(1_u64);
+    let folder = tempfile::TempDir::new().unwrap();
+    {
+        let db = Db::open(folder.path(), 1 << 40).unwrap();
+        let lean = kv::write(&db, |t| {
+            let effects = State::load(t.as_read())?.handle(Event::Lean(true), t.as_read())?;
+            effects.apply(t)?;
+            Ok::<_, core::Error>(())
+        });
+        lean.unwrap();
+        for round in 0..=n_rewrites {
+            let begun = StdInstant::now();
+            rewrite(&db, n_pins, round);
+            let per_pin = db.size_bytes().unwrap() / n_pins;
+            eprintln!("round {round}: {:.1?}, {per_pin} bytes a pin", begun.elapsed());
+        }
+        kv::write(&db, |t| t.clear(Table::Pending)).unwrap();
+    }
+    let first = Member::start_in(folder, config::Crdt::default(), &[]).await;
+    let begun = StdInstant::now();
+    let mut second = Member::start(config::Crdt::default(), &[&first]).await;
+    let mut n_pinned = 0;
+    while n_pinned < n_pins {
+        let event = tokio::time::timeout(LIMIT, second.peer.events.recv()).await;
+        match event.expect("all pins arrive") {
+            Some(PinsetEvent::Pinned(_)) => n_pinned += 1,
+            Some(PinsetEvent::ManyPinned { is_over: true }) => break,
+            _ => {}
+        }
+    }
+    second.comes_to(&first.peer.crdt.heads()).await;
+    let (took, per_pin) = (begun.elapsed(), second.peer.db.size_bytes().unwrap() / n_pins);
+    eprintln!("{n_pins} pins on a fresh peer after {took:.1?}, {per_pin} bytes a pin");
+    assert_eq!(second.peer.db.len(Table::Values).unwrap(), n_pins);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
+    use futures::AsyncWriteExt as _;
+    let server = Member::start(trusting(&[PeerId::random()]), &[]).await;
+    let (id, mut held) = (server.network.local_peer(), Vec::new());
+    for _ in 0..5 {
+        let stranger = Member::start(config::Crdt::default(), &[&server]).await;
+        let mut streams = Vec::new();
+        // One after another, these would keep four places busy for much longer than the test waits.
+        for _ in 0..16 {
+            let (mut stream, _) = stranger.network.open(id, &[set_pb::PROTOCOL]).await.unwrap();
+            stream.flush().await.unwrap();
+            streams.push(stream);
+        }
+        held.push((stranger, streams));
+    }
+    let trusted = Member::start(config::Crdt::default(), &[&server]).await;
+    server.peer.crdt.trust(trusted.network.local_peer());
+    assert_eq!(taker::digests_of(&trusted.network, id).await.unwrap().len(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_pins_reach_a_member_as_nodes_and_in_a_snapshot() {
+    let first = Member::start(config::Crdt::default(), &[]).await;
+    let second = Member::start(config::Crdt::default(), &[&first]).await;
+    // All three versions stay alive, and are one row of the snapshot.
+    for letter in ["a", "b", "c"] {
+        first.peer.crdt.log_pin(pin(1, &letter.repeat(3_000_000))).await.unwrap();
+    }
+    first.pin(2).await;
+    agree(&[&first, &second]).await;
+    second.stop().await;
+    first.forget_history().await;
+    let third = Member::start(config::Crdt::default(), &[&first]).await;
+    agree(&[&first, &third]).await;
+    third.catches_up().await;
+    third.unpin(1).await;
+    agree(&[&first, &third]).await;
+    assert_eq!(first.peer.pins().await, 1);
+}
+
+/// A member that has these versions of its pins, all of them alive.
+async fn member_with(versions: impl IntoIterator<Item = (u64, String)>) -> Member {
+    let folder = tempfile::TempDir::new().unwrap();
+    let db = Db::open(folder.path(), 1 << 30).unwrap();
+    let written = kv::write(&db, |t| {
+        let mut state = State::load(t.as_read())?;
+        for (n, name) in versions {
+            let (key, value) = (key::of_cid(&cid(n)), pin_pb::encode(&pin(n, &name)));
+            state.handle(Event::Put { key: &key, value: &value }, t.as_read())?.apply(t)?;
+        }
+        Ok::<_, core::Error>(())
+    });
+    written.unwrap();
+    drop(db);
+    Member::start_in(folder, config::Crdt::default(), &[]).await
+}
+
+/// The frames that answer an encoded request.
+async fn frames(asker: &Member, server: &Member, request: &[u8]) -> Vec<Vec<u8>> {
+    use futures::AsyncWriteExt as _;
+    let (mut stream, _) = asker.network.open(server.network.local_peer(), &[set_pb::PROTOCOL]).await.unwrap();
+    stream.write_all(request).await.unwrap();
+    stream.close().await.unwrap();
+    let mut frames = Vec::new();
+    while let Some(frame) = nodes::read_length_prefixed(&mut stream, set_pb::MAX_FRAME_BYTES).await.unwrap() {
+        frames.push(frame);
+    }
+    frames
+}
+
+fn all_rows() -> Vec<u8> {
+    set_pb::Request::Rows { ranges: vec![String::new()], after: String::new() }.encode()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_versions_and_large_values_travel_in_small_frames() {
+    let often = (0..150).map(|round| (1, format!("{round:060000}")));
+    let first =
+        member_with(often.chain([(2, "a".repeat(9 << 20)), (3, String::new()), (4, String::new())])).await;
+    first.forget_history().await;
+    let second = Member::start(config::Crdt::default(), &[&first]).await;
+    agree(&[&first, &second]).await;
+    let id = first.network.local_peer();
+    second.catches_up().await;
+    assert_eq!(second.peer.crdt.differing(id).await.unwrap(), Some(Vec::new()));
+    let split = frames(&second, &first, &set_pb::set_flag(&all_rows())).await;
+    assert!(split.iter().all(|frame| frame.len() <= set_pb::FRAGMENT_BYTES + 8));
+
+    // A split entry is compared as a whole.
+    let alone = Member::start(config::Crdt::default(), &[]).await;
+    let keys = differing::keys(&second.network, &alone.peer.db, &Arc::default(), id).await.unwrap();
+    assert_eq!(keys.unwrap().len(), 4);
+
+    // The delete names every version, so all of them have arrived.
+    second.unpin(1).await;
+    agree(&[&first, &second]).await;
+    assert_eq!(first.peer.pins().await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_that_cannot_read_split_entries_gets_whole_ones_or_the_reason() {
+    for (n_versions, fits) in [(100, true), (300, false)] {
+        let server = member_with((0..n_versions).map(|round| (1, format!("{round:060000}")))).await;
+        let asker = Member::start(trusting(&[PeerId::random()]), &[&server]).await;
+        let frames = frames(&asker, &server, &all_rows()).await;
+        match set_pb::Frame::decode(&frames[0]).unwrap() {
+            set_pb::Frame::Rows(rows) => assert!(fits && rows[0].adds.len() == n_versions),
+            set_pb::Frame::Refused(cause) => assert!(!fits && cause.ends_with("upgrade it"), "{cause}"),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_confirms_only_merged_heads_to_trusted_peers_and_commits_its_batch_first() {
+    let first = Member::start(config::Crdt::default(), &[]).await;
+    let mut config = trusting(&[first.network.local_peer()]);
+    config.batching.max_batch_size = 1000;
+    config.batching.max_batch_age = cluster_compat::go::time::Duration::from_secs(3600);
+    let second = Member::start(config, &[&first]).await;
+    let id = second.network.local_peer();
+    first.pin(1).await;
+    agree(&[&first, &second]).await;
+    let heads = first.peer.crdt.heads();
+    second.unpin(1).await;
+    assert!(confirm::ask(&first.network, id, &[crdt_pb::node_cid(b"unknown")]).await.is_err());
+    let theirs = confirm::ask(&first.network, id, &heads).await.unwrap();
+    assert!(theirs != heads && theirs == second.peer.crdt.heads());
+    second.peer.crdt.distrust(&first.network.local_peer());
+    assert!(confirm::ask(&first.network, id, &heads).await.is_err());
+}

@@ -1,0 +1,558 @@
+//! The thread that owns the writes: takes waiting commands as one group, one transaction, one fsync.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::observe::metrics;
+use cluster_compat::types::Cid;
+use state::consensus::{Error, PinsetEvent};
+use state::index;
+use store::{Kv, KvWrite, Table, kv, pending};
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::Instant;
+use tracing::{error, info};
+use wire::key;
+
+use super::commands::{Cmd, History, OwnReplacement, answer};
+use super::company::Maintenance;
+use super::core::{self, Change, Effects, Event, Row, State, Write};
+use super::digests::Digests;
+use super::events::{reallocated, to_event};
+use super::fetch::Arrival;
+use super::inbox::Inbox;
+use super::replicate::{News, Replication, STORE_PAUSE};
+use super::taken::Progress;
+use super::taker::Part;
+use super::unfetched::Unfetched;
+
+/// Most commands of one transaction: what waits while the one before is written.
+const GROUP_COMMANDS: usize = 1024;
+
+/// The reference's answer to an item that comes too late (consensus/crdt/consensus.go).
+pub(super) const SHUTTING_DOWN: &str = "shutting down. Pin could not be batched";
+
+/// When a batch becomes a node.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Batching {
+    /// Items.
+    pub(super) max_size: usize,
+    /// Since its first item.
+    pub(super) max_age: Duration,
+}
+
+/// Notified of nodes that are stored, durably.
+pub(super) type OnStored = Arc<dyn Fn(&[Cid]) + Send + Sync>;
+
+/// What a worker is made of.
+pub(super) struct WorkerArgs {
+    pub(super) kv: Arc<dyn Kv>,
+    pub(super) commands: mpsc::Receiver<Cmd>,
+    pub(super) events: mpsc::Sender<PinsetEvent>,
+    pub(super) batching: Option<Batching>,
+    pub(super) inbox: Arc<Inbox>,
+    pub(super) arrivals: mpsc::Receiver<Arrival>,
+    /// The set of another peer.
+    pub(super) parts: mpsc::Receiver<Part>,
+    /// Try again what could not be had.
+    pub(super) repair: Arc<Notify>,
+    pub(super) replication: Replication,
+    pub(super) unfetched: Arc<Unfetched>,
+    pub(super) digests: Arc<Digests>,
+    /// A request may wait for a node.
+    pub(super) on_stored: OnStored,
+    pub(super) indexer: index::Indexer,
+}
+
+pub(super) struct Worker {
+    pub(super) kv: Arc<dyn Kv>,
+    pub(super) state: State,
+    commands: mpsc::Receiver<Cmd>,
+    inbox: Arc<Inbox>,
+    arrivals: mpsc::Receiver<Arrival>,
+    parts: mpsc::Receiver<Part>,
+    pub(super) taking: Option<Progress>,
+    /// When a node of others was merged last.
+    pub(super) merged_at: Option<std::time::Instant>,
+    /// Since when nodes are known that are not merged.
+    walking: watch::Sender<Option<Instant>>,
+    repair: Arc<Notify>,
+    pub(super) replication: Replication,
+    unfetched: Arc<Unfetched>,
+    pub(super) digests: Arc<Digests>,
+    on_stored: OnStored,
+    pub(super) indexer: index::Indexer,
+    /// Where the store refused what others wrote: when to go on.
+    paused_until: Option<Instant>,
+    pub(super) events: mpsc::Sender<PinsetEvent>,
+    heads: watch::Sender<Vec<Cid>>,
+    /// Nodes made here since the start, which others are to get.
+    n_made: watch::Sender<usize>,
+    batching: Option<Batching>,
+    /// Items since the last commit for size or age.
+    n_batched: usize,
+    /// When the pending batch is due.
+    due: watch::Sender<Option<Instant>>,
+    /// The batch of the last run, until the worker's thread publishes it.
+    replayed: Done,
+}
+
+/// What a transaction has done, published when it is durable.
+#[derive(Default)]
+pub(super) struct Done {
+    pub(super) changes: Vec<Change>,
+    /// Nodes that are new here, made or merged.
+    pub(super) stored: Vec<Cid>,
+    /// Those of them that were made.
+    pub(super) made: Vec<Cid>,
+    /// Why batches were committed, and how many items they had.
+    pub(super) commits: Vec<(&'static str, usize)>,
+    /// Keys whose value may be a replacement's that should not count.
+    pub(super) unsettled: Vec<String>,
+    /// Of each command that replaces, which values were written.
+    pub(super) replaced: Vec<Vec<bool>>,
+    /// The changes came with the set of another peer: there may be millions.
+    pub(super) is_taken: bool,
+    /// Keys whose adds have changed.
+    pub(super) touched: Vec<String>,
+    pub(super) maintenance: Maintenance,
+}
+
+impl Done {
+    /// Lets the core handle an event, writes what follows and notes it. The rest of the effects is the caller's.
+    pub(super) fn handle(
+        &mut self,
+        state: &mut State,
+        event: Event<'_>,
+        transaction: &mut dyn KvWrite,
+    ) -> Result<Effects, core::Error> {
+        let mut effects = state.handle(event, transaction.as_read())?;
+        perform(&effects, transaction)?;
+        self.touched.extend(effects.touched());
+        self.changes.append(&mut effects.changes);
+        self.stored.extend(effects.merged.into_iter().chain(effects.made));
+        self.made.extend(effects.made);
+        self.maintenance.add(&effects);
+        self.unsettled.append(&mut effects.unsettled);
+        Ok(effects)
+    }
+}
+
+impl Worker {
+    pub(super) fn new(args: WorkerArgs) -> Result<Self, Error> {
+        let WorkerArgs {
+            kv,
+            commands,
+            events,
+            batching,
+            inbox,
+            arrivals,
+            parts,
+            repair,
+            replication,
+            unfetched,
+            digests,
+            on_stored,
+            indexer,
+        } = args;
+        let mut state = kv::read(&*kv, State::load).map_err(from_core)?;
+        let replayed = replay(&*kv, &mut state)?;
+        let heads = watch::Sender::new(state.heads().list());
+        replication.recent.add(&state.heads().list());
+        let mut worker = Self {
+            kv,
+            state,
+            commands,
+            inbox,
+            arrivals,
+            parts,
+            taking: None,
+            merged_at: None,
+            walking: watch::Sender::new(None),
+            repair,
+            replication,
+            unfetched,
+            digests,
+            on_stored,
+            indexer,
+            paused_until: None,
+            events,
+            heads,
+            n_made: watch::Sender::new(0),
+            batching,
+            n_batched: 0,
+            due: watch::Sender::new(None),
+            replayed,
+        };
+        worker.count(&Done::default());
+        Ok(worker)
+    }
+
+    pub(super) fn heads(&self) -> watch::Receiver<Vec<Cid>> {
+        self.heads.subscribe()
+    }
+
+    pub(super) fn n_made(&self) -> watch::Receiver<usize> {
+        self.n_made.subscribe()
+    }
+
+    pub(super) fn walking(&self) -> watch::Receiver<Option<Instant>> {
+        self.walking.subscribe()
+    }
+
+    pub(super) fn due(&self) -> watch::Receiver<Option<Instant>> {
+        self.due.subscribe()
+    }
+
+    pub(super) fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Works until it is stopped, or until no sender of commands is left. Blocks its thread; waits on `runtime`.
+    pub(super) fn run(mut self, runtime: &Handle) {
+        let replayed = std::mem::take(&mut self.replayed);
+        self.publish(replayed);
+        match kv::read(&*self.kv, core::unsettled) {
+            Ok(unsettled) => self.publish(Done { unsettled, ..Done::default() }),
+            Err(cause) => error!(target: "crdt", "error reading what is to be deleted again: {cause}"),
+        }
+        loop {
+            let (mut group, mut news) = runtime.block_on(self.wait());
+            let is_closed = group.is_empty() && self.commands.is_closed() && self.commands.is_empty();
+            let stops_at = group.iter().position(|command| matches!(command, Cmd::Stop));
+            let late = stops_at.map(|at| group.split_off(at));
+            if !group.is_empty() {
+                self.on_group(group);
+            }
+            if late.is_some() || is_closed {
+                self.on_stop(late.unwrap_or_default());
+                return;
+            }
+            if let Some(part) = news.part.take() {
+                self.on_part(part);
+            }
+            if (!news.is_empty() || self.has_more()) && !self.replicate(news) {
+                self.paused_until = Some(Instant::now() + STORE_PAUSE);
+            }
+        }
+    }
+
+    fn has_more(&self) -> bool {
+        let has_backlog = !self.replication.backlog.is_empty() && !self.state.is_taking();
+        (has_backlog || self.state.has_more()) && self.paused_until.is_none()
+    }
+
+    /// Waits until there is something to do: commands first, then all there is of the rest.
+    async fn wait(&mut self) -> (Vec<Cmd>, News) {
+        let (mut group, mut news) = (Vec::new(), News::default());
+        let is_paused = self.paused_until.is_some();
+        // nodes of others wait for the set that is being taken
+        let can_merge = !is_paused && !self.state.is_taking();
+        let takes_arrivals = can_merge && self.replication.backlog.is_empty();
+        let has_more = self.has_more();
+        let repair = Arc::clone(&self.repair);
+        let inbox = Arc::clone(&self.inbox);
+        tokio::select! {
+            biased;
+            _ = self.commands.recv_many(&mut group, GROUP_COMMANDS) => {}
+            Some(part) = self.parts.recv(), if !is_paused => news.part = Some(part),
+            Some(arrival) = self.arrivals.recv(), if takes_arrivals => news.arrivals.push(arrival),
+            () = inbox.filled(), if can_merge => {}
+            () = repair.notified(), if can_merge => news.repair = true,
+            () = tokio::time::sleep_until(self.paused_until.unwrap_or_else(Instant::now)), if is_paused => {
+                self.paused_until = None;
+            }
+            () = std::future::ready(()), if has_more => {}
+        }
+        if can_merge {
+            news.announced = self.inbox.take();
+        }
+        if takes_arrivals {
+            news.arrivals.extend(std::iter::from_fn(|| self.arrivals.try_recv().ok()));
+        }
+        (group, news)
+    }
+
+    fn on_stop(&mut self, late: Vec<Cmd>) {
+        self.commands.close();
+        let queued = std::iter::from_fn(|| self.commands.try_recv().ok()).collect::<Vec<_>>();
+        for command in late.into_iter().chain(queued) {
+            answer(command, Err(Error::Message(SHUTTING_DOWN.into())), None);
+        }
+        if self.batching.is_some()
+            && let Err(cause) = self.commit_batch("shutdown")
+        {
+            error!(target: "crdt", "error committing batch during shutdown: {cause}");
+        }
+    }
+
+    /// Writes a group in one transaction. If that fails, each alone: one item's trouble is not the others'.
+    fn on_group(&mut self, group: Vec<Cmd>) {
+        match self.write(&group) {
+            Ok(mut done) => {
+                let mut replaced = std::mem::take(&mut done.replaced).into_iter();
+                self.publish(done);
+                group.into_iter().for_each(|command| answer(command, Ok(()), Some(&mut replaced)));
+            }
+            Err(_) if group.len() > 1 => group.into_iter().for_each(|command| self.on_group(vec![command])),
+            Err(cause) => {
+                error!(target: "crdt", "error writing to the pinset: {cause}");
+                match (group.into_iter().next(), self.batching) {
+                    // the batch is tried again, a whole age later
+                    (Some(Cmd::BatchAge(_)), Some(batching)) => {
+                        self.due.send_replace(Some(Instant::now() + batching.max_age));
+                    }
+                    (Some(command), _) => answer(command, Err(from_core(cause)), None),
+                    (None, _) => {}
+                }
+            }
+        }
+    }
+
+    fn write(&mut self, group: &[Cmd]) -> Result<Done, core::Error> {
+        let (n_batched, due) = (self.n_batched, *self.due.borrow());
+        let must_flush = group.iter().any(|command| {
+            matches!(command, Cmd::Flush { key, .. } if key.as_ref().is_none_or(|key| self.state.has_pending_write(key)))
+        });
+        for command in group {
+            if let Cmd::History(History::Reconcile { go_peers, .. }) = command {
+                self.replication.go_peers.clone_from(go_peers);
+            }
+        }
+        let (state, batching, n_batched_now) = (&mut self.state, self.batching, &mut self.n_batched);
+        let written = kv::write(&*self.kv, |transaction| {
+            let mut done = Done::default();
+            let mut handle = |event: Event<'_>, done: &mut Done| {
+                done.handle(state, event, transaction).map(|effects| effects.replaced)
+            };
+            let mut common = HashSet::new();
+            for command in group {
+                if matches!(command, Cmd::Write { value: Some(value), .. } if value.len() > core::MAX_BATCHED_VALUE_BYTES)
+                {
+                    handle(Event::Commit, &mut done)?;
+                }
+                match (command, batching) {
+                    // a write that waited alone is a node of its own, as in the reference
+                    (Cmd::Write { key, value: Some(value), .. }, None) if group.len() == 1 => {
+                        handle(Event::Put { key, value }, &mut done)?;
+                    }
+                    (Cmd::Write { key, value: None, .. }, None) if group.len() == 1 => {
+                        handle(Event::Delete { key }, &mut done)?;
+                    }
+                    (Cmd::Write { key, value, .. }, None) => {
+                        // which of two writes of one key counts, replicas agree on only across nodes
+                        if !common.insert(key.as_str()) {
+                            handle(Event::Commit, &mut done)?;
+                            common = HashSet::from([key.as_str()]);
+                        }
+                        handle(
+                            Event::Queue { key, value: value.as_deref(), is_journalled: false },
+                            &mut done,
+                        )?;
+                    }
+                    (Cmd::Write { key, value, .. }, Some(batching)) => {
+                        let value = value.as_deref();
+                        handle(Event::Queue { key, value, is_journalled: true }, &mut done)?;
+                        *n_batched_now += 1;
+                        if *n_batched_now >= batching.max_size {
+                            handle(Event::Commit, &mut done)?;
+                            done.commits.push(("size", *n_batched_now));
+                            *n_batched_now = 0;
+                        }
+                    }
+                    (Cmd::BatchAge(at), _) if due == Some(*at) && *n_batched_now > 0 => {
+                        handle(Event::Commit, &mut done)?;
+                        done.commits.push(("max age", *n_batched_now));
+                        *n_batched_now = 0;
+                    }
+                    (Cmd::Flush { .. }, _) if must_flush && *n_batched_now > 0 => {
+                        handle(Event::Commit, &mut done)?;
+                        done.commits.push(("read", *n_batched_now));
+                        *n_batched_now = 0;
+                    }
+                    (Cmd::Replace { items, .. }, _) => {
+                        let items: Vec<_> = items.iter().map(OwnReplacement::borrowed).collect();
+                        let mut replaced = Vec::new();
+                        for items in core::split_into_nodes(&items) {
+                            replaced.extend(handle(Event::Replace(items), &mut done)?);
+                        }
+                        done.replaced.push(replaced);
+                    }
+                    (Cmd::Edit { item, survives_deletes, .. }, _) => {
+                        let edit = Event::Edit { item: item.borrowed(), survives_deletes: *survives_deletes };
+                        let replaced = handle(edit, &mut done)?;
+                        done.replaced.push(replaced);
+                    }
+                    (Cmd::Settle { key, .. }, _) => {
+                        handle(Event::Settle { key }, &mut done)?;
+                    }
+                    (Cmd::History(history), _) => {
+                        handle(history.event(), &mut done)?;
+                    }
+                    (Cmd::BatchAge(_) | Cmd::Flush { .. } | Cmd::Stop, _) => {}
+                }
+            }
+            if !common.is_empty() {
+                handle(Event::Commit, &mut done)?;
+            }
+            Ok::<_, core::Error>(done)
+        });
+        match written {
+            Ok(done) => Ok(done),
+            Err(cause) => {
+                self.n_batched = n_batched;
+                self.reload();
+                Err(cause)
+            }
+        }
+    }
+
+    /// After a failed transaction the store, which it did not touch, is the truth.
+    pub(super) fn reload(&mut self) {
+        match kv::read(&*self.kv, State::load) {
+            Ok(state) => self.state = state,
+            Err(cause) => error!(target: "crdt", "error reading the state again: {cause}"),
+        }
+    }
+
+    fn commit_batch(&mut self, why: &'static str) -> Result<(), Error> {
+        let done = commit(&*self.kv, &mut self.state, why, self.n_batched).map_err(from_core)?;
+        self.n_batched = 0;
+        self.publish(done);
+        Ok(())
+    }
+
+    /// Publishes what is now durable: the heads, then the changes in order.
+    pub(super) fn publish(&mut self, mut done: Done) {
+        if !done.touched.is_empty() {
+            self.digests.on_changed(std::mem::take(&mut done.touched).into_iter());
+        }
+        for (why, n_items) in &done.commits {
+            info!(target: "crdt", "batch commit ({why}): {n_items} items");
+        }
+        done.maintenance.log();
+        self.set_due(!done.commits.is_empty());
+        self.count(&done);
+        if !done.stored.is_empty() || done.is_taken {
+            let heads = self.state.heads().list();
+            self.replication.recent.add(&heads);
+            self.unfetched.on_heads(&done.made, &heads);
+            self.heads.send_if_modified(|announced| {
+                let is_new = *announced != heads;
+                *announced = heads;
+                is_new
+            });
+            if !done.stored.is_empty() {
+                (self.on_stored)(&done.stored);
+            }
+        }
+        if !done.made.is_empty() {
+            self.n_made.send_modify(|n_made| *n_made += done.made.len());
+        }
+        for change in done.changes {
+            let reallocated = reallocated(&change);
+            for event in to_event(change, !done.is_taken).into_iter().chain(reallocated) {
+                if self.events.blocking_send(event).is_err() {
+                    return;
+                }
+            }
+        }
+        for key in done.unsettled {
+            if let Some(cid) = key::to_cid(key.as_bytes())
+                && self.events.blocking_send(PinsetEvent::Unsettled(cid)).is_err()
+            {
+                return;
+            }
+        }
+    }
+
+    /// For the metrics.
+    fn count(&mut self, done: &Done) {
+        let of = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
+        if done.stored.len() > done.made.len() {
+            self.merged_at = Some(std::time::Instant::now());
+        }
+        let is_walking = self.state.n_unfinished() > 0;
+        self.walking.send_if_modified(|since| {
+            let is_news = since.is_some() != is_walking;
+            if is_news {
+                *since = is_walking.then(Instant::now);
+            }
+            is_news
+        });
+        metrics::CRDT_NODES_MADE.add(done.made.len() as u64);
+        metrics::CRDT_NODES_MERGED.add(done.stored.len().saturating_sub(done.made.len()) as u64);
+        metrics::CRDT_BATCH_ITEMS.set(of(self.state.n_pending()));
+        metrics::CRDT_UNFINISHED.set(of(self.state.n_unfinished()));
+        metrics::CRDT_STALLED.set(of(self.state.n_stalled()));
+        metrics::CRDT_HEADS.set(of(self.state.heads().heights().count()));
+        metrics::CRDT_MAX_HEIGHT.set(i64::try_from(self.state.heads().max_height()).unwrap_or(i64::MAX));
+    }
+
+    /// The age of a batch counts from its first item.
+    fn set_due(&self, is_new_batch: bool) {
+        let Some(batching) = self.batching else { return };
+        self.due.send_if_modified(|due| {
+            let before = *due;
+            if self.n_batched == 0 {
+                *due = None;
+            } else if is_new_batch || before.is_none() {
+                *due = Some(Instant::now() + batching.max_age);
+            }
+            *due != before
+        });
+    }
+}
+
+/// Commits the batch that a crash left in the journal. It runs before the pinset can be read, because the batch has been
+/// acknowledged. Performs blocking I/O.
+pub(super) fn replay(kv: &dyn Kv, state: &mut State) -> Result<Done, Error> {
+    match state.n_pending() {
+        0 => Ok(Done::default()),
+        n_items => commit(kv, state, "restart", n_items).map_err(|cause| {
+            Error::Message(format!("cannot commit the {n_items} batched writes of the last run: {cause}"))
+        }),
+    }
+}
+
+fn commit(kv: &dyn Kv, state: &mut State, why: &'static str, n_items: usize) -> Result<Done, core::Error> {
+    kv::write(kv, |transaction| {
+        let mut done = Done { commits: vec![(why, n_items)], ..Done::default() };
+        done.handle(state, Event::Commit, transaction)?;
+        Ok(done)
+    })
+}
+
+/// Performs the writes of an event, and notes what they change: a peer that is killed before its tracker has received it
+/// goes on with it at its next start.
+pub(super) fn perform(effects: &Effects, transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
+    for write in &effects.writes {
+        match write {
+            Write::Put(Table::Values, key, row) => {
+                let before = stored_value(transaction, key)?;
+                index::changed(transaction, key, before.as_deref(), Some(Row::parse(row)?.value))?;
+                transaction.put(Table::Values, key, row)?;
+            }
+            Write::Delete(Table::Values, key) => {
+                let before = stored_value(transaction, key)?;
+                index::changed(transaction, key, before.as_deref(), None)?;
+                transaction.delete(Table::Values, key)?;
+            }
+            Write::Put(table, key, row) => transaction.put(*table, key, row)?,
+            Write::Delete(table, key) => _ = transaction.delete(*table, key)?,
+        }
+    }
+    effects.changes.iter().try_for_each(|change| pending::note(transaction, change.key().as_bytes()))
+}
+
+fn stored_value(view: &dyn KvWrite, key: &[u8]) -> Result<Option<Vec<u8>>, store::Error> {
+    view.get(Table::Values, key)?.map(|row| Ok(Row::parse(row)?.value.to_vec())).transpose()
+}
+
+fn from_core(cause: core::Error) -> Error {
+    match cause {
+        core::Error::Store(cause) => Error::Store(cause),
+        cause => Error::Message(cause.to_string()),
+    }
+}

@@ -1,0 +1,124 @@
+//! Imports CAR files: finished blocks that only need checking.
+//!
+//! A section is in memory as a whole, none is larger than 32 MiB; those being checked hold 16 MiB beside it at most.
+
+use std::collections::{HashMap, VecDeque};
+
+use bytes::Bytes;
+use cluster_compat::api::{Entry, EntryKind, Upload};
+use cluster_compat::types::{AddedOutput, Block, Cid};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use super::sink::Sink;
+use super::{Error, decode, files};
+use crate::car;
+use crate::car::{Sections, check};
+
+/// Sections of these sizes are checked on a blocking thread: below, handing over costs more than it frees; above,
+/// too many bytes would wait.
+const CHECK_ELSEWHERE: std::ops::Range<usize> = 128 * 1024..4 * 1024 * 1024;
+
+/// Sections that are being checked while the next is read.
+const MAX_CHECKING: usize = 4;
+
+/// Imports the first part of an upload; the others are not looked at. Gives the roots.
+pub(super) async fn read(
+    upload: &mut dyn Upload,
+    sink: &mut Sink,
+    outputs: &mpsc::Sender<AddedOutput>,
+) -> Result<Vec<Cid>, Error> {
+    let Some(entry) = upload.next_entry().await? else { return Err(Error::NoParts) };
+    let name = name(&entry)?;
+    let mut sections = Sections::new(upload);
+    let roots = sections.roots().await?;
+    if sink.wants_roots_apart() && roots.len() > 1 {
+        return Err(Error::NotSupported(format!("sharding a CAR file of {} roots", roots.len())));
+    }
+    let sizes = roots.iter().map(|root| (*root, 0)).collect();
+    let mut blocks = Blocks { sink, sizes, n_bytes: 0, n: 0 };
+    let mut checking = VecDeque::with_capacity(MAX_CHECKING);
+    while let Some(section) = sections.next().await? {
+        if checking.len() == MAX_CHECKING {
+            blocks.put_oldest(&mut checking).await?;
+        }
+        checking.push_back(Checking::start(section));
+    }
+    while !checking.is_empty() {
+        blocks.put_oldest(&mut checking).await?;
+    }
+    let Blocks { sizes, n_bytes, n, .. } = blocks;
+    if n == 0 {
+        return Err(Error::NoBlocks);
+    }
+    for root in &roots {
+        sink.name_root(*root);
+        let output = AddedOutput {
+            name: name.clone(),
+            cid: Some(*root),
+            bytes: n_bytes,
+            size: sizes.get(root).copied().unwrap_or_default(),
+            allocations: sink.allocations(),
+        };
+        // A reader that left drops the import.
+        let _ = outputs.send(output).await;
+    }
+    Ok(roots)
+}
+
+/// The blocks of a file, on their way to the sink.
+struct Blocks<'a> {
+    sink: &'a mut Sink,
+    /// The size of the file each root is; 0 for other roots, and those whose block has not come.
+    sizes: HashMap<Cid, u64>,
+    n_bytes: u64,
+    n: u64,
+}
+
+impl Blocks<'_> {
+    async fn put_oldest(&mut self, checking: &mut VecDeque<Checking>) -> Result<(), Error> {
+        let Some(oldest) = checking.pop_front() else { return Ok(()) };
+        let block = oldest.finish().await?;
+        if let Some(size) = self.sizes.get_mut(&block.cid) {
+            *size = decode::file_size(&block);
+        }
+        self.n_bytes += block.data.len() as u64;
+        self.n += 1;
+        self.sink.put(block).await
+    }
+}
+
+/// A section that is being checked.
+enum Checking {
+    Done(Result<Block, car::Error>),
+    Elsewhere(JoinHandle<Result<Block, car::Error>>),
+}
+
+impl Checking {
+    fn start(section: Bytes) -> Self {
+        if CHECK_ELSEWHERE.contains(&section.len()) {
+            Self::Elsewhere(tokio::task::spawn_blocking(move || check(section)))
+        } else {
+            Self::Done(check(section))
+        }
+    }
+
+    async fn finish(self) -> Result<Block, Error> {
+        match self {
+            Self::Done(block) => Ok(block?),
+            Self::Elsewhere(task) => Ok(task.await.map_err(|_| Error::Interrupted)??),
+        }
+    }
+}
+
+/// The name of a part that is a file at the top; a link counts as an empty one.
+fn name(entry: &Entry) -> Result<String, Error> {
+    let path = files::clean(&entry.path)?;
+    match (&path[..], &entry.kind) {
+        ([_, _, ..], _) | (_, EntryKind::Directory) => {
+            Err(Error::car("expected CAR file is not of type file"))
+        }
+        (_, EntryKind::Symlink(_)) => Err(Error::car("EOF")),
+        (path, EntryKind::File) => Ok(files::text(&files::join(path.iter().map(Vec::as_slice)))),
+    }
+}

@@ -1,0 +1,42 @@
+//! What the importer reads of blocks that others made.
+
+use cluster_compat::types::{Block, Cid};
+
+use crate::unixfs::{Kind, UnixFs};
+use crate::{DAG_PB, Value, cbor, pb};
+
+/// What a dag-pb node links to, up to the first thing that cannot be read; nothing of other blocks.
+pub(super) fn dag_pb_links(block: &Block) -> Vec<Cid> {
+    let mut links = Vec::new();
+    if block.cid.codec() == DAG_PB {
+        let _ = pb::read(&block.data, |link| {
+            links.extend(Cid::try_from(link.hash));
+            Ok(())
+        });
+    }
+    links
+}
+
+/// The size of the file whose root a block is; 0 if it is none.
+pub(super) fn file_size(block: &Block) -> u64 {
+    if block.cid.codec() != DAG_PB {
+        return 0;
+    }
+    let Ok(Some(message)) = pb::read(&block.data, |_| Ok(())) else { return 0 };
+    let message = UnixFs::decode(message).ok().filter(|message| message.kind != Kind::Directory);
+    message.and_then(|message| message.file_size).unwrap_or_default()
+}
+
+/// Reads a map from decimal numbers to links, and nothing after it.
+pub(super) fn numbered_links(node: &[u8]) -> Result<Vec<(u64, Cid)>, String> {
+    let Value::Map(entries) = cbor::decode(node, true)? else { return Err("not a map".into()) };
+    let read = |(key, value): (Vec<u8>, Value)| {
+        let key = String::from_utf8_lossy(&key);
+        let number = key.parse().map_err(|_| format!("key {key:?} of the map is no number"))?;
+        match value {
+            Value::Link(cid) => Ok((number, *cid)),
+            _ => Err(format!("entry {key} of the map is no link")),
+        }
+    };
+    entries.into_iter().map(read).collect()
+}

@@ -1,0 +1,114 @@
+//! The roots of blocks that pass by: those that no other block links to.
+
+use std::collections::{HashMap, HashSet};
+
+use cluster_compat::types::{Block, Cid};
+
+use super::{decode, shard_links};
+use crate::DAG_CBOR;
+
+/// Most blocks without a parent that are remembered; an import sends children first, so few are.
+const MAX_TOPS: usize = 1 << 16;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Tops {
+    /// Blocks that nothing links to, by their place.
+    tops: HashMap<Cid, u64>,
+    /// Blocks that were linked to before they came.
+    awaited: HashSet<Cid>,
+    n_seen: u64,
+    last: Option<Cid>,
+    /// Whether there were more than can be listed. Then the root is the index of a shard, or what came last.
+    has_lost_count: bool,
+}
+
+impl Tops {
+    /// Looks at the next block.
+    pub fn see(&mut self, block: &Block) {
+        self.n_seen += 1;
+        self.last = Some(block.cid);
+        let index = if block.cid.codec() == DAG_CBOR { shard_links(&block.data).ok() } else { None };
+        if self.has_lost_count && index.is_none() {
+            return;
+        }
+        for link in index.unwrap_or_else(|| decode::dag_pb_links(block)) {
+            // the nodes of an index follow its root, and all else comes before
+            let may_come = block.cid.codec() != DAG_CBOR || link.codec() == DAG_CBOR;
+            if self.tops.remove(&link).is_none() && may_come {
+                self.awaited.insert(link);
+            }
+        }
+        if !block.is_spare && !self.awaited.remove(&block.cid) {
+            self.tops.insert(block.cid, self.n_seen);
+        }
+        if self.tops.len().max(self.awaited.len()) > MAX_TOPS {
+            (self.tops, self.awaited) = Default::default();
+            self.has_lost_count = true;
+        }
+    }
+
+    /// The roots in the order they came.
+    pub fn into_roots(self) -> Vec<Cid> {
+        if self.has_lost_count && self.tops.is_empty() {
+            return self.last.into_iter().collect();
+        }
+        let mut tops: Vec<(u64, Cid)> = self.tops.into_iter().map(|(cid, n)| (n, cid)).collect();
+        tops.sort_unstable_by_key(|(n, _)| *n);
+        tops.into_iter().map(|(_, cid)| cid).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::adder::shard_dag::Index;
+
+    fn node(links: &[&Block]) -> Block {
+        let mut data = Vec::new();
+        for link in links {
+            let cid = link.cid.to_bytes();
+            data.extend([0x12, cid.len() as u8 + 2, 0x0a, cid.len() as u8]);
+            data.extend(cid);
+        }
+        block(0x70, &data)
+    }
+
+    fn block(codec: u64, data: &[u8]) -> Block {
+        let hash = super::super::digest(0x12, 32, data).unwrap();
+        Block { cid: Cid::new_v1(codec, hash), data: Bytes::copy_from_slice(data), is_spare: false }
+    }
+
+    #[test]
+    fn roots_are_found_whichever_way_the_blocks_come() {
+        let (a, b) = (block(0x55, b"a"), block(0x55, b"b"));
+        let file = node(&[&a, &b, &a]);
+        let root = node(&[&file]);
+        let lone = block(0x55, b"lone");
+        for order in
+            [[&a, &b, &file, &root, &lone], [&root, &file, &a, &b, &lone], [&b, &root, &a, &file, &lone]]
+        {
+            let mut tops = Tops::default();
+            order.into_iter().for_each(|block| tops.see(block));
+            assert_eq!(tops.into_roots(), [root.cid, lone.cid]);
+        }
+    }
+
+    #[test]
+    fn the_root_of_a_shard_is_its_index_however_many_blocks_it_has() {
+        for n in [3, MAX_TOPS + 2] {
+            let mut tops = Tops::default();
+            let mut index = Index::default();
+            for i in 0..n {
+                let block = block(0x55, &i.to_be_bytes());
+                index.push(&block.cid);
+                tops.see(&block);
+            }
+            let (root, nodes) = index.into_nodes();
+            nodes.iter().for_each(|node| tops.see(node));
+            assert_eq!(tops.into_roots(), [root], "{n}");
+        }
+    }
+}

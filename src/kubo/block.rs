@@ -1,0 +1,178 @@
+//! `block/put` as a stream: one multipart part per block, answers while the upload goes on.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::observe::metrics;
+use cluster_compat::types::{Block, Cid, parse_cid};
+use http::HeaderValue;
+use ipld::names::{codec_name, hash_name};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tracing::{debug, error, warn};
+
+use super::json::{self, Documents, Text};
+use super::request::Limit;
+use super::upload::{Outgoing, Sent, Upload};
+use super::{Client, Error};
+
+json::object! {
+    /// A line of `block/put`.
+    PutLine {
+        key: Text<'a> = "Key",
+        message: Text<'a> = "Message",
+    }
+}
+
+impl Client {
+    /// Stores blocks in the daemon as they arrive, all with the codec and hash of the first. Succeeds when the
+    /// daemon has confirmed every one of them. There is no limit to the whole, but a daemon that neither takes
+    /// nor sends anything for the length of a request has failed.
+    pub async fn block_stream(&self, mut blocks: mpsc::Receiver<Vec<Block>>) -> Result<(), Error> {
+        let _event = self.event_at_end();
+        let batch = blocks.recv().await.ok_or(Error::NoBlocks)?;
+        let path = put_path(&batch.first().ok_or(Error::NoBlocks)?.cid)?;
+        let upload = Upload::new(blocks, batch);
+        let (boundary, sent) = (upload.boundary.clone(), Arc::clone(&upload.sent));
+        let body = Outgoing::Blocks(Box::new(upload));
+        let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"))
+            .map_err(|_| Error::Argument(format!("{boundary} is not a boundary")))?;
+        let silence = self.inner.options.ipfs_request_timeout;
+        metrics::BLOCKS_PUT.inc();
+        let result = tokio::select! {
+            biased;
+            result = self.put(&path, content_type, body, &sent) => result,
+            () = stalled(&sent, silence) => Err(Error::Reply(format!(
+                "block/put: the daemon took nothing for {} seconds", silence.as_secs_f64()
+            ))),
+        };
+        if result.is_err() {
+            metrics::BLOCKS_PUT_ERRORS.inc();
+        }
+        result
+    }
+
+    async fn put(
+        &self,
+        path: &str,
+        content_type: HeaderValue,
+        body: Outgoing,
+        sent: &Mutex<Sent>,
+    ) -> Result<(), Error> {
+        let mut reply = self.inner.daemon.post(path, Some(content_type), body, Limit::NONE).await?;
+        let mut documents = Documents::default();
+        let mut foreign = None;
+        while let Some(piece) = reply.piece().await? {
+            sent.lock().moved_at = Instant::now();
+            let mut failure = None;
+            let read = documents.feed(&piece, |lines| {
+                while let Some(line) = lines.next::<PutLine<'_>>()? {
+                    if !line.message.0.is_empty() {
+                        failure = Some(line.message.0.into_owned());
+                        break;
+                    }
+                    let key = parse_cid(&line.key.0)?;
+                    debug!(target: "ipfshttp", "response block: {key}");
+                    if !sent.lock().confirm(&key) {
+                        let text = format!(
+                            "blockPut response CID ({key}) does not match the multihash of any blocks sent"
+                        );
+                        warn!(target: "ipfshttp", "{text}");
+                        foreign = Some(text);
+                    }
+                }
+                Ok(())
+            });
+            read.map_err(|text| {
+                error!(target: "ipfshttp", "{text}");
+                Error::Reply(text)
+            })?;
+            if let Some(message) = failure {
+                return Err(reply.failure(message));
+            }
+        }
+        documents.finish().map_err(Error::Reply)?;
+        if let Some(text) = foreign {
+            return Err(Error::Reply(text));
+        }
+        sent.lock().verdict()
+    }
+}
+
+/// Ends when the daemon was silent for too long while it was its turn. Zero: never.
+async fn stalled(sent: &Mutex<Sent>, silence: Duration) {
+    if silence.is_zero() {
+        return std::future::pending().await;
+    }
+    loop {
+        let ends_at = {
+            let mut sent = sent.lock();
+            if sent.is_starved {
+                sent.moved_at = Instant::now();
+            }
+            sent.moved_at.checked_add(silence)
+        };
+        let Some(ends_at) = ends_at else { return std::future::pending().await };
+        if ends_at <= Instant::now() {
+            return;
+        }
+        tokio::time::sleep_until(ends_at).await;
+    }
+}
+
+/// The path with the codec, hash and length that the daemon shall use for all blocks of a stream.
+fn put_path(cid: &Cid) -> Result<String, Error> {
+    let hash = cid.hash();
+    // one without a name is named as Go prints it, and refused by the daemon
+    let codec = codec_name(cid.codec()).map_or_else(|| format!("Code%28{}%29", cid.codec()), str::to_owned);
+    let kind = hash_name(hash.code()).ok_or_else(|| {
+        Error::Argument(format!("cannot find name for the blocks' Multihash type: {:x}", hash.code()))
+    })?;
+    let length = hash.size();
+    Ok(format!("block/put?allow-big-block=true&cid-codec={codec}&mhlen={length}&mhtype={kind}&pin=false"))
+}
+
+#[cfg(test)]
+mod tests {
+    use multihash::Multihash;
+
+    use super::*;
+
+    #[test]
+    fn the_first_block_names_codec_and_hash() {
+        for (cid, expected) in [
+            ("QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP", "cid-codec=dag-pb&mhlen=32&mhtype=sha2-256"),
+            (
+                "bafkreic5vdzd33hts6yt6t2vw35yuymtmi4l7yeo3hmqcezjoty35tgelq",
+                "cid-codec=raw&mhlen=32&mhtype=sha2-256",
+            ),
+        ] {
+            let path = put_path(&cid.parse().unwrap()).unwrap();
+            assert_eq!(path, format!("block/put?allow-big-block=true&{expected}&pin=false"));
+        }
+        let blake = Multihash::<64>::wrap(0xb220, &[7; 32]).unwrap();
+        assert!(
+            put_path(&Cid::new_v1(0x71, blake))
+                .unwrap()
+                .contains("cid-codec=dag-cbor&mhlen=32&mhtype=blake2b-256")
+        );
+        let unknown = Multihash::<64>::wrap(0x7777, &[7; 32]).unwrap();
+        let failure = put_path(&Cid::new_v1(0x71, unknown)).unwrap_err();
+        assert_eq!(failure.to_string(), "cannot find name for the blocks' Multihash type: 7777");
+        let unnamed = put_path(&Cid::new_v1(0x3f_ffff, blake)).unwrap();
+        assert!(unnamed.contains("cid-codec=Code%284194303%29&"), "{unnamed}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_upload_stalls_only_while_it_is_the_daemons_turn() {
+        let silence = Duration::from_secs(20);
+        let (sent, began) = (Mutex::new(Sent::new()), Instant::now());
+        sent.lock().is_starved = true;
+        let waits_for_blocks = tokio::time::timeout(10 * silence, stalled(&sent, silence)).await;
+        assert!(waits_for_blocks.is_err(), "a slow source is no silent daemon");
+        sent.lock().is_starved = false;
+        stalled(&sent, silence).await;
+        assert!(began.elapsed() <= 11 * silence);
+    }
+}

@@ -1,0 +1,147 @@
+//! Pins content that the daemon already has, without fetching anything.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use base::observe::metrics;
+use cluster_compat::types::{Cid, Pin};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::{debug, info, warn};
+
+use super::pin::{Progress, Stall};
+use super::request::Limit;
+use super::{Client, Error};
+
+/// Timeout of a lookup, and how long the daemon may take to begin pinning local blocks.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long lookups are skipped after the daemon did not answer one in time, so that a hanging daemon does not delay
+/// every pin request.
+const SKIP_AFTER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long lookups are skipped after the daemon answered that it has no `block/stat`.
+const SKIP_IF_UNSUPPORTED: Duration = Duration::from_secs(600);
+
+/// Why local blocks could not be pinned in time.
+const BUSY: &str = "the IPFS daemon cannot pin while it collects garbage or waits to; try again later";
+
+/// What the daemon has of a pin's content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LocalContent {
+    /// It had the pin already.
+    WasPinned,
+    /// It had all blocks, and has pinned them now.
+    Pinned,
+    /// It has the root block, but not everything below it. Nothing was pinned.
+    Incomplete,
+    /// It does not have the root block.
+    Absent,
+    /// It has no command to look up a block. Every Kubo has one.
+    Unsupported,
+}
+
+/// A circuit breaker for lookups: until when they are skipped, and with which result.
+#[derive(Default)]
+pub(super) struct LookupBreaker(Mutex<Option<(Instant, Result<LocalContent, Error>)>>);
+
+impl LookupBreaker {
+    fn result(&self) -> Option<Result<LocalContent, Error>> {
+        self.0.lock().as_ref().filter(|(until, _)| Instant::now() < *until).map(|(_, result)| result.clone())
+    }
+
+    fn open(&self, span: Duration, result: Result<LocalContent, Error>) -> Result<LocalContent, Error> {
+        *self.0.lock() = Some((Instant::now() + span, result.clone()));
+        result
+    }
+}
+
+impl Client {
+    /// Pins the content of `pin` if the daemon has all of it. An existing pin is left alone, because Kubo would drop it
+    /// and recreate it without its name.
+    pub async fn pin_local(&self, pin: &Pin) -> Result<LocalContent, Error> {
+        match self.inner.lookup_breaker.result() {
+            Some(result) => result,
+            None => Box::pin(self.look_up_and_pin(pin)).await,
+        }
+    }
+
+    async fn look_up_and_pin(&self, pin: &Pin) -> Result<LocalContent, Error> {
+        let breaker = &self.inner.lookup_breaker;
+        match self.has_block(&pin.cid).await {
+            Ok(false) => return Ok(LocalContent::Absent),
+            // Access rules may forbid the lookup and still allow pinning.
+            Ok(true) | Err(Error::Refused { status: 401 | 403, .. }) => {}
+            Err(Error::Refused { status: 404, .. }) => {
+                warn!(target: "ipfshttp", "the IPFS daemon has no block/stat command: content is not protected until its pin is processed");
+                return breaker.open(SKIP_IF_UNSUPPORTED, Ok(LocalContent::Unsupported));
+            }
+            Err(cause) if cause.is_late() => return breaker.open(SKIP_AFTER_TIMEOUT, Err(cause)),
+            Err(cause) => return Err(cause),
+        }
+        let depth = if pin.max_depth == 0 { 0 } else { -1 };
+        if self.pin_ls_cid(&pin.cid, depth).await?.is_pinned(depth) {
+            return Ok(LocalContent::WasPinned);
+        }
+        if depth < 0 && self.update_offline(pin).await {
+            return Ok(LocalContent::Pinned);
+        }
+        match self.pin_offline(&pin.cid, depth).await {
+            Ok(()) => {
+                info!(target: "ipfshttp", "IPFS Pin request succeeded: {}", pin.cid);
+                Ok(LocalContent::Pinned)
+            }
+            Err(cause @ Error::Daemon { .. }) => {
+                debug!(target: "ipfshttp", "not all of {} is local: {cause}", pin.cid);
+                // A garbage collection may have removed the root in the meantime.
+                let is_gone = self.has_block(&pin.cid).await == Ok(false);
+                Ok(if is_gone { LocalContent::Absent } else { LocalContent::Incomplete })
+            }
+            Err(cause) => Err(cause),
+        }
+    }
+
+    /// Pins a DAG that the daemon has completely. Fails if a block is missing, or if the daemon does not begin
+    /// within 5 seconds, which means that it is collecting garbage or waiting to.
+    pub async fn pin_offline(&self, cid: &Cid, depth: i64) -> Result<(), Error> {
+        let path = format!("pin/add?arg={cid}&recursive={}&offline=true&progress=true", depth != 0);
+        let progress = Progress::default();
+        let has_lock = || progress.has_begun.load(Ordering::Relaxed);
+        metrics::PIN_ADD.inc();
+        match self.contending(self.follow_pin(&path, LOCAL_TIMEOUT, &progress), has_lock).await {
+            Err(cause) if cause.is_stall() && !has_lock() => return Err(Error::Reply(BUSY.to_owned())),
+            pinned => pinned?,
+        }
+        metrics::IPFS_PINS.add(1);
+        self.count_event();
+        Ok(())
+    }
+
+    /// Whether the daemon pins a CID, recursively or directly.
+    pub async fn has_pin(&self, cid: &Cid) -> Result<bool, Error> {
+        for depth in [-1, 0] {
+            if self.pin_ls_cid(cid, depth).await? != super::IpfsPinStatus::Unpinned {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn has_block(&self, cid: &Cid) -> Result<bool, Error> {
+        let path = format!("block/stat?arg={cid}&offline=true");
+        match self.inner.daemon.call(&path, Limit::after(LOCAL_TIMEOUT)).await {
+            Ok(_) => Ok(true),
+            Err(Error::Daemon { status: 500, .. }) => Ok(false),
+            Err(cause) => Err(cause),
+        }
+    }
+
+    /// Pins an update of another local pin. The daemon then reads only the blocks in which the two differ.
+    async fn update_offline(&self, pin: &Pin) -> bool {
+        let Some(from) = pin.options.pin_update else { return false };
+        let path = format!("pin/update?arg={from}&arg={}&unpin=false&offline=true", pin.cid);
+        let stall = Stall { span: LOCAL_TIMEOUT, start: Instant::now() };
+        let updated = self.inner.daemon.call(&path, stall.limit(stall.start)).await;
+        updated.inspect(|_| metrics::IPFS_PINS.add(1)).is_ok()
+    }
+}

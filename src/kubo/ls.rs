@@ -1,0 +1,253 @@
+//! `pin/ls`: one CID, or all of a type.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use base::observe::metrics;
+use cluster_compat::types::{Cid, TrackerStatus, parse_cid};
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
+use tracing::{error, warn};
+
+use super::json::{self, Documents, Text};
+use super::request::{Limit, Reply};
+use super::upload::Outgoing;
+use super::{Cause, Client, Error, Inner, IpfsPinStatus};
+
+/// End of the message for a CID that is not pinned, the only such text that is recognised.
+const NOT_PINNED: &str = "not pinned";
+
+json::object! {
+    /// A line of `pin/ls`, or the error line that ends it.
+    LsLine {
+        cid: Text<'a> = "Cid",
+        kind: Text<'a> = "Type",
+        message: Text<'a> = "Message",
+        status: Text<'a> = "Status",
+        error: Text<'a> = "Error",
+    }
+}
+
+impl LsLine<'_> {
+    fn pin_status(&self) -> IpfsPinStatus {
+        match &*self.status.0 {
+            "" => IpfsPinStatus::parse(&self.kind.0),
+            status => IpfsPinStatus::Below(TrackerStatus::parse_filter(status)),
+        }
+    }
+}
+
+impl Client {
+    /// How the daemon holds `cid`, with a request for the type that a pin of this depth would have.
+    pub async fn pin_ls_cid(&self, cid: &Cid, depth: i64) -> Result<IpfsPinStatus, Error> {
+        Ok(self.pin_state(cid, depth).await?.0)
+    }
+
+    /// As [`Client::pin_ls_cid`], with the reason that a cluster below gives for an error.
+    pub async fn pin_state(&self, cid: &Cid, depth: i64) -> Result<(IpfsPinStatus, String), Error> {
+        let kind = match depth {
+            0 => "direct",
+            -1 => "recursive",
+            _ => {
+                warn!(target: "apitypes", "bad pin depth: {depth}");
+                "recursive"
+            }
+        };
+        let path = format!("pin/ls?stream=true&arg={cid}&type={kind}");
+        let reply = self.inner.list(&path, self.request_limit()).await;
+        let mut reply = match reply {
+            Err(Error::Daemon { message, .. }) if message.ends_with(NOT_PINNED) => {
+                return Ok((IpfsPinStatus::Unpinned, String::new()));
+            }
+            reply => reply?,
+        };
+        let mut documents = Documents::default();
+        let mut found = None;
+        while let Some(piece) = reply.piece().await? {
+            let mut failure = None;
+            let read = documents.feed(&piece, |lines| {
+                if let Some(line) = lines.next::<LsLine<'_>>()? {
+                    if line.message.0.is_empty() {
+                        if !line.cid.0.is_empty() {
+                            parse_cid(&line.cid.0)?;
+                        }
+                        found = Some((line.pin_status(), line.error.0.into_owned()));
+                    } else {
+                        failure = Some(line.message.0.into_owned());
+                    }
+                }
+                Ok(())
+            });
+            if let Err(text) = read {
+                error!(target: "ipfshttp", "error parsing pin/ls?arg=cid response");
+                return Err(Error::Reply(text));
+            }
+            if let Some(message) = failure {
+                return Err(reply.failure(message));
+            }
+            if let Some(state) = found {
+                // What follows the first line is the end of the reply, or a late failure in its trailer.
+                reply.finish().await?;
+                return Ok(state);
+            }
+        }
+        error!(target: "ipfshttp", "error parsing pin/ls?arg=cid response");
+        documents.finish().map_err(Error::Reply)?;
+        Err(Error::Reply("EOF".into()))
+    }
+
+    /// Whether the daemon holds all of these, as pins of this depth. One question for all of them.
+    pub async fn holds_all(&self, cids: &[Cid], depth: i64) -> Result<bool, Error> {
+        if cids.is_empty() {
+            return Ok(true);
+        }
+        let kind = if depth == 0 { "direct" } else { "recursive" };
+        let args: String = cids.iter().map(|cid| format!("&arg={cid}")).collect();
+        let path = format!("pin/ls?stream=true&type={kind}{args}");
+        // Kubo ends at the first CID that it lacks: by its status, or behind the lines of the others in the trailer
+        match self.count_lines(&path).await {
+            Err(Error::Daemon { message, .. }) if message.ends_with(NOT_PINNED) => Ok(false),
+            n_held => Ok(n_held? == cids.len()),
+        }
+    }
+
+    async fn count_lines(&self, path: &str) -> Result<usize, Error> {
+        let mut reply = self.inner.list(path, self.request_limit()).await?;
+        let (mut documents, mut n_held, mut failure) = (Documents::default(), 0, None);
+        while let Some(piece) = reply.piece().await? {
+            let read = documents.feed(&piece, |lines| {
+                while let Some(line) = lines.next::<LsLine<'_>>()? {
+                    match &*line.message.0 {
+                        "" => n_held += 1,
+                        message => failure = Some(message.to_owned()),
+                    }
+                }
+                Ok(())
+            });
+            read.map_err(Error::Reply)?;
+        }
+        failure.map_or(Ok(n_held), |message| Err(reply.failure(message)))
+    }
+
+    /// Everything the daemon holds as one of `types`, type after type, as it arrives. The request timeout is for
+    /// the whole listing. The first error ends it.
+    pub fn pin_ls(
+        &self,
+        types: &'static [&'static str],
+    ) -> BoxStream<'static, Result<(Cid, IpfsPinStatus), Error>> {
+        // Boxed: the state is passed from item to item, and a reply is large.
+        let listing = Box::new(Listing {
+            client: Arc::clone(&self.inner),
+            types,
+            limit: self.request_limit(),
+            reply: None,
+            documents: Documents::default(),
+            ready: VecDeque::new(),
+            is_over: false,
+            n_listed: 0,
+        });
+        stream::unfold(listing, |mut listing| async move {
+            let item = listing.next().await?;
+            if item.is_err() {
+                listing.is_over = true;
+                listing.reply = None;
+            }
+            Some((item, listing))
+        })
+        .boxed()
+    }
+}
+
+impl Inner {
+    /// Asks for pins. A daemon gets the reference's request; another cluster in its place, known by its reply, is
+    /// also asked how far its pins are.
+    async fn list(&self, path: &str, limit: Limit) -> Result<Reply, Error> {
+        let is_cluster = || self.daemon.is_cluster.load(Ordering::Relaxed);
+        if !is_cluster() {
+            let reply = self.daemon.post(path, None, Outgoing::Empty, limit).await?;
+            if !is_cluster() {
+                return Ok(reply);
+            }
+        }
+        self.daemon.post(&format!("{path}&cluster-status=true"), None, Outgoing::Empty, limit).await
+    }
+}
+
+/// A listing in progress. It holds one piece of the reply at a time.
+struct Listing {
+    client: Arc<Inner>,
+    /// Those not requested yet.
+    types: &'static [&'static str],
+    limit: Limit,
+    reply: Option<Reply>,
+    documents: Documents,
+    /// The lines of the last piece.
+    ready: VecDeque<Result<(Cid, IpfsPinStatus), Error>>,
+    is_over: bool,
+    /// Pins so far.
+    n_listed: i64,
+}
+
+impl Listing {
+    async fn next(&mut self) -> Option<Result<(Cid, IpfsPinStatus), Error>> {
+        loop {
+            if self.is_over {
+                return None;
+            }
+            if let Some(item) = self.ready.pop_front() {
+                return Some(item);
+            }
+            if let Err(failure) = self.advance().await {
+                return Some(Err(failure));
+            }
+        }
+    }
+
+    /// Reads one piece more, asks for the next type, or notices the end.
+    async fn advance(&mut self) -> Result<(), Error> {
+        let Some(reply) = self.reply.as_mut() else {
+            let Some((kind, rest)) = self.types.split_first() else {
+                self.is_over = true;
+                metrics::IPFS_PINS.set(self.n_listed);
+                return Ok(());
+            };
+            self.types = rest;
+            self.reply =
+                Some(self.client.list(&format!("pin/ls?stream=true&type={kind}"), self.limit).await?);
+            return Ok(());
+        };
+        let piece = reply.piece().await.map_err(|failure| match failure {
+            Error::Limit(Cause::DeadlineExceeded) => {
+                let text = format!("aborting pin/ls operation: {}", Cause::DeadlineExceeded);
+                error!(target: "ipfshttp", "{text}");
+                Error::Reply(text)
+            }
+            Error::Reply(text) => Error::Reply(format!("error decoding ipfs pin: {text}")),
+            failure => failure,
+        })?;
+        let undecodable = |text: String| Error::Reply(format!("error decoding ipfs pin: {text}"));
+        let Some(piece) = piece else {
+            self.documents.finish().map_err(undecodable)?;
+            self.reply = None;
+            return Ok(());
+        };
+        let (ready, n_listed) = (&mut self.ready, &mut self.n_listed);
+        let read = self.documents.feed(&piece, |lines| {
+            while let Some(line) = lines.next::<LsLine<'_>>()? {
+                *n_listed += 1;
+                if !line.message.0.is_empty() {
+                    ready.push_back(Err(reply.failure(line.message.0.into_owned())));
+                    return Ok(());
+                }
+                ready.push_back(Ok((parse_cid(&line.cid.0)?, line.pin_status())));
+            }
+            Ok(())
+        });
+        if let Err(text) = read {
+            // The lines before the broken one are delivered first.
+            self.ready.push_back(Err(undecodable(text)));
+        }
+        Ok(())
+    }
+}

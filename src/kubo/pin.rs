@@ -1,0 +1,263 @@
+//! `pin/add`, `pin/update` and `pin/rm`.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use base::observe::metrics;
+use cluster_compat::types::{Cid, Pin, PinMode};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::Instant;
+use tracing::{debug, info};
+
+use super::json::{self, Documents, Text};
+use super::request::Limit;
+use super::upload::Outgoing;
+use super::{Cause, Client, Error, LocalContent};
+
+/// Origins that the daemon connects to before it pins.
+const MAX_ORIGINS: usize = 10;
+
+/// Kubo's message for a `pin/rm` of what is not pinned, compared as a whole. (Go: boxo `pinning/pinner`)
+const NOT_PINNED: &str = "not pinned or pinned indirectly";
+
+json::object! {
+    /// A line of `pin/add`.
+    ProgressLine {
+        progress: i64 = "Progress",
+        message: Text<'a> = "Message",
+    }
+}
+
+/// How far the daemon is with a pin.
+#[derive(Debug, Default)]
+pub struct Progress {
+    /// Blocks that it has for the pin.
+    pub n_blocks: AtomicU64,
+    /// Whether there was a first one, or progress cannot be seen.
+    pub has_begun: AtomicBool,
+}
+
+impl Client {
+    /// Makes the daemon hold `pin`, unless it already does. Takes as long as there is progress.
+    pub async fn pin(&self, pin: &Pin) -> Result<(), Error> {
+        self.pin_counting(pin, &Progress::default()).await
+    }
+
+    /// The same; `progress` follows.
+    pub async fn pin_counting(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
+        self.pin_after_lookup(pin, None, progress).await
+    }
+
+    /// The same, given what [`Client::pin_local`] found a moment ago.
+    pub async fn pin_after_lookup(
+        &self,
+        pin: &Pin,
+        found: Option<LocalContent>,
+        progress: &Progress,
+    ) -> Result<(), Error> {
+        let is_pinned = match found {
+            Some(LocalContent::Pinned | LocalContent::WasPinned) => true,
+            Some(LocalContent::Absent) => false,
+            _ => self.pin_ls_cid(&pin.cid, pin.max_depth).await?.is_pinned(pin.max_depth),
+        };
+        if is_pinned {
+            debug!(target: "ipfshttp", "IPFS object is already pinned: {}", pin.cid);
+        } else {
+            self.connect_and_fetch(pin, progress).await?;
+        }
+        self.inner.keepers.on_pinned(&pin.cid);
+        Ok(())
+    }
+
+    async fn connect_and_fetch(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
+        self.count_event();
+        let _event = self.event_at_end();
+        let origins = pin.options.origins.as_deref().unwrap_or_default();
+        let mut connecting: FuturesUnordered<_> =
+            origins.iter().take(MAX_ORIGINS).map(|origin| self.connect(origin, Limit::NONE)).collect();
+        let work = self.fetch(pin, progress);
+        tokio::pin!(work);
+        loop {
+            // Connections still being made when the work ends are dropped with it.
+            tokio::select! {
+                biased;
+                result = &mut work => return result,
+                Some(result) = connecting.next() => if let Err(failure) = result {
+                    debug!(target: "ipfshttp", "{failure}");
+                },
+            }
+        }
+    }
+
+    async fn fetch(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
+        if let Some(from) = &pin.options.pin_update {
+            let depth = match pin.options.mode {
+                PinMode::Recursive => -1,
+                PinMode::Direct => 0,
+            };
+            // An old pin that cannot be requested is one that is not there.
+            if self.pin_ls_cid(from, depth).await.is_ok_and(|status| status.is_pinned(-1)) {
+                self.fetch_root(&pin.cid).await?;
+                // The old pin may be on its way out, or the daemon was silent for too long, which it always is until
+                // an update is done. What is there of the content need not be fetched again either way, and a new
+                // pin reports its progress.
+                progress.has_begun.store(true, Ordering::Relaxed);
+                match self.pin_update(from, &pin.cid).await {
+                    Ok(()) => return Ok(()),
+                    Err(failure) => {
+                        info!(target: "ipfshttp", "IPFS Pin Update request failed, pinning anew: {failure}");
+                    }
+                }
+            }
+        }
+        metrics::PIN_ADD.inc();
+        let added = self.pin_add(&pin.cid, pin.max_depth, progress).await;
+        added.inspect_err(|_| metrics::PIN_ADD_ERRORS.inc())?;
+        metrics::IPFS_PINS.add(1);
+        info!(target: "ipfshttp", "IPFS Pin request succeeded: {}", pin.cid);
+        Ok(())
+    }
+
+    /// Waits until the daemon has the root of a pin; an error if there was none for as long as a pin may make no progress.
+    ///
+    /// `pin/update` holds the daemon's pin lock from its start, so collections and adds would wait for a root that
+    /// no peer has. `pin/add` fetches the root before it takes the lock. What else may be wrong `pin/update` reports.
+    pub(super) async fn fetch_root(&self, root: &Cid) -> Result<(), Error> {
+        let stall = Stall { span: self.inner.options.pin_timeout, start: Instant::now() };
+        match self.inner.daemon.call(&format!("block/stat?arg={root}"), stall.limit(stall.start)).await {
+            Err(failure) if failure.is_stall() => Err(failure),
+            Err(failure) => {
+                debug!(target: "ipfshttp", "whether {root} is there is not known: {failure}");
+                Ok(())
+            }
+            Ok(_) => Ok(()),
+        }
+    }
+
+    async fn pin_update(&self, from: &Cid, to: &Cid) -> Result<(), Error> {
+        let path = format!("pin/update?arg={from}&arg={to}&unpin=false");
+        let stall = Stall { span: self.inner.options.pin_timeout, start: Instant::now() };
+        self.inner.daemon.call(&path, stall.limit(stall.start)).await?;
+        metrics::IPFS_PINS.add(1);
+        info!(target: "ipfshttp", "IPFS Pin Update request succeeded. {from} -> {to} (unpin=false)");
+        Ok(())
+    }
+
+    pub(super) async fn pin_add(&self, cid: &Cid, depth: i64, progress: &Progress) -> Result<(), Error> {
+        let path = match depth {
+            ..0 => format!("pin/add?arg={cid}&recursive=true&progress=true"),
+            0 => format!("pin/add?arg={cid}&recursive=false&progress=true"),
+            1.. => format!("pin/add?arg={cid}&max-depth={depth}&recursive=true&progress=true"),
+        };
+        self.follow_pin(&path, self.inner.options.pin_timeout, progress).await
+    }
+
+    /// Sends a `pin/add` request and follows its progress. It may be silent for `first_timeout` at first, and for
+    /// `pin_timeout` after it has made progress.
+    pub(super) async fn follow_pin(
+        &self,
+        path: &str,
+        first_timeout: Duration,
+        progress: &Progress,
+    ) -> Result<(), Error> {
+        let stall = Stall { span: self.inner.options.pin_timeout, start: Instant::now() };
+        let first = Stall { span: first_timeout, ..stall };
+        let mut reply = self.inner.daemon.post(path, None, Outgoing::Empty, first.limit(first.start)).await?;
+        let mut documents = Documents::default();
+        let mut highest = 0;
+        while let Some(piece) = reply.piece().await? {
+            let mut has_progress = false;
+            let mut failure = None;
+            let read = documents.feed(&piece, |lines| {
+                while let Some(line) = lines.next::<ProgressLine<'_>>()? {
+                    if !line.message.0.is_empty() {
+                        failure = Some(line.message.0.into_owned());
+                        break;
+                    }
+                    if line.progress > highest {
+                        highest = line.progress;
+                        progress.n_blocks.store(highest.unsigned_abs(), Ordering::Relaxed);
+                        has_progress = true;
+                    }
+                }
+                Ok(())
+            });
+            read.map_err(Error::Reply)?;
+            if let Some(message) = failure {
+                return Err(reply.failure(message));
+            }
+            if has_progress {
+                progress.has_begun.store(true, Ordering::Relaxed);
+                reply.limit = stall.limit(Instant::now());
+            }
+        }
+        documents.finish().map_err(Error::Reply)
+    }
+
+    /// Makes the daemon drop `cid`; if it does not hold it, that is fine.
+    pub async fn unpin(&self, cid: &Cid) -> Result<(), Error> {
+        self.on_unpinned(cid);
+        if self.inner.options.unpin_disable {
+            return Err(Error::UnpinDisabled);
+        }
+        self.remove_pin(cid).await
+    }
+
+    pub(super) async fn remove_pin(&self, cid: &Cid) -> Result<(), Error> {
+        let limit = Limit::after(self.inner.options.unpin_timeout);
+        match self.inner.daemon.call(&format!("pin/rm?arg={cid}"), limit).await {
+            Ok(_) => {
+                metrics::IPFS_PINS.add(-1);
+                info!(target: "ipfshttp", "IPFS Unpin request succeeded: {cid}");
+                Ok(())
+            }
+            Err(Error::Daemon { message, .. }) if message == NOT_PINNED => {
+                debug!(target: "ipfshttp", "IPFS object is already unpinned: {cid}");
+                Ok(())
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+/// The rule that ends a pin without progress: looked at every `span` from the start, it ends when the last
+/// progress is at least `span` old. So silence is noticed after one to two spans.
+pub(super) struct Stall {
+    /// Zero: no limit.
+    pub(super) span: Duration,
+    pub(super) start: Instant,
+}
+
+impl Stall {
+    /// The look that ends the pin if nothing comes after `progress_at`.
+    pub(super) fn limit(&self, progress_at: Instant) -> Limit {
+        let span = self.span.as_nanos();
+        if span == 0 {
+            return Limit { at: None, cause: Cause::Canceled };
+        }
+        let n_looks = progress_at.duration_since(self.start).as_nanos().div_ceil(span) + 1;
+        let at = u32::try_from(n_looks).ok().and_then(|n| self.span.checked_mul(n));
+        Limit { at: at.and_then(|after| self.start.checked_add(after)), cause: Cause::Canceled }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silence_ends_a_pin_at_the_first_look_that_finds_it_old() {
+        let stall = Stall { span: Duration::from_secs(2), start: Instant::now() };
+        for (progress_ms, end_ms) in [(0, 2000), (1, 4000), (1999, 4000), (2000, 4000), (2001, 6000)] {
+            let limit = stall.limit(stall.start + Duration::from_millis(progress_ms));
+            assert_eq!(
+                limit.at,
+                Some(stall.start + Duration::from_millis(end_ms)),
+                "progress at {progress_ms}"
+            );
+        }
+        let unlimited = Stall { span: Duration::ZERO, start: Instant::now() };
+        assert_eq!(unlimited.limit(unlimited.start).at, None);
+    }
+}

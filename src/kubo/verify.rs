@@ -1,0 +1,141 @@
+//! Whether the daemon still has all blocks of a pin, and how it gets back those that are missing.
+//!
+//! `pin/verify` goes through all pins in one call, which cannot be paced or continued, and does not look at raw leaves.
+//! So one DAG after another is read, by a request that fetches nothing.
+
+use std::time::Duration;
+
+use cluster_compat::types::{Cid, Pin};
+use ipld::names::IDENTITY;
+use multihash_codetable::{Code, MultihashDigest as _};
+use tokio::time::Instant;
+
+use super::json::{self, Documents, Text};
+use super::pin::{Progress, Stall};
+use super::request::Limit;
+use super::upload::Outgoing;
+use super::{Client, Error};
+
+/// Longest check of one pin: a large DAG on a slow disk takes hours.
+const LONGEST_CHECK: Duration = Duration::from_secs(24 * 3600);
+
+/// Messages that say nothing about a pin's blocks: the daemon is stopping or overloaded, or cannot walk this kind of
+/// DAG at all. Every other error of a check counts as damage.
+const TRANSIENT_ERRORS: [&str; 7] = [
+    "context canceled",
+    "context deadline exceeded",
+    "datastore closed",
+    "leveldb: closed",
+    "too many open files",
+    "cannot allocate memory",
+    "no decoder registered",
+];
+
+/// What `dag/stat` fails with where all blocks together have no bytes. (Go: `encoding/json`, of a ratio)
+const NO_BYTES: &str = "unsupported value: NaN";
+
+/// What became of a check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verified {
+    /// Every block is there.
+    Whole,
+    /// The daemon does not list the pin.
+    NotPinned,
+    /// One is not; the daemon's message.
+    Damaged(String),
+}
+
+json::object! {
+    /// A line of `refs`.
+    RefLine {
+        error: Text<'a> = "Err",
+    }
+}
+
+/// Whether the block of a CID has any bytes; an empty file has none. `None` for a hash function that is not known here.
+fn has_bytes(cid: &Cid) -> Option<bool> {
+    let hash = cid.hash();
+    if hash.code() == IDENTITY {
+        return Some(!hash.digest().is_empty());
+    }
+    let of_nothing = Code::try_from(hash.code()).ok()?.digest(b"");
+    Some(!of_nothing.digest().starts_with(hash.digest()))
+}
+
+impl Client {
+    /// Reads every block of a pin on the daemon. An error means that this could not be done, and nothing about the pin.
+    pub async fn verify(&self, pin: &Pin) -> Result<Verified, Error> {
+        if !self.pin_ls_cid(&pin.cid, pin.max_depth).await?.is_pinned(pin.max_depth) {
+            return Ok(Verified::NotPinned);
+        }
+        if self.is_cluster() {
+            return Err(Error::Argument("the peers of the cluster below check their own daemons".into()));
+        }
+        let path = match pin.max_depth {
+            0 => format!("block/stat?arg={}&offline=true", pin.cid),
+            // Kubo pins a shard recursively, whatever its depth.
+            _ => format!("dag/stat?arg={}&progress=false&offline=true", pin.cid),
+        };
+        match self.inner.daemon.call(&path, Limit::after(LONGEST_CHECK)).await {
+            Ok(_) => Ok(Verified::Whole),
+            Err(failure @ Error::Daemon { .. }) if failure.to_string().ends_with(NO_BYTES) => {
+                match has_bytes(&pin.cid) {
+                    Some(false) => Ok(Verified::Whole),
+                    Some(true) => Ok(Verified::Damaged(format!("block {} is empty", pin.cid))),
+                    None => Err(failure),
+                }
+            }
+            // Any other status refuses the request itself.
+            Err(Error::Daemon { message, status: 200 | 500, .. })
+                if !TRANSIENT_ERRORS.into_iter().any(|text| message.contains(text)) =>
+            {
+                Ok(Verified::Damaged(message))
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Makes the daemon fetch what is missing below a pin that it believes to hold: `pin/add` alone would find the pin
+    /// and fetch nothing. Takes as long as there is progress.
+    pub async fn repair(&self, pin: &Pin, progress: &Progress) -> Result<(), Error> {
+        if pin.max_depth != 0 {
+            self.fetch_below(pin).await?;
+        } else {
+            self.fetch_root(&pin.cid).await?;
+        }
+        if self.pin_ls_cid(&pin.cid, pin.max_depth).await?.is_pinned(pin.max_depth) {
+            // Pinning again would drop the existing pin first, and a block that is still unreadable would lose it.
+            return match self.verify(pin).await? {
+                Verified::Damaged(message) => Err(Error::Reply(message)),
+                Verified::Whole | Verified::NotPinned => Ok(()),
+            };
+        }
+        self.pin_add(&pin.cid, pin.max_depth, progress).await
+    }
+
+    async fn fetch_below(&self, pin: &Pin) -> Result<(), Error> {
+        let path = format!("refs?arg={}&recursive=true&unique=true", pin.cid);
+        let stall = Stall { span: self.pin_timeout(), start: Instant::now() };
+        let mut reply =
+            self.inner.daemon.post(&path, None, Outgoing::Empty, stall.limit(stall.start)).await?;
+        let mut documents = Documents::default();
+        while let Some(piece) = reply.piece().await? {
+            let mut failure = None;
+            let read = documents.feed(&piece, |lines| {
+                while let Some(line) = lines.next::<RefLine<'_>>()? {
+                    if !line.error.0.is_empty() {
+                        failure = Some(line.error.0.into_owned());
+                        break;
+                    }
+                }
+                Ok(())
+            });
+            read.map_err(Error::Reply)?;
+            if let Some(message) = failure {
+                return Err(reply.failure(message));
+            }
+            reply.limit = stall.limit(Instant::now());
+        }
+        documents.finish().map_err(Error::Reply)
+    }
+}

@@ -1,0 +1,30 @@
+//! Streams that other members open.
+
+use std::sync::Arc;
+
+use base::task::Tasks;
+use cluster_compat::types::PeerId;
+use tokio::sync::mpsc;
+
+use crate::{Admission, Network, Stream};
+
+/// Answers each stream in a task of its own under `name` once its peer is admitted, until the tasks stop. The network
+/// limits how many streams can wait.
+pub async fn answer_each<F: Future<Output = ()> + Send + 'static>(
+    mut streams: mpsc::Receiver<(PeerId, Stream)>,
+    name: String,
+    (network, admission): (Network, Admission),
+    tasks: Tasks,
+    answer: impl Fn(PeerId, Stream) -> F,
+) {
+    let (stop, admission) = (tasks.token(), Arc::new(admission));
+    while let Some(Some((peer, stream))) = stop.run_until_cancelled(streams.recv()).await {
+        let (answer, admission) = (answer(peer, stream), Arc::clone(&admission));
+        let is_trusted = network.has_trusted_quota(&peer);
+        tasks.spawn_until_stopped(name.as_str(), async move {
+            if let Some(_permit) = admission.admit(peer, is_trusted, 1).await {
+                answer.await;
+            }
+        });
+    }
+}

@@ -1,0 +1,391 @@
+//! Answering: one task for each stream that another peer opens.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::{BufMut as _, Bytes};
+use cluster_compat::types::PeerId;
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio_util::compat::FuturesAsyncReadCompatExt as _;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, error};
+use wire::call::{Response, ServiceId};
+
+use super::codec::{self, Incoming};
+use super::methods::{self, Call, Kind, Known, Method, Policy};
+use super::traced::Served;
+use super::{MAX_HEAD_BYTES, TYPE_AUTHORIZATION, TYPE_SERVER};
+use crate::{Admission, Quota};
+
+/// Calls that are worked on at once. The others wait, and the network limits how many can.
+const TRUSTED_CALLS: Quota = Quota::each(64);
+const UNTRUSTED_CALLS: Quota = Quota { per_peer: 8, total: 64 };
+
+/// Longest method name or argument from an untrusted peer. The open methods take a peer id or a CID at most.
+const MAX_UNTRUSTED_BYTES: usize = 4096;
+
+/// Longest call of an untrusted peer, from its admission until it has read the response.
+const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long the name of a method, and its argument, may take to arrive.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a caller may take none of its answer: one that gathers lists may have to wait for the slowest.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Pause between looks whether the caller still wants its answer.
+const PROBE_EVERY: Duration = Duration::from_secs(2);
+
+/// Bytes of replies that are gathered before they are sent, where more replies are at hand.
+const WRITE_BYTES: usize = 32 << 10;
+
+/// Longest that tasks of closed connections are waited for at the end.
+const LAST_CALLS: Duration = Duration::from_secs(2);
+
+/// Why a method has no reply.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    /// It failed; the text is for the caller.
+    #[error("{0}")]
+    Method(String),
+    /// What came is not its argument.
+    #[error("msgpack decode error: {0}")]
+    Argument(String),
+}
+
+impl From<wire::Error> for Failure {
+    fn from(error: wire::Error) -> Self {
+        Self::Argument(error.to_string())
+    }
+}
+
+/// A reply in msgpack, or why there is none.
+pub type Outcome = Result<Vec<u8>, Failure>;
+
+/// Replies of a streaming method; after a failure there is nothing more.
+pub type Outcomes = BoxStream<'static, Outcome>;
+
+/// Arguments of a streaming method; after a failure there is nothing more.
+pub type Arguments = BoxStream<'static, Result<Bytes, Failure>>;
+
+/// What the methods do.
+#[async_trait]
+pub trait Handler: Send + Sync + 'static {
+    /// Whether a peer may call what is for trusted peers.
+    fn is_trusted(&self, peer: &PeerId) -> bool;
+    /// Whether no peer may call it here.
+    fn is_closed(&self, call: Call) -> bool;
+    /// A unary method. Dropped when the caller has gone.
+    async fn call(&self, call: Call, argument: Bytes) -> Outcome;
+    /// A streaming method.
+    fn stream(&self, call: Call, arguments: Arguments) -> Outcomes;
+}
+
+/// Answers the streams that come, until stopped.
+pub struct Server {
+    handler: Arc<dyn Handler>,
+    admission: Arc<Admission>,
+}
+
+impl Server {
+    /// With the methods of `handler`.
+    pub fn new(handler: Arc<dyn Handler>) -> Self {
+        Self { handler, admission: Arc::new(Admission::new(TRUSTED_CALLS, UNTRUSTED_CALLS)) }
+    }
+
+    /// Answers the streams of a swarm until `stop` fires; then calls get a moment to end.
+    pub async fn run(self, streams: mpsc::Receiver<(PeerId, crate::Stream)>, stop: CancellationToken) {
+        self.serve(streams, crate::Stream::compat, stop).await;
+    }
+
+    pub(super) async fn serve<T, S>(
+        self,
+        mut streams: mpsc::Receiver<(PeerId, T)>,
+        open: fn(T) -> S,
+        stop: CancellationToken,
+    ) where
+        S: AsyncRead + AsyncWrite + Send + 'static,
+    {
+        let mut calls = JoinSet::new();
+        loop {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => break,
+                Some(ended) = calls.join_next() => on_end(ended),
+                stream = streams.recv() => {
+                    let Some((peer, stream)) = stream else { break };
+                    let (handler, admission) = (Arc::clone(&self.handler), Arc::clone(&self.admission));
+                    calls.spawn(admit_and_answer(open(stream), peer, handler, admission));
+                }
+            }
+        }
+        let all = async {
+            while let Some(ended) = calls.join_next().await {
+                on_end(ended)
+            }
+        };
+        let _ = tokio::time::timeout(LAST_CALLS, all).await;
+    }
+}
+
+fn on_end(ended: Result<(), tokio::task::JoinError>) {
+    if let Err(failure) = ended
+        && failure.is_panic()
+    {
+        error!(target: "p2p-gorpc", %failure, "a call ended in a panic");
+    }
+}
+
+async fn admit_and_answer<S>(stream: S, peer: PeerId, handler: Arc<dyn Handler>, admission: Arc<Admission>)
+where
+    S: AsyncRead + AsyncWrite + Send + 'static,
+{
+    let is_trusted = handler.is_trusted(&peer);
+    let Some(_permit) = admission.admit(peer, is_trusted, 1).await else { return };
+    let answered = tokio::select! {
+        biased;
+        answered = answer(stream, peer, &*handler) => answered,
+        () = tokio::time::sleep(UNTRUSTED_TIMEOUT), if !is_trusted => {
+            Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into())
+        }
+    };
+    if let Err(cause) = answered {
+        debug!(target: "p2p-gorpc", %peer, "call not answered: {cause}");
+    }
+}
+
+/// Answers one call.
+pub(super) async fn answer<S>(stream: S, peer: PeerId, handler: &dyn Handler) -> Result<(), codec::Error>
+where
+    S: AsyncRead + AsyncWrite + Send + 'static,
+{
+    let (reader, writer) = tokio::io::split(stream);
+    let (mut incoming, mut outgoing) =
+        (Incoming::new(reader), Outgoing { writer, pending: Vec::new(), served: None });
+    let max_bytes = if handler.is_trusted(&peer) { usize::MAX } else { MAX_UNTRUSTED_BYTES };
+    let named = in_time(incoming.value(MAX_HEAD_BYTES.min(max_bytes))).await?;
+    let service = match named {
+        Ok(Some(data)) => ServiceId::decode(&data).map_err(|e| e.to_string()),
+        Ok(None) => Err("EOF".to_owned()),
+        Err(codec::Error::Io(cause)) => return Err(cause.into()),
+        Err(cause) => Err(cause.to_string()),
+    };
+    let service = match service {
+        Ok(service) => service,
+        Err(cause) => {
+            outgoing.service_error(ServiceId::default(), format!("error reading service ID: {cause}"));
+            return outgoing.finish().await;
+        }
+    };
+    let method = match methods::find(&service.service, &service.method) {
+        Known::NoService => {
+            let text = format!("rpc: can't find service {}", service.service);
+            outgoing.service_error(service, text);
+            return outgoing.finish().await;
+        }
+        Known::NoMethod => {
+            let text = format!("rpc: can't find method {}", service.method);
+            outgoing.service_error(service, text);
+            return outgoing.finish().await;
+        }
+        Known::Method(method)
+            if !handler.is_closed(method.call)
+                && (method.policy == Policy::Open || handler.is_trusted(&peer)) =>
+        {
+            method
+        }
+        Known::Method(_) | Known::Closed => {
+            let error =
+                format!("client does not have permissions to call {}.{}", service.service, service.method);
+            debug!(target: "p2p-gorpc", %peer, "{error}");
+            outgoing.error(Response { service, error, error_type: TYPE_AUTHORIZATION }, NIL);
+            return outgoing.finish().await;
+        }
+    };
+    let served = Served::begin(method, &peer);
+    outgoing.served.clone_from(&served);
+    let method = &method.limited_to(max_bytes);
+    let answered = async {
+        match method.kind {
+            Kind::Unary { zero } => unary(incoming, outgoing, service, method, zero, handler).await,
+            Kind::Streaming => streaming(incoming, outgoing, service, method, handler).await,
+        }
+    };
+    match served {
+        // apart, so that calls that are not traced are no larger
+        Some(served) => Box::pin(served.span.scope(answered)).await,
+        None => answered.await,
+    }
+}
+
+/// The body of an answer that has none.
+const NIL: &[u8] = b"\xc0";
+
+async fn in_time<T>(future: impl Future<Output = T>) -> Result<T, codec::Error> {
+    let late = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the request does not arrive");
+    Ok(tokio::time::timeout(REQUEST_TIMEOUT, future).await.map_err(late)?)
+}
+
+async fn unary<S: AsyncRead + AsyncWrite>(
+    mut incoming: Incoming<ReadHalf<S>>,
+    mut outgoing: Outgoing<S>,
+    service: ServiceId,
+    method: &Method,
+    zero: &[u8],
+    handler: &dyn Handler,
+) -> Result<(), codec::Error> {
+    let outcome = match in_time(incoming.value(method.max_bytes)).await? {
+        Ok(Some(argument)) => {
+            if let Some(served) = &outgoing.served {
+                served.received(argument.len());
+            }
+            tokio::select! {
+                biased;
+                outcome = handler.call(method.call, argument) => outcome,
+                cause = outgoing.refused() => return Err(cause.into()),
+            }
+        }
+        Ok(None) => {
+            outgoing.error(Response { service, error: "EOF".into(), error_type: 0 }, NIL);
+            return outgoing.finish().await;
+        }
+        Err(codec::Error::Io(cause)) => return Err(cause.into()),
+        Err(cause) => Err(Failure::Argument(cause.to_string())),
+    };
+    match outcome {
+        Ok(reply) => outgoing.reply(service, &reply),
+        Err(failure) => outgoing.failure(service, &failure, zero),
+    }
+    outgoing.finish().await
+}
+
+async fn streaming<S: AsyncRead + AsyncWrite + Send + 'static>(
+    incoming: Incoming<ReadHalf<S>>,
+    mut outgoing: Outgoing<S>,
+    service: ServiceId,
+    method: &Method,
+    handler: &dyn Handler,
+) -> Result<(), codec::Error> {
+    let max = method.max_bytes;
+    let start = Some((incoming, outgoing.served.clone()));
+    let arguments = stream::unfold(start, move |state| async move {
+        let (mut incoming, served) = state?;
+        match incoming.value(max).await {
+            Ok(value) => value.map(|value| {
+                if let Some(served) = &served {
+                    served.received(value.len());
+                }
+                (Ok(value), Some((incoming, served)))
+            }),
+            Err(cause) => Some((Err(Failure::Argument(cause.to_string())), None)),
+        }
+    });
+    let mut outcomes = handler.stream(method.call, arguments.boxed());
+    let success = Response { service: service.clone(), ..Response::default() }.encode();
+    loop {
+        // what is at hand is sent together, and nothing waits for what is not
+        let next = match futures::poll!(outcomes.next()) {
+            Poll::Ready(next) => next,
+            Poll::Pending => {
+                outgoing.flush().await?;
+                tokio::select! {
+                    biased;
+                    next = outcomes.next() => next,
+                    cause = outgoing.refused() => return Err(cause.into()),
+                }
+            }
+        };
+        match next {
+            Some(Ok(reply)) => {
+                outgoing.pending.put_slice(&success);
+                outgoing.pending.put_slice(&reply);
+                if outgoing.pending.len() >= WRITE_BYTES {
+                    outgoing.flush().await?;
+                }
+            }
+            Some(Err(failure)) => {
+                outgoing.failure(service, &failure, NIL);
+                return outgoing.finish().await;
+            }
+            None => return outgoing.finish().await,
+        }
+    }
+}
+
+struct Outgoing<S> {
+    writer: WriteHalf<S>,
+    pending: Vec<u8>,
+    /// While calls are counted.
+    served: Option<Arc<Served>>,
+}
+
+impl<S: AsyncRead + AsyncWrite> Outgoing<S> {
+    fn reply(&mut self, service: ServiceId, body: &[u8]) {
+        self.error(Response { service, ..Response::default() }, body);
+    }
+
+    fn failure(&mut self, service: ServiceId, failure: &Failure, zero: &[u8]) {
+        match failure {
+            Failure::Method(text) => {
+                self.error(Response { service, error: text.clone(), error_type: 0 }, zero);
+            }
+            Failure::Argument(_) => self.service_error(service, failure.to_string()),
+        }
+    }
+
+    fn service_error(&mut self, service: ServiceId, error: String) {
+        self.error(Response { service, error, error_type: TYPE_SERVER }, NIL);
+    }
+
+    fn error(&mut self, head: Response, body: &[u8]) {
+        if let Some(served) = &self.served
+            && !head.error.is_empty()
+        {
+            served.failed(&head.error);
+        }
+        self.pending.put_slice(&head.encode());
+        self.pending.put_slice(body);
+    }
+
+    async fn flush(&mut self) -> Result<(), codec::Error> {
+        let late = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the answer is not taken");
+        if let Some(served) = &self.served {
+            served.sent(self.pending.len());
+        }
+        // a long answer is taken piece by piece, and each may take its time
+        for piece in self.pending.chunks(WRITE_BYTES) {
+            tokio::time::timeout(WRITE_TIMEOUT, self.writer.write_all(piece)).await.map_err(late)??;
+        }
+        self.pending.clear();
+        tokio::time::timeout(WRITE_TIMEOUT, self.writer.flush()).await.map_err(late)??;
+        Ok(())
+    }
+
+    /// Resolves when the caller has reset the stream, or is gone. Reading would not show that: there a reset looks like
+    /// the end of the caller's data.
+    async fn refused(&mut self) -> std::io::Error {
+        loop {
+            tokio::time::sleep(PROBE_EVERY).await;
+            let probe =
+                std::future::poll_fn(|cx| Poll::Ready(Pin::new(&mut self.writer).poll_write(cx, &[])));
+            if let Poll::Ready(Err(cause)) = probe.await {
+                return cause;
+            }
+        }
+    }
+
+    /// Sends what is left and ends our side.
+    async fn finish(mut self) -> Result<(), codec::Error> {
+        self.flush().await?;
+        let late = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the stream does not close");
+        tokio::time::timeout(WRITE_TIMEOUT, self.writer.shutdown()).await.map_err(late)??;
+        Ok(())
+    }
+}

@@ -1,0 +1,545 @@
+//! Which peers get a CID.
+//!
+//! [`allocate`] is the one entry: it decides how many peers are missing between the wanted bounds, and the
+//! `balanced` order decides which. It sees metrics and lists of peers, nothing else: no clock (expired metrics are
+//! left out by the caller), no network, no memory between calls. Where the reference leaves an order open ours is by a
+//! hash of CID and peer: the same question has the same answer on every peer, and many pins are spread over equal peers.
+//!
+//! ```text
+//!   metrics by name ──► groups: current · preferred · candidates ──► partition trees ──► peers, round robin
+//! ```
+
+use std::collections::BTreeMap;
+
+use blake2::digest::consts::U16;
+use blake2::{Blake2b, Digest as _};
+use cluster_compat::types::{Cid, Metric, PeerId};
+use tracing::{debug, error};
+
+/// Why no peers could be chosen.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// Neither bound was set.
+    #[error("bad replication factors: {min}/{max}")]
+    BadFactors {
+        /// Fewest copies.
+        min: i64,
+        /// Most copies.
+        max: i64,
+    },
+    /// Fewer peers can take the CID than are needed.
+    #[error(
+        "not enough peers to allocate CID. Needed at least: {needed}. Wanted at most: {wanted}. Available \
+         candidates: {available}. See logs for more info."
+    )]
+    NotEnough {
+        /// Peers missing to reach the lower bound.
+        needed: i64,
+        /// Peers missing to reach the upper bound.
+        wanted: i64,
+        /// Peers that could take it.
+        available: usize,
+    },
+}
+
+/// A question to [`allocate`].
+pub struct AllocateArgs<'a> {
+    /// The content, for the log.
+    pub cid: &'a Cid,
+    /// Fewest copies; -1 with `max` -1 is everywhere.
+    pub min: i64,
+    /// Most copies.
+    pub max: i64,
+    /// Peers that hold it now; empty where the pin is new or was everywhere.
+    pub current: &'a [PeerId],
+    /// Those of them that are known to have the whole content. They count even without metrics, as a full peer has none,
+    /// and they stay if there are too many replicas.
+    pub complete: &'a [PeerId],
+    /// Peers that must not get it.
+    pub blacklist: &'a [PeerId],
+    /// Peers the user would like to have it (`user_allocations`).
+    pub preferred: &'a [PeerId],
+    /// For every name of `allocate_by`, in its order: the latest valid metric of each peer.
+    pub metrics: &'a [(String, Vec<Metric>)],
+    /// Whether a peer may hold pins at all (`pin_only_on_trusted_peers`, `pin_only_on_untrusted_peers`).
+    pub is_eligible: &'a dyn Fn(&PeerId) -> bool,
+}
+
+/// The peers a CID shall be on. An empty list is everywhere.
+pub fn allocate(args: &AllocateArgs<'_>) -> Result<Vec<PeerId>, Error> {
+    let (min, max) = (args.min, args.max);
+    if min.saturating_add(max) == 0 {
+        return Err(Error::BadFactors { min, max });
+    }
+    if min < 0 && max < 0 {
+        return Ok(Vec::new());
+    }
+    let groups = Groups::of(args);
+    let n_current = i64::try_from(groups.current.len()).unwrap_or(i64::MAX);
+    let needed = min - n_current;
+    let wanted = max - n_current;
+    debug!(target: "cluster", cid = %args.cid, n_current, needed, wanted, "allocating");
+
+    if wanted < 0 {
+        let n_kept = usize::try_from(max).unwrap_or(0);
+        let zones = zones(args);
+        let (complete, others) =
+            in_turn(&groups.current).into_iter().partition(|peer| args.complete.contains(peer));
+        let mut kept = spread(complete, &[], n_kept, |peer| &zones[peer]);
+        kept.extend(spread(others, &kept, n_kept - kept.len(), |peer| &zones[peer]));
+        return Ok(kept);
+    }
+    if needed <= 0 {
+        return Ok(args.current.to_vec());
+    }
+    let available: Vec<PeerId> = groups.preferred.keys().chain(groups.candidates.keys()).copied().collect();
+    if i64::try_from(available.len()).unwrap_or(i64::MAX) < needed {
+        return Err(not_enough(args.cid, needed, wanted, &available));
+    }
+    let mut ordered = order(args.metrics, &groups.preferred);
+    ordered.extend(order(args.metrics, &groups.candidates));
+    if i64::try_from(ordered.len()).unwrap_or(i64::MAX) < needed {
+        return Err(not_enough(args.cid, needed, wanted, &ordered));
+    }
+    let n_new = usize::try_from(wanted).unwrap_or(0).min(ordered.len());
+    if groups.current.is_empty() {
+        ordered.truncate(n_new);
+        return Ok(ordered);
+    }
+    let (zones, mut chosen): (_, Vec<PeerId>) = (zones(args), groups.current.into_keys().collect());
+    let n_wanted = chosen.len() + n_new;
+    let (preferred, others) = ordered.into_iter().partition(|peer| groups.preferred.contains_key(peer));
+    for candidates in [preferred, others] {
+        chosen.extend(spread(candidates, &chosen, n_wanted - chosen.len(), |peer| &zones[peer]));
+    }
+    Ok(chosen)
+}
+
+/// The failure domain of a peer: the values of its partitionable metrics (its tags), from the widest to the narrowest.
+pub type Zone = Vec<String>;
+
+/// For each level of a zone, how many of the `others` share it down to that level. Less is better.
+pub fn crowding<'a>(zone: &Zone, others: impl Iterator<Item = &'a Zone>) -> Vec<usize> {
+    let mut counts = vec![0; zone.len()];
+    for other in others {
+        let n_shared = zone.iter().zip(other).take_while(|(a, b)| a == b).count();
+        counts[..n_shared].iter_mut().for_each(|count| *count += 1);
+    }
+    counts
+}
+
+/// Chooses up to `n` candidates, each in the zone that has the fewest of `staying` and of those chosen before. Among
+/// equals the earlier candidate wins.
+pub fn spread<'a>(
+    mut candidates: Vec<PeerId>,
+    staying: &[PeerId],
+    n: usize,
+    zone_of: impl Fn(&PeerId) -> &'a Zone,
+) -> Vec<PeerId> {
+    let mut chosen = Vec::new();
+    while chosen.len() < n {
+        let crowded =
+            |at: &usize| crowding(zone_of(&candidates[*at]), staying.iter().chain(&chosen).map(&zone_of));
+        let Some(best) = (0..candidates.len()).min_by_key(crowded) else { break };
+        chosen.push(candidates.remove(best));
+    }
+    chosen
+}
+
+/// The zones of the current peers and of all peers that have metrics.
+fn zones(args: &AllocateArgs<'_>) -> BTreeMap<PeerId, Zone> {
+    let mut zones: BTreeMap<PeerId, Zone> = args.current.iter().map(|peer| (*peer, Zone::new())).collect();
+    for metric in args.metrics.iter().flat_map(|(_, metrics)| metrics) {
+        if let Some(peer) = metric.peer {
+            zones.entry(peer).or_default().extend(metric.partitionable.then(|| metric.value.clone()));
+        }
+    }
+    zones
+}
+
+/// The peers that could take a CID beside those that have it, the best first.
+pub fn candidates(args: &AllocateArgs<'_>) -> Vec<PeerId> {
+    let groups = Groups::of(args);
+    let mut ordered = order(args.metrics, &groups.preferred);
+    ordered.extend(order(args.metrics, &groups.candidates));
+    ordered
+}
+
+/// Peers with their places among equals.
+type Peers = BTreeMap<PeerId, Place>;
+
+/// A hash of CID and peer.
+type Place = [u8; 16];
+
+fn place(cid: &[u8], peer: &PeerId) -> Place {
+    Blake2b::<U16>::new().chain_update(cid).chain_update(peer.to_bytes()).finalize().into()
+}
+
+/// Equal peers in the order in which they get a CID.
+fn in_turn(peers: &Peers) -> Vec<PeerId> {
+    let mut places: Vec<(Place, PeerId)> = peers.iter().map(|(peer, place)| (*place, *peer)).collect();
+    places.sort_unstable();
+    places.into_iter().map(|(_, peer)| peer).collect()
+}
+
+/// Go: `allocate.go`, `allocationError`.
+fn not_enough(cid: &Cid, needed: i64, wanted: i64, available: &[PeerId]) -> Error {
+    error!(target: "cluster", "Not enough candidates to allocate {cid}:");
+    error!(target: "cluster", "  Needed: {needed}");
+    error!(target: "cluster", "  Wanted: {wanted}");
+    error!(target: "cluster", "  Available candidates: {}:", available.len());
+    for peer in available {
+        error!(target: "cluster", "    - {peer}");
+    }
+    Error::NotEnough { needed, wanted, available: available.len() }
+}
+
+/// Peers that have every metric, by what they are to this CID. A peer without one of them does not exist here.
+struct Groups {
+    current: Peers,
+    preferred: Peers,
+    candidates: Peers,
+}
+
+impl Groups {
+    fn of(args: &AllocateArgs<'_>) -> Self {
+        let mut n_metrics: BTreeMap<PeerId, usize> = BTreeMap::new();
+        for metric in args.metrics.iter().flat_map(|(_, metrics)| metrics) {
+            if let Some(peer) = metric.peer {
+                *n_metrics.entry(peer).or_default() += 1;
+            }
+        }
+        for holder in args.complete.iter().filter(|peer| args.current.contains(peer)) {
+            n_metrics.insert(*holder, args.metrics.len());
+        }
+        let mut groups = Self { current: Peers::new(), preferred: Peers::new(), candidates: Peers::new() };
+        let cid = args.cid.to_bytes();
+        for (peer, n) in n_metrics {
+            if n != args.metrics.len() || args.blacklist.contains(&peer) || !(args.is_eligible)(&peer) {
+                continue;
+            }
+            let group = if args.current.contains(&peer) {
+                &mut groups.current
+            } else if args.preferred.contains(&peer) {
+                &mut groups.preferred
+            } else {
+                &mut groups.candidates
+            };
+            group.insert(peer, place(&cid, &peer));
+        }
+        groups
+    }
+}
+
+/// The `balanced` order of `peers`: consecutive ones come from different partitions while there are any.
+fn order(metrics: &[(String, Vec<Metric>)], peers: &Peers) -> Vec<PeerId> {
+    let Some(mut root) = Level::build(metrics, peers) else { return Vec::new() };
+    std::iter::from_fn(|| root.draw()).collect()
+}
+
+/// The partitions of some peers by one metric, and where the next draw looks first.
+struct Level {
+    partitions: Vec<Partition>,
+    next: usize,
+}
+
+struct Partition {
+    value: String,
+    weight: i64,
+    /// Weight of the partitions below, itself included where there are none.
+    aggregate: i64,
+    inside: Inside,
+}
+
+enum Inside {
+    /// The peers left, last first.
+    Peers(Vec<PeerId>),
+    Level(Level),
+}
+
+/// What a metric weighs. Space cannot be less than nothing: the reference's peers send that for a daemon without a
+/// limit, whose figure is too large for the field.
+fn weight_of(metric: &Metric) -> i64 {
+    if metric.name == "freespace" && metric.weight < 0 { i64::MAX } else { metric.weight }
+}
+
+impl Level {
+    /// `None` without a metric to partition by.
+    fn build(metrics: &[(String, Vec<Metric>)], peers: &Peers) -> Option<Self> {
+        let ((_, samples), deeper) = metrics.split_first()?;
+        let mut groups: Vec<(String, i64, Peers)> = Vec::new();
+        let mut by_value: BTreeMap<&str, usize> = BTreeMap::new();
+        for metric in samples {
+            let Some((peer, place)) = metric.peer.and_then(|peer| peers.get_key_value(&peer)) else {
+                continue;
+            };
+            // without the flag, peers with equal values stay apart: three with 100 must not outweigh one with 200
+            let known = metric.partitionable.then(|| by_value.get(metric.value.as_str()).copied()).flatten();
+            if let Some(group) = known.and_then(|i| groups.get_mut(i)) {
+                group.1 = group.1.saturating_add(weight_of(metric));
+                group.2.insert(*peer, *place);
+                continue;
+            }
+            if metric.partitionable {
+                by_value.insert(&metric.value, groups.len());
+            }
+            groups.push((metric.value.clone(), weight_of(metric), Peers::from([(*peer, *place)])));
+        }
+        let mut partitions: Vec<(Place, Partition)> = groups
+            .into_iter()
+            .filter_map(|(value, weight, peers)| {
+                let first = *peers.values().min()?;
+                let (aggregate, inside) = match Self::build(deeper, &peers) {
+                    Some(level) => {
+                        let below =
+                            level.partitions.iter().fold(0_i64, |sum, p| sum.saturating_add(p.aggregate));
+                        (weight.saturating_add(below), Inside::Level(level))
+                    }
+                    None => (weight, Inside::Peers(in_turn(&peers).into_iter().rev().collect())),
+                };
+                Some((first, Partition { value, weight, aggregate, inside }))
+            })
+            .collect();
+        partitions.sort_by(|(first_a, a), (first_b, b)| {
+            (b.weight.cmp(&a.weight))
+                .then(b.aggregate.cmp(&a.aggregate))
+                .then_with(|| a.value.as_bytes().cmp(b.value.as_bytes()))
+                .then(first_a.cmp(first_b))
+        });
+        Some(Self { partitions: partitions.into_iter().map(|(_, partition)| partition).collect(), next: 0 })
+    }
+
+    /// The next peer; `None` when there are no more.
+    fn draw(&mut self) -> Option<PeerId> {
+        let n_partitions = self.partitions.len();
+        for _ in 0..n_partitions {
+            let partition = self.partitions.get_mut(self.next)?;
+            self.next = (self.next + 1) % n_partitions;
+            let peer = match &mut partition.inside {
+                Inside::Peers(peers) => peers.pop(),
+                Inside::Level(level) => level.draw(),
+            };
+            if peer.is_some() {
+                return peer;
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_compat::testing::samples::peer;
+
+    use super::*;
+
+    fn metric(name: &str, n: u8, value: &str, weight: i64, partitionable: bool) -> Metric {
+        Metric {
+            name: name.into(),
+            peer: Some(peer(n)),
+            value: value.into(),
+            expire: i64::MAX,
+            valid: true,
+            weight,
+            partitionable,
+            received_at: 0,
+        }
+    }
+
+    fn freespace(free: &[(u8, i64)]) -> (String, Vec<Metric>) {
+        let metrics = free.iter().map(|(n, w)| metric("freespace", *n, &w.to_string(), *w, false)).collect();
+        ("freespace".into(), metrics)
+    }
+
+    fn groups(tags: &[(u8, &str)]) -> (String, Vec<Metric>) {
+        ("tag:group".into(), tags.iter().map(|(n, tag)| metric("tag:group", *n, tag, 0, true)).collect())
+    }
+
+    #[derive(Default)]
+    struct Ask {
+        min: i64,
+        max: i64,
+        current: Vec<u8>,
+        complete: Vec<u8>,
+        blacklist: Vec<u8>,
+        preferred: Vec<u8>,
+        metrics: Vec<(String, Vec<Metric>)>,
+        ineligible: Vec<u8>,
+    }
+
+    fn peers(list: &[u8]) -> Vec<PeerId> {
+        list.iter().map(|n| peer(*n)).collect()
+    }
+
+    fn answer(ask: &Ask) -> Result<Vec<u8>, String> {
+        let cid = Cid::default();
+        let (current, blacklist, preferred) =
+            (peers(&ask.current), peers(&ask.blacklist), peers(&ask.preferred));
+        let ineligible = peers(&ask.ineligible);
+        let answer = allocate(&AllocateArgs {
+            cid: &cid,
+            min: ask.min,
+            max: ask.max,
+            current: &current,
+            complete: &peers(&ask.complete),
+            blacklist: &blacklist,
+            preferred: &preferred,
+            metrics: &ask.metrics,
+            is_eligible: &|peer| !ineligible.contains(peer),
+        });
+        let number = |chosen: PeerId| (0..=255).find(|n| peer(*n) == chosen).unwrap();
+        answer.map(|chosen| chosen.into_iter().map(number).collect()).map_err(|e| e.to_string())
+    }
+
+    #[track_caller]
+    fn check(ask: &Ask, expected: &[u8]) {
+        assert_eq!(answer(ask).as_deref(), Ok(expected));
+    }
+
+    /// Equal peers in the order in which the CID of these tests gets them.
+    fn in_turn(list: &[u8]) -> Vec<u8> {
+        let mut list = list.to_vec();
+        list.sort_by_key(|n| place(&Cid::default().to_bytes(), &peer(*n)));
+        list
+    }
+
+    fn equal_peers(n: u8) -> Vec<(String, Vec<Metric>)> {
+        vec![freespace(&(1..=n).map(|n| (n, 100)).collect::<Vec<_>>())]
+    }
+
+    #[test]
+    fn peers_are_drawn_in_turn_from_nested_partitions() {
+        let regions =
+            [(1, "a-us"), (2, "a-us"), (3, "b-eu"), (4, "b-eu"), (5, "b-eu"), (6, "c-au"), (7, "c-au")];
+        let zones = [(1, "us1"), (2, "us2"), (3, "eu1"), (4, "eu1"), (5, "eu2"), (6, "au1"), (7, "au1")];
+        let free = [(1, 100), (2, 500), (3, 200), (4, 400), (5, 10), (6, 50), (7, 600)];
+        let pinqueue = |n| if n == 7 { ("1", -1) } else { ("0", 0) };
+        let metrics = vec![
+            ("region".into(), regions.map(|(n, v)| metric("region", n, v, 0, true)).to_vec()),
+            ("az".into(), zones.map(|(n, v)| metric("az", n, v, 0, true)).to_vec()),
+            (
+                "pinqueue".into(),
+                (1..=7).map(|n| metric("pinqueue", n, pinqueue(n).0, pinqueue(n).1, true)).collect(),
+            ),
+            freespace(&free),
+        ];
+        check(&Ask { min: 7, max: 7, metrics, ..Ask::default() }, &[6, 4, 2, 7, 5, 1, 3]);
+    }
+
+    #[test]
+    fn allocation_reaches_for_max_and_is_content_with_min() {
+        let ask = Ask { min: 1, max: 3, metrics: equal_peers(5), ..Ask::default() };
+        check(&ask, &in_turn(&[1, 2, 3, 4, 5])[..3]);
+        check(&Ask { min: 1, max: 5, metrics: equal_peers(3), ..Ask::default() }, &in_turn(&[1, 2, 3]));
+    }
+
+    #[test]
+    fn too_few_peers_are_an_error_that_names_the_numbers() {
+        let error = answer(&Ask { min: 4, max: 4, metrics: equal_peers(3), ..Ask::default() });
+        let text = "not enough peers to allocate CID. Needed at least: 4. Wanted at most: 4. Available candidates: \
+                    3. See logs for more info.";
+        assert_eq!(error, Err(text.into()));
+        let error = answer(&Ask { metrics: equal_peers(3), ..Ask::default() });
+        assert_eq!(error, Err("bad replication factors: 0/0".into()));
+    }
+
+    #[test]
+    fn lowering_max_trims_the_current_peers() {
+        let ask =
+            Ask { min: 1, max: 2, current: vec![5, 4, 3, 2, 1], metrics: equal_peers(5), ..Ask::default() };
+        let all = in_turn(&[1, 2, 3, 4, 5]);
+        check(&ask, &all[..2]);
+        // the last ones have the content
+        check(&Ask { complete: vec![all[4]], ..ask }, &[all[4], all[0]]);
+    }
+
+    #[test]
+    fn many_pins_are_spread_over_equal_peers() {
+        let (all, metrics) = (peers(&[1, 2, 3, 4, 5]), equal_peers(5));
+        let mut n_pins = BTreeMap::<PeerId, usize>::new();
+        for n in 0..200_u8 {
+            let cid = Cid::new_v1(0x55, multihash::Multihash::wrap(0, &[n]).unwrap());
+            for current in [&all[..], &[]] {
+                let args = AllocateArgs {
+                    cid: &cid,
+                    min: 1,
+                    max: 1,
+                    current,
+                    complete: &[],
+                    blacklist: &[],
+                    preferred: &[],
+                    metrics: &metrics,
+                    is_eligible: &|_| true,
+                };
+                *n_pins.entry(allocate(&args).unwrap()[0]).or_default() += 1;
+            }
+        }
+        assert!(n_pins.len() == 5 && n_pins.values().all(|n| (40..=120).contains(n)), "{n_pins:?}");
+    }
+
+    #[test]
+    fn healthy_peers_at_min_keep_the_list_as_it_is_with_its_dead_peers() {
+        let ask = Ask { min: 2, max: 3, current: vec![9, 2, 1], metrics: equal_peers(5), ..Ask::default() };
+        check(&ask, &[9, 2, 1]);
+        check(&Ask { preferred: vec![4, 5], ..ask }, &[9, 2, 1]);
+    }
+
+    #[test]
+    fn below_min_dead_and_blacklisted_peers_are_replaced() {
+        let ask = Ask {
+            min: 3,
+            max: 3,
+            current: vec![9, 2, 1],
+            blacklist: vec![9],
+            metrics: equal_peers(5),
+            ..Ask::default()
+        };
+        let new = in_turn(&[3, 4, 5])[0];
+        check(&ask, &[1, 2, new]);
+        let [a, b] = in_turn(&[4, 5])[..] else { panic!("two are two") };
+        check(&Ask { blacklist: vec![1, 3], ..ask }, &[2, a, b]);
+    }
+
+    #[test]
+    fn preferred_peers_come_first_and_are_topped_up() {
+        let ask = Ask { min: 1, max: 3, preferred: vec![5, 4], metrics: equal_peers(5), ..Ask::default() };
+        let [a, b] = in_turn(&[4, 5])[..] else { panic!("two are two") };
+        check(&ask, &[a, b, in_turn(&[1, 2, 3])[0]]);
+        check(&Ask { max: 1, ..ask }, &[a]);
+    }
+
+    #[test]
+    fn a_peer_that_lacks_a_metric_does_not_exist() {
+        let metrics =
+            vec![groups(&[(1, "default"), (2, "default"), (3, "default")]), freespace(&[(1, 10), (3, 20)])];
+        check(
+            &Ask { min: 1, max: 3, preferred: vec![2], metrics: metrics.clone(), ..Ask::default() },
+            &[3, 1],
+        );
+        let error =
+            answer(&Ask { min: 2, max: 2, current: vec![2], ineligible: vec![3], metrics, ..Ask::default() });
+        assert!(error.is_err_and(|text| {
+            text.contains("Needed at least: 2. Wanted at most: 2. Available candidates: 1.")
+        }));
+    }
+
+    #[test]
+    fn each_group_gives_one_peer_before_any_gives_two() {
+        let metrics = vec![
+            groups(&[(1, "a"), (2, "a"), (3, "b"), (4, "b")]),
+            freespace(&[(1, 400), (2, 300), (3, 10), (4, 20)]),
+        ];
+        check(&Ask { min: 2, max: 2, metrics, ..Ask::default() }, &[1, 4]);
+    }
+
+    #[test]
+    fn equal_free_space_does_not_add_up() {
+        let metrics = vec![freespace(&[(1, 100), (2, 100), (3, 100), (4, 200)])];
+        check(&Ask { min: 1, max: 1, metrics, ..Ask::default() }, &[4]);
+    }
+
+    #[test]
+    fn everywhere_is_an_empty_list() {
+        check(&Ask { min: -1, max: -1, current: vec![1], metrics: equal_peers(3), ..Ask::default() }, &[]);
+    }
+}

@@ -1,0 +1,236 @@
+//! Adding content: the importer's host is this peer.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use cluster_compat::api::{self, Items, Upload};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{AddParams, AddedOutput, Cid, PeerId, Pin, PinOptions, PinType};
+use futures::{StreamExt as _, stream};
+use ipld::adder;
+use ipld::adder::{Batch, Error, Host, import};
+use kubo::AwaitedPins;
+use net::rpc;
+use state::Pinset;
+use tokio::sync::{mpsc, oneshot};
+use tracing::{info, warn};
+use wire::crdt_pb::SNAPSHOT_PROTOCOL;
+
+use super::ingest::Ingest;
+use super::pin::{Source, check_size};
+use super::sharded::larger_factors;
+use super::{Cluster, within};
+
+impl Cluster {
+    /// Imports an upload; blocks go to the allocated peers, the root is pinned at the end.
+    pub(super) fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput> {
+        if let Err(refusal) = check_size(&Pin::with_options(Cid::default(), params.options.clone())) {
+            return stream::iter([Err(refusal)]).boxed();
+        }
+        let cluster = self.clone();
+        within(&self.inner.memory, adder::memory_of(&params), move || {
+            import(params, upload, Arc::new(cluster)).map(|item| item.map_err(Into::into)).boxed()
+        })
+    }
+}
+
+/// Questions about roots that are under way at a time.
+const MAX_ASKED: usize = 16;
+
+/// This peer's daemon as a destination.
+struct Held {
+    ipfs: kubo::Client,
+    ingest: Ingest,
+    /// No other destination has the blocks.
+    is_alone: bool,
+    /// For an `add` token: the pins that it must not change, not even in the daemon.
+    unchangeable: Option<Pinset>,
+}
+
+impl Held {
+    /// Protects the blocks with a temporary pin, then pins those of the `new` roots that are complete. This is for roots
+    /// that may lack blocks, and for roots that are pinned already: Kubo would drop such a pin to recreate it.
+    async fn keep_blocks(&self, roots: &[Cid], new: &[Cid]) -> Result<(), kubo::Error> {
+        let kept = self.ingest.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?;
+        for root in new {
+            if let Err(cause) = self.ipfs.pin_offline(root, -1).await {
+                info!(target: "adder", "{root} is incomplete, and the missing blocks will be fetched: {cause}");
+            }
+        }
+        kept.submitted();
+        Ok(())
+    }
+
+    /// What it means that the daemon does not hold what was added.
+    fn not_held(&self, cause: &kubo::Error) -> Result<(), Error> {
+        if self.is_alone {
+            let text = format!("the daemon does not hold what was added: {cause}");
+            return Err(Error::Api(api::Error::internal(text)));
+        }
+        warn!(target: "adder", "the daemon does not hold what was added, others do: {cause}");
+        Ok(())
+    }
+}
+
+/// A keeper of blocks whose pin has yet to be submitted; `None` where only other destinations have them.
+struct Keeping(Option<kubo::Kept>);
+
+impl adder::Guard for Keeping {
+    fn submitted(self: Box<Self>) {
+        if let Some(kept) = self.0 {
+            kept.submitted();
+        }
+    }
+}
+
+#[async_trait]
+impl adder::Hold for Held {
+    async fn store(&self, blocks: mpsc::Receiver<Batch>) -> Result<(), String> {
+        self.ingest.store(blocks).await.map_err(|cause| cause.to_string())
+    }
+
+    async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error> {
+        let ipfs = &self.ipfs;
+        let new = stream::iter(roots.to_vec()).map(|root| async move {
+            let exists =
+                self.unchangeable.as_ref().is_some_and(|pinset| !matches!(pinset.contains(&root), Ok(false)));
+            let is_pinned =
+                exists || ipfs.pin_ls_cid(&root, -1).await.is_ok_and(|status| status.is_pinned(-1));
+            (!is_pinned).then_some(root)
+        });
+        let new: Vec<Cid> = new.buffered(MAX_ASKED).filter_map(std::future::ready).collect().await;
+        let kept = match may_lack || new.len() < roots.len() {
+            true => self.keep_blocks(roots, &new).await,
+            false => self.ingest.pin_roots(roots).await,
+        };
+        kept.or_else(|cause| self.not_held(&cause))?;
+        Ok(new)
+    }
+
+    async fn keep_until(&self, pin: Cid) -> Result<Box<dyn adder::Guard>, Error> {
+        match self.ingest.keep_until(AwaitedPins { cids: &[pin], is_remote: false }).await {
+            Ok(kept) => Ok(Box::new(Keeping(Some(kept)))),
+            Err(cause) => self.not_held(&cause).map(|()| Box::new(Keeping(None)) as Box<dyn adder::Guard>),
+        }
+    }
+}
+
+#[async_trait]
+impl Host for Cluster {
+    fn local_peer(&self) -> PeerId {
+        self.inner.peer
+    }
+
+    async fn allocate(&self, options: &PinOptions) -> Result<Vec<PeerId>, Error> {
+        Ok(self.allocate_blocks(options).await?)
+    }
+
+    async fn put_blocks(
+        &self,
+        destinations: &[PeerId],
+        hold: Option<Arc<dyn adder::Hold>>,
+        blocks: mpsc::Receiver<Batch>,
+    ) -> Result<(), Error> {
+        let mut destinations = destinations.to_vec();
+        if hold.is_some() && !destinations.contains(&self.inner.peer) {
+            destinations.push(self.inner.peer);
+        }
+        self.stream_blocks(destinations, hold, blocks).await
+    }
+
+    fn hold(&self, destinations: &[PeerId]) -> Option<Arc<dyn adder::Hold>> {
+        // Go peers do not protect the blocks that they receive. If there is no other destination, this peer keeps a replica
+        // until they have pinned it.
+        let network = &self.inner.network;
+        let is_go =
+            |peer: &PeerId| network.speaks(peer, rpc::PROTOCOL) && !network.speaks(peer, SNAPSHOT_PROTOCOL);
+        let has_only_go_peers = self.inner.consensus.kind() == "crdt"
+            && !destinations.is_empty()
+            && destinations.iter().all(is_go);
+        if !destinations.contains(&self.inner.peer) && !has_only_go_peers {
+            return None;
+        }
+        let ipfs = self.inner.ipfs.clone();
+        let ingest = Ingest::new(ipfs.clone(), self.inner.tasks.clone());
+        let unchangeable = self.add_only_token().map(|_| self.inner.consensus.pinset());
+        Some(Arc::new(Held { ipfs, ingest, is_alone: destinations.len() == 1, unchangeable }))
+    }
+
+    fn let_go(&self, roots: Vec<Cid>) {
+        let (cluster, stop) = (self.clone(), self.inner.tasks.token());
+        self.inner.tasks.spawn("letting go what was not pinned", async move {
+            // A pin that failed may still take effect, and this daemon may have its only replica.
+            tokio::select! {
+                biased;
+                () = cluster.inner.consensus.wait_for_pending_writes() => {}
+                () = stop.cancelled() => return,
+            }
+            for root in roots {
+                cluster.inner.ipfs.on_unpinned(&root);
+                if !matches!(cluster.stored(&root), Ok(None)) {
+                    continue;
+                }
+                if let Err(cause) = cluster.inner.ipfs.unpin(&root).await {
+                    warn!(target: "adder", "{root} of a failed add stays pinned in the daemon: {cause}");
+                }
+            }
+        });
+    }
+
+    async fn pin(&self, mut pin: Pin) -> Result<Pin, Error> {
+        if pin.pin_type == PinType::Shard
+            && let Some(shared) = self.stored(&pin.cid)?.filter(|stored| stored.pin_type == PinType::Shard)
+        {
+            // Another sharded pin may have this shard, so it must not lose replicas.
+            self.normalise(&mut pin);
+            let factors = larger_factors(&pin.options, &shared.options);
+            if factors.1 != pin.options.replication_factor_max {
+                pin.allocations = shared.allocations;
+            }
+            (pin.options.replication_factor_min, pin.options.replication_factor_max) = factors;
+            if pin.options.expire_at != shared.options.expire_at {
+                pin.options.expire_at = Time::ZERO;
+            }
+        }
+        if pin.pin_type != PinType::Meta {
+            return Ok(self.submit(pin, Source::Upload).await?);
+        }
+        let before = self.stored(&pin.cid)?;
+        let pin = self.submit(pin, Source::Upload).await?;
+        if let Some(before) = before
+            && let Err(cause) = self.replace_meta(&before, &pin).await
+        {
+            warn!(target: "adder", "the old shards of {} stay pinned: {}", pin.cid, cause.message);
+        }
+        Ok(pin)
+    }
+
+    async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error> {
+        // A failed add removes the pins for which this was false.
+        Ok(self.current(cid).await?.is_some())
+    }
+
+    fn take_back(&self, cids: Vec<Cid>) -> oneshot::Receiver<()> {
+        let (done, end) = oneshot::channel();
+        let cluster = self.clone();
+        self.inner.tasks.spawn("taking back the pins of a failed add", async move {
+            let mut done = Some(done);
+            if cluster.inner.consensus.health(false).await.is_some_and(|raft| raft.leader.is_none()) {
+                // The client gets its error now, instead of after another timeout for each pin.
+                done = None;
+            }
+            for cid in cids {
+                info!(target: "adder", "unpinning {cid}: its add has failed");
+                let pin = cluster.stored(&cid).ok().flatten().unwrap_or_else(|| Pin::new(cid));
+                if let Err(cause) = cluster.inner.consensus.log_unpin(pin).await {
+                    warn!(target: "adder", "{cid} of a failed add stays pinned: {cause}");
+                    done = None;
+                }
+                cluster.inner.ipfs.on_unpinned(&cid);
+            }
+            // an import that was dropped does not wait
+            let _ = done.map(|done| done.send(()));
+        });
+        end
+    }
+}

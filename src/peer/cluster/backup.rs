@@ -1,0 +1,99 @@
+//! An online backup: the pinset at one point in time.
+//!
+//! The pins are copied out of one read transaction at the speed of the disk, and only then sent. A slow client therefore
+//! never keeps LMDB from reusing its pages.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base::memory::Memory;
+use cluster_compat::api::{Items, Result};
+use cluster_compat::backup::{Encoder, Line};
+use cluster_compat::go::time::Time;
+use futures::stream::{self, StreamExt as _};
+use tokio::sync::mpsc;
+
+use super::{Cluster, failed, within};
+
+/// Backups that run at a time. Each has a thread, and may have a copy of the pinset on disk.
+const MAX_BACKUPS: u64 = 4;
+
+/// The memory of one backup, whatever the size of the pinset.
+const BACKUP_BYTES: u64 = 32 << 20;
+
+/// How long the consensus may take to confirm that this peer has every acknowledged write.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Bytes of lines that are handed to the connection at once.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// What the backups of a peer share.
+pub(super) struct Backups {
+    slots: Memory,
+    /// The directory for copies of the pinset that do not fit into memory.
+    scratch: PathBuf,
+}
+
+impl Backups {
+    pub(super) fn new(scratch: PathBuf) -> Self {
+        Self { slots: Memory::new(MAX_BACKUPS * BACKUP_BYTES), scratch }
+    }
+}
+
+impl Cluster {
+    pub(super) fn backup(&self) -> Items<Line> {
+        let cluster = self.clone();
+        within(&self.inner.backups.slots, BACKUP_BYTES, move || {
+            let memory = cluster.inner.list_memory.clone();
+            within(&memory, BACKUP_BYTES, move || stream::once(cluster.start_backup()).flatten().boxed())
+        })
+    }
+
+    async fn start_backup(self) -> Items<Line> {
+        let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, self.inner.consensus.prepare_backup()).await;
+        let doubt = match confirmed {
+            Ok(confirmed) => confirmed.err().map(|cause| cause.to_string()),
+            Err(_) => {
+                Some(format!("no confirmation from the cluster within {} s", CONFIRM_TIMEOUT.as_secs()))
+            }
+        };
+        let (batches, mut received) = mpsc::channel(1);
+        // The thread ends when the receiver is dropped. If it panics, the client misses the trailer.
+        drop(tokio::task::spawn_blocking(move || {
+            if let Err(cause) = self.send_backup(doubt, &batches) {
+                let _ = batches.blocking_send(vec![Err(cause)]);
+            }
+        }));
+        stream::poll_fn(move |cx| received.poll_recv(cx)).flat_map(stream::iter).boxed()
+    }
+
+    /// Performs blocking I/O.
+    fn send_backup(&self, doubt: Option<String>, batches: &mpsc::Sender<Vec<Result<Line>>>) -> Result<()> {
+        let (pinset, created_at) = (self.inner.consensus.pinset(), Time::now());
+        let mut snapshot =
+            pinset.snapshot(&self.inner.backups.scratch, || batches.is_closed()).map_err(failed)?;
+        let mut warnings = Vec::new();
+        if let Some(doubt) = doubt {
+            warnings.push(format!(
+                "the peer could not confirm that the backup has every acknowledged change: {doubt}"
+            ));
+        }
+        if snapshot.n_unreadable() > 0 {
+            warnings.push(format!("{} stored pins cannot be read and are left out", snapshot.n_unreadable()));
+        }
+        let (mut encoder, header) =
+            Encoder::begin(self.inner.peer, created_at, warnings.join("; ")).map_err(failed)?;
+        let (mut batch, mut n_bytes) = (vec![Ok(header)], 0);
+        while let Some(pin) = snapshot.next_pin().map_err(failed)? {
+            let line = encoder.pin(&pin).map_err(failed)?;
+            n_bytes += line.as_bytes().len();
+            batch.push(Ok(line));
+            if n_bytes >= BATCH_BYTES {
+                batches.blocking_send(std::mem::take(&mut batch)).map_err(failed)?;
+                n_bytes = 0;
+            }
+        }
+        batch.push(encoder.finish().map_err(failed));
+        batches.blocking_send(batch).map_err(failed)
+    }
+}

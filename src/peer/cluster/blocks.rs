@@ -1,0 +1,277 @@
+//! Blocks on their way to the allocated peers: this peer's go straight to its daemon, others' by a call each.
+
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::observe::metrics;
+use bytes::Bytes;
+use cluster_compat::types::{PeerId, TrackerStatus};
+use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _, stream};
+use ipld::adder::{Batch, Error, Hold};
+use net::rpc;
+use net::rpc::Call;
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+use tracing::error;
+
+use super::Cluster;
+use super::members::{ANSWER_LIMIT, WaitBudget};
+
+/// Batches waiting for one destination: at most this many, of 128 KiB or one block each.
+const BATCHES_AHEAD: usize = 2;
+
+/// How long a destination may take no block while the others wait for it, and how long it may take to end after
+/// another has.
+const TAKE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The waiting time that an untrusted destination earns with each batch while a trusted one takes the blocks too. One
+/// that is cut off fetches the content through IPFS later.
+const TIME_PER_BATCH: Duration = Duration::from_millis(100);
+
+/// The reason for a destination that was too slow.
+const TAKES_NO_MORE: &str = "takes no more blocks";
+
+/// Most destinations whose failures the error of an add names.
+const MAX_REASONS: usize = 3;
+
+/// The queue of a destination.
+enum Queue {
+    Own(mpsc::Sender<Batch>),
+    Other(mpsc::Sender<Vec<Bytes>>),
+}
+
+impl Cluster {
+    /// Sends all blocks to all destinations; one that succeeds suffices. It works beside the task that asks, on a core
+    /// of its own; dropping the future ends it.
+    pub(super) async fn stream_blocks(
+        &self,
+        destinations: Vec<PeerId>,
+        hold: Option<Arc<dyn Hold>>,
+        blocks: mpsc::Receiver<Batch>,
+    ) -> Result<(), Error> {
+        let (respond_to, answer) = oneshot::channel();
+        let cluster = self.clone();
+        let stop = CancellationToken::new();
+        let _stop_when_dropped = stop.clone().drop_guard();
+        self.inner.tasks.spawn("blocks of an add", async move {
+            // a panic ends the add, not the process
+            let work = AssertUnwindSafe(cluster.send_blocks(&destinations, hold, blocks)).catch_unwind();
+            if let Some(ended) = stop.run_until_cancelled_owned(work).await {
+                // the caller may have left
+                let _ = respond_to.send(ended.unwrap_or(Err(Error::Interrupted)));
+            }
+        });
+        answer.await.unwrap_or(Err(Error::Interrupted))
+    }
+
+    async fn send_blocks(
+        &self,
+        destinations: &[PeerId],
+        hold: Option<Arc<dyn Hold>>,
+        mut blocks: mpsc::Receiver<Batch>,
+    ) -> Result<(), Error> {
+        if destinations == [self.inner.peer] {
+            let ended = self.send_to_own(hold, blocks).await;
+            return ended.map_err(|cause| self.no_destination(&[(self.inner.peer, cause)]));
+        }
+        let is_trusted = |peer: &PeerId| self.inner.consensus.is_trusted(peer);
+        let mut queues = Vec::new();
+        let mut ends = FuturesUnordered::new();
+        for peer in destinations {
+            let cut = CancellationToken::new();
+            let (queue, end) = if *peer == self.inner.peer {
+                let (tx, rx) = mpsc::channel(BATCHES_AHEAD);
+                (Queue::Own(tx), self.send_to_own(hold.clone(), rx).left_future())
+            } else {
+                let (tx, rx) = mpsc::channel(BATCHES_AHEAD);
+                (Queue::Other(tx), self.send_to(*peer, rx).right_future())
+            };
+            queues.push((*peer, queue, cut.clone(), WaitBudget::new(TIME_PER_BATCH)));
+            ends.push(async move {
+                let ended = cut.run_until_cancelled_owned(end).await;
+                (*peer, ended.unwrap_or_else(|| Err(TAKES_NO_MORE.to_owned())))
+            });
+        }
+        // Blocks without a destination are read and thrown away, so that the upload ends in its own time.
+        let feed = async {
+            while let Some(batch) = blocks.recv().await {
+                let needs_bytes = queues.iter().any(|(_, queue, ..)| matches!(queue, Queue::Other(_)));
+                let encoded: Vec<Bytes> = match needs_bytes {
+                    true => batch.iter().map(|block| wire::add::encode(block).into()).collect(),
+                    false => Vec::new(),
+                };
+                let is_alone = queues.len() == 1;
+                let has_trusted = queues.iter().any(|(peer, ..)| is_trusted(peer));
+                let mut takes = Vec::new();
+                for (peer, queue, _, budget) in &mut queues {
+                    let (pushed, is_optional) =
+                        (queue.push(&batch, &encoded, is_alone), has_trusted && !is_trusted(peer));
+                    takes.push(async move {
+                        if is_optional {
+                            budget.wait(pushed).await.unwrap_or(Taken::TooLate)
+                        } else {
+                            pushed.await
+                        }
+                    });
+                }
+                let mut taken = join_all(takes).await.into_iter();
+                queues.retain(|(peer, _, cut, _)| match taken.next() {
+                    Some(Taken::Yes) => true,
+                    Some(Taken::TooLate) => {
+                        error!(target: "adder", "{peer} {TAKES_NO_MORE}");
+                        // it would take the end of its queue for the end of the blocks
+                        cut.cancel();
+                        false
+                    }
+                    // the destination's own task reports the reason
+                    Some(Taken::No) | None => false,
+                });
+            }
+            // a destination that has taken all may succeed
+            queues.into_iter().map(|(peer, ..)| peer).collect::<Vec<PeerId>>()
+        };
+        let mut feed = pin!(feed);
+        let mut ended = Vec::new();
+        let took_all = loop {
+            tokio::select! {
+                took_all = &mut feed => break took_all,
+                Some(end) = ends.next() => ended.push(end),
+            }
+        };
+        let mut n_good = 0;
+        let mut failures = Vec::new();
+        let mut count = |(peer, ended): (PeerId, Result<(), String>)| match ended {
+            Ok(()) if took_all.contains(&peer) => 1,
+            Ok(()) => {
+                failures.push((peer, TAKES_NO_MORE.to_owned()));
+                0
+            }
+            Err(cause) => {
+                failures.push((peer, cause));
+                0
+            }
+        };
+        let mut n_trusted = destinations.iter().filter(|peer| is_trusted(peer)).count();
+        for end in ended {
+            n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
+            n_good += count(end);
+        }
+        // All untrusted destinations share one deadline, which starts when no trusted one is left.
+        let mut deadline = None;
+        loop {
+            let next = match (n_trusted, n_good) {
+                (0, _) => {
+                    let limit = if n_good > 0 { ANSWER_LIMIT } else { TAKE_TIMEOUT };
+                    let at = deadline.get_or_insert_with(|| tokio::time::Instant::now() + limit);
+                    tokio::time::timeout_at(*at, ends.next()).await
+                }
+                (_, 0) => Ok(ends.next().await),
+                _ => tokio::time::timeout(TAKE_TIMEOUT, ends.next()).await,
+            };
+            match next {
+                Ok(Some(end)) => {
+                    n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
+                    n_good += count(end);
+                }
+                Ok(None) => break,
+                Err(_) => {
+                    error!(target: "adder", "{} destinations of blocks do not end and are given up", ends.len());
+                    break;
+                }
+            }
+        }
+        if n_good == 0 {
+            return Err(self.no_destination(&failures));
+        }
+        metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - n_good) as u64);
+        Ok(())
+    }
+
+    /// The error of an add whose blocks no destination stored, with the reasons.
+    fn no_destination(&self, failures: &[(PeerId, String)]) -> Error {
+        let named = failures.iter().take(MAX_REASONS).map(|(peer, cause)| {
+            let name = match *peer == self.inner.peer {
+                true => self.inner.config.peername.clone(),
+                false => self.last_known(peer, TrackerStatus::UNDEFINED, String::new()).peername,
+            };
+            let name = if name.is_empty() { peer.to_string() } else { name };
+            format!("{name}: {cause}")
+        });
+        let mut reasons: Vec<String> = named.collect();
+        if failures.len() > MAX_REASONS {
+            reasons.push(format!("{} more", failures.len() - MAX_REASONS));
+        }
+        Error::AllDestinationsFailed(reasons.join("; "))
+    }
+
+    async fn send_to_own(
+        &self,
+        hold: Option<Arc<dyn Hold>>,
+        blocks: mpsc::Receiver<Batch>,
+    ) -> Result<(), String> {
+        let stored = match hold {
+            Some(hold) => hold.store(blocks).await,
+            None => self.inner.ipfs.block_stream(blocks).await.map_err(|cause| cause.to_string()),
+        };
+        logged(&self.inner.peer, stored)
+    }
+
+    async fn send_to(&self, peer: PeerId, blocks: mpsc::Receiver<Vec<Bytes>>) -> Result<(), String> {
+        let batches =
+            stream::unfold(blocks, |mut blocks| async move { Some((blocks.recv().await?, blocks)) });
+        let blocks = batches.flat_map(stream::iter);
+        let mut replies = self.inner.rpc.stream(peer, Call::BlockStream, blocks.boxed());
+        // a peer that is gone is known by its pings, one that is slow by its queue
+        let ended = async {
+            while let Some(reply) = replies.next().await {
+                reply?;
+            }
+            Ok(())
+        };
+        let ended = tokio::select! {
+            ended = ended => ended,
+            () = self.is_gone(&peer) => Err(rpc::Error::Gone),
+        };
+        logged(&peer, ended)
+    }
+}
+
+/// What became of a batch at a destination.
+enum Taken {
+    Yes,
+    No,
+    TooLate,
+}
+
+impl Queue {
+    async fn push(&self, batch: &Batch, encoded: &[Bytes], is_alone: bool) -> Taken {
+        let pushed = async {
+            match self {
+                Self::Own(tx) => tx.send(batch.clone()).await.is_ok(),
+                Self::Other(tx) => tx.send(encoded.to_vec()).await.is_ok(),
+            }
+        };
+        let taken = match self {
+            // the daemon's client has a limit of its own, and no other destination waits
+            Self::Own(_) if is_alone => Ok(pushed.await),
+            Self::Own(_) | Self::Other(_) => tokio::time::timeout(TAKE_TIMEOUT, pushed).await,
+        };
+        match taken {
+            Ok(true) => Taken::Yes,
+            Ok(false) => Taken::No,
+            Err(_) => Taken::TooLate,
+        }
+    }
+}
+
+/// The result with the error as text, which is logged.
+fn logged<E: std::fmt::Display>(peer: &PeerId, ended: Result<(), E>) -> Result<(), String> {
+    ended.map_err(|cause| {
+        error!(target: "adder", "error streaming blocks to {peer}: {cause}");
+        cause.to_string()
+    })
+}

@@ -1,0 +1,67 @@
+//! Resolves conflicts between writes of the cluster and concurrent writes of users, in favour of the users.
+//!
+//! The CRDT reports a pin that a repair may have brought back or whose edit it may have hidden. The peer closest to the CID
+//! resolves it first, and each further one a turn later.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::types::{Cid, PeerId};
+use parking_lot::Mutex;
+use state::consensus::Consensus;
+use tracing::warn;
+
+use crate::placement::{Placement, n_closer};
+
+/// Conflicts that are kept in memory. The CRDT reports the others again at the next start.
+const MAX_CONFLICTS: usize = 100_000;
+
+/// Checks for each turn, and the longest pause between two.
+const CHECKS_PER_TURN: u32 = 8;
+const MAX_PAUSE: Duration = Duration::from_secs(5);
+
+/// Unresolved conflicts. Clones share them.
+#[derive(Clone)]
+pub(super) struct Conflicts {
+    peer: PeerId,
+    consensus: Arc<dyn Consensus>,
+    placement: Placement,
+    /// The uptime at which each was reported. Never held across an await.
+    reported_at: Arc<Mutex<BTreeMap<Cid, Duration>>>,
+}
+
+impl Conflicts {
+    pub(super) fn new(peer: PeerId, consensus: Arc<dyn Consensus>, placement: Placement) -> Self {
+        Self { peer, consensus, placement, reported_at: Arc::default() }
+    }
+
+    pub(super) fn start(&self, tasks: &Tasks) {
+        let (conflicts, every) =
+            (self.clone(), (self.placement.membership().turn() / CHECKS_PER_TURN).min(MAX_PAUSE));
+        tasks.every("conflicts", every, true, move || conflicts.clone().resolve_due());
+    }
+
+    pub(super) fn insert(&self, cid: Cid) {
+        let mut reported_at = self.reported_at.lock();
+        if reported_at.len() < MAX_CONFLICTS {
+            reported_at.insert(cid, self.placement.membership().uptime());
+        }
+    }
+
+    async fn resolve_due(self) {
+        let membership = self.placement.membership();
+        let (now, live) = (membership.uptime(), membership.live_members());
+        let mut due = self.reported_at.lock().clone();
+        due.retain(|cid, at| *at + membership.turn() * n_closer(cid, &self.peer, &live) <= now);
+        for cid in due.into_keys() {
+            // It is removed first, because resolving it may reveal another conflict.
+            self.reported_at.lock().remove(&cid);
+            if let Err(cause) = self.consensus.settle(&cid).await {
+                self.insert(cid);
+                return warn!(target: "cluster", "resolving concurrent writes of {cid}: {cause}");
+            }
+        }
+    }
+}

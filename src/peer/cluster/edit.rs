@@ -1,0 +1,177 @@
+//! Edits: changes of a pin that keep the options they do not name.
+//!
+//! An edit is a conditional write. Under CRDT that condition is checked on one peer only, so edits are forwarded to a
+//! coordinator: the reachable Rust peer closest to the CID. Connected peers agree on it, and it applies their edits in turn.
+
+use std::time::Duration;
+
+use cluster_compat::api::{Error, Result};
+use cluster_compat::types::{Cid, Pin, PinEdit, PinType};
+use net::rpc;
+use net::rpc::Call;
+use state::consensus::Replacement;
+use tracing::{debug, info};
+use wire::edit::{EditRequest, Edited};
+use wire::pin_pb;
+
+use super::members::ANSWER_LIMIT;
+use super::pin::check_size;
+use super::sharded::larger_factors;
+use super::{Cluster, failed};
+use crate::placement::n_closer;
+
+/// How often an edit is tried if other writes of the pin keep coming in between.
+const MAX_ATTEMPTS: usize = 64;
+
+/// How long a peer waits for a version of a pin that another peer has, and the pause between two checks.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
+const VERSION_POLL_EVERY: Duration = Duration::from_millis(10);
+
+impl Cluster {
+    /// Changes options of a pin, and returns it as it stands afterwards.
+    pub(super) async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
+        self.refuse_follower()?;
+        let inner = &self.inner;
+        let Some(version) = inner.consensus.version_of(&cid) else { return self.edit_here(cid, edit).await };
+        // A coordinator checks this too, but its refusal would reach the client as a server error.
+        if let Some(before) = self.stored(&cid)? {
+            apply(&before, edit)?;
+        }
+        let request = wire::edit::encode_request(&EditRequest { cid, edit: edit.clone(), version });
+        let (mut members, connected) =
+            (inner.placement.membership().live_members(), inner.network.connected_peers());
+        members.retain(|peer| *peer == inner.peer || connected.contains(peer));
+        let all = members.clone();
+        members.sort_by_cached_key(|peer| n_closer(&cid, peer, &all));
+        for coordinator in members.into_iter().take_while(|peer| *peer != inner.peer) {
+            let reply = self.ask(coordinator, Call::Edit, &request, Some(ANSWER_LIMIT)).await;
+            match reply.and_then(|reply| Ok(wire::edit::decode_response(&reply)?)) {
+                Ok(Some((pin, version))) => {
+                    // The client's next read through this peer should show the edit.
+                    self.wait_for_version(&cid, version).await;
+                    return Ok(pin);
+                }
+                Err(rpc::Error::Method(cause)) => return Err(failed(cause)),
+                Ok(None) => {
+                    debug!(target: "cluster", "{coordinator} declines to coordinate an edit of {cid}")
+                }
+                // Edits are idempotent, so it does not matter whether this one was applied.
+                Err(cause) => {
+                    debug!(target: "cluster", "{coordinator} does not coordinate an edit of {cid}: {cause}")
+                }
+            }
+        }
+        self.edit_here(cid, edit).await
+    }
+
+    /// Applies an edit for another member. Declines if this peer cannot write or is behind that member.
+    pub(super) async fn coordinate_edit(&self, request: EditRequest) -> Result<Option<Edited>> {
+        let EditRequest { cid, edit, version } = request;
+        if self.inner.config.follower_mode || !self.wait_for_version(&cid, version).await {
+            return Ok(None);
+        }
+        let pin = self.edit_here(cid, &edit).await?;
+        Ok(Some((pin, self.inner.consensus.version_of(&cid).unwrap_or(0))))
+    }
+
+    /// Whether this peer has got at least this version of a pin in time.
+    async fn wait_for_version(&self, cid: &Cid, version: u64) -> bool {
+        let caught_up = async {
+            while self.inner.consensus.version_of(cid).is_some_and(|own| own < version) {
+                tokio::time::sleep(VERSION_POLL_EVERY).await;
+            }
+        };
+        tokio::time::timeout(VERSION_TIMEOUT, caught_up).await.is_ok()
+    }
+
+    async fn edit_here(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
+        let pin = self.found(&cid).await?;
+        match pin.pin_type {
+            PinType::Data => {}
+            PinType::Meta => self.edit_parts(&pin, edit).await?,
+            _ => return Err(Error::internal(format!("{cid} is a part of a sharded pin"))),
+        }
+        self.write_edit(cid, edit).await
+    }
+
+    /// Applies the edit of a sharded pin to its shards and its cluster DAG. If that fails halfway, it can be repeated.
+    async fn edit_parts(&self, meta: &Pin, edit: &PinEdit) -> Result<()> {
+        let edited = self.edited(meta, edit).await?.options;
+        let parts = tokio::time::timeout(ANSWER_LIMIT, self.sharded_parts(meta)).await;
+        let parts =
+            parts.map_err(|_| failed(format!("the cluster DAG of {} cannot be read", meta.cid)))??;
+        let shared = self.shards_of_others(meta, None).await?;
+        let changes_factors = edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
+        for cid in parts {
+            let Some(part) = self
+                .stored(&cid)?
+                .filter(|part| matches!(part.pin_type, PinType::Shard | PinType::ClusterDag))
+            else {
+                continue;
+            };
+            let suffix = part.options.name.strip_prefix(&meta.options.name);
+            let name = edit.name.as_ref().zip(suffix).map(|(name, suffix)| format!("{name}{suffix}"));
+            let mut factors = (edited.replication_factor_min, edited.replication_factor_max);
+            let mut of_part = PinEdit { name, ..edit.clone() };
+            if shared.contains(&cid) {
+                // Another sharded pin has this shard too, so it may only gain replicas.
+                (factors, of_part) = (larger_factors(&edited, &part.options), PinEdit::default());
+            }
+            // The cluster DAG stays on every peer.
+            let factors = (changes_factors && part.pin_type == PinType::Shard).then_some(factors);
+            (of_part.replication_factor_min, of_part.replication_factor_max) = factors.unzip();
+            self.write_edit(cid, &of_part).await?;
+        }
+        Ok(())
+    }
+
+    /// The caller has passed a read barrier, and a conditional write that is refused passes another one.
+    async fn write_edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
+        let pinset = self.inner.consensus.pinset();
+        for _ in 0..MAX_ATTEMPTS {
+            let read = pinset.stored(&cid).map_err(failed)?.ok_or_else(Error::not_found)?;
+            let pin = self.edited(&read.pin, edit).await?;
+            if pin_pb::encode(&pin) == pin_pb::encode(&read.pin) {
+                return Ok(pin);
+            }
+            if self.inner.consensus.edit(Replacement { read, pin: pin.clone() }).await.map_err(failed)? {
+                info!(target: "cluster", "edited the pin of {cid}: {}", edit.to_query().encode());
+                self.inner.placement.finish_handover(&pin);
+                return Ok(pin);
+            }
+        }
+        Err(Error::internal(format!("the pin of {cid} is being changed by others all the time")))
+    }
+
+    /// The pin after the edit, on as many peers as it then needs.
+    async fn edited(&self, before: &Pin, edit: &PinEdit) -> Result<Pin> {
+        let mut pin = apply(before, edit)?;
+        let factors = |pin: &Pin| (pin.options.replication_factor_min, pin.options.replication_factor_max);
+        if edit.expire_at.is_some() {
+            pin.options.check_expiry().map_err(failed)?;
+        }
+        if edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some() {
+            self.normalise(&mut pin);
+            pin.options.check_factors().map_err(failed)?;
+            let has_replicas = pin.pin_type != PinType::Meta && pin.options.replication_factor_max > 0;
+            if has_replicas && factors(&pin) != factors(before) {
+                pin.allocations = Some(self.reallocate(&pin.cid, Some(before), &pin.options).await?);
+            }
+        }
+        Ok(pin)
+    }
+}
+
+/// The pin with the options of an edit. A pin that is above the size limit already may be edited, but not grow.
+fn apply(before: &Pin, edit: &PinEdit) -> Result<Pin> {
+    let mut pin = before.clone();
+    edit.apply(&mut pin.options);
+    let text_bytes = |pin: &Pin| {
+        let entries = pin.options.metadata.iter().flatten();
+        pin.options.name.len() + entries.map(|(key, value)| key.len() + value.len()).sum::<usize>()
+    };
+    if text_bytes(&pin) > text_bytes(before) {
+        check_size(&pin)?;
+    }
+    Ok(pin)
+}

@@ -1,0 +1,155 @@
+//! Readers of a log that is small, with what is in memory, on disk and nowhere.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::api::EventFeed;
+use cluster_compat::testing::wait::eventually;
+use cluster_compat::types::{Event, EventKind};
+use futures::StreamExt as _;
+use store::{Kv, Mem, Table, kv};
+use tokio::time::Instant;
+
+use super::{Feed, GATHER, Limits, MAX_GATHER, next_show};
+
+/// How long events may take to come.
+const LIMIT: Duration = Duration::from_secs(20);
+
+/// Records so many events, each named by its number.
+fn record(feed: &Feed, numbers: std::ops::Range<usize>) {
+    for n in numbers {
+        feed.record(Event { name: n.to_string(), ..Event::new(EventKind::State) });
+    }
+}
+
+/// The names of events up to one, and the id of the last; `missed` where some are lost.
+async fn read_to(feed: &mut EventFeed, last: &str) -> (Vec<String>, u64) {
+    let mut names = Vec::new();
+    loop {
+        let batch = tokio::time::timeout(LIMIT, feed.batches.next()).await;
+        let batch = batch.unwrap_or_else(|_| panic!("{last} has not come after {names:?}")).unwrap();
+        let after = feed.after;
+        for event in batch.events().iter().filter(|event| event.id > after) {
+            let is_missed = event.kind == EventKind::Missed;
+            names.push(if is_missed { "missed".into() } else { event.name.clone() });
+            feed.after = event.id;
+            if names.last().is_some_and(|name| name == last) {
+                return (names, event.id);
+            }
+        }
+    }
+}
+
+fn names(numbers: std::ops::Range<usize>) -> Vec<String> {
+    numbers.map(|n| n.to_string()).collect()
+}
+
+/// Waits until the disk holds an event with an id.
+async fn saved(feed: &Feed, id: u64) {
+    let last = || kv::read(&*feed.inner.kv, |view| store::events::extent(view)).unwrap().last;
+    eventually("the events are written", async || last() >= id).await.unwrap();
+}
+
+#[tokio::test]
+async fn readers_get_every_event_in_order_and_go_on_after_a_break() {
+    let tasks = Tasks::new();
+    let feed = Feed::start(Arc::new(Mem::new()), &tasks);
+    let mut reader = feed.follow(None).await;
+    record(&feed, 0..600);
+    assert_eq!(read_to(&mut reader, "599").await.0, names(0..600));
+    let middle = {
+        let mut reader = feed.follow(Some(0)).await;
+        assert!(reader.is_gone, "what came before the log is unknown");
+        record(&feed, 600..601);
+        read_to(&mut reader, "600").await.1
+    };
+    record(&feed, 601..700);
+    let mut late = feed.follow(Some(middle)).await;
+    assert!(!late.is_gone);
+    assert_eq!(read_to(&mut late, "699").await.0, names(601..700));
+    tasks.stop();
+    assert!(late.batches.next().await.is_none());
+    tasks.join(LIMIT).await;
+}
+
+#[tokio::test]
+async fn what_memory_has_no_more_comes_from_disk_and_what_nothing_has_is_reported() {
+    let tasks = Tasks::new();
+    let limits = Limits { memory: 8000, disk: 200_000, write_every: Duration::ZERO };
+    let feed = Feed::start_with(Arc::new(Mem::new()), &tasks, limits);
+    let mut slow = feed.follow(None).await;
+    let begin = slow.after;
+    record(&feed, 0..300);
+    let mut quick = feed.follow(Some(begin)).await;
+    let (_, last) = read_to(&mut quick, "299").await;
+    saved(&feed, last).await;
+    // memory has forgotten the first ones by now
+    assert_eq!(read_to(&mut slow, "299").await.0, names(0..300));
+    for n in 1..10 {
+        record(&feed, n * 300..n * 300 + 300);
+        let last = n * 300 + 299;
+        let (_, last) = read_to(&mut quick, &last.to_string()).await;
+        saved(&feed, last).await;
+    }
+    let (missed, _) = read_to(&mut slow, "missed").await;
+    assert_eq!(missed, ["missed"], "it is sent at once");
+    record(&feed, 9000..9001);
+    assert_eq!(read_to(&mut slow, "9000").await.0, ["9000"]);
+    assert!(feed.follow(Some(begin)).await.is_gone);
+    tasks.stop();
+    tasks.join(LIMIT).await;
+}
+
+#[tokio::test]
+async fn a_restart_keeps_the_log_and_its_ids_grow_on() {
+    let kv: Arc<dyn Kv> = Arc::new(Mem::new());
+    let first = Tasks::new();
+    let feed = Feed::start(Arc::clone(&kv), &first);
+    let mut reader = feed.follow(None).await;
+    record(&feed, 0..3);
+    let (_, last) = read_to(&mut reader, "1").await;
+    first.stop();
+    first.join(LIMIT).await;
+
+    let second = Tasks::new();
+    let feed = Feed::start(Arc::clone(&kv), &second);
+    record(&feed, 3..5);
+    let mut reader = feed.follow(Some(last)).await;
+    assert!(!reader.is_gone);
+    assert_eq!(read_to(&mut reader, "4").await.0, names(2..5));
+    second.stop();
+    second.join(LIMIT).await;
+
+    // another pinset was put in the place of this one
+    kv::write(&*kv, |t| t.clear(Table::Events)).unwrap();
+    let third = Tasks::new();
+    assert!(Feed::start(kv, &third).follow(Some(last)).await.is_gone);
+    third.stop();
+    third.join(LIMIT).await;
+}
+
+#[tokio::test]
+async fn a_log_that_is_closed_ends_its_readers_and_still_takes_events() {
+    let tasks = Tasks::new();
+    let feed = Feed::start(Arc::new(Mem::new()), &tasks);
+    let mut reader = feed.follow(None).await;
+    feed.close();
+    assert!(reader.batches.next().await.is_none());
+    assert!(feed.follow(None).await.batches.next().await.is_none());
+    record(&feed, 0..1);
+    tasks.stop();
+    tasks.join(LIMIT).await;
+    let kept = kv::read(&*feed.inner.kv, |view| store::events::extent(view)).unwrap();
+    assert!(kept.last > reader.after, "it is written all the same");
+}
+
+#[test]
+fn a_crowd_of_readers_is_woken_less_often_and_never_kept_waiting_for_long() {
+    let now = Instant::now();
+    let after = |shown_at, n_readers| next_show(now, shown_at, n_readers) - now;
+    assert_eq!((after(None, 1000), after(Some(now), 1)), (GATHER, GATHER));
+    assert_eq!(after(Some(now), 1000), Duration::from_millis(500));
+    assert_eq!(after(Some(now), 1_000_000), MAX_GATHER);
+    assert_eq!(after(now.checked_sub(MAX_GATHER), 1000), GATHER, "the first one after a pause comes at once");
+}

@@ -1,0 +1,119 @@
+//! Garbage collection and sizes of the daemons. (Go: `cluster.go`, `RepoGC`)
+
+use cluster_compat::api::Result;
+use cluster_compat::types::{GlobalRepoGc, IpfsRepoStat, PeerId, RepoGc, TrackerStatus};
+use futures::{StreamExt as _, future, stream};
+use net::rpc;
+use net::rpc::Call;
+use tracing::{debug, error};
+
+use super::members::{MAX_ASKED, NOTHING};
+use super::{Cluster, failed};
+
+impl Cluster {
+    /// Collects on the daemons of the trusted members one after another, and on the others at the same time.
+    /// A member that fails is a row of the answer.
+    pub(super) async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
+        let own = self.inner.peer;
+        if local {
+            return Ok(GlobalRepoGc { peer_map: [(own.to_string(), self.collect_here().await?)].into() });
+        }
+        let members = self.inner.consensus.peers().await.map_err(failed)?;
+        let (trusted, untrusted): (Vec<_>, Vec<_>) =
+            members.into_iter().partition(|peer| self.inner.consensus.is_trusted(peer));
+        let in_turn = async {
+            let mut collected = Vec::new();
+            for peer in trusted {
+                collected.push(self.collect_on(peer).await);
+            }
+            collected
+        };
+        let at_once: Vec<_> = untrusted.into_iter().map(|peer| self.collect_on(peer)).collect();
+        let (trusted, untrusted) = tokio::join!(in_turn, future::join_all(at_once));
+        let mut all = GlobalRepoGc::default();
+        for (peer, collected) in trusted.into_iter().chain(untrusted).flatten() {
+            let row = collected.unwrap_or_else(|error| {
+                error!(target: "cluster", "{own}: error in broadcast response from {peer}: {error}");
+                let peername = if peer == own {
+                    self.inner.config.peername.clone()
+                } else {
+                    self.last_known(&peer, TrackerStatus::UNDEFINED, String::new()).peername
+                };
+                RepoGc { peer, peername, keys: Some(Vec::new()), error }
+            });
+            all.peer_map.insert(peer.to_string(), row);
+        }
+        Ok(all)
+    }
+
+    /// Collects on the daemon of one member. Returns `None` if the member refuses.
+    async fn collect_on(&self, peer: PeerId) -> Option<(PeerId, Result<RepoGc, String>)> {
+        if peer == self.inner.peer {
+            return Some((peer, self.collect_here().await.map_err(|cause| cause.message)));
+        }
+        match self.collect_there(peer).await {
+            Err(cause) if cause.is_refusal() => {
+                debug!(target: "cluster", %peer, "{cause}");
+                None
+            }
+            collected => Some((peer, collected.map_err(|cause| cause.to_string()))),
+        }
+    }
+
+    /// Collects on this peer's daemon.
+    pub(super) async fn collect_here(&self) -> Result<RepoGc> {
+        let (keys, failure) = self.inner.ipfs.repo_gc().await;
+        match failure {
+            Some(cause) => Err(failed(cause)),
+            None => Ok(RepoGc {
+                peer: self.inner.peer,
+                peername: self.inner.config.peername.clone(),
+                keys: Some(keys),
+                error: String::new(),
+            }),
+        }
+    }
+
+    async fn collect_there(&self, peer: PeerId) -> Result<RepoGc, rpc::Error> {
+        let reply = self.ask(peer, Call::RepoGcLocal, NOTHING, None).await?;
+        Ok(wire::gc::decode(&reply, peer)?)
+    }
+
+    /// The sizes of all members' repositories together; those that cannot be had count nothing, but one must.
+    pub(super) async fn repo_stat(&self) -> Result<IpfsRepoStat> {
+        let members = self.inner.consensus.peers().await.map_err(failed)?;
+        let requests = members.into_iter().map(|peer| async move { (peer, self.stat_of(peer).await) });
+        let answers: Vec<_> = stream::iter(requests).buffer_unordered(MAX_ASKED).collect().await;
+        let mut sum = None::<IpfsRepoStat>;
+        let mut last_failure = None;
+        for (peer, answer) in answers {
+            match answer {
+                Ok(stat) => {
+                    let sum = sum.get_or_insert_default();
+                    // "no limit" is the largest number there is
+                    sum.repo_size = sum.repo_size.saturating_add(stat.repo_size);
+                    sum.storage_max = sum.storage_max.saturating_add(stat.storage_max);
+                }
+                Err(failure) => {
+                    error!(target: "ipfsproxy", "{peer} repo/stat errored: {failure}");
+                    last_failure = Some(failure);
+                }
+            }
+        }
+        match (sum, last_failure) {
+            (None, Some(failure)) => Err(failed(failure)),
+            (sum, _) => Ok(sum.unwrap_or_default()),
+        }
+    }
+
+    pub(super) async fn stat_of(&self, peer: PeerId) -> Result<IpfsRepoStat, String> {
+        if peer == self.inner.peer {
+            return self.inner.ipfs.repo_stat().await.map_err(|cause| cause.to_string());
+        }
+        let requests = async {
+            let reply = self.ask(peer, Call::RepoStat, NOTHING, None).await?;
+            Ok(wire::gc::decode_stat(&reply)?)
+        };
+        requests.await.map_err(|cause: rpc::Error| cause.to_string())
+    }
+}

@@ -1,0 +1,193 @@
+//! Writes the blocks of an upload to this peer's daemon and protects them from its garbage collector.
+//!
+//! ```text
+//!   GC lock ─► blocks ─► temporary pin │ GC lock ─► blocks ─► temporary pin │ … │ GC lock ─► blocks ─► roots
+//!   └─────────── one segment ──────────┘
+//! ```
+//!
+//! A garbage collection that waits for the GC lock blocks all other pins of the daemon. An upload is therefore cut into
+//! segments of [`SEGMENT_DURATION`]. Each holds the lock while its blocks arrive, and is then sealed with a temporary pin.
+//! An upload that fits into one segment pins its roots directly.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::types::Cid;
+use ipld::adder::{Batch, Keeper};
+use kubo::{AwaitedPins, Error, Hold, Kept};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+/// How long one segment holds the GC lock.
+const SEGMENT_DURATION: Duration = Duration::from_secs(3);
+
+/// How long a segment waits for the GC lock. After that its blocks are written without it, and sealing it fails if a
+/// collection has removed one of them or is still running.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// One upload's blocks in this peer's daemon. Dropping it before the pins are made releases the blocks.
+pub(super) struct Ingest {
+    ipfs: kubo::Client,
+    tasks: Tasks,
+    /// Never held across an await.
+    segments: Mutex<Segments>,
+}
+
+#[derive(Default)]
+struct Segments {
+    /// The temporary pins of the sealed segments.
+    sealed: Vec<Kept>,
+    /// The segment whose blocks were written last.
+    last: Option<ClosedSegment>,
+    /// Why a segment could not be sealed. The upload is incomplete from then on.
+    failure: Option<Error>,
+}
+
+/// Blocks that are protected by the GC lock.
+struct Segment {
+    lock: Hold,
+    blocks: Keeper,
+    n_bytes: u64,
+    deadline: Instant,
+}
+
+/// A segment that gets no more blocks. A task seals it at its deadline, unless the upload claims it first.
+struct ClosedSegment {
+    unclaimed: Arc<Mutex<Option<Segment>>>,
+    sealed: oneshot::Receiver<Result<Kept, Error>>,
+}
+
+impl Ingest {
+    pub(super) fn new(ipfs: kubo::Client, tasks: Tasks) -> Self {
+        Self { ipfs, tasks, segments: Mutex::default() }
+    }
+
+    /// Writes blocks to the daemon until the channel ends. It may be called again for more blocks.
+    pub(super) async fn store(&self, mut blocks: mpsc::Receiver<Batch>) -> Result<(), Error> {
+        let mut next = Some(blocks.recv().await.ok_or(Error::NoBlocks)?);
+        while let Some(first) = next {
+            let lock = self.ipfs.hold(LOCK_TIMEOUT).await;
+            let deadline = Instant::now() + SEGMENT_DURATION;
+            let mut segment = Segment { lock, blocks: Keeper::default(), n_bytes: 0, deadline };
+            let (tx, rx) = mpsc::channel(1);
+            let mut stored = std::pin::pin!(self.ipfs.block_stream(rx));
+            tokio::select! {
+                // A daemon that has failed needs no more blocks.
+                stored = &mut stored => return stored,
+                () = segment.feed(first, &mut blocks, tx) => {}
+            }
+            // The previous segment was sealed while this one was written.
+            tokio::try_join!(stored, self.seal_last())?;
+            self.close(segment);
+            next = blocks.recv().await;
+        }
+        Ok(())
+    }
+
+    /// Pins roots that the daemon does not pin yet. It fails if a block below them is missing.
+    pub(super) async fn pin_roots(&self, roots: &[Cid]) -> Result<(), Error> {
+        let is_short = self.segments.lock().sealed.is_empty();
+        if is_short && let Some(segment) = self.claim_last().await? {
+            return segment.lock.keep(roots, segment.n_bytes).await;
+        }
+        // Walking a large DAG takes long. `pin/add` reports progress meanwhile, whereas `dag/import` would be silent.
+        self.seal_last().await?;
+        for root in roots {
+            match self.ipfs.pin_offline(root, -1).await {
+                Ok(()) => {}
+                Err(cause @ Error::Daemon { .. }) => return Err(cause),
+                // The daemon is busy. The temporary pins protect the blocks until the tracker has pinned the roots.
+                Err(_) => {
+                    return self
+                        .keep_until(AwaitedPins { cids: roots, is_remote: false })
+                        .await
+                        .map(Kept::submitted);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps all blocks under temporary pins until the daemon has `pins`. What the blocks link to may be missing.
+    pub(super) async fn keep_until(&self, pins: AwaitedPins<'_>) -> Result<Kept, Error> {
+        let open = self.claim_last().await?;
+        let mut earlier = std::mem::take(&mut self.segments.lock().sealed);
+        let last = match open {
+            Some(segment) if earlier.is_empty() => return segment.seal(pins).await,
+            Some(segment) => segment.seal(AwaitedPins::default()).await?,
+            None => earlier.pop().ok_or(Error::NoBlocks)?,
+        };
+        self.ipfs.assign_keepers(&earlier, &last, pins).await?;
+        Ok(last)
+    }
+
+    fn close(&self, segment: Segment) {
+        let deadline = segment.deadline;
+        let unclaimed = Arc::new(Mutex::new(Some(segment)));
+        let (mut respond_to, sealed) = oneshot::channel();
+        self.segments.lock().last = Some(ClosedSegment { unclaimed: Arc::clone(&unclaimed), sealed });
+        self.tasks.spawn_until_stopped("sealing a segment of an upload", async move {
+            tokio::select! {
+                () = sleep_until(deadline) => {}
+                () = respond_to.closed() => return,
+            }
+            let Some(segment) = unclaimed.lock().take() else { return };
+            // If the upload has ended meanwhile, dropping the result releases the blocks.
+            let _ = respond_to.send(segment.seal(AwaitedPins::default()).await);
+        });
+    }
+
+    /// Takes the last segment if it still holds the GC lock. Otherwise waits until it is sealed.
+    async fn claim_last(&self) -> Result<Option<Segment>, Error> {
+        let last = self.segments.lock().last.take();
+        if let Some(last) = last {
+            if let Some(segment) = last.unclaimed.lock().take() {
+                return Ok(Some(segment));
+            }
+            self.record(last.sealed.await.unwrap_or(Err(Error::Limit(kubo::Cause::Canceled))))?;
+        }
+        self.segments.lock().failure.clone().map_or(Ok(None), Err)
+    }
+
+    async fn seal_last(&self) -> Result<(), Error> {
+        match self.claim_last().await? {
+            Some(segment) => self.record(segment.seal(AwaitedPins::default()).await),
+            None => Ok(()),
+        }
+    }
+
+    fn record(&self, sealed: Result<Kept, Error>) -> Result<(), Error> {
+        let mut segments = self.segments.lock();
+        let kept = sealed.inspect_err(|cause| segments.failure = Some(cause.clone()))?;
+        segments.sealed.push(kept);
+        Ok(())
+    }
+}
+
+impl Segment {
+    /// Passes blocks on until they end or the segment's deadline is reached.
+    async fn feed(&mut self, first: Batch, blocks: &mut mpsc::Receiver<Batch>, to: mpsc::Sender<Batch>) {
+        let mut next = Some(first);
+        while let Some(batch) = next {
+            for block in batch.iter().filter(|block| !block.is_spare) {
+                self.blocks.push(&block.cid);
+                self.n_bytes += block.data.len() as u64;
+            }
+            if to.send(batch).await.is_err() {
+                // The daemon has failed, and its response has the reason.
+                return std::future::pending().await;
+            }
+            if Instant::now() >= self.deadline {
+                return;
+            }
+            next = timeout_at(self.deadline, blocks.recv()).await.ok().flatten();
+        }
+    }
+
+    /// Replaces the GC lock with a temporary pin.
+    async fn seal(self, pins: AwaitedPins<'_>) -> Result<Kept, Error> {
+        self.lock.keep_for(self.blocks.into_nodes(), pins, self.n_bytes).await
+    }
+}

@@ -1,0 +1,79 @@
+//! Removes members for good. If the consensus names its members, their pins move first.
+
+use cluster_compat::api::{Error, Result};
+use cluster_compat::types::PeerId;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use net::rpc::Call;
+use tracing::{debug, info, warn};
+use wire::msgpack::Writer;
+
+use super::members::{ANSWER_LIMIT, MAX_ASKED};
+use super::{Cluster, failed};
+
+impl Cluster {
+    /// Removes a member: where the consensus names members, from there; else a member that is away is forgotten by all.
+    pub(super) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
+        let inner = &self.inner;
+        if !inner.consensus.can_remove() && inner.placement.membership().is_missing(&peer) {
+            self.forget_member(&peer).await;
+            // A connected member whose ping is late must forget it too.
+            let mut live: std::collections::BTreeSet<PeerId> =
+                inner.network.connected_peers().into_iter().collect();
+            live.extend(inner.consensus.peers().await.map_err(failed)?);
+            let others = live.into_iter().filter(|other| *other != inner.peer);
+            let requests = stream::iter(others).map(|other| async move {
+                let argument = Writer::one(|out| out.peer(&peer));
+                if let Err(cause) = self.ask(other, Call::RmPeer, &argument, Some(ANSWER_LIMIT)).await {
+                    // originals remember no members
+                    debug!(target: "cluster", "{other} does not forget {peer}: {cause}");
+                }
+            });
+            requests.buffer_unordered(MAX_ASKED).collect::<()>().await;
+            return Ok(());
+        }
+        self.remove_here(peer).await
+    }
+
+    /// As [`Cluster::peer_rm`], for a call of another member.
+    pub(super) async fn remove_here(&self, peer: PeerId) -> Result<()> {
+        let inner = &self.inner;
+        if inner.consensus.can_remove() {
+            if inner.config.disable_repinning {
+                warn!(target: "cluster", "repinning is disabled. Will not re-allocate cids from {peer}");
+            } else {
+                info!(target: "cluster", "re-allocating all CIDs directly associated to {peer}");
+                inner.placement.peers().evacuate(peer).await;
+                self.refuse_last_replicas(peer).await?;
+            }
+        } else if inner.placement.membership().is_missing(&peer) {
+            self.forget_member(&peer).await;
+            return Ok(());
+        }
+        inner.consensus.rm_peer(peer).await.map_err(failed)?;
+        inner.placement.peers().forget(peer).await;
+        Ok(())
+    }
+
+    async fn forget_member(&self, peer: &PeerId) {
+        info!(target: "cluster", "{peer} is no member any more");
+        self.inner.monitor.forget_peer(peer);
+        self.inner.placement.peers().forget(*peer).await;
+    }
+
+    /// Refuses to remove a working member that still has the only replica of a pin.
+    async fn refuse_last_replicas(&self, peer: PeerId) -> Result<()> {
+        let membership = self.inner.placement.membership();
+        if !membership.is_online(&peer) || membership.members() == [peer] {
+            return Ok(());
+        }
+        let mut only_there = self.pins_at_risk(peer).try_filter(|pin| future::ready(pin.remaining == 0));
+        match only_there.try_next().await? {
+            None => Ok(()),
+            Some(pin) => Err(Error::internal(format!(
+                "{peer} still has the only replica of {}; run `ipfs-cluster-ctl peers drain {peer}` and remove the peer \
+                 when no pin is left",
+                pin.cid
+            ))),
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The other members: asking them, and what is known of those that do not answer.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster_compat::api::Result;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Multiaddr, PeerId, PinInfoShort, TrackerStatus, parse_multiaddr, parse_peer_id};
+use futures::{StreamExt as _, stream};
+use net::rpc;
+pub(super) use net::rpc::NOTHING;
+use net::rpc::{Call, Replies};
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::allocate::PING;
+use super::{Cluster, failed};
+
+/// How long a member may take to answer a question of one value. (Go: `cluster.go`, 15 s in three places)
+pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+
+/// Intervals of our own pings within which one of another peer must have arrived, if its clock were so far ahead that
+/// its pings never run out.
+const N_PINGS_OF_LIFE: u32 = 4;
+
+/// Pause between looks at the pings of a peer that owes an answer.
+const LIFE_CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// Members that are queried at once. Untrusted members cannot fill this, so their deadlines run at the same time and no
+/// trusted member waits for them.
+pub(super) const MAX_ASKED: usize = 256 + net::monitor::MAX_UNTRUSTED_PEERS;
+
+/// Rows that an untrusted member may list beyond the number of pins.
+const MAX_EXTRA_ROWS: usize = 4096;
+
+/// The waiting time that an untrusted member earns with each row.
+const TIME_PER_ROW: Duration = Duration::from_millis(2);
+
+/// How long this peer still waits for an untrusted member. The member starts with [`ANSWER_LIMIT`] and earns a little
+/// back with each step, so it can neither stall nor trickle.
+#[derive(Clone, Copy)]
+pub(super) struct WaitBudget {
+    left: Duration,
+    per_step: Duration,
+}
+
+impl WaitBudget {
+    pub(super) const fn new(per_step: Duration) -> Self {
+        Self { left: ANSWER_LIMIT, per_step }
+    }
+
+    /// Waits for one step. Returns `None` if the budget is used up.
+    pub(super) async fn wait<T>(&mut self, step: impl Future<Output = T>) -> Option<T> {
+        if self.left.is_zero() {
+            return None;
+        }
+        let begun = Instant::now();
+        let Ok(done) = tokio::time::timeout(self.left, step).await else {
+            self.left = Duration::ZERO;
+            return None;
+        };
+        // If much more time has passed than was left, this peer was not polling because its own client was slow.
+        let was_polling = begun.elapsed() < self.left + Duration::from_secs(1);
+        let left = if was_polling { self.left.saturating_sub(begun.elapsed()) } else { self.left };
+        self.left = (left + self.per_step).min(ANSWER_LIMIT);
+        Some(done)
+    }
+}
+
+/// The replies of an untrusted member. They end with an error if they are too slow or too many.
+fn limited(replies: Replies, max_rows: usize) -> Replies {
+    let start = Some((replies, WaitBudget::new(TIME_PER_ROW), 0));
+    stream::unfold(start, move |state| async move {
+        let (mut replies, mut budget, n_rows) = state?;
+        match budget.wait(replies.next()).await {
+            None => Some((Err(rpc::Error::Deadline(ANSWER_LIMIT)), None)),
+            Some(Some(_)) if n_rows == max_rows => Some((Err(rpc::Error::TooMuch("rows", max_rows)), None)),
+            Some(reply) => Some((reply?, Some((replies, budget, n_rows + 1)))),
+        }
+    })
+    .boxed()
+}
+
+impl Cluster {
+    /// All members, this peer included; a follower shows itself alone.
+    pub(super) async fn shown_members(&self) -> Result<Vec<PeerId>> {
+        if self.inner.config.follower_mode {
+            return Ok(vec![self.inner.peer]);
+        }
+        self.inner.consensus.peers().await.map_err(failed)
+    }
+
+    /// Asks a member one thing. Without a `limit`, a trusted member may take its time as long as it pings, and an
+    /// untrusted one has [`ANSWER_LIMIT`].
+    pub(super) async fn ask(
+        &self,
+        peer: PeerId,
+        call: Call,
+        argument: &[u8],
+        limit: Option<Duration>,
+    ) -> Result<Bytes, rpc::Error> {
+        let limit = limit.or_else(|| (!self.inner.consensus.is_trusted(&peer)).then_some(ANSWER_LIMIT));
+        tokio::select! {
+            biased;
+            reply = self.inner.rpc.call(peer, call, argument.to_vec(), limit) => reply,
+            () = self.is_gone(&peer), if limit.is_none() => Err(rpc::Error::Gone),
+        }
+    }
+
+    /// Asks a member for a list about its pins. A trusted member may take its time as long as it pings. An untrusted one
+    /// must keep within a [`WaitBudget`], and cannot send many more rows than there are pins.
+    pub(super) fn ask_for_list(&self, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Replies {
+        let arguments = stream::iter(arguments.into_iter().map(Into::into)).boxed();
+        let replies = self.inner.rpc.stream(peer, call, arguments);
+        if !self.inner.consensus.is_trusted(&peer) {
+            let n_pins =
+                self.inner.consensus.pinset().len().map_or(0, |n| usize::try_from(n).unwrap_or(usize::MAX));
+            return limited(replies, n_pins.saturating_add(MAX_EXTRA_ROWS));
+        }
+        stream::unfold(Some((self.clone(), replies)), move |state| async move {
+            let (cluster, mut replies) = state?;
+            let reply = tokio::select! {
+                biased;
+                reply = replies.next() => reply?,
+                () = cluster.is_gone(&peer) => return Some((Err(rpc::Error::Gone), None)),
+            };
+            Some((reply, Some((cluster, replies))))
+        })
+        .boxed()
+    }
+
+    /// Resolves when a peer that owes an answer has given no sign of life: its pings have run out, by its clock or by
+    /// ours. Who still pings is slow, and may be.
+    pub(super) async fn is_gone(&self, peer: &PeerId) {
+        tokio::time::sleep(ANSWER_LIMIT).await;
+        let lifetime = self.inner.config.monitor_ping_interval.to_std() * N_PINGS_OF_LIFE;
+        let lifetime = i64::try_from(lifetime.max(ANSWER_LIMIT).as_nanos()).unwrap_or(i64::MAX);
+        loop {
+            let now = Time::now();
+            let is_alive = self.inner.monitor.latest_of(PING, peer).is_some_and(|ping| {
+                !ping.is_discarded_at(now) && now.unix_nanos().saturating_sub(ping.received_at) < lifetime
+            });
+            if !is_alive {
+                return;
+            }
+            tokio::time::sleep(LIFE_CHECK_EVERY).await;
+        }
+    }
+
+    /// A member's part of a status that it did not give itself: its last ping, even an expired one, names it.
+    pub(super) fn last_known(&self, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfoShort {
+        let ping = self.last_ping(peer);
+        PinInfoShort {
+            peername: ping.peer_name,
+            ipfs_peer_id: ping.ipfs_id,
+            ipfs_peer_addresses: ping.ipfs_addresses,
+            status,
+            timestamp: Time::now(),
+            error,
+            attempt_count: 0,
+            priority_pin: false,
+            retained: None,
+        }
+    }
+
+    /// The last ping of a peer, with its name and its daemon.
+    pub(super) fn last_ping(&self, peer: &PeerId) -> Ping {
+        let metric = self.inner.monitor.latest_of(PING, peer);
+        metric.map(|metric| Ping::parse(&metric.value)).unwrap_or_default()
+    }
+}
+
+/// The value of a `ping`, read.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Ping {
+    pub(super) peer_name: String,
+    pub(super) ipfs_id: Option<PeerId>,
+    pub(super) ipfs_addresses: Vec<Multiaddr>,
+}
+
+impl Ping {
+    /// What cannot be read is left out.
+    fn parse(value: &str) -> Self {
+        #[derive(Deserialize, Default)]
+        #[serde(default)]
+        struct Json {
+            peer_name: Option<String>,
+            ipfs_id: Option<String>,
+            ipfs_addresses: Option<Vec<String>>,
+        }
+        let json: Json = serde_json::from_str(value).unwrap_or_default();
+        Self {
+            peer_name: json.peer_name.unwrap_or_default(),
+            ipfs_id: json.ipfs_id.and_then(|id| parse_peer_id(&id).ok()),
+            ipfs_addresses: json
+                .ipfs_addresses
+                .unwrap_or_default()
+                .iter()
+                .filter_map(|addr| parse_multiaddr(addr).ok())
+                .collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pings_carry_names_and_daemons_as_far_as_they_can_be_read() {
+        let daemon = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
+        let ping = Ping::parse(&format!(
+            r#"{{"peer_name":"a","ipfs_id":"{daemon}","ipfs_addresses":["/ip4/1.2.3.4/tcp/1","?"],"x":1}}"#
+        ));
+        assert_eq!(ping.peer_name, "a");
+        assert_eq!(ping.ipfs_id.map(|id| id.to_string()).as_deref(), Some(daemon));
+        assert_eq!(ping.ipfs_addresses.len(), 1);
+        for odd in ["", "not json", "[]", r#"{"ipfs_id":null}"#] {
+            assert_eq!(Ping::parse(odd), Ping::default(), "{odd}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_untrusted_list_ends_if_it_stalls_trickles_or_never_ends() {
+        let list = async |pause: Duration| {
+            let rows = stream::repeat(()).then(move |()| async move {
+                tokio::time::sleep(pause).await;
+                Ok(Bytes::new())
+            });
+            let mut rows: Vec<_> = limited(rows.boxed(), 20_000).collect().await;
+            (rows.pop().unwrap().unwrap_err().to_string(), rows.len())
+        };
+        assert_eq!(list(Duration::from_secs(3600)).await, ("context deadline exceeded".into(), 0));
+        assert_eq!(list(Duration::from_secs(2)).await, ("context deadline exceeded".into(), 7));
+        assert_eq!(
+            list(Duration::from_millis(1)).await,
+            ("an answer of more than 20000 rows".into(), 20_000)
+        );
+    }
+}

@@ -1,0 +1,82 @@
+//! Pins of the members' daemons that the pinset does not have there.
+
+use cluster_compat::api::Items;
+use cluster_compat::types::{Orphan, PeerId};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _, future};
+use net::rpc;
+use net::rpc::Call;
+use wire::orphan::Wanted;
+
+use super::Cluster;
+use super::activity::ORIGINAL;
+use super::members::MAX_ASKED;
+
+impl Cluster {
+    /// Those of all members, or of this one (`local`): listed, or removed where they come from the cluster.
+    pub(super) fn orphans_of_members(&self, wanted: Wanted, local: bool) -> Items<Orphan> {
+        if wanted.removes
+            && let Err(cause) = self.refuse_follower()
+        {
+            return stream::iter([Err(cause)]).boxed();
+        }
+        let cluster = self.clone();
+        let rows = async move {
+            let members = match local {
+                true => Ok(vec![cluster.inner.peer]),
+                false => cluster.shown_members().await,
+            };
+            match members {
+                Ok(members) => {
+                    let of = move |peer| cluster.orphans_of(peer, wanted);
+                    stream::iter(members).map(of).flatten_unordered(MAX_ASKED).map(Ok).boxed()
+                }
+                Err(cause) => stream::iter([Err(cause)]).boxed(),
+            }
+        };
+        stream::once(rows).flatten().boxed()
+    }
+
+    /// Those of this peer. None is removed by an outdated pinset, because the cluster may have pinned it again.
+    pub(super) fn own_orphans(&self, wanted: Wanted) -> BoxStream<'static, Result<Orphan, String>> {
+        let cluster = self.clone();
+        let rows = async move {
+            if wanted.removes {
+                cluster.read_barrier().await.map_err(|cause| cause.message)?;
+            }
+            Ok::<_, String>(cluster.inner.tracker.orphans(wanted).map_err(|cause| cause.to_string()))
+        };
+        stream::once(rows).try_flatten().boxed()
+    }
+
+    /// Those of one member; its failure is a row.
+    fn orphans_of(&self, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
+        let peername = self.inner.placement.membership().name_of(&peer);
+        let silent = {
+            let peername = peername.clone();
+            move |error: String| {
+                let (name, peername) = (String::new(), peername.clone());
+                Orphan { cid: None, name, peer, peername, from_cluster: false, error }
+            }
+        };
+        let rows = match peer == self.inner.peer {
+            true => self.own_orphans(wanted).left_stream(),
+            false => {
+                let replies =
+                    self.ask_for_list(peer, Call::Orphans, vec![wire::orphan::encode_wanted(&wanted)]);
+                // A member that refuses, as followers do, has no rows.
+                let replies =
+                    replies.filter(|reply| future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal)));
+                let rows = replies.map(move |reply| match reply {
+                    Ok(reply) => {
+                        wire::orphan::decode(&reply, peer, &peername).map_err(|cause| cause.to_string())
+                    }
+                    Err(rpc::Error::Server(_)) => Err(ORIGINAL.to_owned()),
+                    Err(cause) => Err(cause.to_string()),
+                });
+                rows.right_stream()
+            }
+        };
+        rows.map(move |row| row.unwrap_or_else(&silent)).boxed()
+    }
+}

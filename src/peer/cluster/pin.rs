@@ -1,0 +1,262 @@
+//! Pin, unpin and update. (Go: `cluster.go`, `pin`, `Unpin`, `PinUpdate`)
+
+use cluster_compat::api::{Error, Result};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, EventKind, Pin, PinMode, PinOptions, PinType, Scope, Token};
+use kubo::LocalContent;
+use state::Stored;
+use tracing::info;
+use wire::pin_pb;
+
+use super::callers::check_unchanged;
+use super::{Cluster, Inner, failed};
+
+/// Where the content of a new pin comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// Anywhere in IPFS, possibly this peer's daemon alone.
+    Network,
+    /// A client has just stored its root block in this peer's daemon.
+    LocalBlock,
+    /// An add, which has protected the blocks already.
+    Upload,
+}
+
+impl Cluster {
+    /// Pins content that is in IPFS already. Returns the pin as submitted.
+    pub(super) async fn pin(&self, pin: Pin) -> Result<Pin> {
+        self.submit(pin, Source::Network).await
+    }
+
+    /// The one entry to the pinset: checks, fills in, allocates, writes. Returns the pin as submitted.
+    pub(super) async fn submit(&self, mut pin: Pin, source: Source) -> Result<Pin> {
+        self.refuse_follower()?;
+        if let Some(from) = pin.options.pin_update
+            && from != pin.cid
+        {
+            return Box::pin(self.update(from, pin.cid, &pin.options)).await;
+        }
+        if let Some(existing) = self.existing_to_keep(&pin, source).await? {
+            return Ok(existing);
+        }
+        // A new pin needs no read barrier: nothing is answered before its write is committed.
+        let existing = match self.stored(&pin.cid)? {
+            Some(_) => self.current(&pin.cid).await?.map(|stored| stored.pin),
+            None => None,
+        };
+        self.normalise(&mut pin);
+        pin.options.check_factors().map_err(failed)?;
+        pin.options.check_expiry().map_err(failed)?;
+        if let Some(existing) = &existing {
+            check_repin(existing, &pin)?;
+        }
+        pin.timestamp = Time::now();
+        if pin.pin_type != PinType::Meta && pin.allocations.as_ref().is_none_or(Vec::is_empty) {
+            let chosen = self.reallocate(&pin.cid, existing.as_ref(), &pin.options).await?;
+            pin.allocations = Some(chosen);
+        } else if pin.allocations.as_ref().is_some_and(|peers| !peers.is_empty()) {
+            // an add has chosen them for the blocks a moment ago
+            self.remember_choice(&pin.cid);
+        }
+        match pin.allocations.as_deref() {
+            None | Some([]) => info!(target: "cluster", "pinning {} everywhere:", pin.cid),
+            Some(peers) => {
+                let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();
+                info!(target: "cluster", "pinning {} on [{}]:", pin.cid, peers.join(" "));
+            }
+        }
+        self.protect_and_write(pin, source).await
+    }
+
+    /// Protects what this peer's daemon has of the content from its garbage collector, then writes the pin.
+    async fn protect_and_write(&self, pin: Pin, source: Source) -> Result<Pin> {
+        let Inner { tracker, consensus, placement, authors, .. } = &*self.inner;
+        check_size(&pin)?;
+        let mut content = match source != Source::Upload && pin.pin_type != PinType::Meta {
+            true => tracker.protect(&pin).await,
+            false => None,
+        };
+        if source == Source::LocalBlock && content == Some(LocalContent::Incomplete) {
+            // The rest of the DAG may be elsewhere, but the root block is only here.
+            content = Box::pin(tracker.protect(&Pin { max_depth: 0, ..pin.clone() })).await;
+        }
+        if source == Source::LocalBlock && matches!(content, None | Some(LocalContent::Absent)) {
+            return Err(Error::internal(format!(
+                "{} could not be pinned before a garbage collection or a failure of the IPFS daemon; store it again",
+                pin.cid
+            )));
+        }
+        // Another client may have created the pin while peers were chosen and the content was protected.
+        if let Some(existing) = self.existing_to_keep(&pin, Source::Upload).await? {
+            return Ok(existing);
+        }
+        let write = consensus.log_pin(pin.clone());
+        if let Err(cause) =
+            authors.attribute((pin.cid, EventKind::Pinned), self.caller.as_deref(), write).await
+        {
+            if content == Some(LocalContent::Pinned) && cause.may_take_effect() {
+                let (cluster, cid) = (self.clone(), pin.cid);
+                self.inner.tasks.spawn_until_stopped("protecting a pin in doubt", async move {
+                    cluster.inner.consensus.wait_for_pending_writes().await;
+                    cluster.inner.tracker.unprotect(&cid).await;
+                });
+            } else if content == Some(LocalContent::Pinned) {
+                Box::pin(tracker.unprotect(&pin.cid)).await;
+            }
+            return Err(failed(cause));
+        }
+        placement.finish_handover(&pin);
+        Ok(pin)
+    }
+
+    /// The caller's token, if it may create pins but not change them.
+    pub(super) fn add_only_token(&self) -> Option<&Token> {
+        self.caller.as_deref().filter(|token| token.scope < Scope::Write)
+    }
+
+    /// For an `add` token: the existing pin of the CID, which must already be what `wanted` asks for.
+    async fn existing_to_keep(&self, wanted: &Pin, source: Source) -> Result<Option<Pin>> {
+        let Some(token) = self.add_only_token() else { return Ok(None) };
+        self.inner.consensus.refresh_pin(&wanted.cid).await.map_err(failed)?;
+        let Some(existing) = self.stored(&wanted.cid)? else { return Ok(None) };
+        if source != Source::Network {
+            // The daemon has just received the content, and no write will tell the tracker.
+            Box::pin(self.inner.tracker.resync(existing.cid)).await;
+        }
+        check_unchanged(token, &existing, wanted).map(|()| Some(existing))
+    }
+
+    /// Copies the pin of `from` to `to`: only name and expiry are taken from `options`.
+    async fn update(&self, from: Cid, to: Cid, options: &PinOptions) -> Result<Pin> {
+        let mut pin = self.found(&from).await?;
+        if pin.pin_type != PinType::Data {
+            return Err(Error::internal("this pin type cannot be updated"));
+        }
+        pin.cid = to;
+        pin.options.pin_update = Some(from);
+        pin.timestamp = Time::now();
+        if !options.name.is_empty() {
+            pin.options.name.clone_from(&options.name);
+        }
+        if !options.expire_at.is_zero() && options.expire_at > pin.timestamp {
+            pin.options.expire_at = options.expire_at;
+        }
+        if let Some(existing) = self.existing_to_keep(&pin, Source::Network).await? {
+            return Ok(existing);
+        }
+        if let Some(existing) = self.stored(&to)? {
+            check_repin(&existing, &pin)?;
+            if let Some(chosen) = pin.allocations.take_if(|peers| !peers.is_empty()) {
+                let holders =
+                    self.inner.placement.holders_among(&to, &self.possible_holders(&existing)).await;
+                pin.allocations = Some(holders.kept_after(chosen, existing.is_pin_everywhere()));
+            }
+        }
+        self.protect_and_write(pin, Source::Network).await
+    }
+
+    /// Removes a pin; returns it as it was. The pin of a sharded add goes with its shards.
+    pub(super) async fn unpin(&self, cid: Cid) -> Result<Pin> {
+        self.refuse_follower()?;
+        info!(target: "cluster", "unpinning {cid}");
+        self.remove(self.found(&cid).await?).await
+    }
+
+    /// Removes a pin that was just read behind a read barrier.
+    pub(super) async fn remove(&self, pin: Pin) -> Result<Pin> {
+        let event = (pin.cid, EventKind::Unpinned);
+        match pin.pin_type {
+            PinType::Data => {
+                let write = self.inner.consensus.log_unpin(pin.clone());
+                self.inner.authors.attribute(event, self.caller.as_deref(), write).await.map_err(failed)?;
+            }
+            PinType::Shard => {
+                return Err(Error::internal("cannot unpin a shard directly. Unpin content root CID instead"));
+            }
+            PinType::ClusterDag => {
+                return Err(Error::internal(
+                    "cannot unpin a Cluster DAG directly. Unpin content root CID instead",
+                ));
+            }
+            PinType::Meta => {
+                self.inner.authors.attribute(event, self.caller.as_deref(), self.remove_meta(&pin)).await?
+            }
+            PinType::Bad => return Err(Error::internal("unrecognized pin type")),
+        }
+        Ok(pin)
+    }
+
+    /// Waits until this peer's pinset has every acknowledged write. Under Raft it fails without a quorum.
+    pub(super) async fn read_barrier(&self) -> Result<()> {
+        self.inner.consensus.read_barrier().await.map_err(failed)
+    }
+
+    /// The pin as the cluster has it. A write must read this, or it could be answered from an outdated pinset.
+    pub(super) async fn current(&self, cid: &Cid) -> Result<Option<Stored>> {
+        self.read_barrier().await?;
+        self.inner.consensus.pinset().stored(cid).map_err(failed)
+    }
+
+    /// As [`Cluster::current`], for a pin that must exist.
+    pub(super) async fn found(&self, cid: &Cid) -> Result<Pin> {
+        Ok(self.current(cid).await?.ok_or_else(Error::not_found)?.pin)
+    }
+
+    /// The pin in this peer's pinset, which may be outdated.
+    pub(super) fn stored(&self, cid: &Cid) -> Result<Option<Pin>> {
+        self.inner.consensus.pinset().get(cid).map_err(failed)
+    }
+
+    /// Fills in this peer's factors; everywhere drops allocations.
+    pub(super) fn normalise(&self, pin: &mut Pin) {
+        let config = &self.inner.config;
+        let options = &mut pin.options;
+        if options.replication_factor_min == 0 {
+            options.replication_factor_min = config.replication_factor_min;
+        }
+        if options.replication_factor_max == 0 {
+            options.replication_factor_max = config.replication_factor_max;
+        }
+        if options.replication_factor_min == -1 && options.replication_factor_max == -1 {
+            pin.allocations = Some(Vec::new());
+        }
+    }
+}
+
+/// Refuses a pin that is too large to replicate.
+pub(super) fn check_size(pin: &Pin) -> Result<()> {
+    pin_pb::check_size(pin).map_err(Error::bad_request)
+}
+
+/// Refuses another type or a weaker mode than the existing pin has, and fields that do not fit the type. (Go:
+/// `cluster.go`, `setupPin`)
+fn check_repin(existing: &Pin, pin: &Pin) -> Result<()> {
+    if existing.pin_type != pin.pin_type {
+        return Err(Error::internal(format!(
+            "cannot repin CID with different tracking method, clear state with pin rm to proceed. New: {}. Was: {}",
+            pin.pin_type.as_str(),
+            existing.pin_type.as_str()
+        )));
+    }
+    if existing.options.mode == PinMode::Recursive
+        && pin.options.mode == PinMode::Direct
+        && pin.max_depth == 0
+    {
+        return Err(Error::internal(
+            "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
+        ));
+    }
+    let message = match pin.pin_type {
+        PinType::Data if pin.reference.is_some() => "data pins should not reference other pins",
+        PinType::Shard if pin.max_depth != 1 => "must pin shards go depth 1",
+        PinType::ClusterDag if pin.max_depth != 0 => "must pin roots directly",
+        PinType::ClusterDag if pin.reference.is_none() => "clusterDAG pins should reference a Meta pin",
+        PinType::Meta if pin.allocations.as_ref().is_some_and(|peers| !peers.is_empty()) => {
+            "meta pin should not specify allocations"
+        }
+        PinType::Meta if pin.reference.is_none() => "metaPins should reference a ClusterDAG",
+        PinType::Bad => "unrecognized pin type",
+        _ => return Ok(()),
+    };
+    Err(Error::internal(message))
+}

@@ -1,0 +1,218 @@
+//! Answers the calls of other peers: each method of `rpc::methods` is a call of this peer's own rooms.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use cluster_compat::types::{Cid, PeerId, PinInfo, TrackerStatus, Version};
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt as _, StreamExt as _};
+use net::rpc::{Arguments, Call, Failure, Handler, Outcome, Outcomes};
+use wire::msgpack::{Reader, Writer};
+
+use super::{Cluster, VERSION};
+
+/// The reply of methods that have none.
+const DONE: &[u8] = b"\x80";
+
+#[async_trait]
+impl Handler for Cluster {
+    fn is_trusted(&self, peer: &PeerId) -> bool {
+        self.inner.consensus.is_trusted(peer)
+    }
+
+    fn is_closed(&self, call: Call) -> bool {
+        self.inner.closed.contains(&call)
+    }
+
+    async fn call(&self, call: Call, argument: Bytes) -> Outcome {
+        let inner = &self.inner;
+        match call {
+            Call::Id => {
+                nothing(&argument)?;
+                Ok(wire::id::encode(&self.id().await))
+            }
+            Call::Version => {
+                nothing(&argument)?;
+                Ok(wire::id::encode_version(&Version { version: VERSION.into() }))
+            }
+            Call::PeerAdd => {
+                let added = self.peer_add(peer(&argument)?).await.map_err(method)?;
+                Ok(wire::id::encode(&added))
+            }
+            Call::PeerRemove => {
+                self.peer_rm(peer(&argument)?).await.map_err(method)?;
+                Ok(DONE.to_vec())
+            }
+            Call::RecoverLocal => {
+                let row = self.recover_here(&cid(&argument)?).await.map_err(method)?;
+                Ok(wire::status::encode(&row))
+            }
+            Call::RepoGcLocal => {
+                nothing(&argument)?;
+                Ok(wire::gc::encode(&self.collect_here().await.map_err(method)?))
+            }
+            Call::Status => Ok(wire::status::encode(&inner.tracker.status(&cid(&argument)?).await)),
+            Call::Why => {
+                let mut known = self.known_here(&cid(&argument)?).await;
+                // What else a follower's daemon holds is its owner's business.
+                if inner.config.follower_mode
+                    && matches!(known.row.short.status, TrackerStatus::REMOTE | TrackerStatus::UNPINNED)
+                {
+                    known.held = None;
+                }
+                Ok(wire::why::encode(&known))
+            }
+            Call::Activity => {
+                nothing(&argument)?;
+                Ok(wire::activity::encode(&inner.tracker.activity().await))
+            }
+            Call::Recover => {
+                let row = inner.tracker.recover(&cid(&argument)?).await.map_err(method)?;
+                Ok(wire::status::encode(&row))
+            }
+            Call::RepoStat => {
+                nothing(&argument)?;
+                Ok(wire::gc::encode_stat(&inner.ipfs.repo_stat().await.map_err(method)?))
+            }
+            Call::SwarmPeers => {
+                nothing(&argument)?;
+                let peers = inner.ipfs.swarm_peers().await.map_err(method)?;
+                Ok(Writer::one(|out| out.peers(&peers)))
+            }
+            Call::LogPin | Call::LogUnpin => {
+                let pin = wire::pin::decode(&argument).map_err(|cause| match cause {
+                    wire::Error::PinWithoutCid => method(cause),
+                    cause => cause.into(),
+                })?;
+                let logged = match call {
+                    Call::LogPin => inner.consensus.log_pin(pin).await,
+                    _ => inner.consensus.log_unpin(pin).await,
+                };
+                logged.map_err(method)?;
+                Ok(DONE.to_vec())
+            }
+            Call::Drain => {
+                self.refuse_follower().map_err(method)?;
+                inner
+                    .placement
+                    .peers()
+                    .on_drain_order(wire::moves::decode_order(&argument)?)
+                    .await
+                    .map_err(method)?;
+                Ok(DONE.to_vec())
+            }
+            Call::Directives => {
+                let own = inner
+                    .placement
+                    .peers()
+                    .on_directives(wire::directives::decode_exchange(&argument)?)
+                    .await;
+                Ok(wire::directives::encode_exchange(&own.map_err(method)?))
+            }
+            Call::Moves => {
+                let progress =
+                    inner.placement.moves().own_moves(wire::moves::decode_request(&argument)?).await;
+                Ok(wire::moves::encode_progress(&progress.map_err(method)?))
+            }
+            Call::Edit => {
+                let edited = self.coordinate_edit(wire::edit::decode_request(&argument)?).await;
+                Ok(wire::edit::encode_response(edited.map_err(method)?.as_ref()))
+            }
+            Call::Holds => {
+                let status = inner.tracker.status(&cid(&argument)?).await.short.status;
+                Ok(Writer::one(|out| out.bool(status == TrackerStatus::PINNED)))
+            }
+            Call::AddPeer => {
+                inner.consensus.add_peer(peer(&argument)?).await.map_err(method)?;
+                Ok(DONE.to_vec())
+            }
+            Call::RmPeer => {
+                self.remove_here(peer(&argument)?).await.map_err(method)?;
+                Ok(DONE.to_vec())
+            }
+            Call::IdStream
+            | Call::Peers
+            | Call::RecoverAllLocal
+            | Call::StatusAll
+            | Call::BlockStream
+            | Call::Orphans => Err(Failure::Method(format!("{} is a stream", call.method().name))),
+        }
+    }
+
+    fn stream(&self, call: Call, arguments: Arguments) -> Outcomes {
+        let cluster = self.clone();
+        match call {
+            Call::IdStream => {
+                let id = async move { Ok(wire::id::encode(&cluster.id().await)) };
+                id.into_stream().boxed()
+            }
+            Call::Peers => {
+                self.peers().map(|item| item.map(|id| wire::id::encode(&id)).map_err(method)).boxed()
+            }
+            Call::RecoverAllLocal => rows(self.inner.tracker.recover_all()),
+            Call::StatusAll => {
+                let listed = async move {
+                    match first(arguments, wire::status::decode_filter).await {
+                        Ok(filter) => rows(cluster.inner.tracker.status_all(filter)),
+                        Err(failure) => stream::iter([Err(failure)]).boxed(),
+                    }
+                };
+                listed.into_stream().flatten().boxed()
+            }
+            Call::Orphans => {
+                let listed = async move {
+                    match first(arguments, wire::orphan::decode_wanted).await {
+                        Ok(wanted) => {
+                            let orphans = cluster.own_orphans(wanted);
+                            orphans
+                                .map(|row| row.map(|row| wire::orphan::encode(&row)).map_err(method))
+                                .boxed()
+                        }
+                        Err(failure) => stream::iter([Err(failure)]).boxed(),
+                    }
+                };
+                listed.into_stream().flatten().boxed()
+            }
+            Call::BlockStream => {
+                let stored = async move { cluster.store_blocks(arguments).await.err().map(Err) };
+                stored.into_stream().filter_map(std::future::ready).boxed()
+            }
+            other => {
+                let text = format!("{} is no stream", other.method().name);
+                stream::iter([Err(Failure::Method(text))]).boxed()
+            }
+        }
+    }
+}
+
+fn method(cause: impl std::fmt::Display) -> Failure {
+    Failure::Method(cause.to_string())
+}
+
+fn rows(items: BoxStream<'static, Result<PinInfo, tracker::Error>>) -> Outcomes {
+    items.map(|item| item.map(|row| wire::status::encode(&row)).map_err(method)).boxed()
+}
+
+/// The filter of a list: the first argument, or nothing in particular.
+async fn first<T: Default>(
+    mut arguments: Arguments,
+    decode: fn(&[u8]) -> Result<T, wire::Error>,
+) -> Result<T, Failure> {
+    match arguments.next().await {
+        Some(argument) => Ok(decode(&argument?)?),
+        None => Ok(T::default()),
+    }
+}
+
+fn nothing(argument: &[u8]) -> Result<(), Failure> {
+    Ok(Reader::new(argument).record(&[], |_, _| Ok(()))?)
+}
+
+fn peer(argument: &[u8]) -> Result<PeerId, Failure> {
+    let missing = || Failure::Argument("a peer id is missing".into());
+    Reader::new(argument).peer()?.ok_or_else(missing)
+}
+
+fn cid(argument: &[u8]) -> Result<Cid, Failure> {
+    let missing = || Failure::Argument("a CID is missing".into());
+    Reader::new(argument).cid()?.ok_or_else(missing)
+}

@@ -1,0 +1,213 @@
+//! What the parts of placement share, and how a [`ClusterView`] is made from it.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::config;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, IpfsRepoStat, PeerId, Pin, PinInfoShort, PinType};
+use futures::future::join_all;
+use net::monitor::Monitor;
+use net::rpc;
+use net::rpc::Call;
+use parking_lot::Mutex;
+use state::consensus::Consensus;
+use tokio::sync::Notify;
+use tracker::Tracker;
+use wire::directives::DirectiveKind;
+
+use super::directives::Directives;
+use super::membership::Membership;
+use super::moves::Moves;
+use super::probe::{Probe, STATUS_TIMEOUT};
+use super::reports::Reports;
+use super::view::{ClusterView, PeerView};
+
+/// How long a view is reused.
+const VIEW_LIFETIME: Duration = Duration::from_millis(200);
+
+/// How long a daemon may take to report the size of its repository or of a pin.
+const STAT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long a member may take to respond to a command.
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The metric that a peer with a full disk does not publish.
+const FREE_SPACE: &str = "freespace";
+
+/// The components that placement reads from. No lock is held across an await.
+pub(super) struct Context {
+    pub(super) config: config::Cluster,
+    pub(super) allocate_by: Vec<String>,
+    pub(super) peer: PeerId,
+    pub(super) consensus: Arc<dyn Consensus>,
+    pub(super) monitor: Monitor,
+    pub(super) rpc: rpc::Client,
+    pub(super) ipfs: kubo::Client,
+    pub(super) tracker: Tracker,
+    pub(super) membership: Arc<Membership>,
+    pub(super) probe: Arc<Probe>,
+    pub(super) directives: Directives,
+    pub(super) reports: Reports,
+    pub(super) moves: Moves,
+    /// Members that this peer is removing. Unlike a drain, this ends with the request.
+    pub(super) leaving: Mutex<BTreeSet<PeerId>>,
+    /// Notified when the other members should get a new report at once.
+    pub(super) report_due: Notify,
+    pub(super) last_view: Mutex<Option<Arc<ClusterView>>>,
+}
+
+/// Whether replicas on untrusted peers may replace trusted ones.
+pub(super) fn counts_untrusted(config: &config::Cluster) -> bool {
+    // A follower's own replicas are untrusted too.
+    config.repair.count_untrusted_replicas || config.pin_only_on_untrusted_peers || config.follower_mode
+}
+
+impl Context {
+    /// Whether this peer repairs pins by itself, or would if `dry_run` were off.
+    pub(super) fn is_repair_enabled(&self) -> bool {
+        !self.config.disable_repinning && !self.config.follower_mode
+    }
+
+    /// Whether the configuration allows pins on a peer.
+    pub(super) fn is_eligible(&self, peer: &PeerId) -> bool {
+        let is_trusted = || self.consensus.is_trusted(peer);
+        !(self.config.pin_only_on_trusted_peers && !is_trusted()
+            || self.config.pin_only_on_untrusted_peers && is_trusted())
+    }
+
+    /// A view that is at most [`VIEW_LIFETIME`] old.
+    pub(super) fn view(&self) -> Arc<ClusterView> {
+        let now = self.membership.uptime();
+        let last = self.last_view.lock().clone();
+        last.filter(|view| now < view.now + VIEW_LIFETIME).unwrap_or_else(|| self.fresh_view())
+    }
+
+    pub(super) fn fresh_view(&self) -> Arc<ClusterView> {
+        self.reports.read(&*self.consensus);
+        let drains = self.directives.active(DirectiveKind::Drain).into_iter().map(|d| (d.peer, d.successor));
+        let mut leaving: HashMap<PeerId, Option<PeerId>> =
+            self.leaving.lock().iter().map(|peer| (*peer, None)).collect();
+        leaving.extend(
+            self.reports.foreign_drains().into_iter().map(|drain| (drain.id, drain.to)).chain(drains),
+        );
+        let maintained: Vec<PeerId> =
+            self.directives.active(DirectiveKind::Maintenance).into_iter().map(|d| d.peer).collect();
+        let mut view = ClusterView {
+            now: self.membership.uptime(),
+            metrics: self
+                .allocate_by
+                .iter()
+                .map(|name| (name.clone(), self.monitor.latest_valid(name)))
+                .collect(),
+            are_others_moving: self.reports.n_moves() > 0,
+            ..ClusterView::default()
+        };
+        let due: Vec<_> = {
+            let detector = self.membership.detector();
+            view.refill_at = detector.settled_at();
+            view.mass_failure =
+                detector.mass_failure(|peer| leaving.contains_key(peer) || maintained.contains(peer));
+            let grace = detector.usual_grace();
+            view.unknown_peer.repair_at =
+                detector.unknown_missing_since().map(|at| (at + grace, at + grace * 2));
+            let peers = detector.peers().chain(leaving.keys()).chain(&maintained);
+            peers.map(|peer| (*peer, detector.due(peer))).collect()
+        };
+        // A replica on an unknown peer is replaced like a trusted one.
+        view.unknown_peer.is_trusted = true;
+        for (peer, repair_at) in due {
+            let (is_leaving, successor) =
+                (leaving.contains_key(&peer), leaving.get(&peer).copied().flatten());
+            let latest = |name: &str| self.monitor.latest_of(name, &peer);
+            let zone =
+                self.allocate_by.iter().filter_map(|name| latest(name)).filter(|metric| metric.partitionable);
+            let lacks_space = latest(FREE_SPACE).is_some_and(|metric| metric.is_discarded_at(Time::now()));
+            let peer_view = PeerView {
+                repair_at,
+                is_leaving,
+                successor,
+                in_maintenance: maintained.contains(&peer),
+                is_trusted: counts_untrusted(&self.config) || self.consensus.is_trusted(&peer),
+                is_eligible: self.is_eligible(&peer),
+                is_full: lacks_space && repair_at.is_none() && !is_leaving,
+                zone: zone.map(|metric| metric.value).collect(),
+            };
+            view.peers.insert(peer, peer_view);
+        }
+        let view = Arc::new(view);
+        *self.last_view.lock() = Some(Arc::clone(&view));
+        view
+    }
+
+    /// The status of a CID on each of some peers, or why it is not known.
+    pub(super) async fn statuses(&self, cid: &Cid, peers: &[PeerId]) -> Vec<Result<PinInfoShort, String>> {
+        let statuses = peers.iter().copied().map(|peer| async move {
+            if !self.membership.is_online(&peer) {
+                return Err("the peer or its IPFS daemon is offline".to_owned());
+            }
+            if peer != self.peer {
+                return self.probe.status(peer, cid).await.map_err(|cause| cause.to_string());
+            }
+            let own = tokio::time::timeout(STATUS_TIMEOUT, self.tracker.status(cid)).await;
+            own.map(|info| info.short).map_err(|cause| cause.to_string())
+        });
+        join_all(statuses.collect::<Vec<_>>()).await
+    }
+
+    /// How many replicas a member retains.
+    pub(super) fn n_retained_by(&self, peer: &PeerId) -> u64 {
+        if *peer == self.peer { self.tracker.n_retained() } else { self.reports.n_retained(peer) }
+    }
+
+    /// Whether a member that is online retains a replica of a CID.
+    pub(super) async fn is_retained_anywhere(&self, cid: &Cid) -> bool {
+        let mut peers = self.reports.senders(|report| report.retained > 0);
+        // Any untrusted peer could claim to retain replicas, and then delay every pin by responding slowly.
+        peers.retain(|peer| counts_untrusted(&self.config) || self.consensus.is_trusted(peer));
+        let statuses = self.statuses(cid, &peers).await;
+        self.tracker.retained(cid).is_some()
+            || statuses.iter().flatten().any(|short| short.retained.is_some())
+    }
+
+    /// The size of a peer's repository, and its limit.
+    pub(super) async fn repo_stat(&self, peer: PeerId) -> Result<IpfsRepoStat, rpc::Error> {
+        if peer == self.peer {
+            let stat = tokio::time::timeout(STAT_TIMEOUT, self.ipfs.repo_stat()).await;
+            let stat = stat.map_err(|_| rpc::Error::Deadline(STAT_TIMEOUT))?;
+            return stat.map_err(|cause| rpc::Error::Method(cause.to_string()));
+        }
+        let reply = self.rpc.call(peer, Call::RepoStat, rpc::NOTHING.to_vec(), Some(STAT_TIMEOUT)).await?;
+        Ok(wire::gc::decode_stat(&reply)?)
+    }
+
+    /// The bytes of a pin's content, as its root block states them.
+    pub(super) async fn size_of(&self, pin: &Pin) -> Result<u64, String> {
+        if pin.pin_type == PinType::Shard {
+            return Ok(pin.options.shard_size);
+        }
+        match tokio::time::timeout(STAT_TIMEOUT, self.ipfs.size_of(&pin.cid)).await {
+            Ok(size) => size.map_err(|cause| cause.to_string()),
+            Err(_) => Err(format!("the IPFS daemon did not report its size within {STAT_TIMEOUT:?}")),
+        }
+    }
+
+    /// Asks the peers whose metrics have stopped whether their daemons work. A full peer still holds its pins.
+    pub(super) async fn poll_daemons(&self) {
+        let now = Time::now();
+        let live: Vec<PeerId> = {
+            let detector = self.membership.detector();
+            detector.peers().filter(|peer| detector.lives(peer)).copied().collect()
+        };
+        let polls = live.into_iter().map(|peer| async move {
+            let is_silent =
+                |name: &String| self.monitor.latest_of(name, &peer).is_some_and(|m| m.is_discarded_at(now));
+            // Any other failure of the call says nothing about the daemon.
+            let has_failed = self.allocate_by.iter().any(is_silent)
+                && matches!(self.repo_stat(peer).await, Err(rpc::Error::Method(_) | rpc::Error::Deadline(_)));
+            self.membership.note_daemon(&peer, !has_failed);
+        });
+        join_all(polls).await;
+    }
+}

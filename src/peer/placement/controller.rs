@@ -1,0 +1,347 @@
+//! The placement controller: carries out the steps of [`plan`](super::plan) for one pin until nothing is left to do.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use base::observe::metrics;
+use base::task::Tasks;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, PeerId, Pin, PinInfoShort, TrackerStatus};
+use parking_lot::Mutex;
+use state::consensus::Replacement;
+use store::orders::Move;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info, warn};
+
+use super::context::Context;
+use super::failed_targets::FailedTargets;
+use super::plan::{Health, Obstacle, Replication, Situation, Step, has_expired, without};
+use super::rate_limit::RateLimit;
+use super::writer::Writer;
+
+/// Pins that one policy has in progress at a time.
+pub(super) const WINDOW: usize = 1024;
+
+/// Pins whose peers are queried at the same time.
+const MAX_PROBES: usize = 32;
+
+/// Shortest and longest pause between two checks of a pin that is being fetched.
+const MIN_PAUSE: Duration = Duration::from_millis(200);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+/// Failed attempts after which a peer is not expected to get the content.
+pub(super) const MAX_ATTEMPTS: u64 = 3;
+
+/// Grace periods after which a peer that neither has the content nor fetches it is given up.
+const GRACES_UNTIL_LATE: u32 = 5;
+
+/// How often the target of a move is added again after other writes have removed it.
+const MAX_MOVE_ADDS: u32 = 3;
+
+/// Policies whose pins share a window, so that none of them can starve the others.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Lane {
+    /// Pins that the scanner has found.
+    Repair,
+    /// Moves that are read from disk.
+    Moves,
+    /// Pins that a user has just changed.
+    User,
+}
+
+/// Reconciles pins. It is the only component that changes the allocations of existing pins by itself.
+pub(super) struct Controller {
+    context: Arc<Context>,
+    tasks: Tasks,
+    writer: Writer,
+    rate_limit: RateLimit,
+    failed_targets: FailedTargets,
+    probes: Semaphore,
+    windows: [Arc<Semaphore>; 3],
+    /// Pins with a background task, and whether each was submitted again since. Never held across an await.
+    running: Mutex<HashMap<Cid, bool>>,
+    /// Whether a background task has left a pin unfinished.
+    pub(super) has_blocked_pins: AtomicBool,
+}
+
+/// What one reconciliation remembers between its steps.
+struct Attempt {
+    /// When it began, or last added peers.
+    since: Instant,
+    /// The peers that it added last.
+    added: Vec<PeerId>,
+    n_adds: u32,
+    /// Whether the rate limit has admitted the next addition.
+    is_admitted: bool,
+    /// Why the last peer failed to get the content.
+    failure: Option<String>,
+    /// The last error of an allocated peer, as the end of a message. Another member may give that peer up first.
+    last_error: String,
+}
+
+impl Attempt {
+    fn new() -> Self {
+        Self {
+            since: Instant::now(),
+            added: Vec::new(),
+            n_adds: 0,
+            is_admitted: false,
+            failure: None,
+            last_error: String::new(),
+        }
+    }
+
+    /// Interprets a peer's status. Failures of a peer that was just added count only after a grace period.
+    fn health(
+        &self,
+        peer: &PeerId,
+        status: &Result<PinInfoShort, String>,
+        is_online: bool,
+        grace: Duration,
+    ) -> Health {
+        let is_late = self.since.elapsed() >= grace * GRACES_UNTIL_LATE;
+        let is_new = self.added.contains(peer) && self.since.elapsed() < grace;
+        match status.as_ref().map(|short| (short.status, short.attempt_count)) {
+            Ok((TrackerStatus::PINNED, _)) => Health::Pinned,
+            _ if is_new => Health::Fetching,
+            // A running attempt is counted already.
+            Ok((TrackerStatus::PINNING, n)) if n > MAX_ATTEMPTS => Health::Failed,
+            Ok((TrackerStatus::PIN_QUEUED | TrackerStatus::PIN_ERROR, MAX_ATTEMPTS..)) => Health::Failed,
+            Ok((TrackerStatus::PINNING | TrackerStatus::PIN_QUEUED, _)) => Health::Fetching,
+            _ if is_online && !is_late => Health::Fetching,
+            Ok((TrackerStatus::PIN_ERROR, _)) => Health::Failed,
+            _ => Health::Unknown,
+        }
+    }
+
+    fn explain(&self, obstacle: Obstacle) -> String {
+        self.failure.as_ref().map_or_else(|| obstacle.to_string(), |failure| format!("{obstacle}; {failure}"))
+    }
+
+    async fn pause(&self) {
+        sleep((self.since.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+    }
+}
+
+impl Controller {
+    pub(super) fn start(context: Arc<Context>, tasks: Tasks) -> Arc<Self> {
+        Arc::new(Self {
+            writer: Writer::start(Arc::clone(&context.consensus), &tasks),
+            rate_limit: RateLimit::new(&context.config.repair),
+            failed_targets: FailedTargets::default(),
+            probes: Semaphore::new(MAX_PROBES),
+            windows: std::array::from_fn(|_| Arc::new(Semaphore::new(WINDOW))),
+            running: Mutex::default(),
+            has_blocked_pins: AtomicBool::new(false),
+            context,
+            tasks,
+        })
+    }
+
+    /// Reconciles a pin in the background, as soon as its lane has room.
+    pub(super) async fn submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
+        if let Ok(slot) = Arc::clone(&self.windows[lane as usize]).acquire_owned().await {
+            self.spawn(cid, slot);
+        }
+    }
+
+    /// Reconciles a pin in the background if its lane has room now. Otherwise the scanner finds it later.
+    pub(super) fn try_submit(self: &Arc<Self>, cid: Cid, lane: Lane) {
+        match Arc::clone(&self.windows[lane as usize]).try_acquire_owned() {
+            Ok(slot) => self.spawn(cid, slot),
+            Err(_) => self.has_blocked_pins.store(true, Ordering::Relaxed),
+        }
+    }
+
+    fn spawn(self: &Arc<Self>, cid: Cid, slot: OwnedSemaphorePermit) {
+        match self.running.lock().entry(cid) {
+            Entry::Occupied(mut is_resubmitted) => return *is_resubmitted.get_mut() = true,
+            Entry::Vacant(entry) => entry.insert(false),
+        };
+        let controller = Arc::clone(self);
+        self.tasks.spawn_until_stopped("placing a pin", async move {
+            let _slot = slot;
+            loop {
+                if let Err(reason) = controller.reconcile(cid).await {
+                    debug!(target: "cluster", "{cid} keeps its allocations for now: {reason}");
+                    controller.has_blocked_pins.store(true, Ordering::Relaxed);
+                }
+                let mut running = controller.running.lock();
+                if running.remove(&cid) != Some(true) {
+                    return;
+                }
+                running.insert(cid, false);
+            }
+        });
+    }
+
+    /// Changes the allocations of a pin until they are as they should be. The error says why that is impossible now.
+    pub(super) async fn reconcile(&self, cid: Cid) -> Result<(), String> {
+        let context = &*self.context;
+        let repairs = context.is_repair_enabled() && !context.config.repair.dry_run;
+        let mut attempt = Attempt::new();
+        loop {
+            let order = context.moves.of(&cid).map_err(|cause| cause.to_string())?;
+            let read = context.consensus.pinset().stored(&cid).map_err(|cause| cause.to_string())?;
+            let step = match &read {
+                Some(read) => self.next_step(&read.pin, order.as_ref(), repairs, &mut attempt).await,
+                None => Step::Done,
+            };
+            if let Some(order) = order.clone()
+                && let Some(result) = self.result_of_move(&step, &attempt)
+            {
+                context.moves.finish(order, result.err()).await.map_err(|cause| cause.to_string())?;
+                attempt = Attempt::new();
+                continue;
+            }
+            let (Some(read), Step::Add(peers) | Step::Release(peers) | Step::Abandon(peers)) = (read, &step)
+            else {
+                match step {
+                    Step::Done => return Ok(()),
+                    Step::Blocked(obstacle) if order.is_none() => return Err(attempt.explain(obstacle)),
+                    _ => attempt.pause().await,
+                }
+                continue;
+            };
+            if matches!(step, Step::Add(_)) && !attempt.is_admitted {
+                attempt.is_admitted = true;
+                if self.wait_for_rate_limit(&read.pin).await > MIN_PAUSE {
+                    // The plan may be out of date.
+                    continue;
+                }
+            }
+            let before = read.pin.allocations.clone().unwrap_or_default();
+            let pin = Pin { allocations: Some(peers.clone()), ..read.pin.clone() };
+            wire::crdt_pb::check_value_size(wire::pin_pb::encode(&pin).len())?;
+            if !self.writer.replace(Replacement { read, pin }).await {
+                attempt.pause().await;
+                continue;
+            }
+            self.on_written(&cid, &before, peers, order.is_some(), &mut attempt);
+            if let Some(order) = order.filter(|_| matches!(step, Step::Abandon(_))) {
+                let reason = attempt.failure.take().unwrap_or_default();
+                context.moves.finish(order, Some(reason)).await.map_err(|cause| cause.to_string())?;
+            }
+        }
+    }
+
+    /// Logs what repair would do with a pin.
+    pub(super) async fn log_dry_run(&self, cid: Cid) {
+        let Ok(Some(pin)) = self.context.consensus.pinset().get(&cid) else { return };
+        if let Step::Add(peers) = self.next_step(&pin, None, true, &mut Attempt::new()).await {
+            let added = without(&peers, pin.allocations.as_deref().unwrap_or_default());
+            info!(target: "cluster", "dry run: {cid} would move to {}", listed(&added));
+        }
+    }
+
+    /// Asks the allocated peers for their statuses, and plans.
+    async fn next_step(&self, pin: &Pin, order: Option<&Move>, repairs: bool, attempt: &mut Attempt) -> Step {
+        let Some(Replication { peers, .. }) = Replication::of(pin) else { return Step::Done };
+        let statuses = {
+            let _probe = self.probes.acquire().await;
+            self.context.statuses(&pin.cid, peers).await
+        };
+        let (view, grace) = (self.context.view(), self.grace());
+        // Another member has given up a peer that this one added.
+        without(&attempt.added, peers).into_iter().for_each(|peer| self.failed_targets.insert(pin.cid, peer));
+        let mut healths = HashMap::new();
+        for (peer, status) in peers.iter().zip(statuses) {
+            let health = attempt.health(peer, &status, view.peer(peer).is_online(), grace);
+            healths.insert(*peer, health);
+            if let Some(short) = status.as_ref().ok().filter(|short| !short.error.is_empty()) {
+                attempt.last_error = format!("; {peer} reported: {}", short.error);
+            }
+            if let (Health::Failed, Ok(short)) = (health, status) {
+                self.failed_targets.insert(pin.cid, *peer);
+                if !short.error.is_empty() || attempt.failure.is_none() {
+                    let cause = if short.error.is_empty() { short.status.to_string() } else { short.error };
+                    attempt.failure = Some(format!("{peer} does not get the content: {cause}"));
+                }
+            }
+        }
+        let has = |wanted: Health| healths.values().any(|health| *health == wanted);
+        let is_retained =
+            has(Health::Failed) && !has(Health::Pinned) && self.context.is_retained_anywhere(&pin.cid).await;
+        let situation = Situation {
+            is_retained,
+            pin,
+            view: &view,
+            health: &|peer| healths.get(peer).copied().unwrap_or(Health::Unknown),
+            failed_targets: &self.failed_targets.of(&pin.cid),
+            repairs: repairs && !has_expired(pin, Time::now()),
+        };
+        order.map_or_else(|| situation.plan(), |order| situation.plan_move(order))
+    }
+
+    /// How a move ends, if this step ends it without a write. A target may be unavailable for one grace period.
+    fn result_of_move(&self, step: &Step, attempt: &Attempt) -> Option<Result<(), String>> {
+        match step {
+            Step::Done => Some(Ok(())),
+            Step::Blocked(obstacle) if attempt.since.elapsed() >= self.grace() => {
+                Some(Err(obstacle.to_string()))
+            }
+            Step::Add(_) if attempt.n_adds >= MAX_MOVE_ADDS => {
+                Some(Err(format!("other writes keep removing the target{}", attempt.last_error)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns how long it has waited.
+    async fn wait_for_rate_limit(&self, pin: &Pin) -> Duration {
+        let begun = Instant::now();
+        let n_bytes = match self.rate_limit.limits_bytes() {
+            true => {
+                let _probe = self.probes.acquire().await;
+                // A pin of unknown size counts only against the rate of pins.
+                self.context.size_of(pin).await.unwrap_or_default()
+            }
+            false => 0,
+        };
+        self.rate_limit.admit(n_bytes).await;
+        begun.elapsed()
+    }
+
+    fn on_written(
+        &self,
+        cid: &Cid,
+        before: &[PeerId],
+        after: &[PeerId],
+        is_move: bool,
+        attempt: &mut Attempt,
+    ) {
+        let (added, removed) = (without(after, before), without(before, after));
+        if !removed.is_empty() {
+            match &attempt.failure {
+                Some(failure) => {
+                    warn!(target: "cluster", "{cid} has moved out of {}; {failure}", listed(&removed))
+                }
+                None => info!(target: "cluster", "{cid} has moved out of {}", listed(&removed)),
+            }
+        }
+        if added.is_empty() {
+            attempt.added.clear();
+            return;
+        }
+        let view = self.context.view();
+        if !is_move && !before.iter().any(|peer| view.peer(peer).is_leaving) {
+            metrics::PINS_REPAIRED.inc();
+        }
+        info!(target: "cluster", "repinned {cid} to {}", listed(&added));
+        let (n_adds, failure) = (attempt.n_adds + 1, attempt.failure.take());
+        let last_error = std::mem::take(&mut attempt.last_error);
+        *attempt = Attempt { added, n_adds, failure, last_error, ..Attempt::new() };
+    }
+
+    fn grace(&self) -> Duration {
+        self.context.membership.detector().usual_grace()
+    }
+}
+
+fn listed(peers: &[PeerId]) -> String {
+    peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}

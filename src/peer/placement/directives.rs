@@ -1,0 +1,210 @@
+//! Which peers are drained or in maintenance: last-writer-wins registers that every Rust peer stores.
+//!
+//! Writes are ordered by Lamport timestamps, so no two clocks are compared. A command is sent to all members that are
+//! online. The others catch up by anti-entropy: members publish a digest, and exchange all directives if it differs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use blake2::digest::consts::U8;
+use blake2::{Blake2b, Digest as _};
+use cluster_compat::types::PeerId;
+use net::rpc;
+use net::rpc::Call;
+use parking_lot::Mutex;
+use store::{Db, KvRead, kv, orders};
+use tokio::sync::{Semaphore, watch};
+use tracing::error;
+use wire::directives as messages;
+use wire::directives::{Directive, DirectiveKind, Exchange};
+
+use super::write_store;
+
+/// Directives that are kept. Beyond that, the oldest revoked ones are forgotten first.
+const MAX_DIRECTIVES: usize = 4096;
+
+/// How long a member may take to respond to an exchange.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+type Registers = BTreeMap<(PeerId, DirectiveKind), Directive>;
+
+/// This peer's replica of the directives.
+pub(super) struct Directives {
+    db: Db,
+    /// As on disk. Never held across an await.
+    registers: Mutex<Registers>,
+    /// Serialises changes, so that the disk and the memory agree.
+    writing: Semaphore,
+    changes: watch::Sender<()>,
+}
+
+impl Directives {
+    /// Reads the directives, including drains in the older format. Performs blocking I/O.
+    pub(super) fn load(db: Db, peer: PeerId) -> Self {
+        let stored = kv::read(&db, |view| read(view, peer)).unwrap_or_else(|cause| {
+            error!(target: "cluster", "reading which peers are drained or in maintenance: {cause}");
+            Vec::new()
+        });
+        let registers = Mutex::new(merged(Registers::new(), stored));
+        Self { db, registers, writing: Semaphore::new(1), changes: watch::Sender::new(()) }
+    }
+
+    /// Signals every change.
+    pub(super) fn subscribe(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// The directive of a kind for a peer, if it is in force.
+    pub(super) fn get(&self, peer: &PeerId, kind: DirectiveKind) -> Option<Directive> {
+        self.registers.lock().get(&(*peer, kind)).filter(|directive| directive.is_active).cloned()
+    }
+
+    /// The directives of a kind that are in force, sorted by peer.
+    pub(super) fn active(&self, kind: DirectiveKind) -> Vec<Directive> {
+        let registers = self.registers.lock();
+        registers
+            .values()
+            .filter(|directive| directive.is_active && directive.kind == kind)
+            .cloned()
+            .collect()
+    }
+
+    /// All directives, including revoked ones.
+    pub(super) fn all(&self) -> Vec<Directive> {
+        self.registers.lock().values().cloned().collect()
+    }
+
+    /// A version that is later than all that this peer has seen.
+    pub(super) fn next_version(&self) -> u64 {
+        self.registers.lock().values().map(|directive| directive.version).max().unwrap_or(0).saturating_add(1)
+    }
+
+    /// Equal on two peers if and only if they have the same directives, barring collisions.
+    pub(super) fn digest(&self) -> String {
+        let mut hash = Blake2b::<U8>::new();
+        self.registers.lock().values().for_each(|directive| hash.update(messages::encode(directive)));
+        hex::encode(hash.finalize())
+    }
+
+    /// Stores those directives that are newer than the known ones.
+    pub(super) async fn merge(&self, directives: Vec<Directive>) -> Result<(), store::Error> {
+        let _writing = self.writing.acquire().await;
+        let before = self.registers.lock().clone();
+        let after = merged(before.clone(), directives);
+        if after == before {
+            return Ok(());
+        }
+        let key = |directive: &Directive| [vec![directive.kind as u8], directive.peer.to_bytes()].concat();
+        let rows: Vec<_> =
+            after.values().map(|directive| (key(directive), messages::encode(directive))).collect();
+        write_store(&self.db, move |t| orders::replace_directives(t, &rows)).await?;
+        *self.registers.lock() = after;
+        self.changes.send_replace(());
+        Ok(())
+    }
+
+    /// Sends all directives to a member and, if it `is_trusted`, merges its own. Returns whether it can move pins.
+    pub(super) async fn exchange(&self, rpc: &rpc::Client, peer: PeerId, is_trusted: bool) -> bool {
+        let argument = messages::encode_exchange(&Exchange { directives: self.all(), can_write: false });
+        let reply = rpc.call(peer, Call::Directives, argument, Some(EXCHANGE_TIMEOUT)).await;
+        let theirs = reply.ok().and_then(|reply| messages::decode_exchange(&reply).ok());
+        let Some(theirs) = theirs.filter(|_| is_trusted) else { return false };
+        if let Err(cause) = self.merge(theirs.directives).await {
+            error!(target: "cluster", "storing the directives of {peer}: {cause}");
+        }
+        theirs.can_write
+    }
+}
+
+/// The merge of two replicas. Of two concurrent commands with the same version, the revocation wins.
+fn merged(mut registers: Registers, directives: Vec<Directive>) -> Registers {
+    let order = |d: &Directive| (d.version, !d.is_active, d.author, d.mover, d.successor, d.since);
+    for directive in directives {
+        let key = (directive.peer, directive.kind);
+        if registers.get(&key).is_none_or(|known| order(known) < order(&directive)) {
+            registers.insert(key, directive);
+        }
+    }
+    if registers.len() > MAX_DIRECTIVES {
+        let mut by_age: Vec<_> = registers.iter().map(|(key, d)| (d.is_active, d.version, *key)).collect();
+        by_age.sort_unstable();
+        for (.., key) in &by_age[..by_age.len() - MAX_DIRECTIVES] {
+            registers.remove(key);
+        }
+    }
+    registers
+}
+
+fn read(view: &dyn KvRead, own: PeerId) -> Result<Vec<Directive>, store::Error> {
+    let converted = |peer, is_active, successor, since| Directive {
+        peer,
+        kind: DirectiveKind::Drain,
+        version: 1,
+        is_active,
+        successor,
+        author: own,
+        mover: own,
+        since,
+    };
+    let mut directives = Vec::new();
+    for row in orders::directives(view)? {
+        let damaged = |cause| store::Error::Damaged {
+            table: store::Table::Meta.name(),
+            message: format!("a directive: {cause}"),
+        };
+        directives.push(messages::decode(&row).map_err(damaged)?);
+    }
+    directives.extend(orders::drains(view)?.into_iter().map(|d| converted(d.peer, true, d.to, d.since)));
+    directives
+        .extend(orders::drain_ends(view)?.into_iter().map(|end| converted(end.peer, false, None, end.at)));
+    Ok(directives)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn drain(peer: PeerId, version: u64, is_active: bool, since: i64) -> Directive {
+        Directive {
+            peer,
+            kind: DirectiveKind::Drain,
+            version,
+            is_active,
+            successor: None,
+            author: peer,
+            mover: peer,
+            since,
+        }
+    }
+
+    #[test]
+    fn the_later_command_wins_in_any_order_whatever_the_clocks_say() {
+        let peer = PeerId::random();
+        let (drained, undrained) = (drain(peer, 1, true, i64::MAX), drain(peer, 2, false, 0));
+        for directives in [vec![drained.clone(), undrained.clone()], vec![undrained.clone(), drained]] {
+            assert_eq!(merged(Registers::new(), directives).into_values().next(), Some(undrained.clone()));
+        }
+    }
+
+    #[tokio::test]
+    async fn drains_in_the_older_format_are_converted_and_can_be_revoked() {
+        let directory = tempfile::tempdir().unwrap();
+        let db = Db::open(directory.path(), 1 << 24).unwrap();
+        let [own, drained, successor, undrained] = std::array::from_fn(|_| PeerId::random());
+        kv::write(&db, |t| {
+            orders::put_drain(t, &orders::Drain { peer: drained, to: Some(successor), since: 7 })?;
+            orders::put_drain_end(t, &orders::DrainEnd { peer: undrained, at: 8, unaware: vec![undrained] })
+        })
+        .unwrap();
+        let directives = Directives::load(db.clone(), own);
+        let found = directives.get(&drained, DirectiveKind::Drain).unwrap();
+        assert_eq!((found.successor, found.mover, found.since), (Some(successor), own, 7));
+
+        // The peer that was offline still has its own old drain.
+        directives.merge(vec![drain(undrained, 1, true, 5)]).await.unwrap();
+        directives.merge(vec![drain(drained, directives.next_version(), false, 0)]).await.unwrap();
+        let reopened = Directives::load(db, own);
+        assert_eq!(reopened.active(DirectiveKind::Drain), []);
+        assert_eq!(reopened.digest(), directives.digest());
+    }
+}

@@ -1,0 +1,211 @@
+//! Which peers are members, which of them are online, and what they are called.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::api::{Error, Result};
+use cluster_compat::config;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Event, EventKind, MissingPeer, PeerId, excerpt, parse_peer_id};
+use net::monitor::{Monitor, PING};
+use parking_lot::{Mutex, MutexGuard};
+use serde::Deserialize;
+use state::consensus::Consensus;
+use store::Db;
+use store::members::Member;
+use tokio::time::Instant;
+use tracing::{error, info, warn};
+
+use super::failure_detector::{FailureDetector, Uptime};
+use super::registry::MemberRegistry;
+
+/// Ping intervals that a peer leaves to each peer that is closer to a CID before it acts itself.
+const PINGS_PER_TURN: u32 = 2;
+
+/// Receives the events `peer_up` and `peer_down`.
+pub type EventSink = Arc<dyn Fn(Event) + Send + Sync>;
+
+/// The members as this peer sees them.
+pub struct Membership {
+    peer: PeerId,
+    peername: String,
+    started: Instant,
+    ping_every: Duration,
+    consensus: Arc<dyn Consensus>,
+    monitor: Monitor,
+    events: EventSink,
+    /// Never held across an await.
+    detector: Mutex<FailureDetector>,
+    registry: MemberRegistry,
+}
+
+impl Membership {
+    /// Starts with the members that are on disk.
+    pub(super) fn new(
+        config: &config::Cluster,
+        peer: PeerId,
+        db: Db,
+        consensus: Arc<dyn Consensus>,
+        monitor: Monitor,
+        events: EventSink,
+    ) -> Self {
+        let ping_every = config.monitor_ping_interval.to_std();
+        let registry = MemberRegistry::new(db);
+        let mut detector =
+            FailureDetector::new(ping_every, config.repair.grace_period.to_std(), Duration::ZERO);
+        detector.know(peer);
+        match registry.load() {
+            Ok(members) => members.iter().for_each(|peer| detector.know(*peer)),
+            Err(cause) => error!(target: "cluster", "reading the known members: {cause}"),
+        }
+        let (peername, started, detector) = (config.peername.clone(), Instant::now(), Mutex::new(detector));
+        Self { peer, peername, started, ping_every, consensus, monitor, events, detector, registry }
+    }
+
+    /// The time since this peer started.
+    pub fn uptime(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// How long a peer waits for each peer that is closer to a CID before it acts itself.
+    pub fn turn(&self) -> Duration {
+        self.ping_every * PINGS_PER_TURN
+    }
+
+    pub(super) fn detector(&self) -> MutexGuard<'_, FailureDetector> {
+        self.detector.lock()
+    }
+
+    /// Whether a peer is known and does not ping.
+    pub fn is_missing(&self, peer: &PeerId) -> bool {
+        self.detector().is_missing(peer)
+    }
+
+    /// Whether a peer pings and its IPFS daemon works, as far as this peer knows.
+    pub fn is_online(&self, peer: &PeerId) -> bool {
+        self.detector().missing_since(peer).is_none()
+    }
+
+    /// For how much of this peer's uptime a peer has been offline.
+    pub fn offline_for(&self, peer: &PeerId) -> Option<Duration> {
+        self.detector().missing_since(peer).map(|since| self.uptime().saturating_sub(since))
+    }
+
+    /// The trusted members that ping, including this peer.
+    pub fn live_members(&self) -> Vec<PeerId> {
+        self.detector().live_members()
+    }
+
+    /// The trusted members, including those that are offline.
+    pub fn members(&self) -> Vec<PeerId> {
+        let detector = self.detector();
+        detector
+            .live_members()
+            .into_iter()
+            .chain(detector.missing().into_iter().map(|(peer, _)| peer))
+            .collect()
+    }
+
+    /// The name that a peer gave last. It is empty if none is known.
+    pub fn name_of(&self, peer: &PeerId) -> String {
+        if *peer == self.peer {
+            return self.peername.clone();
+        }
+        self.pinged_name(peer).or_else(|| self.registry.name_of(peer)).unwrap_or_default()
+    }
+
+    /// A peer by its id, or the one member of a name. An untrusted peer cannot make the name of a trusted one ambiguous.
+    pub async fn member_named(&self, text: &str) -> Result<PeerId> {
+        if let Ok(peer) = parse_peer_id(text) {
+            return Ok(peer);
+        }
+        let mut members = self.consensus.peers().await.map_err(super::failed)?;
+        members.extend(self.members());
+        members.sort_unstable();
+        members.dedup();
+        members.retain(|peer| self.name_of(peer) == text);
+        if members.iter().any(|peer| self.consensus.is_trusted(peer)) {
+            members.retain(|peer| self.consensus.is_trusted(peer));
+        }
+        match members[..] {
+            [peer] => Ok(peer),
+            [] => Err(Error::bad_request(format!("no member has the name or id {}", excerpt(text)))),
+            _ => {
+                let ids: Vec<String> = members.iter().map(PeerId::to_string).collect();
+                let text =
+                    format!("{} members have the name {text}, give an id: {}", ids.len(), ids.join(", "));
+                Err(Error::bad_request(text))
+            }
+        }
+    }
+
+    fn pinged_name(&self, peer: &PeerId) -> Option<String> {
+        #[derive(Deserialize)]
+        struct Ping {
+            peer_name: String,
+        }
+        let ping: Ping = serde_json::from_str(&self.monitor.latest_of(PING, peer)?.value).ok()?;
+        Some(ping.peer_name)
+    }
+
+    /// Reads the latest pings. Commands that choose among the members call it first, because one may have just joined.
+    pub async fn refresh(&self) {
+        let is_member = |peer: &PeerId| *peer == self.peer || self.consensus.is_trusted(peer);
+        let pings =
+            self.monitor.last_received(PING).into_iter().map(|(peer, at)| (peer, at, is_member(&peer)));
+        let pings: Vec<_> = pings.collect();
+        // Raft names its members, so one that never pinged is a member too.
+        let named = if self.consensus.can_remove() { self.consensus.peers().await.ok() } else { None };
+        let changes = {
+            let mut detector = self.detector();
+            if let Some(named) = &named {
+                detector.keep_only(named);
+            }
+            detector.tick(self.uptime(), pings)
+        };
+        let came = changes.came.iter().map(|peer| (EventKind::PeerUp, peer));
+        let went = changes.went.iter().map(|peer| (EventKind::PeerDown, peer));
+        for (kind, peer) in came.chain(went).filter(|(_, peer)| **peer != self.peer) {
+            (self.events)(Event::new(kind).of(*peer, &self.name_of(peer)));
+        }
+        let seen = changes.came.iter().chain(&changes.went).filter(|peer| is_member(peer));
+        let seen = seen.filter_map(|peer| {
+            let seen_at = self.monitor.latest_of(PING, peer)?.received_at;
+            Some(Member { peer: *peer, name: self.name_of(peer), seen_at })
+        });
+        self.registry.save(seen.collect()).await;
+    }
+
+    /// Records whether the IPFS daemon of a peer works.
+    pub(super) fn note_daemon(&self, peer: &PeerId, works: bool) {
+        let has_changed = self.detector().note_daemon(peer, works, self.uptime());
+        match works {
+            true if has_changed => info!(target: "cluster", "the IPFS daemon of {peer} works again"),
+            false if has_changed => warn!(target: "cluster", "the IPFS daemon of {peer} does not answer"),
+            _ => {}
+        }
+    }
+
+    /// Forgets a member that has left for good.
+    pub(super) async fn forget(&self, peer: &PeerId) {
+        self.detector().forget(peer);
+        self.registry.forget(*peer).await;
+    }
+
+    /// The members that do not ping, with their names and since when.
+    pub fn missing_peers(&self) -> Vec<MissingPeer> {
+        let missing = self.detector().missing();
+        let known = self.registry.all();
+        let (now, uptime) = (Time::now(), self.uptime());
+        let row = |(peer, since): (PeerId, Uptime)| {
+            let member = known.get(&peer);
+            let silent = i64::try_from(uptime.saturating_sub(since).as_nanos()).unwrap_or(i64::MAX);
+            // A member that has not pinged since the start was last seen before it.
+            let seen_at = member.map(|member| member.seen_at).filter(|at| *at > 0);
+            let missing_since = seen_at.unwrap_or(now.unix_nanos().saturating_sub(silent));
+            let peername = member.map(|member| member.name.clone()).unwrap_or_default();
+            MissingPeer { id: peer, peername, missing_since: Time::from_unix_nanos(missing_since) }
+        };
+        missing.into_iter().map(row).collect()
+    }
+}

@@ -1,0 +1,61 @@
+//! Placement: decides which peers hold which pins after a pin has been created, and changes allocations safely.
+//!
+//! ```text
+//!   scanner (repair, failed replicas, surplus) ─┐
+//!   drains (drain, replace, leaving) ───────────┼─► controller ─► plan ─► rate limit ─► writer ─► Consensus::replace
+//!   moves (pin move, rebalance) ────────────────┘        ▲
+//!                                   view (membership, directives, reports) and probe (statuses of the replicas)
+//! ```
+//!
+//! The policies on the left only select pins. The `controller` reconciles each of them, and the pure function in `plan`
+//! decides every step. `docs/placement.md` is the design document. Invariants:
+//! - A peer that may have the content leaves the allocations only after the peers that stay have reported `pinned`.
+//! - The next step follows from the allocations and the view, so another peer can continue what this one began.
+//! - Every write is conditional on the pin that was read. A concurrent write by a user wins.
+
+mod closest;
+mod context;
+mod controller;
+mod directives;
+mod drains;
+mod failed_targets;
+mod failure_detector;
+mod holders;
+mod membership;
+mod move_commands;
+mod moves;
+mod peer_commands;
+mod plan;
+mod probe;
+mod rate_limit;
+mod rebalance;
+mod rebalance_plan;
+mod registry;
+mod reports;
+mod scanner;
+mod service;
+mod view;
+mod writer;
+
+pub use self::closest::n_closer;
+pub use self::holders::Holders;
+pub use self::membership::{EventSink, Membership};
+pub use self::move_commands::MoveCommands;
+pub use self::peer_commands::PeerCommands;
+pub use self::service::{Placement, PlacementArgs};
+pub use self::view::ClusterView;
+
+/// Runs a write transaction on a blocking thread.
+async fn write_store<R: Send + 'static>(
+    db: &store::Db,
+    job: impl FnOnce(&mut dyn store::KvWrite) -> Result<R, store::Error> + Send + 'static,
+) -> Result<R, store::Error> {
+    let db = db.clone();
+    let written = tokio::task::spawn_blocking(move || store::kv::write(&db, job)).await;
+    written.unwrap_or_else(|cause| Err(store::Error::Database(cause.to_string())))
+}
+
+/// A failure of a lower layer, as clients read it.
+fn failed(error: impl std::fmt::Display) -> cluster_compat::api::Error {
+    cluster_compat::api::Error::internal(error.to_string())
+}

@@ -1,0 +1,156 @@
+//! The operator's commands about replicas: `pin move`, `rebalance`, and the progress and cancellation of both.
+
+use std::sync::Arc;
+
+use cluster_compat::api::{Error, Items, Result};
+use cluster_compat::types::{MoveProgress, PeerId, Pin, PinMove, PinType};
+use futures::future::join_all;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use net::rpc::Call;
+use store::orders::Move;
+use wire::moves::MovesRequest;
+
+use super::context::{COMMAND_TIMEOUT, Context};
+use super::controller::{Controller, Lane};
+use super::failed;
+use super::plan::{Health, Replication, Situation, Step};
+use super::rebalance::Rebalance;
+
+/// Unfinished moves that each member lists.
+const MAX_LISTED_MOVES: usize = 100;
+
+/// Checks commands and stores them as moves, which the controller carries out.
+#[derive(Clone)]
+pub struct MoveCommands {
+    pub(super) context: Arc<Context>,
+    pub(super) controller: Arc<Controller>,
+}
+
+impl MoveCommands {
+    /// Moves one replica of a pin to another peer.
+    pub async fn move_pin(&self, pin: Pin, to: &str, from: Option<&str>) -> Result<PinMove> {
+        self.context.membership.refresh().await;
+        let (cid, to) = (pin.cid, self.context.membership.member_named(to).await?);
+        let refused = |reason: String| Err(Error::bad_request(format!("{cid} cannot move: {reason}")));
+        let name = |peer: &PeerId| {
+            Some(self.context.membership.name_of(peer))
+                .filter(|name| !name.is_empty())
+                .unwrap_or_else(|| peer.to_string())
+        };
+        if pin.pin_type == PinType::Meta {
+            return refused("it is sharded, and each of its shards is a pin of its own".into());
+        }
+        let Some(Replication { peers, .. }) = Replication::of(&pin) else {
+            return refused("it is on every peer (replication factor -1)".into());
+        };
+        let from = match (from, peers) {
+            (Some(from), _) => self.context.membership.member_named(from).await?,
+            (None, [only]) => *only,
+            (None, _) => {
+                let names: Vec<String> = peers.iter().map(name).collect();
+                return refused(format!("it is on {}: say whose copy moves (from)", names.join(", ")));
+            }
+        };
+        let n_peers = u32::try_from(peers.len()).unwrap_or(u32::MAX);
+        let order = match self.context.moves.of(&cid).map_err(failed)? {
+            // Moving it back takes the place of the unfinished move.
+            Some(known) if (known.from, known.to) == (to, from) => Move { from, to, ..known },
+            _ if !peers.contains(&from) => return refused(format!("it is not on {}", name(&from))),
+            Some(known) if (known.from, known.to) != (from, to) => {
+                return refused(format!("it moves from {} to {}", name(&known.from), name(&known.to)));
+            }
+            _ if peers.contains(&to) => return refused(format!("it is on {} already", name(&to))),
+            _ => Move { cid, from, to, n_peers, max: Some(pin.options.replication_factor_max) },
+        };
+        let view = self.context.fresh_view();
+        let situation = Situation {
+            pin: &pin,
+            view: &view,
+            health: &|_| Health::Fetching,
+            failed_targets: &[],
+            is_retained: false,
+            repairs: false,
+        };
+        if let Step::Blocked(obstacle) = { situation }.plan_move(&order) {
+            return refused(obstacle.to_string());
+        }
+        self.context.moves.begin();
+        self.context.moves.add(vec![order]).await.map_err(failed)?;
+        self.context.report_due.notify_one();
+        self.controller.try_submit(cid, Lane::User);
+        Ok(PinMove { cid, name: pin.options.name, from, to, bytes: None })
+    }
+
+    /// The moves that spread replicas and make the peers equally full. They start as they are listed, unless it is a dry run.
+    pub fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
+        let context = Arc::clone(&self.context);
+        let begun = async move {
+            context.membership.refresh().await;
+            context.reports.read(&*context.consensus);
+            let n_moves = context.moves.counts().left.saturating_add(context.reports.n_moves());
+            if n_moves > 0 && !is_dry_run {
+                return Err(Error::internal(format!(
+                    "{n_moves} pins are still moving: wait until they have"
+                )));
+            }
+            Ok(Rebalance::run(context, is_dry_run, max_bytes))
+        };
+        stream::once(begun).try_flatten().boxed()
+    }
+
+    /// Lists or cancels the moves of all members that are online. Members that have had no moves are left out.
+    pub async fn all_moves(&self, request: MovesRequest) -> Result<Vec<MoveProgress>> {
+        let context = &self.context;
+        let requests = self.context.membership.live_members().into_iter().map(|peer| async move {
+            if peer == context.peer {
+                return self.own_moves(request).await.map(Some);
+            }
+            let argument = wire::moves::encode_request(&request);
+            match context.rpc.call(peer, Call::Moves, argument, Some(COMMAND_TIMEOUT)).await {
+                Ok(reply) => wire::moves::decode_progress(&reply, peer).map(Some).map_err(failed),
+                Err(cause) if context.reports.senders(|report| report.moves > 0).contains(&peer) => {
+                    Err(failed(format!("{peer} is moving pins and does not respond: {cause}")))
+                }
+                // Go peers have no moves.
+                Err(_) => Ok(None),
+            }
+        });
+        let mut members: Vec<MoveProgress> =
+            join_all(requests).await.into_iter().filter_map(Result::transpose).collect::<Result<_>>()?;
+        members.retain(|member| [member.left, member.done, member.failed, member.cancelled] != [0; 4]);
+        Ok(members)
+    }
+
+    /// Lists or cancels this peer's moves. After a cancellation, only the moves that it has cancelled are counted as such.
+    pub async fn own_moves(&self, request: MovesRequest) -> Result<MoveProgress> {
+        let Context { moves, consensus, peer, .. } = &*self.context;
+        let mut n_cancelled = None;
+        if request.cancels {
+            n_cancelled = Some(moves.cancel(request.cid).await.map_err(failed)?);
+            self.context.report_due.notify_one();
+        }
+        let listed = moves.page(None, MAX_LISTED_MOVES).map_err(failed)?.into_iter().map(
+            |Move { cid, from, to, .. }| {
+                let name = consensus
+                    .pinset()
+                    .get(&cid)
+                    .ok()
+                    .flatten()
+                    .map(|pin| pin.options.name)
+                    .unwrap_or_default();
+                PinMove { cid, name, from, to, bytes: None }
+            },
+        );
+        let counts = moves.counts();
+        Ok(MoveProgress {
+            peer: *peer,
+            peername: self.context.membership.name_of(peer),
+            left: counts.left,
+            done: counts.done,
+            failed: counts.failed,
+            cancelled: n_cancelled.unwrap_or(counts.cancelled),
+            reason: counts.reason,
+            moves: listed.collect(),
+        })
+    }
+}

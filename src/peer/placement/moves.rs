@@ -1,0 +1,130 @@
+//! Moves of single replicas that an operator has requested from this peer, with `pin move` or `rebalance`.
+//!
+//! A move stays on disk until it is done, has failed or is cancelled, so it continues after a restart.
+
+use cluster_compat::types::Cid;
+use parking_lot::Mutex;
+use store::orders::Move;
+use store::{Db, kv, orders};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+use tracing::{error, warn};
+
+use super::write_store;
+
+/// Moves that are read or removed in one transaction.
+pub(super) const PAGE: usize = 1024;
+
+/// The moves since the last time that none was left. Only `left` survives a restart.
+#[derive(Debug, Clone, Default)]
+pub(super) struct MoveCounts {
+    pub(super) left: u64,
+    pub(super) done: u64,
+    pub(super) failed: u64,
+    pub(super) cancelled: u64,
+    /// Why the last failed move failed.
+    pub(super) reason: String,
+}
+
+/// The unfinished moves of this peer. No lock is held across an await.
+pub(super) struct Moves {
+    db: Db,
+    counts: Mutex<MoveCounts>,
+    /// Stops the rebalance that is being planned.
+    planning: Mutex<CancellationToken>,
+    /// Notified when moves are added.
+    pub(super) added: Notify,
+}
+
+impl Moves {
+    /// Performs blocking I/O.
+    pub(super) fn load(db: Db) -> Self {
+        let left = kv::read(&db, orders::n_moves).unwrap_or_else(|cause| {
+            error!(target: "cluster", "reading which pins are to move: {cause}");
+            0
+        });
+        let counts = Mutex::new(MoveCounts { left, ..MoveCounts::default() });
+        Self { db, counts, planning: Mutex::default(), added: Notify::new() }
+    }
+
+    pub(super) fn counts(&self) -> MoveCounts {
+        self.counts.lock().clone()
+    }
+
+    /// The unfinished move of a pin.
+    pub(super) fn of(&self, cid: &Cid) -> Result<Option<Move>, store::Error> {
+        kv::read(&self.db, |view| orders::move_of(view, cid))
+    }
+
+    /// Up to `limit` unfinished moves, after the one of a CID.
+    pub(super) fn page(&self, after: Option<&Cid>, limit: usize) -> Result<Vec<Move>, store::Error> {
+        kv::read(&self.db, |view| orders::moves(view, after, limit))
+    }
+
+    /// Starts a command. The token fires if all moves are cancelled while the command is still adding some.
+    pub(super) fn begin(&self) -> CancellationToken {
+        let mut counts = self.counts.lock();
+        if counts.left == 0 {
+            *counts = MoveCounts::default();
+        }
+        self.planning.lock().clone()
+    }
+
+    pub(super) async fn add(&self, moves: Vec<Move>) -> Result<(), store::Error> {
+        // They are counted first, because the controller may finish one before the write returns.
+        let n_moves = moves.len() as u64;
+        self.counts.lock().left += n_moves;
+        let written = write_store(&self.db, move |t| {
+            moves.iter().try_fold(0, |n, order| Ok(n + u64::from(orders::put_move(t, order)?)))
+        });
+        let n_new = written.await;
+        self.counts.lock().left -= n_moves - n_new.as_ref().map_or(0, |n| *n);
+        self.added.notify_one();
+        n_new.map(drop)
+    }
+
+    /// Ends a move, unless it has been replaced or cancelled.
+    pub(super) async fn finish(&self, order: Move, failure: Option<String>) -> Result<(), store::Error> {
+        let Move { cid, from, to, .. } = order;
+        if !write_store(&self.db, move |t| orders::remove_move(t, &order)).await? {
+            return Ok(());
+        }
+        let mut counts = self.counts.lock();
+        counts.left = counts.left.saturating_sub(1);
+        match failure {
+            None => counts.done += 1,
+            Some(reason) => {
+                warn!(target: "cluster", "moving {cid} from {from} to {to} is given up: {reason}");
+                counts.failed += 1;
+                counts.reason = format!("{cid}: {reason}");
+            }
+        }
+        Ok(())
+    }
+
+    /// Cancels the move of a pin, or all moves. Returns how many there were.
+    pub(super) async fn cancel(&self, cid: Option<Cid>) -> Result<u64, store::Error> {
+        if let Some(cid) = cid {
+            return self.remove(self.of(&cid)?.into_iter().collect()).await;
+        }
+        std::mem::take(&mut *self.planning.lock()).cancel();
+        let mut n_cancelled = 0;
+        loop {
+            match self.page(None, PAGE)? {
+                page if page.is_empty() => return Ok(n_cancelled),
+                page => n_cancelled += self.remove(page).await?,
+            }
+        }
+    }
+
+    async fn remove(&self, moves: Vec<Move>) -> Result<u64, store::Error> {
+        let removed = write_store(&self.db, move |t| {
+            moves.iter().try_fold(0, |n, order| Ok(n + u64::from(orders::remove_move(t, order)?)))
+        });
+        let n_removed = removed.await?;
+        let mut counts = self.counts.lock();
+        counts.left = counts.left.saturating_sub(n_removed);
+        counts.cancelled += n_removed;
+        Ok(n_removed)
+    }
+}

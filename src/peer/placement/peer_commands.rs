@@ -1,0 +1,270 @@
+//! The operator's commands about peers: drain, maintenance and removal.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::api::{Error, Result};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Drain, Maintenance, PeerId};
+use futures::TryStreamExt as _;
+use futures::future::join_all;
+use net::rpc::Call;
+use tracing::{info, warn};
+use wire::directives::{Directive, DirectiveKind, Exchange};
+use wire::moves::DrainOrder;
+
+use super::context::{COMMAND_TIMEOUT, Context};
+use super::drains::Drains;
+use super::failed;
+use super::scanner::Scanner;
+
+/// How long the removal of a member waits for its pins to move.
+const EVACUATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Turns commands into directives, and spreads them to the other members.
+#[derive(Clone)]
+pub struct PeerCommands {
+    pub(super) context: Arc<Context>,
+    pub(super) drains: Arc<Drains>,
+    pub(super) scanner: Arc<Scanner>,
+}
+
+impl PeerCommands {
+    /// Whether a peer is drained.
+    pub fn is_drained(&self, peer: &PeerId) -> bool {
+        self.context.directives.get(peer, DirectiveKind::Drain).is_some()
+            || self.context.reports.foreign_drains().iter().any(|drain| drain.id == *peer)
+    }
+
+    /// As [`Membership::member_named`](super::Membership::member_named), but an id must be that of a known peer.
+    pub async fn known_member(&self, text: &str) -> Result<PeerId> {
+        self.context.membership.refresh().await;
+        let peer = self.context.membership.member_named(text).await?;
+        match self.context.fresh_view().peers.contains_key(&peer) {
+            true => Ok(peer),
+            false => Err(Error::bad_request(format!("no member has the name or id {text}"))),
+        }
+    }
+
+    /// Drains a peer. It moves its pins itself if it can; otherwise this peer does.
+    pub async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
+        let movers = self.sync_directives().await;
+        let peer = self.context.membership.member_named(peer).await?;
+        let successor = match to {
+            Some(to) => Some(self.context.membership.member_named(to).await?),
+            None => None,
+        };
+        self.check_drain(peer, successor)?;
+        let left = Some(self.drains.count(peer).await.map_err(failed)?);
+        let everywhere = self.drains.count_everywhere().await.map_err(failed)?;
+        let mut directive = Directive { successor, ..self.directive(peer, DirectiveKind::Drain, true) };
+        if movers.contains(&peer) {
+            directive.mover = peer;
+        }
+        if let Some(known) = self.context.directives.get(&peer, DirectiveKind::Drain) {
+            directive.since = known.since;
+        }
+        self.issue(directive.clone()).await?;
+        let reason = match directive.mover != peer && self.context.membership.is_online(&peer) {
+            true => "it cannot drain itself: Go peers may give it new pins, which then move too".to_owned(),
+            false => String::new(),
+        };
+        Ok(self.drains.with_retained(Drain {
+            left,
+            stuck: 0,
+            everywhere,
+            reason,
+            ..self.drains.describe(&directive)
+        }))
+    }
+
+    /// Refuses a drain that cannot succeed.
+    fn check_drain(&self, peer: PeerId, successor: Option<PeerId>) -> Result<()> {
+        let view = self.context.fresh_view();
+        if let Some(to) = successor {
+            let reason = match view.peer(&to) {
+                _ if to == peer => Some("it is the one that is replaced"),
+                target if target.is_leaving => Some("it is drained itself"),
+                target if target.in_maintenance => Some("it is in maintenance"),
+                target if !target.is_online() => Some("it is away, or its IPFS daemon does not answer"),
+                _ => None,
+            };
+            if let Some(reason) = reason {
+                return Err(Error::bad_request(format!("{to} cannot take the pins of {peer}: {reason}")));
+            }
+        }
+        if let Some(other) = self.drains.list().iter().find(|drain| drain.to == Some(peer)) {
+            let text = format!("{peer} takes the pins of {}, which has to be undrained first", other.id);
+            return Err(Error::bad_request(text));
+        }
+        if !view.peers.iter().any(|(id, other)| *id != peer && other.is_online() && !other.is_leaving) {
+            return Err(Error::bad_request(format!("no member is left that could take the pins of {peer}")));
+        }
+        Ok(())
+    }
+
+    /// Ends a drain. Members that are offline learn of it when they are back.
+    pub async fn undrain(&self, peer: &str) -> Result<()> {
+        self.sync_directives().await;
+        let peer = self.context.membership.member_named(peer).await?;
+        // A member that is offline may know of a drain that the others have missed.
+        if !self.is_drained(&peer) && self.context.membership.missing_peers().is_empty() {
+            return Err(Error { message: format!("{peer} is not drained"), ..Error::not_found() });
+        }
+        for drain in self.context.reports.foreign_drains().into_iter().filter(|drain| drain.id == peer) {
+            let order = wire::moves::encode_order(&DrainOrder { peer, to: None, is_end: true, since: 0 });
+            let ended =
+                self.context.rpc.call(drain.moved_by, Call::Drain, order, Some(COMMAND_TIMEOUT)).await;
+            ended.map_err(|cause| {
+                failed(format!("{} does not end the drain of {peer}: {cause}", drain.moved_by))
+            })?;
+        }
+        self.issue(self.directive(peer, DirectiveKind::Drain, false)).await
+    }
+
+    /// All drains.
+    pub fn drains(&self) -> Vec<Drain> {
+        self.drains.list()
+    }
+
+    /// Carries out the drain command of a member that runs a build without directives.
+    pub async fn on_drain_order(&self, order: DrainOrder) -> Result<()> {
+        if order.is_end && !self.is_drained(&order.peer) {
+            return Err(failed(format!("{} is not drained", order.peer)));
+        }
+        let directive = self.directive(order.peer, DirectiveKind::Drain, !order.is_end);
+        self.context
+            .directives
+            .merge(vec![Directive { successor: order.to, ..directive }])
+            .await
+            .map_err(failed)
+    }
+
+    /// Merges the directives of another member, and responds with this peer's.
+    pub async fn on_directives(&self, theirs: Exchange) -> Result<Exchange> {
+        let Context { directives, config, .. } = &*self.context;
+        directives.merge(theirs.directives).await.map_err(failed)?;
+        Ok(Exchange { directives: directives.all(), can_write: !config.follower_mode })
+    }
+
+    /// Begins or ends the maintenance of a peer.
+    pub async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
+        self.sync_directives().await;
+        let peer = self.known_member(peer).await?;
+        let known = self.context.directives.get(&peer, DirectiveKind::Maintenance).filter(|_| is_on);
+        let mut directive = self.directive(peer, DirectiveKind::Maintenance, is_on);
+        directive.since = known.map_or(directive.since, |known| known.since);
+        self.issue(directive.clone()).await?;
+        info!(target: "cluster", "the maintenance of {peer} {}", if is_on { "begins" } else { "ends" });
+        Ok(self.describe_maintenance(&directive))
+    }
+
+    /// The peers that are in maintenance.
+    pub fn maintenance(&self) -> Vec<Maintenance> {
+        let directives = self.context.directives.active(DirectiveKind::Maintenance);
+        directives.iter().map(|directive| self.describe_maintenance(directive)).collect()
+    }
+
+    fn describe_maintenance(&self, directive: &Directive) -> Maintenance {
+        Maintenance {
+            id: directive.peer,
+            peername: self.context.membership.name_of(&directive.peer),
+            on: directive.is_active,
+            since: Time::from_unix_nanos(directive.since),
+        }
+    }
+
+    /// Moves the pins of a member that is about to be removed, for [`EVACUATION_TIMEOUT`] at most.
+    pub async fn evacuate(&self, peer: PeerId) {
+        let _leaving = Leaving::begin(&self.context, peer);
+        let moved = self.drains.move_all(peer).try_for_each(|_| std::future::ready(Ok(())));
+        match tokio::time::timeout(EVACUATION_TIMEOUT, moved).await {
+            Ok(Ok(())) => {}
+            Ok(Err(cause)) => warn!(target: "cluster", "moving the pins of {peer}: {cause}"),
+            Err(_) => {
+                warn!(target: "cluster", "not all pins have moved out of {peer} within {EVACUATION_TIMEOUT:?}")
+            }
+        }
+    }
+
+    /// Forgets a member that has left for good, and revokes its directives.
+    pub async fn forget(&self, peer: PeerId) {
+        self.context.membership.forget(&peer).await;
+        for kind in [DirectiveKind::Drain, DirectiveKind::Maintenance] {
+            if self.context.directives.get(&peer, kind).is_some()
+                && let Err(cause) = self.issue(self.directive(peer, kind, false)).await
+            {
+                warn!(target: "cluster", "forgetting that {peer} was drained or in maintenance: {}", cause.message);
+            }
+        }
+        self.scanner.request_scan();
+    }
+
+    /// Anti-entropy: exchanges directives with the members whose digest differs.
+    pub(super) async fn repair_directives(&self) {
+        let digest = self.context.directives.digest();
+        let differing = self
+            .context
+            .reports
+            .senders(|report| report.digest.as_ref().is_some_and(|other| *other != digest));
+        self.exchange_directives(differing).await;
+    }
+
+    /// Exchanges directives with every peer that pings. Returns those that can move pins.
+    async fn sync_directives(&self) -> Vec<PeerId> {
+        self.context.membership.refresh().await;
+        let mut peers: Vec<PeerId> = self.context.fresh_view().peers.keys().copied().collect();
+        peers.retain(|peer| self.context.membership.detector().lives(peer));
+        self.exchange_directives(peers).await
+    }
+
+    /// Returns those of the peers that have responded and can move pins.
+    async fn exchange_directives(&self, mut peers: Vec<PeerId>) -> Vec<PeerId> {
+        let Context { directives, rpc, consensus, peer: own, .. } = &*self.context;
+        peers.retain(|peer| peer != own);
+        let exchanges = peers.into_iter().map(|peer| async move {
+            directives.exchange(rpc, peer, consensus.is_trusted(&peer)).await.then_some(peer)
+        });
+        join_all(exchanges).await.into_iter().flatten().collect()
+    }
+
+    /// A directive of this peer that is newer than all it knows.
+    fn directive(&self, peer: PeerId, kind: DirectiveKind, is_active: bool) -> Directive {
+        let (own, version) = (self.context.peer, self.context.directives.next_version());
+        Directive {
+            peer,
+            kind,
+            version,
+            is_active,
+            successor: None,
+            author: own,
+            mover: own,
+            since: Time::now().unix_nanos(),
+        }
+    }
+
+    /// Stores a directive and sends it to the members that are online.
+    async fn issue(&self, directive: Directive) -> Result<()> {
+        self.context.directives.merge(vec![directive]).await.map_err(failed)?;
+        self.sync_directives().await;
+        Ok(())
+    }
+}
+
+/// Marks a member as leaving until it is dropped.
+struct Leaving<'a>(&'a Context, PeerId);
+
+impl<'a> Leaving<'a> {
+    fn begin(context: &'a Context, peer: PeerId) -> Self {
+        context.leaving.lock().insert(peer);
+        context.fresh_view();
+        context.report_due.notify_one();
+        Self(context, peer)
+    }
+}
+
+impl Drop for Leaving<'_> {
+    fn drop(&mut self) {
+        self.0.leaving.lock().remove(&self.1);
+    }
+}

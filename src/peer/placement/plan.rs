@@ -1,0 +1,322 @@
+//! The next step for one pin. This is a pure function of the pin, the view and the health of its replicas.
+//!
+//! A replica moves in two writes: the first appends the new peer to the allocations, and the second removes the old one
+//! once the new one has reported `pinned`. The first `replication_factor_max` entries are therefore the established
+//! replicas, and later entries are replacements.
+
+#[cfg(test)]
+mod tests;
+
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{PeerId, Pin, PinType};
+use store::orders::Move;
+
+use super::failure_detector::Uptime;
+use super::view::ClusterView;
+
+/// What an allocated peer has of a pin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Health {
+    /// It reports `pinned`.
+    Pinned,
+    /// It may still get the content.
+    Fetching,
+    /// It is offline or does not respond, so it may have the content.
+    Unknown,
+    /// It has repeatedly failed to get the content.
+    Failed,
+}
+
+/// Why a pin cannot be changed at present.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Obstacle {
+    #[error("{0} can take no pins: it is offline, drained, full or in maintenance")]
+    Unavailable(PeerId),
+    #[error("no other peer can take a replica: they are offline, drained, full or in maintenance")]
+    NoCandidate,
+    #[error(
+        "a replica on an untrusted peer does not replace a trusted one unless repair.count_untrusted_replicas is set"
+    )]
+    Untrusted,
+    #[error("too few of the remaining peers have the content")]
+    Unconfirmed,
+    #[error("other members are moving pins")]
+    OthersMoving,
+}
+
+/// What to do next.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Step {
+    /// The allocations are as they should be.
+    Done,
+    /// Peers are fetching the content.
+    Wait,
+    /// Nothing can be done until the cluster changes.
+    Blocked(Obstacle),
+    /// Write these allocations, which add peers. They also leave out replacements that have failed.
+    Add(Vec<PeerId>),
+    /// Write these allocations, which leave out replicas that have been replaced.
+    Release(Vec<PeerId>),
+    /// Write these allocations, which leave out replacements that have failed.
+    Abandon(Vec<PeerId>),
+}
+
+/// The replication factors and allocations of a pin that is placed on some peers.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Replication<'a> {
+    pub(super) min: usize,
+    pub(super) max: usize,
+    pub(super) peers: &'a [PeerId],
+}
+
+impl<'a> Replication<'a> {
+    /// `None` for a pin that is on every peer or has no replicas of its own.
+    pub(super) fn of(pin: &'a Pin) -> Option<Self> {
+        let factor = |factor: i64| usize::try_from(factor).ok().map(|factor| factor.max(1));
+        let peers = pin.allocations.as_deref().filter(|peers| !peers.is_empty())?;
+        let (min, max) = (pin.options.replication_factor_min, pin.options.replication_factor_max);
+        let has_replicas = !matches!(pin.pin_type, PinType::Meta | PinType::Bad);
+        has_replicas.then_some(Self { min: factor(min)?, max: factor(max)?, peers })
+    }
+
+    /// The allocated peers that are online.
+    pub(super) fn n_online(&self, view: &ClusterView) -> usize {
+        self.peers.iter().filter(|peer| view.peer(peer).is_online()).count()
+    }
+
+    /// When the replica of an offline peer is replaced. Peers in maintenance are never replaced.
+    fn lost_at(&self, peer: &PeerId, view: &ClusterView) -> Option<Uptime> {
+        let peer = view.peer(peer);
+        let (urgent, later) = peer.repair_at.filter(|_| !peer.in_maintenance)?;
+        let is_counted = |peer: &&PeerId| view.peer(peer).is_online() || view.is_in_maintenance(peer);
+        Some(if self.peers.iter().filter(is_counted).count() < self.min { urgent } else { later })
+    }
+
+    /// When repair has something to do: a replica is lost, or the pin found too few peers when it was made.
+    pub(super) fn repair_at(&self, view: &ClusterView) -> Option<Uptime> {
+        let lost = self.peers.iter().filter_map(|peer| self.lost_at(peer, view));
+        lost.chain((self.peers.len() < self.max).then_some(view.refill_at)).min()
+    }
+}
+
+/// Whether a pin is about to be removed. The parts of a sharded pin live as long as its root, whatever their own expiry.
+pub(super) fn has_expired(pin: &Pin, now: Time) -> bool {
+    pin.pin_type == PinType::Data && pin.is_expired_at(now)
+}
+
+/// Everything that decides the next step.
+pub(super) struct Situation<'a> {
+    pub(super) pin: &'a Pin,
+    pub(super) view: &'a ClusterView,
+    pub(super) health: &'a dyn Fn(&PeerId) -> Health,
+    /// Peers that have recently failed to get this content.
+    pub(super) failed_targets: &'a [PeerId],
+    /// Whether a peer that is not allocated retains a replica.
+    pub(super) is_retained: bool,
+    /// Whether automatic repair is enabled.
+    pub(super) repairs: bool,
+}
+
+impl Situation<'_> {
+    /// The next step of a move that an operator has requested.
+    pub(super) fn plan_move(&self, order: &Move) -> Step {
+        let Some(Replication { max, peers, .. }) = Replication::of(self.pin) else { return Step::Done };
+        let Move { from, to, .. } = *order;
+        let n_wanted = match order.max {
+            // A user has changed the factor since the move was requested.
+            Some(then) if then != self.pin.options.replication_factor_max => max,
+            _ => usize::try_from(order.n_peers).unwrap_or(max),
+        };
+        if !peers.contains(&from) || peers.contains(&to) && peers.len() <= n_wanted {
+            return Step::Done;
+        }
+        if self.view.is_trusted(&from) && !self.view.is_trusted(&to) {
+            return Step::Blocked(Obstacle::Untrusted);
+        }
+        if !peers.contains(&to) {
+            return match self.view.candidates(&self.pin.cid, peers, &[]).contains(&to) {
+                true => Step::Add([peers, &[to]].concat()),
+                false => Step::Blocked(Obstacle::Unavailable(to)),
+            };
+        }
+        match (self.health)(&to) {
+            Health::Pinned => Step::Release(without(peers, &[from])),
+            Health::Fetching => Step::Wait,
+            Health::Failed => Step::Abandon(without(peers, &[to])),
+            Health::Unknown => Step::Blocked(Obstacle::Unavailable(to)),
+        }
+    }
+
+    /// The next step towards `replication_factor_max` replicas on peers that stay.
+    pub(super) fn plan(&self) -> Step {
+        let Some(replication) = Replication::of(self.pin) else { return Step::Done };
+        let Replication { max, peers, .. } = replication;
+        let outgoing = self.outgoing(&replication);
+        let staying = without(peers, &outgoing);
+        let is_refill = self.may_repair() && peers.len() < max && self.view.now >= self.view.refill_at;
+        if outgoing.is_empty() && peers.len() <= max && !is_refill {
+            return Step::Done;
+        }
+        if staying.len() > max && self.view.are_others_moving {
+            return Step::Blocked(Obstacle::OthersMoving);
+        }
+        let is_failed_replacement = |peer: &PeerId| outgoing.contains(peer) && self.is(peer, Health::Failed);
+        let abandoned = filtered(peers.get(max..).unwrap_or_default(), is_failed_replacement);
+        let remaining = without(peers, &abandoned);
+        match self.choose_targets(&replication, &staying, &outgoing) {
+            Ok(targets) if !targets.is_empty() => Step::Add([remaining, targets].concat()),
+            _ if !abandoned.is_empty() => Step::Abandon(remaining),
+            Ok(_) => self.plan_release(&replication, staying, &outgoing),
+            Err(obstacle) => Step::Blocked(obstacle),
+        }
+    }
+
+    fn may_repair(&self) -> bool {
+        self.repairs && self.view.mass_failure.is_none()
+    }
+
+    fn is(&self, peer: &PeerId, health: Health) -> bool {
+        (self.health)(peer) == health
+    }
+
+    fn is_drained(&self, peer: &PeerId) -> bool {
+        self.view.peer(peer).is_leaving && !self.view.is_in_maintenance(peer)
+    }
+
+    /// The allocated peers whose replicas are to be replaced.
+    fn outgoing(&self, replication: &Replication<'_>) -> Vec<PeerId> {
+        let (view, peers) = (self.view, replication.peers);
+        // A change that was requested is completed even if repair is off, and needs working replicas to do so.
+        let is_changing = peers.len() > replication.max || peers.iter().any(|peer| self.is_drained(peer));
+        let has_source = self.is_retained || peers.iter().any(|peer| self.is(peer, Health::Pinned));
+        filtered(peers, |peer| {
+            let is_lost = || replication.lost_at(peer, view).is_some_and(|at| at <= view.now);
+            let is_replaced = match (self.health)(peer) {
+                Health::Pinned | Health::Fetching => false,
+                Health::Unknown => view.mass_failure.is_none() && (is_changing || self.repairs && is_lost()),
+                // Content that no peer has would only wander from peer to peer.
+                Health::Failed => {
+                    (is_changing || self.may_repair()) && (has_source || view.peer(peer).is_full)
+                }
+            };
+            self.is_drained(peer) || is_replaced && !view.is_in_maintenance(peer)
+        })
+    }
+
+    /// How many trusted replicas must remain if `dropped` are removed: as many as there were.
+    fn n_trusted_needed(&self, replication: &Replication<'_>, dropped: &[PeerId]) -> usize {
+        let n_established =
+            self.n_trusted(&replication.peers[..replication.max.min(replication.peers.len())]);
+        match self.n_trusted(dropped) {
+            0 => 0,
+            n_dropped => n_established.max(n_dropped).min(replication.max),
+        }
+    }
+
+    fn n_trusted(&self, peers: &[PeerId]) -> usize {
+        peers.iter().filter(|peer| self.view.is_trusted(peer)).count()
+    }
+
+    /// The peers to add now. Trusted replicas are replaced by trusted ones first.
+    fn choose_targets(
+        &self,
+        replication: &Replication<'_>,
+        staying: &[PeerId],
+        outgoing: &[PeerId],
+    ) -> Result<Vec<PeerId>, Obstacle> {
+        let (view, peers) = (self.view, replication.peers);
+        let n_missing = replication.max.saturating_sub(staying.len());
+        let n_trusted_missing =
+            self.n_trusted_needed(replication, outgoing).saturating_sub(self.n_trusted(staying));
+        if n_missing == 0 && n_trusted_missing == 0 {
+            return Ok(Vec::new());
+        }
+        let candidates = view.candidates(&self.pin.cid, peers, self.failed_targets);
+        let mut successors = outgoing.iter().filter_map(|peer| view.peer(peer).successor);
+        if let Some(successor) = successors.find(|successor| !peers.contains(successor)) {
+            if candidates.contains(&successor) {
+                return Ok(vec![successor]);
+            }
+            // Waiting for the successor must not hold up the repair of a lost replica.
+            if !self.may_repair() || replication.n_online(view) >= replication.min {
+                return Err(Obstacle::Unavailable(successor));
+            }
+        }
+        let trusted = filtered(&candidates, |peer| view.is_trusted(peer));
+        let mut targets = view.spread(trusted, staying, n_trusted_missing);
+        let n_more = n_missing.saturating_sub(targets.len());
+        targets.extend(view.spread(without(&candidates, &targets), &[staying, &targets].concat(), n_more));
+        Ok(targets)
+    }
+
+    /// Removes outgoing and surplus peers, if the others have the content.
+    fn plan_release(&self, replication: &Replication<'_>, staying: Vec<PeerId>, outgoing: &[PeerId]) -> Step {
+        let Replication { min, max, peers } = *replication;
+        let keepers = self.best(staying, max);
+        // A lost or failed peer that nothing replaces stays allocated, because it may recover.
+        let placeholders = outgoing.iter().filter(|peer| !self.is_drained(peer)).take(max - keepers.len());
+        let kept: Vec<PeerId> = keepers.iter().chain(placeholders).copied().collect();
+        let dropped = without(peers, &kept);
+        if dropped.is_empty() {
+            return if outgoing.is_empty() { Step::Done } else { Step::Blocked(Obstacle::NoCandidate) };
+        }
+        let is_reduced = keepers.len() < max && dropped.iter().any(|peer| self.is_drained(peer));
+        if is_reduced && (keepers.len() < min || self.may_get_candidate(peers)) {
+            return Step::Blocked(Obstacle::NoCandidate);
+        }
+        let release = Step::Release(without(peers, &dropped));
+        let has_nothing = |peer: &PeerId| self.is(peer, Health::Failed);
+        let may_have_content =
+            |peer: &PeerId| matches!((self.health)(peer), Health::Pinned | Health::Unknown);
+        if !keepers.is_empty() && dropped.iter().all(has_nothing) && !peers.iter().any(may_have_content) {
+            return release;
+        }
+        if keepers.iter().any(|peer| self.is(peer, Health::Fetching)) {
+            return Step::Wait;
+        }
+        let confirmed = filtered(&keepers, |peer| self.is(peer, Health::Pinned));
+        if confirmed.len() < min {
+            Step::Blocked(Obstacle::Unconfirmed)
+        } else if self.n_trusted(&confirmed)
+            < self.n_trusted_needed(replication, &dropped).min(confirmed.len())
+        {
+            Step::Blocked(Obstacle::Untrusted)
+        } else {
+            release
+        }
+    }
+
+    /// Whether a peer exists that could take a replica later.
+    fn may_get_candidate(&self, allocations: &[PeerId]) -> bool {
+        let mut others = self.view.peers.iter().filter(|(peer, _)| !allocations.contains(peer));
+        others.any(|(_, other)| other.is_trusted && other.is_eligible && !other.is_leaving)
+    }
+
+    /// The `n` replicas to keep: working before failed, trusted before untrusted, then spread over failure domains, and
+    /// established before new.
+    fn best(&self, peers: Vec<PeerId>, n: usize) -> Vec<PeerId> {
+        let rank = |peer: &PeerId| {
+            let health = match (self.health)(peer) {
+                Health::Pinned | Health::Fetching => 0,
+                Health::Unknown => 1,
+                Health::Failed => 2,
+            };
+            (health, !self.view.is_trusted(peer))
+        };
+        let (mut best, mut rest) = (Vec::new(), peers);
+        while let Some(top) = rest.iter().map(rank).min().filter(|_| best.len() < n) {
+            let equals = rest.extract_if(.., |peer| rank(peer) == top).collect();
+            best.extend(self.view.spread(equals, &best, n - best.len()));
+        }
+        best
+    }
+}
+
+fn filtered(peers: &[PeerId], is_wanted: impl Fn(&PeerId) -> bool) -> Vec<PeerId> {
+    peers.iter().copied().filter(|peer| is_wanted(peer)).collect()
+}
+
+/// The peers that are not among `removed`, in their order.
+pub(super) fn without(peers: &[PeerId], removed: &[PeerId]) -> Vec<PeerId> {
+    filtered(peers, |peer| !removed.contains(peer))
+}

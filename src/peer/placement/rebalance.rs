@@ -1,0 +1,208 @@
+//! Rebalance: finds the moves that spread replicas over failure domains and make the peers equally full.
+//!
+//! The first pass over the pinset sums the pinned bytes of each peer, and spreads pins whose replicas share a failure
+//! domain. The second moves replicas from full peers to empty ones. The size of a repository is not used: it includes
+//! replicas that have moved away and have not been collected yet.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use cluster_compat::api::{Error, Items, Result};
+use cluster_compat::types::{Cid, IpfsRepoStat, PeerId, Pin, PinMove};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use store::orders::Move;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use super::context::Context;
+use super::failed;
+use super::plan::Replication;
+use super::rebalance_plan::{Load, RebalancePlan};
+use super::view::ClusterView;
+
+/// Sizes that are requested at the same time.
+const MAX_REQUESTS: usize = 32;
+
+/// Sizes that the first pass remembers for the second, and pins that one rebalance spreads.
+const MAX_REMEMBERED: usize = 100_000;
+
+/// One run of `rebalance`.
+pub(super) struct Rebalance {
+    context: Arc<Context>,
+    view: Arc<ClusterView>,
+    /// Fires when the moves are cancelled. `None` in a dry run.
+    cancelled: Option<CancellationToken>,
+    /// Bytes that may still move in the first pass.
+    max_bytes: Option<u64>,
+    pages: BoxStream<'static, Result<Vec<Pin>, state::Error>>,
+    pinned_bytes: HashMap<PeerId, u64>,
+    sizes: HashMap<Cid, Option<u64>>,
+    spread: HashSet<Cid>,
+    /// Why the size of a pin is unknown.
+    size_failure: Option<String>,
+    /// Set for the second pass.
+    plan: Option<RebalancePlan>,
+}
+
+impl Rebalance {
+    /// The moves, which start as they are listed unless it is a dry run.
+    pub(super) fn run(context: Arc<Context>, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
+        let rebalance = Self {
+            view: context.fresh_view(),
+            cancelled: (!is_dry_run).then(|| context.moves.begin()),
+            max_bytes,
+            pages: context.consensus.pinset().pages(),
+            pinned_bytes: HashMap::new(),
+            sizes: HashMap::new(),
+            spread: HashSet::new(),
+            size_failure: None,
+            plan: None,
+            context,
+        };
+        let pages = stream::try_unfold(rebalance, |mut rebalance| async move {
+            let moves = rebalance.next_page().await?;
+            Ok::<_, Error>(moves.map(|moves| (stream::iter(moves.into_iter().map(Ok)), rebalance)))
+        });
+        pages.try_flatten().boxed()
+    }
+
+    /// The moves of the next page of pins, or `None` at the end.
+    async fn next_page(&mut self) -> Result<Option<Vec<PinMove>>> {
+        if self.plan.as_ref().is_some_and(RebalancePlan::is_even) {
+            return Ok(None);
+        }
+        let Some(page) = self.pages.try_next().await.map_err(failed)? else {
+            if self.plan.is_some() {
+                return Ok(None);
+            }
+            if let Some(cause) = self.size_failure.as_ref().filter(|_| self.pinned_bytes.is_empty()) {
+                return Err(Error::internal(format!("the size of no pin is known: {cause}")));
+            }
+            self.plan = Some(RebalancePlan::new(&self.loads().await, self.max_bytes));
+            self.pages = self.context.consensus.pinset().pages();
+            return Ok(Some(Vec::new()));
+        };
+        let (mut moves, mut orders) = (Vec::new(), Vec::new());
+        for (pin, size) in self.with_sizes(page).await {
+            let peers = pin.allocations.as_deref().unwrap_or_default();
+            let found = match &mut self.plan {
+                Some(plan) => size.and_then(|size| plan.place(peers, size)),
+                None => self.measure_and_spread(&pin.cid, peers, size),
+            };
+            if let Some((from, to)) = found {
+                let n_peers = u32::try_from(peers.len()).unwrap_or(u32::MAX);
+                orders.push(Move {
+                    cid: pin.cid,
+                    from,
+                    to,
+                    n_peers,
+                    max: Some(pin.options.replication_factor_max),
+                });
+                moves.push(PinMove { cid: pin.cid, name: pin.options.name, from, to, bytes: size });
+            }
+        }
+        match &self.cancelled {
+            Some(cancelled) if cancelled.is_cancelled() => {
+                return Err(Error::internal("the rebalance was cancelled"));
+            }
+            Some(_) if !orders.is_empty() => self.context.moves.add(orders).await.map_err(failed)?,
+            _ => {}
+        }
+        Ok(Some(moves))
+    }
+
+    /// The pins of a page that matter in this pass, with their sizes. The largest come first, which takes the fewest moves.
+    async fn with_sizes(&mut self, mut page: Vec<Pin>) -> Vec<(Pin, Option<u64>)> {
+        page.retain(|pin| {
+            let Some(Replication { max, peers, .. }) = Replication::of(pin) else { return false };
+            let may_move = |plan: &RebalancePlan| plan.could_move(peers) && peers.len() <= max;
+            self.plan.as_ref().is_none_or(may_move) && !self.spread.contains(&pin.cid)
+        });
+        let (context, sizes) = (&self.context, &self.sizes);
+        let sized = stream::iter(page).map(|pin| async move {
+            let size = match sizes.get(&pin.cid) {
+                Some(size) => Ok(*size),
+                None => context.size_of(&pin).await.map(Some),
+            };
+            (pin, size)
+        });
+        let sized: Vec<_> = sized.buffer_unordered(MAX_REQUESTS).collect().await;
+        let mut pins = Vec::with_capacity(sized.len());
+        for (pin, size) in sized {
+            let size = size.unwrap_or_else(|cause| {
+                self.size_failure = Some(cause);
+                None
+            });
+            if self.sizes.len() < MAX_REMEMBERED {
+                self.sizes.insert(pin.cid, size);
+            }
+            pins.push((pin, size));
+        }
+        pins.sort_by_key(|(pin, size)| (std::cmp::Reverse(*size), pin.cid));
+        pins
+    }
+
+    /// Counts a pin for its peers, after the move that spreads it, if there is one.
+    fn measure_and_spread(
+        &mut self,
+        cid: &Cid,
+        peers: &[PeerId],
+        size: Option<u64>,
+    ) -> Option<(PeerId, PeerId)> {
+        let n_bytes = size.unwrap_or_default();
+        let fits = self.spread.len() < MAX_REMEMBERED && self.max_bytes.is_none_or(|max| n_bytes <= max);
+        let found = self
+            .view
+            .better_spread(cid, peers)
+            .filter(|_| fits)
+            .map(|(from, to)| (from, self.emptiest_like(to, peers)));
+        if found.is_some() {
+            self.spread.insert(*cid);
+            self.max_bytes = self.max_bytes.map(|max| max - n_bytes);
+        }
+        for peer in peers.iter().filter(|_| size.is_some()) {
+            let holder = found.filter(|(from, _)| from == peer).map_or(*peer, |(_, to)| to);
+            let sum = self.pinned_bytes.entry(holder).or_default();
+            *sum = sum.saturating_add(n_bytes);
+        }
+        found
+    }
+
+    /// Of the candidates that are as good as `target`, the one with the fewest bytes so far.
+    fn emptiest_like(&self, target: PeerId, allocations: &[PeerId]) -> PeerId {
+        let kind = |peer: &PeerId| (&self.view.peer(peer).zone, self.view.is_trusted(peer));
+        let equals = self
+            .view
+            .candidates(&Cid::default(), allocations, &[])
+            .into_iter()
+            .filter(|peer| kind(peer) == kind(&target));
+        equals.min_by_key(|peer| self.pinned_bytes.get(peer)).unwrap_or(target)
+    }
+
+    /// The load of each trusted member that is online and neither drained nor in maintenance.
+    async fn loads(&mut self) -> Vec<Load> {
+        let (context, view) = (&self.context, &self.view);
+        let mut peers = context.membership.members();
+        peers.retain(|peer| {
+            let peer = view.peer(peer);
+            peer.is_online() && !peer.is_leaving && !peer.in_maintenance
+        });
+        let stats = stream::iter(peers).map(|peer| async move { (peer, context.repo_stat(peer).await) });
+        let stats: Vec<_> = stats.buffer_unordered(MAX_REQUESTS).collect().await;
+        let candidates = view.candidates(&Cid::default(), &[], &[]);
+        let load = |(peer, stat): (PeerId, Result<IpfsRepoStat, _>)| {
+            let stat = stat
+                .inspect_err(|cause| warn!(target: "cluster", "rebalancing without {peer}: {cause}"))
+                .ok()?;
+            Some(Load {
+                peer,
+                used: self.pinned_bytes.get(&peer).copied().unwrap_or_default(),
+                capacity: stat.storage_max,
+                zone: view.peer(&peer).zone.clone(),
+                can_take: candidates.contains(&peer),
+            })
+        };
+        stats.into_iter().filter_map(load).collect()
+    }
+}

@@ -1,0 +1,105 @@
+//! The members this peer has ever had, on disk until the operator removes them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_compat::types::PeerId;
+use parking_lot::{Mutex, MutexGuard};
+use store::members::Member;
+use store::{Db, kv, members};
+use tracing::error;
+
+/// Members that are remembered; of more, those are that came first.
+const MAX_MEMBERS: usize = 10_000;
+
+/// The members, as they are on disk.
+pub(super) struct MemberRegistry {
+    db: Db,
+    /// As on disk. Taken for a copy or a note, never over an await.
+    members: Arc<Mutex<BTreeMap<PeerId, Member>>>,
+}
+
+impl MemberRegistry {
+    pub(super) fn new(db: Db) -> Self {
+        Self { db, members: Arc::default() }
+    }
+
+    fn members(&self) -> MutexGuard<'_, BTreeMap<PeerId, Member>> {
+        self.members.lock()
+    }
+
+    /// Reads the members.
+    pub(super) fn load(&self) -> Result<Vec<PeerId>, store::Error> {
+        let read = kv::read(&self.db, members::all)?;
+        let peers = read.iter().map(|member| member.peer).collect();
+        self.members().extend(read.into_iter().map(|member| (member.peer, member)));
+        Ok(peers)
+    }
+
+    /// Notes members that came or went.
+    pub(super) async fn save(&self, seen: Vec<Member>) {
+        let seen: Vec<Member> = {
+            let mut members = self.members();
+            let mut room = MAX_MEMBERS.saturating_sub(members.len());
+            let mut kept = Vec::new();
+            for member in seen {
+                if !members.contains_key(&member.peer) {
+                    if room == 0 {
+                        continue;
+                    }
+                    room -= 1;
+                }
+                members.insert(member.peer, member.clone());
+                kept.push(member);
+            }
+            kept
+        };
+        if !seen.is_empty() {
+            self.write(move |t| seen.iter().try_for_each(|member| members::put(t, member))).await;
+        }
+    }
+
+    pub(super) async fn forget(&self, peer: PeerId) {
+        if self.members().remove(&peer).is_some() {
+            self.write(move |t| members::remove(t, &peer)).await;
+        }
+    }
+
+    async fn write(
+        &self,
+        job: impl FnOnce(&mut dyn store::KvWrite) -> Result<(), store::Error> + Send + 'static,
+    ) {
+        if let Err(cause) = super::write_store(&self.db, job).await {
+            error!(target: "cluster", "noting the known members: {cause}");
+        }
+    }
+
+    pub(super) fn name_of(&self, peer: &PeerId) -> Option<String> {
+        self.members().get(peer).map(|member| member.name.clone())
+    }
+
+    pub(super) fn all(&self) -> BTreeMap<PeerId, Member> {
+        self.members().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn members_are_remembered_until_they_are_forgotten() {
+        let folder = tempfile::tempdir().unwrap();
+        let db = Db::open(folder.path(), 1 << 24).unwrap();
+        let member = |name: &str| Member { peer: PeerId::random(), name: name.into(), seen_at: 7 };
+        let (one, other) = (member("one"), member("zwei ü"));
+        let known = MemberRegistry::new(db.clone());
+        known.save(vec![one.clone(), other.clone()]).await;
+        known.forget(one.peer).await;
+        let again = MemberRegistry::new(db.clone());
+        assert_eq!(again.load().unwrap(), [other.peer]);
+        assert_eq!(again.all()[&other.peer], other);
+        kv::write(&db, members::clean).unwrap();
+        assert!(MemberRegistry::new(db).load().unwrap().is_empty());
+    }
+}

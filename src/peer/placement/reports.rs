@@ -1,0 +1,146 @@
+//! What members tell each other about placement: a metric that is published like a ping, while there is something to say.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Drain, Metric, PeerId};
+use net::monitor::Monitor;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use state::consensus::Consensus;
+use tokio::time::Instant;
+
+/// The name of the metric.
+const METRIC: &str = "drained";
+
+/// Ping intervals for which a report is valid.
+const PINGS_PER_TTL: u32 = 3;
+
+/// Drains in one report, which keeps the metric far below the monitor's size limit.
+const MAX_DRAINS: usize = 64;
+
+/// The value of the metric.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Report {
+    /// The progress of the drains whose pins the sender moves.
+    pub(super) drains: Vec<Drain>,
+    /// Moves that the sender has not finished.
+    pub(super) moves: u64,
+    /// The digest of the sender's directives. Builds up to c789ec4 have none.
+    pub(super) digest: Option<String>,
+    /// Whether the sender can take over a drain.
+    pub(super) can_write: bool,
+    /// Replicas that the sender retains.
+    pub(super) retained: u64,
+}
+
+impl Report {
+    /// What an untrusted sender is believed: that it is leaving, and that it retains replicas. A successor would get its
+    /// pins and could not be drained, so the sender cannot name one.
+    fn about_itself(self, sender: PeerId) -> Self {
+        let own = self.drains.into_iter().find(|drain| drain.id == sender);
+        let drains = own.map(|drain| Drain { to: None, ..drain }).into_iter().collect();
+        Self { drains, retained: self.retained, ..Self::default() }
+    }
+}
+
+/// This peer's report and those of the others. No lock is held across an await.
+pub(super) struct Reports {
+    peer: PeerId,
+    ping_every: Duration,
+    monitor: Monitor,
+    published: Mutex<Option<(Report, Instant)>>,
+    received: Mutex<BTreeMap<PeerId, Report>>,
+}
+
+impl Reports {
+    pub(super) fn new(peer: PeerId, ping_every: Duration, monitor: Monitor) -> Self {
+        Self { peer, ping_every, monitor, published: Mutex::default(), received: Mutex::default() }
+    }
+
+    /// Publishes a report if it has changed or is due again. `None` withdraws the last one.
+    pub(super) fn publish(&self, report: Option<Report>) {
+        let mut published = self.published.lock();
+        let Some(mut report) = report else {
+            if published.take().is_some() {
+                self.monitor.withdraw(METRIC, self.peer);
+            }
+            return;
+        };
+        report.drains.truncate(MAX_DRAINS);
+        if published.as_ref().is_some_and(|(last, at)| *last == report && at.elapsed() < self.ping_every) {
+            return;
+        }
+        let ttl = i64::try_from((self.ping_every * PINGS_PER_TTL).as_nanos()).unwrap_or(i64::MAX);
+        self.monitor.publish(Metric {
+            name: METRIC.into(),
+            peer: Some(self.peer),
+            value: cluster_compat::go::json::to_string(&report),
+            expire: Time::now().unix_nanos().saturating_add(ttl),
+            valid: true,
+            ..Metric::default()
+        });
+        *published = Some((report, Instant::now()));
+    }
+
+    /// Reads the latest reports. An untrusted peer is believed only about itself.
+    pub(super) fn read(&self, consensus: &dyn Consensus) {
+        let mut received = BTreeMap::new();
+        for metric in self.monitor.latest_valid(METRIC) {
+            let Some(sender) = metric.peer.filter(|peer| *peer != self.peer) else { continue };
+            let Ok(mut report) = serde_json::from_str::<Report>(&metric.value) else { continue };
+            report.drains.truncate(MAX_DRAINS);
+            report.drains.iter_mut().for_each(|drain| drain.moved_by = sender);
+            if !consensus.is_trusted(&sender) {
+                report = report.about_itself(sender);
+            }
+            received.insert(sender, report);
+        }
+        *self.received.lock() = received;
+    }
+
+    /// The members whose reports satisfy a condition, sorted.
+    pub(super) fn senders(&self, is_wanted: impl Fn(&Report) -> bool) -> Vec<PeerId> {
+        self.received.lock().iter().filter(|(_, report)| is_wanted(report)).map(|(peer, _)| *peer).collect()
+    }
+
+    /// The moves that other members have not finished.
+    pub(super) fn n_moves(&self) -> u64 {
+        self.received.lock().values().fold(0, |sum, report| sum.saturating_add(report.moves))
+    }
+
+    /// The replicas that another member retains.
+    pub(super) fn n_retained(&self, peer: &PeerId) -> u64 {
+        self.received.lock().get(peer).map_or(0, |report| report.retained)
+    }
+
+    /// The progress of a drain, as the member that moves its pins reports it.
+    pub(super) fn drain(&self, mover: &PeerId, peer: &PeerId) -> Option<Drain> {
+        self.received.lock().get(mover)?.drains.iter().find(|drain| drain.id == *peer).cloned()
+    }
+
+    /// Drains that have no directive, because an older build or an untrusted peer reports them.
+    pub(super) fn foreign_drains(&self) -> Vec<Drain> {
+        let received = self.received.lock();
+        let foreign = received.values().filter(|report| report.digest.is_none());
+        foreign.flat_map(|report| report.drains.iter().cloned()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_untrusted_peer_can_neither_drain_another_nor_name_a_successor() {
+        let (sender, trusted) = (PeerId::random(), PeerId::random());
+        let drain = |id, to| format!(r#"{{"id":"{id}","to":"{to}","moved_by":"{sender}"}}"#);
+        let text =
+            format!(r#"{{"drains":[{},{}],"moves":1}}"#, drain(trusted, sender), drain(sender, trusted));
+        let report = serde_json::from_str::<Report>(&text).unwrap().about_itself(sender);
+        let drains: Vec<_> = report.drains.iter().map(|drain| (drain.id, drain.to)).collect();
+        assert_eq!((drains, report.moves), (vec![(sender, None)], 0));
+    }
+}

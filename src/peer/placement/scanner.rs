@@ -1,0 +1,302 @@
+//! Finds the pins that need the controller without a command: lost, failed and surplus replicas.
+//!
+//! It compares the pinset with the peers that work, so it also finds replicas that were lost while no peer was running.
+//! Under CRDT the peer closest to a CID acts first, and each further one a turn later. Under Raft the leader acts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use base::observe::metrics;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, PeerId, Pin};
+use futures::StreamExt as _;
+use parking_lot::Mutex;
+use tokio::time::sleep;
+use tracing::{error, info, warn};
+use tracker::Mark;
+
+use super::closest::n_closer;
+use super::context::Context;
+use super::controller::{Controller, Lane, MAX_ATTEMPTS};
+use super::failure_detector::{MassFailure, Uptime};
+use super::moves::PAGE;
+use super::plan::{Replication, has_expired};
+use super::view::ClusterView;
+
+/// Longest time without a scan of the pinset.
+const SCAN_EVERY: Duration = Duration::from_secs(3600);
+
+/// Pins that one scan remembers. If more are due, it keeps those with the fewest replicas and another scan follows.
+const MAX_FOUND: usize = 50_000;
+
+/// Pages of the pinset that are read without a pause if repair is off.
+const PAGES_AT_ONCE: u32 = 40;
+
+/// The pause before each further page grows by this much, up to the maximum. A scan then takes 20 seconds for 100,000
+/// pins and an hour for ten million.
+const PAGE_PAUSE: Duration = Duration::from_millis(1);
+const MAX_PAGE_PAUSE: Duration = Duration::from_millis(200);
+
+/// Pins that were written with surplus or offline peers and wait for a check. A scan finds those that do not fit.
+const MAX_WATCHED: usize = 10_000;
+
+/// Failed pins of this peer that are examined in each ping interval.
+const FAILURES_PER_PING: usize = 32;
+
+/// Pause after the database has failed.
+const FAILURE_PAUSE: Duration = Duration::from_secs(10);
+
+/// The pins that a scan has found.
+#[derive(Default)]
+struct Findings {
+    /// Pins that are due, by their number of online replicas.
+    due: BTreeMap<usize, Vec<Cid>>,
+    n_due: usize,
+    is_truncated: bool,
+    /// When the next of the other pins is due.
+    next_at: Option<Uptime>,
+}
+
+impl Findings {
+    fn add(&mut self, n_online: usize, cid: Cid) {
+        self.due.entry(n_online).or_default().push(cid);
+        if self.n_due < MAX_FOUND {
+            self.n_due += 1;
+        } else if let Some(mut least_urgent) = self.due.last_entry() {
+            self.is_truncated = true;
+            least_urgent.get_mut().pop();
+            if least_urgent.get().is_empty() {
+                least_urgent.remove();
+            }
+        }
+    }
+}
+
+/// Feeds the controller with pins from the pinset, from this peer's failures and from the moves on disk.
+pub(super) struct Scanner {
+    context: Arc<Context>,
+    controller: Arc<Controller>,
+    /// Pins that were written in an unfinished state, and when. Never held across an await.
+    watched: Mutex<BTreeMap<Cid, Uptime>>,
+    is_scan_wanted: AtomicBool,
+}
+
+impl Scanner {
+    pub(super) fn new(context: Arc<Context>, controller: Arc<Controller>) -> Self {
+        Self { context, controller, watched: Mutex::default(), is_scan_wanted: AtomicBool::new(true) }
+    }
+
+    /// Asks for a scan of the whole pinset.
+    pub(super) fn request_scan(&self) {
+        self.is_scan_wanted.store(true, Ordering::Relaxed);
+    }
+
+    /// Watches a pin that was written with surplus or offline peers. Its writer normally finishes the change; if it does
+    /// not, this peer takes over.
+    pub(super) fn on_pinned(&self, pin: &Pin) {
+        let Some(Replication { max, peers, .. }) = Replication::of(pin) else { return };
+        let membership = &self.context.membership;
+        if peers.len() <= max && peers.iter().all(|peer| membership.is_online(peer)) {
+            return;
+        }
+        let mut watched = self.watched.lock();
+        if watched.len() < MAX_WATCHED {
+            watched.insert(pin.cid, membership.uptime());
+        } else {
+            self.controller.has_blocked_pins.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Scans the pinset whenever something becomes due. Never returns.
+    pub(super) async fn run_scans(&self, tick: Duration) {
+        let (context, membership) = (&self.context, &self.context.membership);
+        let grace = membership.detector().usual_grace();
+        let (mut scanned_at, mut next_at, mut backoff) = (Uptime::ZERO, None, grace);
+        let mut was_guarded = false;
+        loop {
+            sleep(tick).await;
+            let view = context.view();
+            if view.mass_failure.is_some() != was_guarded && context.is_repair_enabled() {
+                log_guard(view.mass_failure.as_ref());
+            }
+            was_guarded = view.mass_failure.is_some();
+            if was_guarded || context.consensus.may_replace() == Some(false) {
+                // A new leader begins with a scan, and so does a peer whose guard has lifted.
+                self.request_scan();
+                continue;
+            }
+            let (due_at, changed_at) = {
+                let detector = membership.detector();
+                (detector.next_due(scanned_at), detector.changed_at())
+            };
+            if changed_at > scanned_at {
+                backoff = grace;
+            }
+            let is_retry = self.controller.has_blocked_pins.load(Ordering::Relaxed)
+                && (changed_at > scanned_at || view.now >= scanned_at + backoff);
+            let is_due = [due_at, next_at, Some(scanned_at + SCAN_EVERY)]
+                .into_iter()
+                .flatten()
+                .any(|at| at <= view.now);
+            if !self.is_scan_wanted.swap(false, Ordering::Relaxed) && !is_due && !is_retry {
+                continue;
+            }
+            let had_blocked_pins = self.controller.has_blocked_pins.swap(false, Ordering::Relaxed);
+            backoff = if had_blocked_pins { SCAN_EVERY.min(backoff * 2) } else { grace };
+            scanned_at = view.now;
+            next_at = self.scan(&view).await.unwrap_or_else(|cause| {
+                warn!(target: "cluster", "looking for pins to repair: {cause}");
+                Some(view.now + membership.turn())
+            });
+        }
+    }
+
+    /// Submits the pins that are due, those with the fewest replicas first. Returns when the next scan is needed.
+    async fn scan(&self, view: &ClusterView) -> Result<Option<Uptime>, state::Error> {
+        let (live, now) = (self.context.membership.live_members(), Time::now());
+        let (mut findings, mut n_below_min, mut n_below_max) = (Findings::default(), 0, 0);
+        let (mut pages, mut n_pages) = (self.context.consensus.pinset().pages(), 0);
+        while let Some(page) = pages.next().await {
+            n_pages += 1;
+            if n_pages > PAGES_AT_ONCE && !self.context.is_repair_enabled() {
+                sleep((PAGE_PAUSE * n_pages).min(MAX_PAGE_PAUSE)).await;
+            }
+            for pin in page?.iter().filter(|pin| !has_expired(pin, now)) {
+                let Some(replication) = Replication::of(pin) else { continue };
+                let n_online = replication.n_online(view);
+                n_below_min += i64::from(n_online < replication.min);
+                n_below_max += i64::from(n_online < replication.max);
+                let Some(due_at) = self.due_at(&replication, view) else { continue };
+                match due_at + self.delay(&pin.cid, &live) {
+                    at if at <= view.now => findings.add(n_online, pin.cid),
+                    at => findings.next_at = Some(findings.next_at.map_or(at, |next| next.min(at))),
+                }
+            }
+        }
+        metrics::PINS_UNDER_REPLICATED.set(n_below_min);
+        metrics::PINS_TO_REFILL.set(n_below_max);
+        for cid in findings.due.into_values().flatten() {
+            self.submit(cid).await;
+        }
+        let again_at = findings.is_truncated.then(|| view.now + self.context.membership.turn());
+        Ok(findings.next_at.into_iter().chain(again_at).min())
+    }
+
+    /// When the controller has something to do for a pin. Pins of drained peers are left to their drain.
+    fn due_at(&self, replication: &Replication<'_>, view: &ClusterView) -> Option<Uptime> {
+        let Replication { max, peers, .. } = *replication;
+        if self.context.config.follower_mode {
+            return None;
+        }
+        if peers.len() > max && !peers.iter().any(|peer| view.peer(peer).is_leaving) {
+            return Some(Uptime::ZERO);
+        }
+        let due_at = replication.repair_at(view).filter(|_| self.context.is_repair_enabled())?;
+        // Without a target nothing can be done, and a member that joins or returns causes another scan.
+        let has_target = view.peers.iter().any(|(peer, other)| other.is_target() && !peers.contains(peer));
+        (has_target || peers.len() > max).then_some(due_at)
+    }
+
+    /// How long this peer leaves a pin to those that are closer to it.
+    fn delay(&self, cid: &Cid, live: &[PeerId]) -> Duration {
+        match self.context.consensus.may_replace() {
+            Some(_) => Duration::ZERO,
+            None => self.context.membership.turn() * n_closer(cid, &self.context.peer, live),
+        }
+    }
+
+    async fn submit(&self, cid: Cid) {
+        if self.context.is_repair_enabled() && self.context.config.repair.dry_run {
+            self.controller.log_dry_run(cid).await;
+        }
+        self.controller.submit(cid, Lane::Repair).await;
+    }
+
+    /// Checks the watched pins and this peer's failed replicas in every ping interval. Never returns.
+    pub(super) async fn run_checks(&self) {
+        let mut mark = Mark::default();
+        loop {
+            sleep(self.context.config.monitor_ping_interval.to_std()).await;
+            self.check_watched().await;
+            if self.context.is_repair_enabled() && self.context.view().mass_failure.is_none() {
+                mark = self.check_failures(mark).await;
+            }
+        }
+    }
+
+    async fn check_watched(&self) {
+        let (context, view) = (&self.context, self.context.view());
+        if context.consensus.may_replace() == Some(false) {
+            return self.watched.lock().clear();
+        }
+        let (live, turn) = (context.membership.live_members(), context.membership.turn());
+        let is_due = |cid: &Cid, at: &mut Uptime| *at + turn + self.delay(cid, &live) <= view.now;
+        let due: Vec<Cid> = self.watched.lock().extract_if(.., is_due).map(|(cid, _)| cid).collect();
+        for cid in due {
+            let Ok(Some(pin)) = context.consensus.pinset().get(&cid) else { continue };
+            let due_at = Replication::of(&pin).and_then(|replication| self.due_at(&replication, &view));
+            if due_at.is_some_and(|at| at <= view.now) {
+                self.submit(cid).await;
+            }
+        }
+    }
+
+    /// Submits the pins that this peer has failed to fetch for a grace period. Returns where to continue.
+    async fn check_failures(&self, mut mark: Mark) -> Mark {
+        let context = &self.context;
+        let grace = i64::try_from(context.membership.detector().usual_grace().as_nanos()).unwrap_or(i64::MAX);
+        for failing in context.tracker.failing_after(mark, FAILURES_PER_PING) {
+            mark = failing.mark;
+            let failed_for = Time::now().unix_nanos().saturating_sub(failing.since.unix_nanos());
+            if !failing.could_move || failing.n_failures < MAX_ATTEMPTS || failed_for < grace {
+                continue;
+            }
+            let Ok(Some(pin)) = context.consensus.pinset().get(&failing.cid) else { continue };
+            // If this peer is a replacement, the member that added it knows which targets have failed before.
+            if Replication::of(&pin)
+                .is_some_and(|r| r.peers.iter().take(r.max).any(|peer| *peer == context.peer))
+            {
+                self.submit(failing.cid).await;
+            }
+        }
+        mark
+    }
+
+    /// Submits the moves that are on disk, at the start and whenever some are added. Never returns.
+    pub(super) async fn run_moves(&self) {
+        let (moves, mut after) = (&self.context.moves, None);
+        loop {
+            match moves.page(after.as_ref(), PAGE) {
+                Ok(page) => {
+                    after = page.last().map(|order| order.cid);
+                    for order in page {
+                        self.controller.submit(order.cid, Lane::Moves).await;
+                    }
+                    if after.is_none() {
+                        moves.added.notified().await;
+                    }
+                }
+                Err(cause) => {
+                    error!(target: "cluster", "reading which pins are to move: {cause}");
+                    sleep(FAILURE_PAUSE).await;
+                }
+            }
+        }
+    }
+}
+
+fn log_guard(failure: Option<&MassFailure>) {
+    let Some(MassFailure { peers, n_members }) = failure else {
+        return info!(target: "cluster", "enough members are online again: pins are repaired");
+    };
+    let names: Vec<String> = peers.iter().map(ToString::to_string).collect();
+    error!(
+        target: "cluster",
+        "{} of {n_members} members vanished at once, or their IPFS daemons did: no pin is repaired until some come back. \
+         Remove those that are gone for good with `ipfs-cluster-ctl peers rm <peer>`: {}",
+        peers.len(),
+        names.join(" ")
+    );
+}

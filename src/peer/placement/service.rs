@@ -1,0 +1,268 @@
+//! The interface of placement: it starts the parts, and is what the rest of the peer talks to.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::config;
+use cluster_compat::types::{Cid, PeerId, Pin, TrackerStatus};
+use net::monitor::Monitor;
+use net::rpc;
+use parking_lot::Mutex;
+use state::consensus::Consensus;
+use store::Db;
+use tokio::sync::{Notify, watch};
+use tracker::Tracker;
+
+use super::context::{Context, counts_untrusted};
+use super::controller::{Controller, Lane};
+use super::directives::Directives;
+use super::drains::Drains;
+use super::holders::Holders;
+use super::membership::{EventSink, Membership};
+use super::move_commands::MoveCommands;
+use super::moves::Moves;
+use super::peer_commands::PeerCommands;
+use super::plan::Replication;
+use super::probe::{HandoverCheck, Probe};
+use super::reports::{Report, Reports};
+use super::scanner::Scanner;
+use super::view::ClusterView;
+
+/// Ticks in one ping interval, and the longest pause between two.
+const TICKS_PER_PING: u32 = 4;
+const MAX_TICK: Duration = Duration::from_secs(5);
+
+/// What placement is built from.
+pub struct PlacementArgs {
+    /// The `cluster` section.
+    pub config: config::Cluster,
+    /// `allocator.balanced.allocate_by`.
+    pub allocate_by: Vec<String>,
+    /// This peer.
+    pub peer: PeerId,
+    /// Its database.
+    pub db: Db,
+    /// The agreed pinset.
+    pub consensus: Arc<dyn Consensus>,
+    /// The metrics of all peers.
+    pub monitor: Monitor,
+    /// Calls to other peers.
+    pub rpc: rpc::Client,
+    /// This peer's daemon.
+    pub ipfs: kubo::Client,
+    /// This peer's pins.
+    pub tracker: Tracker,
+    /// Receives the events about members.
+    pub events: EventSink,
+    /// The owner of the tasks.
+    pub tasks: Tasks,
+}
+
+/// A handle on placement. Clones share it.
+#[derive(Clone)]
+pub struct Placement {
+    context: Arc<Context>,
+    controller: Arc<Controller>,
+    scanner: Arc<Scanner>,
+    drains: Arc<Drains>,
+    peers: PeerCommands,
+    moves: MoveCommands,
+    tasks: Tasks,
+}
+
+impl Placement {
+    /// Reads the state from disk and starts to watch the members. Performs blocking I/O.
+    pub fn new(args: PlacementArgs) -> Self {
+        let PlacementArgs {
+            config,
+            allocate_by,
+            peer,
+            db,
+            consensus,
+            monitor,
+            rpc,
+            ipfs,
+            tracker,
+            events,
+            tasks,
+        } = args;
+        let membership =
+            Membership::new(&config, peer, db.clone(), Arc::clone(&consensus), monitor.clone(), events);
+        let membership = Arc::new(membership);
+        let probe = Arc::new(Probe::new(rpc.clone(), Arc::clone(&membership)));
+        tracker.confirm_replicas_with(Arc::new(HandoverCheck {
+            probe: Arc::clone(&probe),
+            consensus: Arc::clone(&consensus),
+            counts_untrusted: counts_untrusted(&config),
+        }));
+        let context = Arc::new(Context {
+            directives: Directives::load(db.clone(), peer),
+            reports: Reports::new(peer, config.monitor_ping_interval.to_std(), monitor.clone()),
+            moves: Moves::load(db),
+            leaving: Mutex::default(),
+            last_view: Mutex::default(),
+            report_due: Notify::new(),
+            config,
+            allocate_by,
+            peer,
+            consensus,
+            monitor,
+            rpc,
+            ipfs,
+            tracker,
+            membership,
+            probe,
+        });
+        let controller = Controller::start(Arc::clone(&context), tasks.clone());
+        let scanner = Arc::new(Scanner::new(Arc::clone(&context), Arc::clone(&controller)));
+        let drains = Arc::new(Drains::new(Arc::clone(&context), Arc::clone(&controller), tasks.clone()));
+        let peers = PeerCommands {
+            context: Arc::clone(&context),
+            drains: Arc::clone(&drains),
+            scanner: Arc::clone(&scanner),
+        };
+        let moves = MoveCommands { context: Arc::clone(&context), controller: Arc::clone(&controller) };
+        let placement = Self { context, controller, scanner, drains, peers, moves, tasks };
+        placement.every("membership", placement.tick(), |placement| async move {
+            placement.context.membership.refresh().await;
+            placement.context.reports.read(&*placement.context.consensus);
+        });
+        placement
+    }
+
+    /// Starts the policies. It is called when the peer has become ready.
+    pub fn start(&self) {
+        let (tick, ping_every) = (self.tick(), self.context.config.monitor_ping_interval.to_std());
+        self.every("directives", ping_every / 2, |placement| async move {
+            placement.peers.repair_directives().await
+        });
+        self.every(
+            "daemon checks",
+            ping_every,
+            |placement| async move { placement.context.poll_daemons().await },
+        );
+        let placement = self.clone();
+        self.tasks.spawn_until_stopped("placement policies", async move {
+            let scanner = &placement.scanner;
+            tokio::join!(
+                scanner.run_scans(tick),
+                scanner.run_checks(),
+                scanner.run_moves(),
+                placement.follow_directives(),
+                placement.run_reports(tick)
+            );
+        });
+    }
+
+    fn tick(&self) -> Duration {
+        (self.context.config.monitor_ping_interval.to_std() / TICKS_PER_PING).min(MAX_TICK)
+    }
+
+    fn every<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        name: &str,
+        every: Duration,
+        job: fn(Self) -> F,
+    ) {
+        let placement = self.clone();
+        self.tasks.every(name, every, true, move || job(placement.clone()));
+    }
+
+    async fn follow_directives(&self) {
+        let mut changes = self.directive_changes();
+        while changes.changed().await.is_ok() {
+            self.context.fresh_view();
+            self.drains.wake(None);
+            self.scanner.request_scan();
+            self.context.report_due.notify_one();
+        }
+    }
+
+    async fn run_reports(&self, tick: Duration) {
+        loop {
+            self.drains.sync();
+            self.publish_report();
+            let _ = tokio::time::timeout(tick, self.context.report_due.notified()).await;
+        }
+    }
+
+    fn publish_report(&self) {
+        let context = &self.context;
+        let mut drains = self.drains.allocations_left();
+        drains.retain(|drain| drain.moved_by == context.peer);
+        let report = Report {
+            drains,
+            moves: context.moves.counts().left + context.leaving.lock().len() as u64,
+            digest: Some(context.directives.digest()),
+            can_write: !context.config.follower_mode,
+            retained: context.tracker.n_retained(),
+        };
+        let has_directives = context.directives.all().iter().any(|directive| directive.is_active);
+        context
+            .reports
+            .publish((has_directives || report.moves > 0 || report.retained > 0).then_some(report));
+    }
+
+    /// The commands about peers.
+    pub fn peers(&self) -> &PeerCommands {
+        &self.peers
+    }
+
+    /// The commands about replicas.
+    pub fn moves(&self) -> &MoveCommands {
+        &self.moves
+    }
+
+    /// The members.
+    pub fn membership(&self) -> &Membership {
+        &self.context.membership
+    }
+
+    /// What is known about all peers.
+    pub fn view(&self) -> Arc<ClusterView> {
+        self.context.view()
+    }
+
+    /// Signals when a peer is drained or undrained, or its maintenance begins or ends.
+    pub fn directive_changes(&self) -> watch::Receiver<()> {
+        self.context.directives.subscribe()
+    }
+
+    /// Whether new pins may be allocated to a peer.
+    pub fn may_hold(&self, peer: &PeerId) -> bool {
+        self.context.is_eligible(peer) && !self.peers.is_drained(peer)
+    }
+
+    /// Whether another member reports that it retains replicas.
+    pub fn retains_replicas(&self, peer: &PeerId) -> bool {
+        self.context.n_retained_by(peer) > 0
+    }
+
+    /// Asks some peers whether they have the content of a pin.
+    pub async fn holders_among(&self, cid: &Cid, peers: &[PeerId]) -> Holders {
+        let mut holders = Holders { pinned: Vec::new(), unknown: Vec::new(), view: self.view() };
+        for (peer, status) in peers.iter().zip(self.context.statuses(cid, peers).await) {
+            match status.map(|short| short.status) {
+                Ok(TrackerStatus::PINNED) => holders.pinned.push(*peer),
+                Ok(TrackerStatus::PIN_QUEUED | TrackerStatus::PINNING | TrackerStatus::PIN_ERROR) => {}
+                _ => holders.unknown.push(*peer),
+            }
+        }
+        holders
+    }
+
+    /// A pin was written, by any member. `None` stands for many pins.
+    pub fn on_pinned(&self, pin: Option<&Pin>) {
+        self.drains.wake(pin);
+        pin.inspect(|pin| self.scanner.on_pinned(pin));
+    }
+
+    /// A user has written a pin through this peer. If it keeps replicas until others have the content, they are removed
+    /// when that is so.
+    pub fn finish_handover(&self, pin: &Pin) {
+        if Replication::of(pin).is_some_and(|replication| replication.peers.len() > replication.max) {
+            self.controller.try_submit(pin.cid, Lane::User);
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Group commit for changes of allocations: many pins become one CRDT node or one Raft entry.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use state::consensus::{Consensus, Replacement};
+use tokio::sync::{mpsc, oneshot};
+use tracing::warn;
+
+/// Pins in one write.
+const MAX_BATCH: usize = 64;
+
+/// How long a batch that is not full waits for more pins.
+const LINGER: Duration = Duration::from_millis(100);
+
+/// Pause after a write that failed.
+const FAILURE_PAUSE: Duration = Duration::from_secs(2);
+
+type Request = (Replacement, oneshot::Sender<bool>);
+
+/// The only place where the controller writes to the pinset.
+pub(super) struct Writer(mpsc::Sender<Request>);
+
+impl Writer {
+    pub(super) fn start(consensus: Arc<dyn Consensus>, tasks: &Tasks) -> Self {
+        let (tx, rx) = mpsc::channel(MAX_BATCH);
+        tasks.spawn_until_stopped("placement writer", run(consensus, rx));
+        Self(tx)
+    }
+
+    /// Whether the pin was replaced. It is not if it has changed since it was read, or if the write failed.
+    pub(super) async fn replace(&self, replacement: Replacement) -> bool {
+        let (respond_to, response) = oneshot::channel();
+        self.0.send((replacement, respond_to)).await.is_ok() && response.await.unwrap_or(false)
+    }
+}
+
+async fn run(consensus: Arc<dyn Consensus>, mut requests: mpsc::Receiver<Request>) {
+    while let Some(first) = requests.recv().await {
+        if requests.len() + 1 < MAX_BATCH {
+            tokio::time::sleep(LINGER).await;
+        }
+        let others = std::iter::from_fn(|| requests.try_recv().ok());
+        let mut cids = HashSet::new();
+        let (replacements, responders): (Vec<_>, Vec<_>) = std::iter::once(first)
+            .chain(others)
+            .take(MAX_BATCH)
+            .filter(|(replacement, respond_to)| !respond_to.is_closed() && cids.insert(replacement.pin.cid))
+            .unzip();
+        if replacements.is_empty() {
+            continue;
+        }
+        match consensus.replace(replacements).await {
+            Ok(written) => {
+                responders.into_iter().zip(written).for_each(|(to, is_written)| _ = to.send(is_written))
+            }
+            Err(cause) => {
+                warn!(target: "cluster", "changing the allocations of {} pins: {cause}", responders.len());
+                tokio::time::sleep(FAILURE_PAUSE).await;
+            }
+        }
+    }
+}

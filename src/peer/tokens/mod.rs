@@ -1,0 +1,193 @@
+//! Scoped API tokens: creation, revocation, verification, and replication among Rust peers.
+//!
+//! Tokens are not part of the pinset, so Go peers never see them and both consensus modes share this code. They need no
+//! quorum either: a token can be revoked on any trusted peer, even during a partition.
+//!
+//! - Only the hash of a secret is stored or sent.
+//! - A peer accepts records only from the peers whose writes to the pinset it accepts.
+//! - A change is durable on this peer before it is acknowledged.
+
+mod registry;
+mod set;
+mod sync;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::api::{Error, ErrorKind, Result};
+use cluster_compat::go::quote::quote;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{CreatedToken, PeerId, Revocation, Token, TokenRequest, token_id_of};
+use net::{Network, Stream};
+use state::consensus::Consensus;
+use store::Kv;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::info;
+use wire::tokens::Record;
+
+use self::registry::Registry;
+use self::set::{MAX_TOKENS, TokenSet};
+use self::sync::Syncer;
+
+/// How long a command waits for the other peers to get its change. They still get it afterwards.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long after its start a peer holds back requests with tokens, until it has heard of the revocations that it missed.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What the tokens of a peer are started with.
+pub struct TokensArgs<'a> {
+    pub kv: Arc<dyn Kv>,
+    pub network: Network,
+    pub consensus: Arc<dyn Consensus>,
+    /// A name that all peers of the cluster share.
+    pub cluster: String,
+    /// Whether the peer knows of others that may have revoked a token while it was offline.
+    pub knows_peers: bool,
+    /// The streams that other peers open for the token protocol.
+    pub streams: mpsc::Receiver<(PeerId, Stream)>,
+    pub tasks: &'a Tasks,
+}
+
+/// The tokens of a peer. Clones are handles to the same ones.
+#[derive(Clone)]
+pub struct Tokens {
+    registry: Registry,
+    syncer: Arc<Syncer>,
+    catch_up_until: Instant,
+    knows_peers: bool,
+}
+
+impl Tokens {
+    /// Reads the stored tokens and starts to exchange them.
+    pub fn start(args: TokensArgs<'_>) -> Result<Self, String> {
+        let TokensArgs { kv, network, consensus, cluster, knows_peers, streams, tasks } = args;
+        let registry = Registry::open(kv)?;
+        let is_current = watch::Sender::new(!knows_peers || registry.snapshot().set.records().len() == 0);
+        let syncer = Syncer {
+            registry: registry.clone(),
+            network,
+            consensus,
+            cluster,
+            is_current,
+            schedule: Default::default(),
+        };
+        let syncer = Arc::new(syncer);
+        syncer.start(streams, tasks);
+        Ok(Self { registry, syncer, knows_peers, catch_up_until: Instant::now() + CATCH_UP_TIMEOUT })
+    }
+
+    pub async fn create(&self, request: TokenRequest) -> Result<CreatedToken> {
+        let (record, secret) = set::issue(&request, std::array::from_fn(|_| rand::random()), Time::now());
+        let details = record.token.clone();
+        let (_, warning) = self
+            .change(move |set| {
+                let name = &record.token.name;
+                if set.records().any(|other| other.token.name == *name && other.token.is_active(Time::now()))
+                {
+                    return Err(Error::bad_request(format!(
+                        "a token named {name} exists already; revoke it or choose another name"
+                    )));
+                }
+                if set.records().len() >= MAX_TOKENS {
+                    return Err(Error::bad_request(format!(
+                        "the cluster has {MAX_TOKENS} tokens, which is the limit"
+                    )));
+                }
+                Ok(vec![record])
+            })
+            .await?;
+        info!(target: "cluster", "created the token {} with the scope {}", details.name, details.scope);
+        Ok(CreatedToken { token: secret, details, warning })
+    }
+
+    /// All tokens, the oldest first.
+    pub fn list(&self) -> Vec<Token> {
+        let mut tokens: Vec<Token> =
+            self.registry.snapshot().set.records().map(|record| record.token.clone()).collect();
+        tokens.sort_by(|a, b| (a.created_at, &a.name).cmp(&(b.created_at, &b.name)));
+        tokens
+    }
+
+    /// Revokes the token with this id or secret, or else every token with this name.
+    pub(crate) async fn revoke(&self, given: &str) -> Result<Revocation> {
+        let name_or_id = token_id_of(given).unwrap_or(given);
+        let (wanted, is_id) = (name_or_id.to_owned(), self.registry.snapshot().set.get(name_or_id).is_some());
+        let is_wanted = move |token: &Token| wanted == if is_id { &token.id } else { &token.name }.as_str();
+        let mut known = self.list();
+        known.retain(&is_wanted);
+        if known.is_empty() {
+            let shown: String = name_or_id.chars().take(24).collect();
+            let message = format!("no token has the name or id {}; `token ls` lists them", quote(&shown));
+            return Err(Error { kind: ErrorKind::NotFound, message });
+        }
+        let revoked_at = Some(Time::now().truncate_to_secs());
+        let revoke = move |record: &Record| Record {
+            token: Token { revoked_at, ..record.token.clone() },
+            ..record.clone()
+        };
+        let revoked = self.change(move |set| {
+            let wanted =
+                set.records().filter(|record| is_wanted(&record.token) && record.token.revoked_at.is_none());
+            Ok(wanted.map(revoke).collect())
+        });
+        let (revoked, warning) = revoked.await?;
+        let revoked: Vec<Token> = revoked.into_iter().map(|record| record.token).collect();
+        for token in &revoked {
+            info!(target: "cluster", "revoked the token {}", token.name);
+        }
+        // A repeated revocation succeeds, so that a client can retry it.
+        Ok(Revocation { revoked: if revoked.is_empty() { known } else { revoked }, warning })
+    }
+
+    /// The active token of a secret.
+    pub async fn verify(&self, secret: &str) -> Result<Token> {
+        if !*self.syncer.is_current.borrow() {
+            let mut is_current = self.syncer.is_current.subscribe();
+            let _ = timeout_at(self.catch_up_until, is_current.wait_for(|is_current| *is_current)).await;
+        }
+        let now = Time::now();
+        let message = match self.registry.snapshot().set.find(secret) {
+            Some(token) if token.is_active(now) => return Ok(token.clone()),
+            Some(token) => format!("the token {} is {}", quote(&token.name), token.state(now)),
+            None => "invalid token".to_owned(),
+        };
+        Err(Error { kind: ErrorKind::Unauthorized, message })
+    }
+
+    /// Returns when the token with this id is revoked or has expired.
+    pub async fn ended(self, id: String) {
+        let mut changes = self.registry.subscribe();
+        loop {
+            let now = Time::now();
+            let Some(token) =
+                changes.borrow_and_update().set.get(&id).filter(|token| token.is_active(now)).cloned()
+            else {
+                return;
+            };
+            let n_secs = token.expires_at.map_or(i64::MAX, |at| at.unix() - now.unix()).clamp(1, 3600);
+            let _ = timeout(Duration::from_secs(n_secs.unsigned_abs()), changes.changed()).await;
+        }
+    }
+
+    /// Changes the set and publishes it. Returns the changed records, and a warning if other peers have not stored them.
+    async fn change(
+        &self,
+        choose: impl FnOnce(&TokenSet) -> Result<Vec<Record>> + Send + 'static,
+    ) -> Result<(Vec<Record>, String)> {
+        let changed = self.registry.update(choose).await?;
+        let warning = match self.syncer.publish(PUBLISH_TIMEOUT).await {
+            (0, 0) if !self.knows_peers && self.syncer.network.peerstore_lines().is_empty() => {
+                return Ok((changed, String::new()));
+            }
+            (0, _) => "no other peer has stored this change".to_owned(),
+            (_, 0) => return Ok((changed, String::new())),
+            (n_stored, n_failed) => {
+                format!("{n_failed} of {} other peers have not stored this change", n_stored + n_failed)
+            }
+        };
+        Ok((changed, format!("{warning}; a Rust peer gets it when it is connected, if it trusts this peer")))
+    }
+}

@@ -1,0 +1,84 @@
+//! This peer's copy of the token set: in memory for requests, and in the database for restarts.
+
+use std::sync::Arc;
+
+use cluster_compat::api;
+use cluster_compat::go::time::Time;
+use parking_lot::Mutex;
+use store::{Kv, kv};
+use tokio::sync::watch;
+use wire::tokens::Record;
+
+use super::set::TokenSet;
+
+/// A version of the set.
+pub(super) struct Snapshot {
+    pub(super) set: TokenSet,
+    pub(super) digest: String,
+}
+
+/// A handle to the set. A change is durable before any reader sees it.
+#[derive(Clone)]
+pub(super) struct Registry {
+    kv: Arc<dyn Kv>,
+    current: watch::Sender<Arc<Snapshot>>,
+    /// Serialises changes. It is taken on blocking threads only.
+    writer: Arc<Mutex<()>>,
+}
+
+impl Snapshot {
+    fn of(set: TokenSet) -> Arc<Self> {
+        Arc::new(Self { digest: set.digest(), set })
+    }
+}
+
+impl Registry {
+    /// Reads the stored set. Performs blocking I/O.
+    pub(super) fn open(kv: Arc<dyn Kv>) -> Result<Self, String> {
+        let rows = kv::read(&*kv, store::tokens::all).map_err(|cause| cause.to_string())?;
+        let records: Result<Vec<Record>, _> = rows.iter().map(|row| serde_json::from_slice(row)).collect();
+        let mut set = TokenSet::default();
+        set.merge(records.map_err(|cause| format!("a stored token is damaged: {cause}"))?, Time::ZERO);
+        Ok(Self { kv, current: watch::Sender::new(Snapshot::of(set)), writer: Arc::default() })
+    }
+
+    pub(super) fn snapshot(&self) -> Arc<Snapshot> {
+        Arc::clone(&self.current.borrow())
+    }
+
+    /// Reports every later change.
+    pub(super) fn subscribe(&self) -> watch::Receiver<Arc<Snapshot>> {
+        self.current.subscribe()
+    }
+
+    /// Merges the records that `choose` derives from the current set, and returns those that have changed.
+    pub(super) async fn update(
+        &self,
+        choose: impl FnOnce(&TokenSet) -> api::Result<Vec<Record>> + Send + 'static,
+    ) -> api::Result<Vec<Record>> {
+        let registry = self.clone();
+        let updated = tokio::task::spawn_blocking(move || {
+            let _turn = registry.writer.lock();
+            let (mut set, now) = (registry.snapshot().set.clone(), Time::now());
+            let pruned = set.prune(now);
+            let changed = set.merge(choose(&set)?, now);
+            if !changed.is_empty() || !pruned.is_empty() {
+                registry
+                    .save(&changed, &pruned)
+                    .map_err(|cause| api::Error::internal(format!("the tokens cannot be stored: {cause}")))?;
+                registry.current.send_replace(Snapshot::of(set));
+            }
+            Ok(changed)
+        });
+        updated.await.map_err(|cause| api::Error::internal(cause.to_string()))?
+    }
+
+    fn save(&self, changed: &[Record], pruned: &[String]) -> Result<(), store::Error> {
+        kv::write(&*self.kv, |transaction| {
+            for record in changed {
+                store::tokens::put(transaction, &record.token.id, &cluster_compat::go::json::to_vec(record))?;
+            }
+            pruned.iter().try_for_each(|id| store::tokens::remove(transaction, id))
+        })
+    }
+}

@@ -1,0 +1,211 @@
+//! The set of tokens, as a state-based CRDT. It reads no clock and no disk.
+//!
+//! A record never changes, except that it becomes revoked, and a revocation is never undone. Merging is therefore
+//! commutative and idempotent, and peers converge in whatever order they exchange their sets.
+
+use std::collections::BTreeMap;
+
+use cluster_compat::go::time::{Duration, Time};
+use cluster_compat::types::{TOKEN_PREFIX, Token, TokenRequest, check_token_name, token_id_of};
+use sha2::{Digest as _, Sha256};
+use wire::tokens::Record;
+
+/// Most records at which a token can still be created. Revoked tokens count until they expire.
+pub(super) const MAX_TOKENS: usize = 10_000;
+/// Most records after a merge. Peers can create tokens concurrently, so this is higher.
+pub(super) const MAX_MERGED: usize = 2 * MAX_TOKENS;
+/// How long an expired token is still listed. It also covers differences between the peers' clocks.
+const RETENTION: Duration = Duration::from_hours(7 * 24);
+
+const ID_BYTES: usize = 8;
+const SECRET_BYTES: usize = 32;
+
+/// Records by their ids.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct TokenSet(BTreeMap<String, Record>);
+
+/// A new record and its secret, made from random bytes.
+pub(super) fn issue(
+    request: &TokenRequest,
+    random: [u8; ID_BYTES + SECRET_BYTES],
+    now: Time,
+) -> (Record, String) {
+    let (id, key) = random.split_at(ID_BYTES);
+    let (id, created_at) = (hex::encode(id), now.truncate_to_secs());
+    let secret = format!("{TOKEN_PREFIX}{id}_{}", hex::encode(key));
+    let expires_at = request.expire_in.map(|lifetime| now.add(lifetime));
+    let token = Token {
+        id,
+        name: request.name.clone(),
+        scope: request.scope,
+        created_at,
+        expires_at,
+        revoked_at: None,
+    };
+    (Record { token, sha256: hash(&secret) }, secret)
+}
+
+/// A secret has 256 random bits, so a fast hash without a salt cannot be reversed.
+fn hash(secret: &str) -> String {
+    hex::encode(Sha256::digest(secret))
+}
+
+fn is_obsolete(record: &Record, now: Time) -> bool {
+    record.token.expires_at.is_some_and(|at| at.add(RETENTION) < now)
+}
+
+fn is_well_formed(Record { token, sha256 }: &Record) -> bool {
+    let is_hex = |text: &str, n_bytes: usize| hex::decode(text).is_ok_and(|bytes| bytes.len() == n_bytes);
+    is_hex(&token.id, ID_BYTES) && is_hex(sha256, 32) && check_token_name(&token.name).is_ok()
+}
+
+impl TokenSet {
+    pub(super) fn records(&self) -> impl ExactSizeIterator<Item = &Record> {
+        self.0.values()
+    }
+
+    pub(super) fn get(&self, id: &str) -> Option<&Token> {
+        self.0.get(id).map(|record| &record.token)
+    }
+
+    /// The token of a secret, whatever its state. Hashes are compared, so the time taken reveals nothing of the secret.
+    pub(super) fn find(&self, secret: &str) -> Option<&Token> {
+        self.0
+            .get(token_id_of(secret)?)
+            .filter(|record| record.sha256 == hash(secret))
+            .map(|record| &record.token)
+    }
+
+    /// Merges records into the set, and returns those that have changed.
+    pub(super) fn merge(&mut self, records: Vec<Record>, now: Time) -> Vec<Record> {
+        let mut changed = Vec::new();
+        for record in records.into_iter().filter(|record| is_well_formed(record) && !is_obsolete(record, now))
+        {
+            let has_room = self.0.len() < MAX_MERGED;
+            match (self.0.get_mut(&record.token.id), record.token.revoked_at) {
+                (Some(known), Some(at)) if known.token.revoked_at.is_none_or(|known_at| at < known_at) => {
+                    known.token.revoked_at = Some(at);
+                    changed.push(known.clone());
+                }
+                (None, _) if has_room => {
+                    self.0.insert(record.token.id.clone(), record.clone());
+                    changed.push(record);
+                }
+                _ => {}
+            }
+        }
+        changed
+    }
+
+    /// Removes the records that expired long ago, and returns their ids.
+    pub(super) fn prune(&mut self, now: Time) -> Vec<String> {
+        self.0.extract_if(.., |_, record| is_obsolete(record, now)).map(|(id, _)| id).collect()
+    }
+
+    /// Equal for sets that have the same tokens and the same revocations.
+    pub(super) fn digest(&self) -> String {
+        let mut digest = Sha256::new();
+        for Record { token, .. } in self.records() {
+            digest.update(&token.id);
+            digest.update(token.revoked_at.map_or(0, Time::unix).to_be_bytes());
+        }
+        hex::encode(digest.finalize())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::seq::IteratorRandom as _;
+    use rand::{RngExt as _, SeedableRng as _};
+
+    use super::*;
+
+    const NOW: Time = Time::from_unix(1_800_000_000, 0);
+
+    fn issued(rng: &mut StdRng, expire_in: &str) -> (Record, String) {
+        issue(
+            &TokenRequest::parse("ci", "add", expire_in).unwrap(),
+            std::array::from_fn(|_| rng.random()),
+            NOW,
+        )
+    }
+
+    fn revoked(mut record: Record, at: Time) -> Record {
+        record.token.revoked_at = Some(at);
+        record
+    }
+
+    #[test]
+    fn only_the_whole_secret_finds_its_token() {
+        let (record, secret) = issued(&mut StdRng::seed_from_u64(1), "");
+        let mut set = TokenSet::default();
+        set.merge(vec![record.clone()], NOW);
+        assert_eq!(set.find(&secret), Some(&record.token));
+        let with_hash = format!("{TOKEN_PREFIX}{}_{}", record.token.id, record.sha256);
+        for wrong in [&secret[..secret.len() - 1], &format!("{secret}0"), &with_hash, TOKEN_PREFIX, ""] {
+            assert_eq!(set.find(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_known_token_can_be_revoked_but_not_changed_or_revived() {
+        let (record, secret) = issued(&mut StdRng::seed_from_u64(2), "");
+        let mut set = TokenSet::default();
+        set.merge(vec![record.clone()], NOW);
+        let mut widened = record.clone();
+        widened.token.scope = cluster_compat::types::Scope::Admin;
+        assert_eq!(set.merge(vec![widened], NOW), []);
+        assert_eq!(set.merge(vec![revoked(record.clone(), NOW)], NOW).len(), 1);
+        assert_eq!(set.merge(vec![record], NOW), []);
+        assert_eq!(set.find(&secret).unwrap().state(NOW), "revoked");
+    }
+
+    #[test]
+    fn long_expired_and_malformed_records_are_not_kept() {
+        let (record, _) = issued(&mut StdRng::seed_from_u64(3), "1h");
+        let mut set = TokenSet::default();
+        let mut malformed = record.clone();
+        malformed.token.name = "a\nb".into();
+        assert_eq!(set.merge(vec![malformed], NOW), []);
+        set.merge(vec![record.clone()], NOW);
+        assert!(set.prune(NOW.add(RETENTION)).is_empty());
+        let later = NOW.add(RETENTION).add(Duration::from_hours(2));
+        assert_eq!(set.prune(later), std::slice::from_ref(&record.token.id));
+        assert_eq!(set.merge(vec![record], later), []);
+    }
+
+    #[test]
+    fn peers_converge_and_no_revocation_is_lost() {
+        for seed in 0..100 {
+            let mut rng = StdRng::seed_from_u64(seed);
+            let mut sets = vec![TokenSet::default(); 4];
+            let mut revoked_ids = Vec::new();
+            for step in 0..60 {
+                let (at, other) = (rng.random_range(0..4), rng.random_range(0..4));
+                let records: Vec<Record> = match rng.random_range(0..3) {
+                    0 => vec![issued(&mut rng, "").0],
+                    1 => {
+                        let chosen = sets[at].records().choose(&mut rng).cloned();
+                        revoked_ids.extend(chosen.iter().map(|record| record.token.id.clone()));
+                        chosen
+                            .map(|record| revoked(record, NOW.add(Duration::from_secs(60 - step))))
+                            .into_iter()
+                            .collect()
+                    }
+                    _ => sets[other].records().cloned().collect(),
+                };
+                sets[at].merge(records, NOW);
+            }
+            for (from, to) in [(0, 1), (1, 2), (2, 3), (3, 2), (2, 1), (1, 0)] {
+                let records = sets[from].records().cloned().collect();
+                sets[to].merge(records, NOW);
+            }
+            assert!(
+                sets.iter().all(|set| *set == sets[0] && set.digest() == sets[0].digest()),
+                "seed {seed}"
+            );
+            assert!(revoked_ids.iter().all(|id| !sets[0].get(id).unwrap().is_active(NOW)), "seed {seed}");
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! Anti-entropy: exchanges the token set with other Rust peers until they have the same.
+//!
+//! A peer offers its set after each change, to each peer that connects, and every few minutes. Both sides of an exchange
+//! merge the other's records if they trust it. A peer without tokens starts no exchange.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use base::task::Tasks;
+use cluster_compat::types::PeerId;
+use futures::io::BufReader;
+use futures::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, StreamExt as _, stream};
+use net::{Admission, Network, PeerEvent, Quota, Stream};
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use state::consensus::Consensus;
+use tokio::sync::broadcast::error::TryRecvError;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, timeout};
+use tracing::{debug, info};
+use wire::tokens::{Hello, Offer, PROTOCOL, Record};
+
+use super::registry::Registry;
+use super::set::MAX_MERGED;
+
+/// Longest exchange, including the dial.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause between two searches for peers that are due.
+const TICK: Duration = Duration::from_millis(250);
+/// Backoff after an exchange that failed or was declined: the first pause, and the longest.
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// Pause after an exchange that succeeded, unless something changes.
+const REPEAT_EVERY: Duration = Duration::from_secs(300);
+/// Exchanges that this peer has started, with trusted and with untrusted peers each.
+const MAX_EXCHANGES: usize = 32;
+
+/// Exchanges that other peers have started.
+const TRUSTED_QUOTA: Quota = Quota { per_peer: 2, total: 32 };
+const UNTRUSTED_QUOTA: Quota = Quota { per_peer: 1, total: 4 };
+
+const MAX_HELLO_BYTES: u64 = 4096;
+/// A record takes at most about 400 bytes.
+const MAX_RECORDS_BYTES: u64 = 512 * MAX_MERGED as u64;
+
+/// Exchanges the set with other peers.
+pub(super) struct Syncer {
+    pub(super) registry: Registry,
+    pub(super) network: Network,
+    pub(super) consensus: Arc<dyn Consensus>,
+    /// See [`Hello::cluster`].
+    pub(super) cluster: String,
+    /// Whether the set has been compared with that of a trusted peer since the start.
+    pub(super) is_current: watch::Sender<bool>,
+    /// Never held over an await.
+    pub(super) schedule: Mutex<HashMap<PeerId, NextExchange>>,
+}
+
+/// When a peer is due. A peer without an entry, or with an entry for an older digest, is due at once.
+pub(super) struct NextExchange {
+    digest: String,
+    at: Instant,
+    backoff: Duration,
+}
+
+impl Syncer {
+    /// Answers other peers, and starts exchanges whenever they are due.
+    pub(super) fn start(self: &Arc<Self>, mut streams: mpsc::Receiver<(PeerId, Stream)>, tasks: &Tasks) {
+        let syncer = Arc::clone(self);
+        tasks.spawn_until_stopped("answering token exchanges", async move {
+            let admission = Admission::new(TRUSTED_QUOTA, UNTRUSTED_QUOTA);
+            let answer = async |(peer, stream)| {
+                let admitted = async {
+                    let _permit = admission.admit(peer, syncer.network.has_trusted_quota(&peer), 1).await;
+                    syncer.respond(peer, BufReader::new(stream)).await
+                };
+                if let Err(cause) = timeout(EXCHANGE_TIMEOUT, admitted).await.context("timed out").flatten() {
+                    debug!(target: "cluster", "token exchange started by {peer}: {cause:#}");
+                }
+            };
+            // The network limits how many streams can wait for admission.
+            stream::poll_fn(|cx| streams.poll_recv(cx)).for_each_concurrent(None, answer).await;
+        });
+        // Untrusted peers have their own task, so that they cannot delay a revocation among the trusted ones.
+        for is_trusted in [true, false] {
+            tasks.spawn_until_stopped("token exchanges", Arc::clone(self).run(is_trusted));
+        }
+    }
+
+    async fn run(self: Arc<Self>, is_trusted: bool) {
+        let mut events = self.network.peer_events();
+        let mut exchanges = stream::FuturesUnordered::new();
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                Some(_) = exchanges.next() => {}
+                _ = ticks.tick() => {
+                    loop {
+                        match events.try_recv() {
+                            Ok(PeerEvent::Identified(peer) | PeerEvent::Disconnected(peer)) => _ = self.schedule.lock().remove(&peer),
+                            Ok(PeerEvent::Connected(_)) => {}
+                            Err(TryRecvError::Lagged(_)) => self.schedule.lock().clear(),
+                            Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+                        }
+                    }
+                    let peers = self.partners(is_trusted).await;
+                    let due = peers.into_iter().filter(|peer| self.claim(peer)).take(MAX_EXCHANGES - exchanges.len());
+                    exchanges.extend(due.map(|peer| self.exchange_with(peer)).collect::<Vec<_>>());
+                }
+            }
+        }
+    }
+
+    /// Offers the set to all trusted peers now. Returns how many have stored it within `limit`, and how many have not.
+    pub(super) async fn publish(&self, limit: Duration) -> (usize, usize) {
+        let peers = self.partners(true).await;
+        let n_peers = peers.len();
+        let exchanges =
+            stream::iter(peers).map(|peer| self.exchange_with(peer)).buffer_unordered(MAX_EXCHANGES);
+        let in_time = exchanges.take_until(tokio::time::sleep(limit));
+        let n_stored = in_time.filter(|has_stored| std::future::ready(*has_stored)).count().await;
+        (n_stored, n_peers - n_stored)
+    }
+
+    /// The connected Rust peers. Trusted members are included even without a connection, since their only path to this
+    /// peer may lead through Go peers.
+    async fn partners(&self, is_trusted: bool) -> Vec<PeerId> {
+        if self.registry.snapshot().set.records().len() == 0 {
+            return Vec::new();
+        }
+        let connected = self.network.connected_peers();
+        let mut peers =
+            if is_trusted { self.consensus.peers().await.unwrap_or_default() } else { Vec::new() };
+        peers.retain(|peer| *peer != self.network.local_peer() && !connected.contains(peer));
+        peers.extend(connected.into_iter().filter(|peer| self.network.speaks(peer, PROTOCOL)));
+        peers.retain(|peer| self.consensus.is_trusted(peer) == is_trusted);
+        peers
+    }
+
+    /// Whether a peer is due. If it is, it is not due again while its exchange can last.
+    fn claim(&self, peer: &PeerId) -> bool {
+        let (digest, now) = (self.registry.snapshot().digest.clone(), Instant::now());
+        let mut schedule = self.schedule.lock();
+        let next = schedule.get(peer).filter(|next| next.digest == digest);
+        if next.is_some_and(|next| now < next.at) {
+            return false;
+        }
+        let backoff = next.map_or(FIRST_BACKOFF, |next| next.backoff);
+        schedule.insert(*peer, NextExchange { digest, at: now + EXCHANGE_TIMEOUT, backoff });
+        true
+    }
+
+    /// Returns whether the other peer has this peer's records now.
+    async fn exchange_with(&self, peer: PeerId) -> bool {
+        let exchanged = timeout(EXCHANGE_TIMEOUT, self.initiate(peer)).await.context("timed out").flatten();
+        let (mut schedule, has_succeeded) = (self.schedule.lock(), exchanged.is_ok());
+        match (exchanged, schedule.get_mut(&peer)) {
+            (Ok(digest), _) => {
+                schedule.insert(
+                    peer,
+                    NextExchange { digest, at: Instant::now() + REPEAT_EVERY, backoff: FIRST_BACKOFF },
+                );
+            }
+            (Err(cause), next) => {
+                debug!(target: "cluster", "token exchange with {peer}: {cause:#}");
+                if let Some(next) = next {
+                    next.at = Instant::now() + next.backoff;
+                    next.backoff = (next.backoff * 2).min(MAX_BACKOFF);
+                }
+            }
+        }
+        has_succeeded
+    }
+
+    /// Returns the digest of the set that the other peer has now.
+    async fn initiate(&self, peer: PeerId) -> anyhow::Result<String> {
+        let mut stream = BufReader::new(self.network.open(peer, &[PROTOCOL]).await?.0);
+        let digest = self.registry.snapshot().digest.clone();
+        send(&mut stream, &Hello { cluster: self.cluster.clone(), digest: digest.clone() }).await?;
+        let offer: Offer = receive(&mut stream, MAX_RECORDS_BYTES).await?;
+        let is_equal = offer.records.is_none();
+        if self.trusts(&peer).await {
+            self.merge(peer, offer.records.unwrap_or_default()).await?;
+        }
+        if is_equal {
+            return Ok(digest);
+        }
+        ensure!(offer.wants_records, "it does not trust this peer");
+        let snapshot = self.registry.snapshot();
+        send(&mut stream, &snapshot.set.records().collect::<Vec<_>>()).await?;
+        receive::<bool>(&mut stream, MAX_HELLO_BYTES).await?;
+        Ok(snapshot.digest.clone())
+    }
+
+    async fn respond(&self, peer: PeerId, mut stream: BufReader<Stream>) -> anyhow::Result<()> {
+        let hello: Hello = receive(&mut stream, MAX_HELLO_BYTES).await?;
+        ensure!(hello.cluster == self.cluster, "it belongs to another cluster");
+        let (snapshot, is_trusted) = (self.registry.snapshot(), self.trusts(&peer).await);
+        let differs = hello.digest != snapshot.digest;
+        let records = differs.then(|| snapshot.set.records().cloned().collect());
+        send(&mut stream, &Offer { records, wants_records: differs && is_trusted }).await?;
+        if is_trusted {
+            let records = if differs { receive(&mut stream, MAX_RECORDS_BYTES).await? } else { Vec::new() };
+            self.merge(peer, records).await?;
+            if differs {
+                send(&mut stream, &true).await?;
+            }
+        }
+        Ok(stream.close().await?)
+    }
+
+    /// Whether the records of a peer count. Raft trusts every holder of the secret, so there it must be a member too.
+    async fn trusts(&self, peer: &PeerId) -> bool {
+        let is_member = async || self.consensus.peers().await.is_ok_and(|members| members.contains(peer));
+        self.consensus.is_trusted(peer) && (!self.consensus.can_remove() || is_member().await)
+    }
+
+    async fn merge(&self, peer: PeerId, records: Vec<Record>) -> anyhow::Result<()> {
+        if !records.is_empty() {
+            for Record { token, .. } in self.registry.update(|_| Ok(records)).await? {
+                let change = if token.revoked_at.is_some() { "revocation of the token" } else { "token" };
+                info!(target: "cluster", "received the {change} {} (scope {}) from {peer}", token.name, token.scope);
+            }
+        }
+        self.is_current.send_replace(true);
+        Ok(())
+    }
+}
+
+async fn send(stream: &mut BufReader<Stream>, message: &impl Serialize) -> anyhow::Result<()> {
+    let mut line = serde_json::to_vec(message)?;
+    line.push(b'\n');
+    stream.write_all(&line).await?;
+    Ok(stream.flush().await?)
+}
+
+async fn receive<T: DeserializeOwned>(stream: &mut BufReader<Stream>, max_bytes: u64) -> anyhow::Result<T> {
+    let mut line = Vec::new();
+    stream.take(max_bytes).read_until(b'\n', &mut line).await?;
+    ensure!(line.ends_with(b"\n"), "the message is incomplete, or longer than {max_bytes} bytes");
+    Ok(serde_json::from_slice(&line)?)
+}

@@ -1,0 +1,232 @@
+//! Brings requests to the leader before their deadline, and provides the read barrier.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::api::NO_LEADER;
+use cluster_compat::types::PeerId;
+use parking_lot::Mutex;
+use state::consensus::{Error, operation};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tracing::{debug, error, warn};
+
+use super::member::Local;
+use super::network::Transport;
+use crate::protocol::{Reply, Request};
+
+/// Brings requests to the leader, wherever it is.
+pub(super) struct Courier {
+    pub(super) local: Arc<Local>,
+    pub(super) transport: Arc<dyn Transport>,
+    pub(super) wait_for_leader: Duration,
+    pub(super) n_retries: u32,
+    pub(super) retry_delay: Duration,
+    pub(super) reads: Reads,
+}
+
+/// Why a request failed.
+#[derive(Debug, Clone)]
+pub(super) enum Failure {
+    /// No leader has got it.
+    NotSent(String),
+    /// A leader may have got it. That includes one that says it leads no more: it may have replicated the entry first.
+    Unanswered(String),
+    /// The leader gave this reason at the last attempt.
+    Refused(String),
+}
+
+impl Failure {
+    pub(super) fn unanswered(cause: String, was_sent: bool) -> Self {
+        if was_sent { Self::Unanswered(cause) } else { Self::NotSent(cause) }
+    }
+
+    fn cause(&self) -> &str {
+        let (Self::NotSent(cause) | Self::Unanswered(cause) | Self::Refused(cause)) = self;
+        cause
+    }
+
+    /// The error of a write, which says whether the write may still take effect.
+    pub(super) fn into_error(self) -> Error {
+        match self {
+            Self::NotSent(cause) => Error::not_applied(&cause),
+            Self::Unanswered(cause) | Self::Refused(cause) => Error::in_doubt(&cause),
+        }
+    }
+}
+
+/// Lets concurrent read barriers share a round trip. A barrier can use any round that began after it did.
+pub(super) struct Reads {
+    /// One round is under way at a time.
+    turn: Semaphore,
+    /// Never held over an await.
+    rounds: Mutex<Rounds>,
+}
+
+#[derive(Default, Clone, Copy)]
+struct Rounds {
+    n_begun: u64,
+    /// The number of the last round that succeeded, and the commit index that it got.
+    confirmed: u64,
+    index: u64,
+}
+
+impl Default for Reads {
+    fn default() -> Self {
+        Self { turn: Semaphore::new(1), rounds: Mutex::default() }
+    }
+}
+
+impl Courier {
+    /// When a step of the current request gives up.
+    pub(super) fn deadline(&self) -> Instant {
+        operation::deadline(self.wait_for_leader)
+    }
+
+    /// The read barrier: waits until this member's readers see everything that was acknowledged anywhere before.
+    pub(super) async fn catch_up(&self) -> Result<(), String> {
+        let deadline = self.deadline();
+        let index = timeout_at(deadline, self.read_index(deadline)).await.map_err(|_| self.no_leader())??;
+        self.wait_applied(index).await?;
+        operation::note_quorum(false);
+        Ok(())
+    }
+
+    /// The commit index, from a leader that a quorum has confirmed since this call began.
+    async fn read_index(&self, deadline: Instant) -> Result<u64, String> {
+        let n_earlier = self.reads.rounds.lock().n_begun;
+        let _turn = self.reads.turn.acquire().await;
+        let round = {
+            let mut rounds = self.reads.rounds.lock();
+            if rounds.confirmed > n_earlier {
+                return Ok(rounds.index);
+            }
+            rounds.n_begun += 1;
+            rounds.n_begun
+        };
+        match self.deliver_by(Request::ReadIndex, deadline).await {
+            Ok((_, Reply::Index(index))) => {
+                *self.reads.rounds.lock() = Rounds { n_begun: round, confirmed: round, index };
+                Ok(index)
+            }
+            Ok((_, other)) => Err(format!("unexpected reply {other:?}")),
+            Err(failure) => Err(failure.cause().to_owned()),
+        }
+    }
+
+    /// Waits until readers see an entry that is committed.
+    pub(super) async fn wait_applied(&self, index: u64) -> Result<(), String> {
+        match self.local.is_applied(index, self.wait_for_leader).await {
+            true => Ok(()),
+            false => Err(format!(
+                "this peer is behind the others and has not applied entry {index} within {:?}",
+                self.wait_for_leader
+            )),
+        }
+    }
+
+    /// Asks the leader within the deadline of the current request. The leader's own refusal is passed on as it is.
+    pub(super) async fn deliver(&self, request: Request) -> Result<Reply, String> {
+        match self.deliver_by(request, self.deadline()).await {
+            Ok((_, reply)) => Ok(reply),
+            Err(Failure::Refused(cause)) => Err(cause),
+            Err(failure) => Err(failure.into_error().to_string()),
+        }
+    }
+
+    /// Asks the leader, and returns who that was and its reply. If the leader is lost or refuses, the request is repeated as
+    /// often as is configured. A reply that it leads no more does not count as an attempt.
+    pub(super) async fn deliver_by(
+        &self,
+        request: Request,
+        mut deadline: Instant,
+    ) -> Result<(PeerId, Reply), Failure> {
+        let (mut attempt, mut was_sent) = (0, false);
+        while let Some(leader) = self.leader(deadline).await {
+            was_sent = true;
+            let (began, asked) = (Instant::now(), self.ask(leader, request.clone()));
+            let answer = if matches!(request, Request::Members { is_removal: false, .. }) {
+                // A new member must get the whole pinset first. That time does not count.
+                let answer = asked.await;
+                deadline += began.elapsed();
+                answer
+            } else {
+                let Ok(answer) = timeout_at(deadline, asked).await else { break };
+                answer
+            };
+            let failure = match answer {
+                Ok(Reply::NotLeader(_)) => {
+                    self.local.wait_for_leader(Some(leader), self.retry_delay.min(left(deadline))).await;
+                    continue;
+                }
+                Ok(Reply::Failed(text)) => Failure::Refused(text),
+                Ok(reply) => return Ok((leader, reply)),
+                Err(cause) => Failure::Unanswered(cause),
+            };
+            if attempt == self.n_retries {
+                return Err(failure);
+            }
+            attempt += 1;
+            error!(target: "raft", "retrying upon failed commit (retry {attempt}): {}", failure.cause());
+            if matches!(failure, Failure::Unanswered(_)) {
+                // A leader that is gone is replaced within this time.
+                let election = self.local.heartbeat_timeout * 2;
+                self.local.wait_for_leader(Some(leader), election.min(left(deadline))).await;
+            } else if timeout_at(deadline, sleep(self.retry_delay)).await.is_err() {
+                return Err(failure);
+            }
+        }
+        let cause = self.no_leader();
+        error!(target: "raft", "{cause}");
+        Err(Failure::unanswered(cause, was_sent))
+    }
+
+    /// The cause of a failure at the deadline.
+    pub(super) fn no_leader(&self) -> String {
+        match self.local.metrics().running_state {
+            Err(cause) => format!("{NO_LEADER}: this peer takes no part: {cause}"),
+            Ok(()) => NO_LEADER.into(),
+        }
+    }
+
+    /// The leader, if there is one before the deadline.
+    pub(super) async fn leader(&self, deadline: Instant) -> Option<PeerId> {
+        if left(deadline).is_zero() {
+            return None;
+        }
+        if let Some(leader) = self.local.leader() {
+            return Some(leader);
+        }
+        warn!(target: "raft", "there seems to be no leader. Waiting for one");
+        self.local.wait_for_leader(None, left(deadline)).await
+    }
+
+    /// One attempt. It ends early if another leader turns up, because this one will not answer then.
+    async fn ask(&self, leader: PeerId, request: Request) -> Result<Reply, String> {
+        let local = &self.local;
+        let answer = async {
+            if leader == local.peer {
+                return Ok(local.answer(leader, request).await);
+            }
+            debug!(target: "raft", "redirecting to leader: {leader}");
+            self.transport.send(leader, request).await.unwrap_or_else(|_| Err("the leader was lost".into()))
+        };
+        tokio::select! {
+            biased;
+            answer = answer => answer,
+            () = local.lost(leader) => Err(format!("{leader} is not the leader any more")),
+        }
+    }
+}
+
+impl Local {
+    /// Whether readers see an entry within `limit`.
+    pub(super) async fn is_applied(&self, index: u64, limit: Duration) -> bool {
+        let mut applied = self.applied.clone();
+        matches!(timeout(limit, applied.wait_for(|applied| *applied >= index)).await, Ok(Ok(_)))
+    }
+}
+
+fn left(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(Instant::now())
+}

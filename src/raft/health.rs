@@ -1,0 +1,57 @@
+//! How the log stands: for operators.
+
+use std::time::Duration;
+
+use cluster_compat::types::{RaftHealth, RaftMember};
+use openraft::ServerState;
+
+use super::courier::Courier;
+use super::member::Local;
+use super::network::ask;
+use crate::protocol::{Reply, Request};
+
+/// How long the leader may take to report the lag of its followers.
+const LEADER_LIMIT: Duration = Duration::from_secs(1);
+
+/// The log as this member sees it, with the lag of the others as the leader sees it.
+pub(super) async fn of(local: &Local, courier: &Courier, ask_leader: bool) -> RaftHealth {
+    let metrics = local.metrics();
+    let leader = local.leader_of(&metrics);
+    let lags = match leader {
+        Some(leader) if leader == local.peer => local.lags(),
+        Some(leader) if ask_leader => {
+            match ask(&*courier.transport, leader, Request::Lags, LEADER_LIMIT).await {
+                Ok(Reply::Lags(lags)) => lags,
+                _ => Vec::new(),
+            }
+        }
+        _ => Vec::new(),
+    };
+    let membership = metrics.membership_config.membership();
+    let voters: Vec<_> = membership.voter_ids().collect();
+    let members = membership.nodes().map(|(member, _)| RaftMember {
+        peer: member.0,
+        peername: String::new(),
+        voter: voters.contains(member),
+        lag: lags.iter().find(|(peer, _)| *peer == member.0).map(|(_, lag)| *lag),
+    });
+    let mut members: Vec<RaftMember> = members.collect();
+    members.sort_by_cached_key(|member| member.peer.to_string());
+    let state = match metrics.state {
+        // one that a majority does not answer is no leader
+        ServerState::Leader if leader != Some(local.peer) => "candidate",
+        ServerState::Leader => "leader",
+        ServerState::Candidate => "candidate",
+        ServerState::Follower => "follower",
+        ServerState::Learner | ServerState::Shutdown => "learner",
+    };
+    RaftHealth {
+        peer: local.peer,
+        state: state.into(),
+        leader,
+        term: metrics.current_term,
+        last_index: metrics.last_log_index.unwrap_or(0),
+        applied_index: metrics.last_applied.map_or(0, |at| at.index),
+        members,
+    }
+}

@@ -1,0 +1,525 @@
+//! The agreed pinset as a replicated log: one leader orders all writes, a majority holds them before they count.
+//!
+//! ```text
+//!   log_pin ─▶ propose ─▶ the leader's engine ─▶ log ─▶ network ─▶ logs of the others
+//!                                │ agreed on
+//!                                ▼
+//!                            machine ─▶ pinset, events (tracker)
+//! ```
+//!
+//! The algorithm is openraft's. What is ours: the log and the pinset in LMDB ([`log`], [`machine`], one writer in [`disk`]),
+//! the way to the others ([`network`], [`link`], [`serve`]), when to stand for election ([`election`]), who may speak as a
+//! member ([`gate`], [`newcomer`]), which cluster to start in ([`startup`]), and the way of a write to the leader
+//! ([`propose`], [`courier`]). Invariants:
+//! - What is acknowledged is on the disks of a majority.
+//! - A write takes effect once, however often it was sent.
+//! - The pinset is on disk: neither a start nor a snapshot needs the memory of all pins.
+//! - A member whose disk fails stops taking part, logs why, and begins anew from what is on disk.
+
+mod chance;
+mod contacts;
+mod courier;
+mod disk;
+mod election;
+mod frames;
+mod gate;
+mod health;
+mod identity;
+mod image;
+mod link;
+mod log;
+mod machine;
+mod member;
+mod membership;
+mod network;
+mod newcomer;
+pub mod offline;
+mod propose;
+pub mod protocol;
+mod replace;
+mod restart;
+mod rows;
+mod serve;
+#[cfg(test)]
+mod sim;
+mod startup;
+mod tail;
+#[cfg(test)]
+mod tests;
+mod types;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use base::task::Tasks;
+use cluster_compat::config;
+use cluster_compat::types::{Multiaddr, PeerId, Pin, RaftHealth};
+use net::Network;
+use openraft::{Config, SnapshotPolicy};
+use state::Pinset;
+use state::consensus::{Consensus, Error, PinsetEvent, Replacement};
+use state::index::Indexer;
+use store::{Db, kv};
+use tokio::sync::{mpsc, watch};
+use tracing::{error, info, warn};
+
+use self::courier::Courier;
+use self::disk::{Disk, Lmdb, Writes};
+use self::election::{Elections, Logged};
+use self::gate::Gate;
+use self::link::Links;
+use self::member::{Local, LocalArgs};
+use self::network::Transport;
+use self::newcomer::Newcomer;
+use self::propose::Proposals;
+use self::restart::Parts;
+pub use self::startup::{Startup, StartupArgs};
+use self::tail::Tail;
+use self::types::Metrics;
+use crate::protocol::{EncodedChange, Entry, LogId, Member, Membership, Payload, Reply, Request};
+
+/// Why an original peer and this one cannot be members of one cluster.
+pub(crate) const ORIGINAL_PEER: &str = "runs the original program in raft mode, whose log is another one: export its pins with `ipfs-cluster-service state \
+     export`, stop all original peers, and `state import` the file here";
+
+/// Messages with entries that are on their way to one member at the same time.
+const MESSAGES_IN_FLIGHT: u64 = 8;
+
+/// Pause between looks while a peer becomes ready.
+const READY_PAUSE: Duration = Duration::from_millis(20);
+
+/// How long a peer that becomes ready may get no further, beside the wait for a leader. (Go:
+/// `cmd/ipfs-cluster-service/daemon.go`)
+const READY_MARGIN: Duration = Duration::from_secs(5);
+
+/// What a member is started with.
+pub struct RaftArgs {
+    /// The `raft` section.
+    pub config: config::Raft,
+    /// This peer.
+    pub peer: PeerId,
+    /// The database in its data folder.
+    pub db: Db,
+    /// The way to the others.
+    pub network: Network,
+    /// Whether this peer joins a cluster by others, and begins none of its own.
+    pub is_staging: bool,
+    /// Where changes of the pinset are sent.
+    pub events: mpsc::Sender<PinsetEvent>,
+    /// The owner of its tasks.
+    pub tasks: Tasks,
+}
+
+/// A running member.
+pub struct Raft {
+    local: Arc<Local>,
+    pinset: Pinset,
+    proposals: Proposals,
+    removed: watch::Receiver<bool>,
+    wait_for_leader: Duration,
+    tasks: Tasks,
+    /// Empty in simulations, which have no swarm.
+    startup: OnceLock<Startup>,
+}
+
+impl Raft {
+    /// Reads the state and takes part from now on.
+    pub async fn start(args: RaftArgs) -> Result<Arc<Self>, Error> {
+        let startup = Startup::given(&args.network, &args.config, args.is_staging, &args.tasks)?;
+        let raft = Self::launch(args, startup).await?;
+        let supervised = Arc::clone(&raft);
+        raft.tasks.spawn_until_stopped("raft start-up", async move {
+            error!(target: "raft", "{}", supervised.supervise(drop).await);
+        });
+        Ok(raft)
+    }
+
+    /// Starts a member as `startup` has decided. The caller runs [`Raft::supervise`].
+    pub async fn launch(args: RaftArgs, startup: Startup) -> Result<Arc<Self>, Error> {
+        let RaftArgs { config, peer, db, network, is_staging, events, tasks } = args;
+        let pinset = Pinset::new(Arc::new(db.clone()));
+        let indexer = Indexer::start(&tasks, &db, |row| Ok(row));
+        let folder = db.folder().to_owned();
+        let disk: Arc<dyn Disk> = Arc::new(Lmdb(db));
+        let writes = Writes::start(&disk, &tasks);
+        let gate = Arc::new(Gate::open(&disk, &writes, peer).await?);
+        let recorder = startup.apply(&gate, &writes).await?;
+        let patience = config.network_timeout.to_std();
+        let links = Links::new(network.clone(), Arc::clone(&gate), patience, tasks.clone());
+        let raft = Self::run(RunArgs {
+            config,
+            peer,
+            disk,
+            writes,
+            gate: Arc::clone(&gate),
+            transport: Arc::new(links),
+            is_staging,
+            events,
+            tasks: tasks.clone(),
+            pinset,
+            indexer,
+        });
+        let raft = raft.await?;
+        let departures = contacts::run(Arc::clone(&raft.local), network.clone());
+        tasks.spawn_until_stopped("raft contacts", departures);
+        let members = Arc::downgrade(&raft);
+        network.protect_members(Arc::new(move || {
+            members.upgrade().map(|raft| raft.members()).unwrap_or_default()
+        }));
+        serve::start(&network, &raft.local, &gate, folder, &tasks)
+            .map_err(|cause| Error::Message(cause.to_string()))?;
+        tasks.spawn_until_stopped("raft cluster id", identity::assign_id(Arc::clone(&raft.local)));
+        if let Some(recorder) = recorder {
+            tasks.spawn_until_stopped("raft member file", recorder.run(Arc::clone(&raft.local)));
+        }
+        raft.startup.get_or_init(|| startup).report(&raft.local);
+        Ok(raft)
+    }
+
+    /// See [`Startup::supervise`].
+    pub async fn supervise(&self, join: impl Fn(Vec<Multiaddr>)) -> String {
+        match self.startup.get() {
+            Some(startup) => startup.supervise(&self.local, join).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Whether the cluster has committed the removal of this member. Until then it may still need this member's vote.
+    pub async fn is_removal_confirmed(&self) -> bool {
+        let Some(startup) = self.startup.get() else { return false };
+        startup.is_removal_confirmed(&self.local).await
+    }
+
+    async fn run(args: RunArgs) -> Result<Arc<Self>, Error> {
+        let RunArgs {
+            config,
+            peer,
+            disk,
+            writes,
+            gate,
+            transport,
+            is_staging,
+            events,
+            tasks,
+            pinset,
+            indexer,
+        } = args;
+        begin_log(&config, peer, &disk, &writes, is_staging).await?;
+        let (applied_tx, applied) = watch::channel(0);
+        let tail = Arc::new(Tail::new());
+        let parts = Parts {
+            config: Arc::new(engine_config(&config)),
+            peer,
+            disk,
+            writes: writes.clone(),
+            tail: Arc::clone(&tail),
+            events,
+            indexer,
+            applied: Arc::new(applied_tx),
+            progress: Arc::default(),
+            gate: Arc::clone(&gate),
+            transport: Arc::clone(&transport),
+            disk_patience: config.heartbeat_timeout.to_std(),
+            max_entries: usize::try_from(config.max_append_entries).unwrap_or(1).max(1),
+            panic_guard: tasks.panic_guard("the Raft engine"),
+        };
+        let (disk, progress) = (Arc::clone(&parts.disk), Arc::clone(&parts.progress));
+        let (engine_tx, engine) = watch::channel(parts.start().await?);
+        let local = Arc::new(Local::new(LocalArgs {
+            peer,
+            heartbeat_timeout: config.heartbeat_timeout.to_std(),
+            leader_lease: config.leader_lease_timeout.to_std(),
+            network_timeout: config.network_timeout.to_std(),
+            engine,
+            applied,
+            progress,
+            disk,
+            tail,
+            pinset: pinset.clone(),
+            newcomer: Newcomer::open(&parts, &config)?,
+            gate: Arc::clone(&gate),
+            transport: Arc::clone(&transport),
+        }));
+        let (removed_tx, removed) = watch::channel(false);
+        let elections = Elections {
+            local: Arc::clone(&local),
+            transport: Arc::clone(&transport),
+            gate,
+            writes,
+            election_timeout: config.election_timeout.to_std(),
+            removed: removed_tx,
+            logged: Logged::default(),
+            led_at: tokio::time::Instant::now(),
+        };
+        tasks.spawn_until_stopped("raft elections", elections.run());
+        tasks.spawn_until_stopped("raft engine", parts.keep_running(engine_tx, tasks.token()));
+        tasks.spawn_until_stopped("raft members", membership::complete_changes(Arc::clone(&local)));
+        let trimming = trim(Arc::clone(&local), config.clone());
+        tasks.spawn_until_stopped("raft snapshots", trimming);
+        let courier = Courier {
+            local: Arc::clone(&local),
+            transport,
+            wait_for_leader: config.wait_for_leader_timeout.to_std(),
+            n_retries: u32::try_from(config.commit_retries).unwrap_or(0),
+            retry_delay: config.commit_retry_delay.to_std(),
+            reads: courier::Reads::default(),
+        };
+        let proposals = Proposals::start(courier, &tasks);
+        let wait_for_leader = config.wait_for_leader_timeout.to_std();
+        Ok(Arc::new(Self {
+            local,
+            pinset,
+            proposals,
+            removed,
+            wait_for_leader,
+            tasks,
+            startup: OnceLock::new(),
+        }))
+    }
+
+    /// The members.
+    pub fn members(&self) -> Vec<PeerId> {
+        let metrics: Metrics = self.local.metrics();
+        let members = metrics.membership_config.membership();
+        let mut peers: Vec<PeerId> = members.nodes().map(|(member, _)| member.0).collect();
+        if *self.removed.borrow() {
+            peers.retain(|peer| *peer != self.local.peer);
+        }
+        peers
+    }
+
+    /// There is a leader, this peer is a voter, and its readers see what was agreed on when it began to.
+    async fn join(&self) {
+        loop {
+            let metrics = self.local.metrics();
+            let mut voters = metrics.membership_config.membership().voter_ids();
+            let is_voter = voters.any(|voter| voter.0 == self.local.peer);
+            if is_voter && self.local.leader_of(&metrics).is_some() {
+                let at = self.proposals.courier.deliver(Request::ReadIndex).await;
+                if let Ok(Reply::Index(at)) = at
+                    && self.local.applied.clone().wait_for(|applied| *applied >= at).await.is_ok()
+                {
+                    return;
+                }
+            }
+            tokio::time::sleep(READY_PAUSE).await;
+        }
+    }
+
+    async fn change_members(&self, peer: PeerId, is_removal: bool) -> Result<(), Error> {
+        let changed = self.proposals.courier.deliver(Request::Members { peer, is_removal }).await;
+        changed.map(drop).map_err(Error::Message)
+    }
+}
+
+/// What [`Raft::run`] needs, of a peer or of a simulation.
+struct RunArgs {
+    config: config::Raft,
+    peer: PeerId,
+    disk: Arc<dyn Disk>,
+    writes: Writes,
+    gate: Arc<Gate>,
+    transport: Arc<dyn Transport>,
+    is_staging: bool,
+    events: mpsc::Sender<PinsetEvent>,
+    tasks: Tasks,
+    pinset: Pinset,
+    indexer: Indexer,
+}
+
+/// Waits for `work` as long as there is progress; false after a standstill of `patience`.
+async fn while_it_goes_on(
+    work: impl Future<Output = ()>,
+    mut progress: watch::Receiver<()>,
+    patience: Duration,
+) -> bool {
+    tokio::pin!(work);
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut work => return true,
+            step = tokio::time::timeout(patience, progress.changed()) => {
+                if !matches!(step, Ok(Ok(()))) {
+                    return false;
+                }
+            }
+        }
+    }
+}
+
+/// The engine's settings. Elections are ours, so its own timers only bound how long a leader may trust that it leads.
+fn engine_config(config: &config::Raft) -> Config {
+    let millis = |span: cluster_compat::go::time::Duration| {
+        u64::try_from(span.to_std().as_millis()).unwrap_or(u64::MAX)
+    };
+    let lease = millis(config.leader_lease_timeout).max(4);
+    Config {
+        cluster_name: "ipfs-cluster".into(),
+        heartbeat_interval: (millis(config.heartbeat_timeout) / 10).min(lease / 3).max(1),
+        election_timeout_min: lease - 1,
+        election_timeout_max: lease,
+        enable_elect: false,
+        install_snapshot_timeout: millis(config.network_timeout),
+        max_payload_entries: u64::try_from(config.max_append_entries).unwrap_or(1).max(1)
+            * MESSAGES_IN_FLIGHT,
+        // by `trim`
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: config.trailing_logs,
+        purge_batch_size: 1,
+        ..Config::default()
+    }
+}
+
+/// Writes the first entry of a new cluster: its members. All of them write the same one.
+async fn begin_log(
+    config: &config::Raft,
+    peer: PeerId,
+    disk: &Arc<dyn Disk>,
+    writes: &Writes,
+    is_staging: bool,
+) -> Result<(), Error> {
+    if kv::read(disk.kv(), rows::last)?.is_some() {
+        info!(target: "raft", "existing Raft state found! raft.InitPeerset will be ignored");
+        return Ok(());
+    }
+    if is_staging {
+        info!(target: "raft", "peer is ready to join a cluster");
+        return Ok(());
+    }
+    let members: std::collections::BTreeSet<Member> =
+        config.init_peerset.iter().copied().chain([peer]).map(Member).collect();
+    let names: Vec<String> = members.iter().map(|member| format!("        {member}\n")).collect();
+    info!(target: "raft", multiline = true, "initializing raft cluster with the following voters:\n{}", names.concat());
+    let entry =
+        Entry { log_id: LogId::default(), payload: Payload::Membership(Membership::new(vec![members], ())) };
+    let begun = writes.commit(move |t| {
+        rows::put_entry(t, &entry)?;
+        rows::put_floor(t, &entry.log_id)?;
+        rows::put_last(t, Some(&entry.log_id))
+    });
+    begun.await
+}
+
+/// Lets go of the log where the pinset includes it: every `snapshot_interval`, once `snapshot_threshold` entries have
+/// come, all but the last `trailing_logs`.
+async fn trim(local: Arc<Local>, config: config::Raft) {
+    // what an earlier run has left; it is counted from here on
+    let mut is_first = true;
+    loop {
+        let metrics = local.metrics();
+        let applied = metrics.last_applied.map_or(0, |at| at.index);
+        let included = metrics.snapshot.map_or(0, |at| at.index);
+        let engine = local.engine();
+        if applied.saturating_sub(included) >= config.snapshot_threshold && applied > included {
+            let _ = engine.trigger().snapshot().await;
+        } else if is_first && applied > config.trailing_logs {
+            let unneeded = (applied - config.trailing_logs).min(included);
+            let _ = engine.trigger().purge_log(unneeded).await;
+        }
+        is_first = false;
+        tokio::time::sleep(config.snapshot_interval.to_std()).await;
+    }
+}
+
+#[async_trait]
+impl Consensus for Raft {
+    async fn log_pin(&self, pin: Pin) -> Result<(), Error> {
+        self.proposals.write(EncodedChange::pin(&pin)).await?;
+        info!(target: "raft", "pin committed to global state: {}", pin.cid);
+        Ok(())
+    }
+
+    async fn log_unpin(&self, pin: Pin) -> Result<(), Error> {
+        self.proposals.write(EncodedChange::unpin(&pin.cid)).await?;
+        info!(target: "raft", "unpin committed to global state: {}", pin.cid);
+        Ok(())
+    }
+
+    async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error> {
+        self.proposals.courier.replace(&replacements).await
+    }
+
+    /// The leader does it for all, so that no two members repair the same pin.
+    fn may_replace(&self) -> Option<bool> {
+        Some(self.local.leader() == Some(self.local.peer))
+    }
+
+    fn pinset(&self) -> Pinset {
+        self.pinset.clone()
+    }
+
+    fn kind(&self) -> &'static str {
+        "raft"
+    }
+
+    /// Sorted by their text, as the reference does.
+    async fn peers(&self) -> Result<Vec<PeerId>, Error> {
+        let mut peers = self.members();
+        peers.sort_by_cached_key(ToString::to_string);
+        Ok(peers)
+    }
+
+    /// All peers that have the secret.
+    fn is_trusted(&self, _: &PeerId) -> bool {
+        true
+    }
+
+    async fn add_peer(&self, peer: PeerId) -> Result<(), Error> {
+        self.change_members(peer, false).await?;
+        info!(target: "raft", "peer added to Raft: {peer}");
+        Ok(())
+    }
+
+    async fn rm_peer(&self, peer: PeerId) -> Result<(), Error> {
+        self.change_members(peer, true).await?;
+        info!(target: "raft", "peer removed from Raft: {peer}");
+        Ok(())
+    }
+
+    fn can_remove(&self) -> bool {
+        true
+    }
+
+    async fn ready(&self) -> bool {
+        let (mut removed, patience) = (self.removed.clone(), self.wait_for_leader + READY_MARGIN);
+        tokio::select! {
+            biased;
+            has_joined = while_it_goes_on(self.join(), self.local.progress.subscribe(), patience) => has_joined,
+            Ok(_) = removed.wait_for(|is_removed| *is_removed) => false,
+        }
+    }
+
+    async fn why_not_ready(&self) -> Option<String> {
+        self.startup.get()?.why_not_ready(&self.local).await
+    }
+
+    async fn refresh(&self) {
+        if let Err(cause) = self.proposals.courier.catch_up().await {
+            warn!(target: "raft", "reading the pinset as this peer knows it: {cause}");
+        }
+    }
+
+    async fn read_barrier(&self) -> Result<(), Error> {
+        self.proposals.courier.catch_up().await.map_err(|cause| Error::not_applied(&cause))
+    }
+
+    async fn wait_for_pending_writes(&self) {
+        self.proposals.wait_for_pending().await;
+    }
+
+    async fn health(&self, ask_leader: bool) -> Option<RaftHealth> {
+        Some(health::of(&self.local, &self.proposals.courier, ask_leader).await)
+    }
+
+    async fn prepare_backup(&self) -> Result<(), Error> {
+        self.proposals.courier.catch_up().await.map_err(Error::Message)
+    }
+
+    async fn stop(&self) -> Result<(), Error> {
+        info!(target: "raft", "stopping Consensus component");
+        self.tasks.stop();
+        let stopped = self.local.engine().shutdown().await;
+        stopped.map_err(|cause| Error::Message(cause.to_string()))
+    }
+}

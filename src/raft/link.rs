@@ -1,0 +1,248 @@
+//! Streams to the other members: one for all requests, and one for each pinset that is sent whole.
+//!
+//! ```text
+//!   send ─▶ queue ─▶ task of the link ─▶ stream ─▶ the other member
+//!   answers by number ◀────────┘
+//! ```
+//!
+//! A link opens its stream for the first request, and a new one after a failure. Both ends begin with who they are
+//! ([`Gate`]); nothing is asked or answered before that is settled.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use base::task::Tasks;
+use cluster_compat::types::PeerId;
+use futures::io::{AsyncReadExt as _, AsyncWriteExt as _, BufWriter};
+use net::{Network, Stream};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout};
+use tracing::debug;
+
+use super::frames;
+use super::gate::Gate;
+use super::image::PassingFile;
+use super::network::{Answer, Transport};
+use crate::protocol::{
+    IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, ORIGINAL_PROTOCOL, PROTOCOL, Reply,
+    Request, SNAPSHOT_PROTOCOL, SnapshotHead, decode_reply, encode_head, encode_request,
+};
+
+/// Requests to one member that wait for its stream; more are refused. Filled while a member is being dialled.
+const WAITING_REQUESTS: usize = 1024;
+
+/// After a failure, requests fail with the same reason for so long, without another attempt.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// What is read from a file at once, and sent as one message.
+pub(super) const CHUNK_BYTES: usize = 256 << 10;
+
+/// A request on its way.
+struct Sent {
+    request: Request,
+    respond_to: oneshot::Sender<Answer>,
+}
+
+/// All links of a member.
+pub(super) struct Links {
+    network: Network,
+    gate: Arc<Gate>,
+    /// Longest time without any progress. (`network_timeout`)
+    patience: Duration,
+    tasks: Tasks,
+    /// Taken to find or make a link; never over an await.
+    links: Mutex<HashMap<PeerId, mpsc::Sender<Sent>>>,
+}
+
+impl Links {
+    pub(super) fn new(network: Network, gate: Arc<Gate>, patience: Duration, tasks: Tasks) -> Self {
+        Self { network, gate, patience, tasks, links: Mutex::default() }
+    }
+
+    fn link(&self, peer: PeerId) -> mpsc::Sender<Sent> {
+        let mut links = self.links.lock();
+        let link = links.entry(peer).or_insert_with(|| {
+            let (queue, requests) = mpsc::channel(WAITING_REQUESTS);
+            let link = Link {
+                peer,
+                network: self.network.clone(),
+                gate: Arc::clone(&self.gate),
+                patience: self.patience,
+                requests,
+            };
+            self.tasks.spawn_until_stopped("raft link", link.run());
+            queue
+        });
+        link.clone()
+    }
+
+    async fn stream_snapshot(
+        &self,
+        to: PeerId,
+        head: SnapshotHead,
+        file: PassingFile,
+    ) -> Result<Reply, String> {
+        let text = |cause: io::Error| cause.to_string();
+        let opened = self.network.open(to, &[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL]).await;
+        let (mut stream, protocol) = opened.map_err(|cause| cause.to_string())?;
+        greet(&mut stream, &to, &self.gate, protocol != SNAPSHOT_PROTOCOL, self.patience).await?;
+        let mut pins = tokio::fs::File::open(file.path()).await.map_err(text)?;
+        let mut chunk = encode_head(&head);
+        loop {
+            let sent = async {
+                frames::write(&mut stream, &chunk).await?;
+                stream.flush().await
+            };
+            timeout(self.patience, sent).await.map_err(|_| SILENT)?.map_err(text)?;
+            if chunk.is_empty() {
+                break;
+            }
+            chunk.clear();
+            let mut part = tokio::io::AsyncReadExt::take(&mut pins, CHUNK_BYTES as u64);
+            tokio::io::AsyncReadExt::read_to_end(&mut part, &mut chunk).await.map_err(text)?;
+        }
+        // putting a large pinset in place takes its time; the other side sends signs of life meanwhile
+        loop {
+            let read = timeout(self.patience, frames::read(&mut stream, MAX_FRAME_BYTES)).await;
+            let reply = read.map_err(|_| SILENT)?.map_err(text)?.ok_or("the connection was lost")?;
+            if !reply.is_empty() {
+                return Ok(decode_reply(&reply).map_err(|cause| cause.to_string())?.1);
+            }
+        }
+    }
+}
+
+/// A member that does not get on.
+const SILENT: &str = "the member does not answer";
+
+/// Exchanges greetings on a stream that this member opened.
+async fn greet(
+    stream: &mut Stream,
+    peer: &PeerId,
+    gate: &Gate,
+    is_identified: bool,
+    limit: Duration,
+) -> Result<(), String> {
+    let own = gate.greeting(is_identified)?;
+    let exchange = async {
+        frames::write(stream, &own).await?;
+        stream.flush().await?;
+        frames::read(stream, MAX_FRAME_BYTES).await
+    };
+    let theirs = timeout(limit, exchange).await.map_err(|_| SILENT)?;
+    gate.admit(peer, &theirs.map_err(|cause| cause.to_string())?.ok_or(SILENT)?)
+}
+
+#[async_trait]
+impl Transport for Links {
+    fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<Answer> {
+        let (respond_to, answer) = oneshot::channel();
+        if let Err(refused) = self.link(to).try_send(Sent { request, respond_to }) {
+            let sent = match refused {
+                mpsc::error::TrySendError::Full(sent) | mpsc::error::TrySendError::Closed(sent) => sent,
+            };
+            let _ = sent.respond_to.send(Err(format!("{WAITING_REQUESTS} requests wait for {to} already")));
+        }
+        answer
+    }
+
+    async fn send_snapshot(&self, to: PeerId, head: SnapshotHead, file: PassingFile) -> Answer {
+        self.stream_snapshot(to, head, file).await
+    }
+}
+
+struct Link {
+    peer: PeerId,
+    network: Network,
+    gate: Arc<Gate>,
+    patience: Duration,
+    requests: mpsc::Receiver<Sent>,
+}
+
+impl Link {
+    /// Serves requests until all senders are dropped.
+    async fn run(mut self) {
+        while let Some(first) = self.requests.recv().await {
+            let reason = match self.open().await {
+                Ok(stream) => match self.talk(stream, first).await {
+                    Ok(()) => return,
+                    Err(cause) => format!("the connection to {} was lost: {cause}", self.peer),
+                },
+                Err(reason) => {
+                    let _ = first.respond_to.send(Err(reason.clone()));
+                    reason
+                }
+            };
+            debug!(target: "raft", peer = %self.peer, "link: {reason}");
+            self.refuse_for_a_while(&reason).await;
+        }
+    }
+
+    async fn refuse_for_a_while(&mut self, reason: &str) {
+        let until = Instant::now() + PAUSE;
+        while let Ok(Some(sent)) = tokio::time::timeout_at(until, self.requests.recv()).await {
+            let _ = sent.respond_to.send(Err(reason.to_owned()));
+        }
+    }
+
+    async fn open(&self) -> Result<Stream, String> {
+        let opened = self.network.open(self.peer, &[IDENTIFIED_PROTOCOL, PROTOCOL]).await;
+        let (mut stream, protocol) = opened.map_err(|cause| {
+            if self.network.speaks(&self.peer, ORIGINAL_PROTOCOL) {
+                return format!("{} {}", self.peer, super::ORIGINAL_PEER);
+            }
+            cause.to_string()
+        })?;
+        greet(&mut stream, &self.peer, &self.gate, protocol != PROTOCOL, self.patience).await?;
+        Ok(stream)
+    }
+
+    /// Sends what waits and hands out what comes, until the stream fails.
+    async fn talk(&mut self, stream: Stream, first: Sent) -> io::Result<()> {
+        let (mut reader, writer) = stream.split();
+        let mut writer = BufWriter::new(writer);
+        let waiting: Mutex<HashMap<u64, oneshot::Sender<Answer>>> = Mutex::default();
+        let lock = || waiting.lock();
+        let requests = &mut self.requests;
+        let sends = async {
+            let (mut number, mut next) = (0, Some(first));
+            while let Some(sent) = next {
+                number += 1;
+                let frame = encode_request(number, &sent.request);
+                if frame.len() > MAX_FRAME_BYTES {
+                    let _ = sent.respond_to.send(Err(format!("a request of {} bytes", frame.len())));
+                } else {
+                    lock().insert(number, sent.respond_to);
+                    frames::write(&mut writer, &frame).await?;
+                }
+                next = match requests.try_recv() {
+                    Ok(sent) => Some(sent),
+                    Err(_) => {
+                        writer.flush().await?;
+                        requests.recv().await
+                    }
+                };
+            }
+            Ok(())
+        };
+        let answers = async {
+            loop {
+                let frame = frames::read(&mut reader, MAX_FRAME_BYTES).await?;
+                let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)?;
+                let (number, reply) = crate::protocol::decode_reply(&frame).map_err(io::Error::other)?;
+                if let Some(respond_to) = lock().remove(&number) {
+                    let _ = respond_to.send(Ok(reply));
+                }
+            }
+        };
+        tokio::select! {
+            sent = sends => sent,
+            answered = answers => answered,
+        }
+        // who still waits learns that the connection was lost, as its sender is dropped
+    }
+}

@@ -1,0 +1,203 @@
+//! The log and the vote, as openraft reads and writes them.
+
+use std::fmt::Debug;
+use std::ops::{Bound, ControlFlow, RangeBounds};
+use std::sync::Arc;
+
+use openraft::storage::{LogFlushed, RaftLogStorage};
+use openraft::{AnyError, LogState, RaftLogReader, StorageError, StorageIOError};
+use store::{KvRead, Table, kv};
+use tokio::sync::watch;
+
+use super::disk::{Disk, Writes};
+use super::rows;
+use super::tail::Tail;
+use super::types::Types;
+use crate::protocol::{Entry, LogId, Member, Vote};
+
+/// Entries read for one message hold no more than this, but for the first.
+const MAX_READ_BYTES: usize = 256 << 10;
+
+/// The log of a member. Clones read the same one.
+#[derive(Clone)]
+pub(super) struct Log {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) writes: Writes,
+    pub(super) tail: Arc<Tail>,
+    /// The last entry that the log need not hold: the pinset includes it, or a snapshot that a start goes on with.
+    pub(super) covered: watch::Receiver<u64>,
+}
+
+/// A failure to read, as openraft's error.
+pub(super) fn unreadable(cause: impl std::fmt::Display) -> StorageError<Member> {
+    StorageIOError::read(AnyError::error(cause)).into()
+}
+
+/// A failure to write.
+pub(super) fn unwritable(cause: impl std::fmt::Display) -> StorageError<Member> {
+    StorageIOError::write(AnyError::error(cause)).into()
+}
+
+impl Log {
+    /// The entries from `start` to before `end`, as many as fit into `max_bytes` but at least one.
+    fn read(&self, start: u64, end: u64, max_bytes: usize) -> Result<Vec<Entry>, store::Error> {
+        // in this order: what leaves the tail is on disk
+        let (newest, first) = self.tail.read(start, end, max_bytes);
+        if start >= first {
+            return Ok(newest);
+        }
+        let older = kv::read(self.disk.kv(), |view| read_entries(view, start, end.min(first), max_bytes))?;
+        let is_all = max_bytes == usize::MAX || older.is_empty();
+        Ok(if is_all { [older, newest].concat() } else { older })
+    }
+}
+
+fn read_entries(
+    view: &dyn KvRead,
+    start: u64,
+    end: u64,
+    max_bytes: usize,
+) -> Result<Vec<Entry>, store::Error> {
+    let (mut entries, mut n_bytes) = (Vec::new(), 0);
+    let mut damaged = None;
+    let after = start.checked_sub(1).map(rows::key);
+    view.scan(Table::RaftLog, b"", after.as_ref().map(<[u8; 8]>::as_slice), &mut |key, row| {
+        if rows::index(key) >= end || (!entries.is_empty() && n_bytes + row.len() > max_bytes) {
+            return ControlFlow::Break(());
+        }
+        n_bytes += row.len();
+        match rows::entry(key, row) {
+            Ok(entry) => {
+                entries.push(entry);
+                ControlFlow::Continue(())
+            }
+            Err(cause) => {
+                damaged = Some(cause);
+                ControlFlow::Break(())
+            }
+        }
+    })?;
+    damaged.map_or(Ok(entries), Err)
+}
+
+impl RaftLogReader<Types> for Log {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
+        &mut self,
+        range: R,
+    ) -> Result<Vec<Entry>, StorageError<Member>> {
+        let start = match range.start_bound() {
+            Bound::Included(start) => *start,
+            Bound::Excluded(before) => before.saturating_add(1),
+            Bound::Unbounded => 0,
+        };
+        let end = match range.end_bound() {
+            Bound::Included(last) => last.saturating_add(1),
+            Bound::Excluded(end) => *end,
+            Bound::Unbounded => u64::MAX,
+        };
+        self.read(start, end, usize::MAX).map_err(unreadable)
+    }
+
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, StorageError<Member>> {
+        self.read(start, end, MAX_READ_BYTES).map_err(unreadable)
+    }
+}
+
+impl RaftLogStorage<Types> for Log {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError<Member>> {
+        let state = kv::read(self.disk.kv(), |view| Ok((rows::purged(view)?, rows::last(view)?)));
+        let (last_purged_log_id, last_log_id) = state.map_err(|cause: store::Error| unreadable(cause))?;
+        Ok(LogState { last_purged_log_id, last_log_id })
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError<Member>> {
+        let vote = *vote;
+        self.writes.commit(move |t| rows::put_vote(t, &vote)).await.map_err(unwritable)
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError<Member>> {
+        kv::read(self.disk.kv(), rows::vote).map_err(unreadable)
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<(), StorageError<Member>>
+    where
+        I: IntoIterator<Item = Entry> + Send,
+        I::IntoIter: Send,
+    {
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        if !entries.is_empty() {
+            self.tail.begin(&entries);
+            let tail = Arc::clone(&self.tail);
+            let write = move |t: &mut dyn store::KvWrite| {
+                entries.iter().try_for_each(|entry| rows::put_entry(t, entry))?;
+                entries.last().map_or(Ok(()), |last| rows::put_last(t, Some(&last.log_id)))
+            };
+            self.writes.promise(write, move |outcome| tail.end(outcome)).await.map_err(unwritable)?;
+        }
+        // see [`Tail`] for where the disk is waited for
+        callback.log_io_completed(Ok(()));
+        Ok(())
+    }
+
+    async fn truncate(&mut self, since: LogId) -> Result<(), StorageError<Member>> {
+        let truncated = self.writes.commit(move |t| {
+            remove(t, since.index, u64::MAX)?;
+            let before = since.index.checked_sub(1);
+            let last = before.map(|index| last_at(t.as_read(), index)).transpose()?.flatten();
+            rows::put_last(t, last.as_ref())
+        });
+        truncated.await.map_err(unwritable)?;
+        self.tail.cut(since.index);
+        Ok(())
+    }
+
+    /// openraft asks for it while a snapshot that includes the entries is still on its way into the pinset. A member that
+    /// dies then would have neither.
+    async fn purge(&mut self, upto: LogId) -> Result<(), StorageError<Member>> {
+        let covered = self.covered.wait_for(|index| *index >= upto.index).await.map(drop);
+        covered.map_err(|_| unwritable("the pinset does not include what the log should forget"))?;
+        let purged = self.writes.commit(move |t| {
+            remove(t, 0, upto.index.saturating_add(1))?;
+            rows::put_purged(t, &upto)?;
+            // a snapshot may reach beyond the log
+            match rows::last(t.as_read())? {
+                Some(last) if last.index > upto.index => Ok(()),
+                _ => rows::put_last(t, Some(&upto)),
+            }
+        });
+        purged.await.map_err(unwritable)
+    }
+}
+
+/// The place of the entry at `index`, or of the last purged one, where that is it.
+fn last_at(view: &dyn KvRead, index: u64) -> Result<Option<LogId>, store::Error> {
+    let key = rows::key(index);
+    match view.get(Table::RaftLog, &key)? {
+        Some(row) => Ok(Some(rows::entry(&key, row)?.log_id)),
+        None => rows::purged(view),
+    }
+}
+
+/// Removes the entries from `start` to before `end`.
+fn remove(t: &mut dyn store::KvWrite, start: u64, end: u64) -> Result<(), store::Error> {
+    let mut keys = Vec::new();
+    let after = start.checked_sub(1).map(rows::key);
+    t.scan(Table::RaftLog, b"", after.as_ref().map(<[u8; 8]>::as_slice), &mut |key, _| {
+        if rows::index(key) >= end {
+            return ControlFlow::Break(());
+        }
+        keys.push(rows::index(key));
+        ControlFlow::Continue(())
+    })?;
+    keys.into_iter().try_for_each(|index| t.delete(Table::RaftLog, &rows::key(index)).map(drop))
+}

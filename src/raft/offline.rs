@@ -1,0 +1,213 @@
+//! What can be done to the state of a stopped member.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use cluster_compat::types::{PeerId, Pin};
+use openraft::CommittedLeaderId;
+use state::Sorted;
+use state::consensus::import::{MAX_WRITE_BYTES, message};
+use state::consensus::{Error, Overrides, import};
+use store::backups::DataDirectory;
+use store::pages::Scope;
+use store::{Db, KvRead, KvWrite, Staged, Table, backups, former, kv, pages, pending};
+
+use super::identity::OriginDigest;
+use super::rows;
+use crate::protocol::{ClusterIdentity, LogId, Member, Membership, StoredMembership};
+
+/// Where a log begins whose pinset was imported; as in the original, behind the first entry of a new one.
+pub(super) fn imported_at() -> LogId {
+    LogId::new(CommittedLeaderId::new(1, Member::default()), 2)
+}
+
+/// The data folder of a member.
+#[derive(Debug, Clone)]
+pub struct Folder {
+    /// Where it is.
+    pub path: PathBuf,
+    /// Address space of its database.
+    pub map_size_bytes: u64,
+    /// How many old folders are kept beside it.
+    pub n_backups: usize,
+}
+
+impl Folder {
+    fn failed(&self) -> impl Fn(std::io::Error) -> Error {
+        move |cause| message(format!("{}: {cause}", self.path.display()))
+    }
+
+    /// Opens the database in the data folder, or in one beside it.
+    pub fn open(path: &Path, map_size_bytes: u64) -> Result<Db, store::Error> {
+        let opened = Db::open(path, map_size_bytes);
+        opened.map_err(|cause| cause.set_by("consensus.raft.data_folder", "CLUSTER_RAFT_DATAFOLDER"))
+    }
+
+    /// Whether it holds a state that this program does not read: a Go peer's, or a damaged one.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        backups::is_original(&self.path) || self.damage().is_some()
+    }
+
+    /// How the state is damaged, if it is. Any other failure, such as a missing permission or a newer format, is left to
+    /// whoever opens the database. Performs blocking I/O.
+    pub fn damage(&self) -> Option<store::Error> {
+        self.check(Scope::Start).err().filter(store::Error::is_damage)
+    }
+
+    /// Checks the pages of the database, and the rows that a member needs to start.
+    pub fn check(&self, scope: Scope) -> Result<(), store::Error> {
+        if !store::exists(&self.path) || backups::is_original(&self.path) {
+            return Ok(());
+        }
+        pages::check(&self.path, scope)?;
+        let db = Self::open(&self.path, self.map_size_bytes)?;
+        kv::read(&db, |view| check_rows(view, &self.path))
+    }
+
+    /// Whether there is a state that is worth a backup, and whether it can be read.
+    fn condition(&self) -> Result<Condition, Error> {
+        match self.check(Scope::All) {
+            Err(cause) if cause.is_damage() => {
+                tracing::warn!(target: "raft", "setting a damaged state aside: {cause}");
+                Ok(Condition::Unreadable)
+            }
+            Err(cause) => Err(cause.into()),
+            Ok(()) if backups::is_original(&self.path) => Ok(Condition::Unreadable),
+            Ok(()) => Ok(if self.members()?.is_some() { Condition::Intact } else { Condition::Empty }),
+        }
+    }
+
+    /// Keeps the state as the newest backup, unless it is empty. Returns the directory, in which the state can now change.
+    fn back_up(&self, condition: Condition) -> Result<DataDirectory, Error> {
+        let directory = DataDirectory::raft(&self.path).map_err(self.failed())?;
+        if condition != Condition::Empty {
+            tracing::info!(target: "raft", "cleaning and backing up Raft data folder ({})", self.path.display());
+            directory.back_up(self.n_backups).map_err(self.failed())?;
+        } else if store::exists(&self.path) {
+            tracing::info!(target: "raft", "cleaning empty Raft data folder ({})", self.path.display());
+        }
+        Ok(directory)
+    }
+
+    /// The members that the state names; none where there is no state that can be read.
+    pub fn members(&self) -> Result<Option<StoredMembership>, Error> {
+        if !store::exists(&self.path) || self.is_unreadable() {
+            return Ok(None);
+        }
+        let db = Self::open(&self.path, self.map_size_bytes)?;
+        let state = kv::read(&db, |view| Ok::<_, Error>((rows::applied(view)?, rows::members(view)?)))?;
+        Ok(state.0.map(|_| state.1))
+    }
+
+    /// Takes over what the daemon is still to unpin, and which pins it had.
+    fn carry(&self, next: &Db) -> Result<(), Error> {
+        let old = Self::open(&self.path, self.map_size_bytes)?;
+        pending::note_unpins(next, &pending::unpins(&old)?)?;
+        Ok(former::carry(&old, &old, next)?)
+    }
+}
+
+/// What a data folder holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    /// No database, or one that has applied nothing.
+    Empty,
+    Intact,
+    /// A damaged state, or that of a Go peer.
+    Unreadable,
+}
+
+/// Reads the vote, the members and every entry of the log.
+fn check_rows(view: &dyn KvRead, folder: &Path) -> Result<(), store::Error> {
+    let mut checked = rows::vote(view).and(rows::members(view)).map(drop);
+    for read in [rows::last, rows::purged, rows::floor, rows::applied] {
+        checked = checked.and_then(|()| read(view).map(drop));
+    }
+    view.scan(Table::RaftLog, b"", None, &mut |key, row| match rows::entry(key, row) {
+        Ok(_) => ControlFlow::Continue(()),
+        Err(cause) => {
+            checked = Err(cause);
+            ControlFlow::Break(())
+        }
+    })?;
+    checked.map_err(|cause| match cause {
+        store::Error::Damaged { table, message } => store::Error::damaged_row(folder, table, message),
+        other => other,
+    })
+}
+
+/// The other members according to the state of `peer`. There are none if the state cannot be read or does not list `peer`.
+/// Performs blocking I/O.
+pub fn fellows(folder: &Folder, peer: PeerId) -> Vec<PeerId> {
+    let stored = folder.members().ok().flatten().unwrap_or_default();
+    let members: Vec<PeerId> = stored.nodes().map(|(member, _)| member.0).collect();
+    members.iter().copied().filter(|member| *member != peer && members.contains(&peer)).collect()
+}
+
+/// Removes a member's state in one durable step, after keeping it as the newest backup unless it is empty. Performs
+/// blocking I/O.
+pub fn clean(folder: &Folder) -> Result<(), Error> {
+    folder.back_up(folder.condition()?)?.clear().map_err(folder.failed())
+}
+
+/// Replaces the state by a pinset in one durable step, with the members it had, or `members` if it had none. The old state
+/// is kept as by [`clean`]. Returns how many pins were read. Performs blocking I/O.
+pub fn import<E: std::fmt::Display>(
+    folder: &Folder,
+    members: &[PeerId],
+    pins: impl IntoIterator<Item = Result<Pin, E>>,
+    overrides: &Overrides,
+) -> Result<u64, Error> {
+    let condition = folder.condition()?;
+    let before = folder.members()?;
+    let voters: BTreeSet<Member> = match &before {
+        Some(before) => before.membership().voter_ids().collect(),
+        None => members.iter().copied().map(Member).collect(),
+    };
+    let (staged, n_pins) = Staged::build(&folder.path, folder.map_size_bytes, |db, scratch| {
+        let n_pins = fill(db, pins, overrides, scratch, voters)?;
+        if condition != Condition::Unreadable && store::exists(&folder.path) {
+            folder.carry(db)?;
+        }
+        Ok::<_, Error>(n_pins)
+    })?;
+    folder.back_up(condition)?.install(staged)?;
+    Ok(n_pins)
+}
+
+fn fill<E: std::fmt::Display>(
+    db: &Db,
+    pins: impl IntoIterator<Item = Result<Pin, E>>,
+    overrides: &Overrides,
+    scratch: &Path,
+    voters: BTreeSet<Member>,
+) -> Result<u64, Error> {
+    let (mut sorted, n_pins) = import::sorted(pins, overrides, scratch)?;
+    let mut digest = OriginDigest::new(&voters);
+    // Even an empty import is another beginning than a founding.
+    digest.add(b"import");
+    while !kv::write(db, |t| write_some(&mut sorted, &mut digest, t))? {}
+    kv::write(db, |t| {
+        rows::put_cluster(t, &ClusterIdentity { origin: digest.finish(), id: None })?;
+        let begun = LogId::new(CommittedLeaderId::new(0, Member::default()), 0);
+        let applied = imported_at();
+        rows::put_members(t, &StoredMembership::new(Some(begun), Membership::new(vec![voters], ())))?;
+        rows::put_applied(t, &applied)?;
+        rows::put_purged(t, &applied)?;
+        rows::put_last(t, Some(&applied))
+    })?;
+    Ok(n_pins)
+}
+
+/// Writes what fits into a transaction; returns whether that was all.
+fn write_some(sorted: &mut Sorted, digest: &mut OriginDigest, t: &mut dyn KvWrite) -> Result<bool, Error> {
+    let mut n_bytes = 0;
+    while n_bytes < MAX_WRITE_BYTES {
+        let Some((key, value)) = sorted.next().map_err(message)? else { return Ok(true) };
+        n_bytes += key.len() + value.len();
+        digest.add(value);
+        t.put(Table::Values, key, value)?;
+    }
+    Ok(false)
+}

@@ -1,0 +1,302 @@
+//! Requests, replies and the head of a snapshot as bytes.
+
+use bytes::Bytes;
+use cluster_compat::types::PeerId;
+use wire::Error;
+use wire::msgpack::{Reader, Writer};
+use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
+
+use super::places::{
+    decode_entry, decode_log_id, decode_member, decode_membership, decode_vote, encode_entry,
+    encode_membership, put_log_id, put_vote,
+};
+use super::{Batch, LogId, Reply, Request, SnapshotHead, StoredMembership, Vote};
+
+/// Bytes of a frame.
+pub fn encode_request(number: u64, request: &Request) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_number_if_any(&mut out, 1, number);
+    let mut body = Vec::new();
+    let field = match request {
+        Request::Append { vote, previous, committed, entries } => {
+            put_vote(&mut body, 1, vote);
+            put_log_id(&mut body, 2, previous.as_ref());
+            put_log_id(&mut body, 3, committed.as_ref());
+            for entry in entries {
+                put_bytes(&mut body, 4, &encode_entry(entry));
+            }
+            2
+        }
+        Request::Vote { vote, last } => {
+            put_vote(&mut body, 1, vote);
+            put_log_id(&mut body, 2, last.as_ref());
+            3
+        }
+        Request::Probe { last } => {
+            put_log_id(&mut body, 2, last.as_ref());
+            4
+        }
+        Request::Propose(batch) => {
+            put_bytes(&mut out, 5, &batch.0);
+            return out;
+        }
+        Request::Members { peer, is_removal } => {
+            put_bytes(&mut body, 1, &peer.to_bytes());
+            put_number_if_any(&mut body, 2, u64::from(*is_removal));
+            6
+        }
+        Request::ReadIndex => 7,
+        Request::Lags => 8,
+        Request::Replace { read, pins } => {
+            put_bytes(&mut body, 1, &pins.0);
+            read.iter().for_each(|bytes| put_bytes(&mut body, 4, bytes));
+            9
+        }
+    };
+    put_bytes(&mut out, field, &body);
+    out
+}
+
+/// Number and request of a frame.
+pub fn decode_request(frame: &Bytes) -> Result<(u64, Request), Error> {
+    let (number, kind, body) = decode_frame(frame)?;
+    let parts = Parts::read(&body)?;
+    let request = match kind {
+        2 => {
+            let entries = parts.lists.iter().map(|bytes| decode_entry(&body.slice_ref(bytes)));
+            Request::Append {
+                vote: parts.vote()?,
+                previous: parts.log_id(2)?,
+                committed: parts.log_id(3)?,
+                entries: entries.collect::<Result<_, _>>()?,
+            }
+        }
+        3 => Request::Vote { vote: parts.vote()?, last: parts.log_id(2)? },
+        4 => Request::Probe { last: parts.log_id(2)? },
+        5 => Request::Propose(Batch(body.clone())),
+        6 => Request::Members { peer: parts.peer()?, is_removal: parts.number(2) != 0 },
+        7 => Request::ReadIndex,
+        8 => Request::Lags,
+        9 => Request::Replace {
+            read: parts.lists.iter().map(|bytes| bytes.to_vec()).collect(),
+            pins: Batch(parts.bytes(1).map(|pins| body.slice_ref(pins)).unwrap_or_default()),
+        },
+        other => return Err(malformed(format!("unknown request {other}"))),
+    };
+    Ok((number, request))
+}
+
+/// Bytes of a frame.
+pub fn encode_reply(number: u64, reply: &Reply) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_number_if_any(&mut out, 1, number);
+    let mut body = Vec::new();
+    let field = match reply {
+        Reply::Appended => 2,
+        Reply::Conflict => 3,
+        Reply::HigherVote(vote) => {
+            put_vote(&mut body, 1, vote);
+            4
+        }
+        Reply::Voted { vote, is_granted, last } => {
+            put_vote(&mut body, 1, vote);
+            put_log_id(&mut body, 2, last.as_ref());
+            put_number_if_any(&mut body, 3, u64::from(*is_granted));
+            5
+        }
+        Reply::Probed { is_welcome, is_member, known_by } => {
+            put_number_if_any(&mut body, 1, u64::from(*is_welcome));
+            put_number_if_any(&mut body, 2, u64::from(*is_member));
+            put_number_if_any(&mut body, 3, *known_by);
+            6
+        }
+        Reply::Index(index) => {
+            put_number_if_any(&mut body, 1, *index);
+            7
+        }
+        Reply::Done => 8,
+        Reply::NotLeader(leader) => {
+            if let Some(leader) = leader {
+                put_bytes(&mut body, 1, &leader.to_bytes());
+            }
+            9
+        }
+        Reply::Failed(text) => {
+            put_bytes(&mut body, 1, text.as_bytes());
+            10
+        }
+        Reply::Lags(lags) => {
+            for (peer, lag) in lags {
+                put_bytes(&mut body, 4, &[&lag.to_be_bytes()[..], &peer.to_bytes()].concat());
+            }
+            11
+        }
+        Reply::Replaced(replaced) => {
+            let replaced: Vec<u8> = replaced.iter().copied().map(u8::from).collect();
+            put_bytes(&mut body, 1, &replaced);
+            12
+        }
+    };
+    put_bytes(&mut out, field, &body);
+    out
+}
+
+/// Number and reply of a frame.
+pub fn decode_reply(frame: &Bytes) -> Result<(u64, Reply), Error> {
+    let (number, kind, body) = decode_frame(frame)?;
+    let parts = Parts::read(&body)?;
+    let reply = match kind {
+        2 => Reply::Appended,
+        3 => Reply::Conflict,
+        4 => Reply::HigherVote(parts.vote()?),
+        5 => Reply::Voted { vote: parts.vote()?, is_granted: parts.number(3) != 0, last: parts.log_id(2)? },
+        6 => Reply::Probed {
+            is_welcome: parts.number(1) != 0,
+            is_member: parts.number(2) != 0,
+            known_by: parts.number(3),
+        },
+        7 => Reply::Index(parts.number(1)),
+        8 => Reply::Done,
+        9 => Reply::NotLeader(if parts.bytes(1).is_some() { Some(parts.peer()?) } else { None }),
+        10 => Reply::Failed(String::from_utf8_lossy(parts.bytes(1).unwrap_or_default()).into_owned()),
+        11 => {
+            let lags = parts.lists.iter().map(|row| {
+                let (lag, peer) =
+                    row.split_first_chunk::<8>().ok_or_else(|| malformed("a cut lag".into()))?;
+                Ok((decode_member(peer)?.0, u64::from_be_bytes(*lag)))
+            });
+            Reply::Lags(lags.collect::<Result<_, Error>>()?)
+        }
+        12 => Reply::Replaced(parts.bytes(1).unwrap_or_default().iter().map(|byte| *byte != 0).collect()),
+        other => return Err(malformed(format!("unknown reply {other}"))),
+    };
+    Ok((number, reply))
+}
+
+/// The bytes of a snapshot's head.
+pub fn encode_head(head: &SnapshotHead) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_vote(&mut out, 1, &head.vote);
+    put_log_id(&mut out, 2, Some(&head.last));
+    put_log_id(&mut out, 3, head.membership.log_id().as_ref());
+    put_bytes(&mut out, 5, &encode_membership(head.membership.membership()));
+    let mut recent = Vec::with_capacity(head.recent.len() * 24);
+    for (index, id) in &head.recent {
+        recent.extend_from_slice(&index.to_be_bytes());
+        recent.extend_from_slice(id);
+    }
+    put_bytes(&mut out, 6, &recent);
+    if let Some(first) = &head.first {
+        put_bytes(&mut out, 7, first);
+    }
+    out
+}
+
+/// Reads a snapshot's head.
+pub fn decode_head(message: &[u8]) -> Result<SnapshotHead, Error> {
+    let parts = Parts::read(message)?;
+    let last = parts.log_id(2)?.ok_or_else(|| malformed("a snapshot of nothing".into()))?;
+    let membership = decode_membership(parts.bytes(5).unwrap_or_default())?;
+    let recent = parts.bytes(6).unwrap_or_default().chunks_exact(24).filter_map(|row| {
+        let (index, id) = row.split_first_chunk::<8>()?;
+        Some((u64::from_be_bytes(*index), id.try_into().ok()?))
+    });
+    Ok(SnapshotHead {
+        vote: parts.vote()?,
+        last,
+        membership: StoredMembership::new(parts.log_id(3)?, membership),
+        recent: recent.collect(),
+        first: parts.bytes(7).and_then(|id| id.try_into().ok()),
+    })
+}
+
+/// A row of a snapshot, as in the original's: the key without its slash, and the stored pin.
+pub fn encode_row(key: &[u8], value: &[u8]) -> Vec<u8> {
+    Writer::one(|out| {
+        let mut record = out.record();
+        record.bytes("k", key.strip_prefix(b"/").unwrap_or(key));
+        record.bytes("v", value);
+        record.end();
+    })
+}
+
+/// Key and stored pin of a row.
+pub fn decode_row(row: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Error> {
+    let (mut key, mut value) = (vec![b'/'], Vec::new());
+    Reader::new(row).record(&["k", "v"], |reader, index| {
+        match index {
+            0 => key.extend_from_slice(&reader.bytes()?),
+            _ => value = reader.bytes()?,
+        }
+        Ok(())
+    })?;
+    Ok((key, value))
+}
+
+/// Number, kind and body of a frame.
+fn decode_frame(frame: &Bytes) -> Result<(u64, u32, Bytes), Error> {
+    let (mut number, mut found) = (0, None);
+    let mut fields = Fields::new(frame);
+    while let Some(field) = fields.next()? {
+        match field {
+            (1, Value::Varint(n)) => number = n,
+            (kind, Value::Bytes(body)) => found = Some((kind, frame.slice_ref(body))),
+            _ => {}
+        }
+    }
+    let (kind, body) = found.ok_or_else(|| malformed("a frame that says nothing".into()))?;
+    Ok((number, kind, body))
+}
+
+/// Highest field of a body, but the repeated one.
+const MAX_FIELD: usize = 7;
+
+/// The fields of a body: field 4 is the repeated one.
+struct Parts<'a> {
+    values: [Option<Value<'a>>; MAX_FIELD + 1],
+    lists: Vec<&'a [u8]>,
+}
+
+impl<'a> Parts<'a> {
+    fn read(body: &'a [u8]) -> Result<Self, Error> {
+        let mut parts = Self { values: [None; MAX_FIELD + 1], lists: Vec::new() };
+        let mut fields = Fields::new(body);
+        while let Some((field, value)) = fields.next()? {
+            match value {
+                Value::Bytes(bytes) if field == 4 => parts.lists.push(bytes),
+                value => {
+                    if let Some(slot) = parts.values.get_mut(field as usize) {
+                        *slot = Some(value);
+                    }
+                }
+            }
+        }
+        Ok(parts)
+    }
+
+    fn bytes(&self, field: usize) -> Option<&'a [u8]> {
+        match self.values[field] {
+            Some(Value::Bytes(bytes)) => Some(bytes),
+            _ => None,
+        }
+    }
+
+    fn number(&self, field: usize) -> u64 {
+        match self.values[field] {
+            Some(Value::Varint(number)) => number,
+            _ => 0,
+        }
+    }
+
+    fn vote(&self) -> Result<Vote, Error> {
+        decode_vote(self.bytes(1).ok_or_else(|| malformed("a message without a vote".into()))?)
+    }
+
+    fn log_id(&self, field: usize) -> Result<Option<LogId>, Error> {
+        self.bytes(field).map(decode_log_id).transpose()
+    }
+
+    fn peer(&self) -> Result<PeerId, Error> {
+        Ok(decode_member(self.bytes(1).unwrap_or_default())?.0)
+    }
+}

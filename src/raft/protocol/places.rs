@@ -1,0 +1,138 @@
+//! Places in the log, votes, members and entries as bytes: on the wire and on disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use cluster_compat::types::PeerId;
+use openraft::{CommittedLeaderId, EmptyNode};
+use wire::Error;
+use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
+
+use super::{Batch, Entry, LogId, Member, Membership, Payload, Vote};
+
+/// An entry, on the wire and in the log.
+pub fn encode_entry(entry: &Entry) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_log_id(&mut out, 1, Some(&entry.log_id));
+    match &entry.payload {
+        Payload::Blank => {}
+        Payload::Batch(batch) => put_bytes(&mut out, 2, &batch.0),
+        Payload::Membership(membership) => put_bytes(&mut out, 3, &encode_membership(membership)),
+    }
+    out
+}
+
+/// Reads an entry. A batch keeps the bytes alive that it came in.
+pub fn decode_entry(message: &Bytes) -> Result<Entry, Error> {
+    let (mut log_id, mut payload) = (None, Payload::Blank);
+    let mut fields = Fields::new(message);
+    while let Some(field) = fields.next()? {
+        match field {
+            (1, Value::Bytes(bytes)) => log_id = Some(decode_log_id(bytes)?),
+            (2, Value::Bytes(bytes)) => payload = Payload::Batch(Batch(message.slice_ref(bytes))),
+            (3, Value::Bytes(bytes)) => payload = Payload::Membership(decode_membership(bytes)?),
+            _ => {}
+        }
+    }
+    Ok(Entry { log_id: log_id.ok_or_else(|| malformed("an entry without a place".into()))?, payload })
+}
+
+/// A vote, on the wire and on disk.
+pub fn encode_vote(vote: &Vote) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_leader(&mut out, vote.leader_id.term, &vote.leader_id.node_id);
+    put_number_if_any(&mut out, 3, u64::from(vote.committed));
+    out
+}
+
+/// Reads a vote.
+pub fn decode_vote(message: &[u8]) -> Result<Vote, Error> {
+    let (term, member, is_committed) = decode_place(message)?;
+    Ok(if is_committed != 0 { Vote::new_committed(term, member) } else { Vote::new(term, member) })
+}
+
+/// A place in the log, on the wire and on disk.
+pub fn encode_log_id(log_id: &LogId) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_leader(&mut out, log_id.leader_id.term, &log_id.leader_id.node_id);
+    put_number_if_any(&mut out, 3, log_id.index);
+    out
+}
+
+/// Reads a place in the log.
+pub fn decode_log_id(message: &[u8]) -> Result<LogId, Error> {
+    let (term, member, index) = decode_place(message)?;
+    Ok(LogId::new(CommittedLeaderId::new(term, member), index))
+}
+
+/// Members, on the wire and on disk.
+pub fn encode_membership(membership: &Membership) -> Vec<u8> {
+    let mut out = Vec::new();
+    for config in membership.get_joint_config() {
+        let mut voters = Vec::new();
+        config.iter().for_each(|member| put_bytes(&mut voters, 1, &member.0.to_bytes()));
+        put_bytes(&mut out, 1, &voters);
+    }
+    membership.nodes().for_each(|(member, _)| put_bytes(&mut out, 2, &member.0.to_bytes()));
+    out
+}
+
+/// Reads members.
+pub fn decode_membership(message: &[u8]) -> Result<Membership, Error> {
+    let (mut configs, mut nodes) = (Vec::new(), BTreeMap::new());
+    let mut fields = Fields::new(message);
+    while let Some(field) = fields.next()? {
+        match field {
+            (1, Value::Bytes(bytes)) => {
+                let mut voters = BTreeSet::new();
+                let mut inner = Fields::new(bytes);
+                while let Some(voter) = inner.next()? {
+                    if let (1, Value::Bytes(peer)) = voter {
+                        voters.insert(decode_member(peer)?);
+                    }
+                }
+                configs.push(voters);
+            }
+            (2, Value::Bytes(peer)) => {
+                nodes.insert(decode_member(peer)?, EmptyNode::new());
+            }
+            _ => {}
+        }
+    }
+    Ok(Membership::new(configs, nodes))
+}
+
+pub(super) fn decode_member(bytes: &[u8]) -> Result<Member, Error> {
+    let peer = PeerId::from_bytes(bytes);
+    peer.map(Member).map_err(|cause| malformed(format!("{} is no peer id: {cause}", hex::encode(bytes))))
+}
+
+fn put_leader(out: &mut Vec<u8>, term: u64, member: &Member) {
+    put_number_if_any(out, 1, term);
+    put_bytes(out, 2, &member.0.to_bytes());
+}
+
+pub(super) fn put_vote(out: &mut Vec<u8>, field: u8, vote: &Vote) {
+    put_bytes(out, field, &encode_vote(vote));
+}
+
+pub(super) fn put_log_id(out: &mut Vec<u8>, field: u8, log_id: Option<&LogId>) {
+    if let Some(log_id) = log_id {
+        put_bytes(out, field, &encode_log_id(log_id));
+    }
+}
+
+/// Term, member and the third number of a vote or a place.
+fn decode_place(message: &[u8]) -> Result<(u64, Member, u64), Error> {
+    let (mut term, mut member, mut third) = (0, Member::default(), 0);
+    let mut fields = Fields::new(message);
+    while let Some(field) = fields.next()? {
+        match field {
+            (1, Value::Varint(number)) => term = number,
+            (2, Value::Bytes(bytes)) => member = decode_member(bytes)?,
+            (3, Value::Varint(number)) => third = number,
+            _ => {}
+        }
+    }
+    Ok((term, member, third))
+}

@@ -1,0 +1,208 @@
+//! The identity of a cluster, and what a peer reports about its Raft state when another peer asks.
+
+use std::fmt;
+
+use cluster_compat::types::PeerId;
+use wire::Error;
+use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
+
+use super::LogId;
+use super::places::{decode_log_id, decode_member, put_log_id};
+
+/// The status protocol. The client sends one frame, [`STARTING`] or empty, and the server responds with a [`Status`].
+pub const STATUS_PROTOCOL: &str = "/ipfs-cluster-rs/raft-status/1.0.0";
+
+/// The request of a peer that does not answer Raft requests yet.
+pub const STARTING: &[u8] = &[1];
+
+/// Identifies the state from which a log begins: its first members and the imported pins, if any.
+pub type Origin = [u8; 16];
+
+/// Tells one cluster from another. The default origin is that of all logs that were created before origins were stored.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ClusterIdentity {
+    /// Peers that found a cluster together compute the same origin.
+    pub origin: Origin,
+    /// The random id of the first batch in the log. A cluster has none until its first leader has committed that batch.
+    pub id: Option<[u8; 16]>,
+}
+
+impl ClusterIdentity {
+    /// Whether the logs of the two can be copies of one log.
+    pub fn matches(&self, other: &Self) -> bool {
+        match (self.id, other.id) {
+            (Some(own), Some(theirs)) => own == theirs,
+            _ => self.origin == other.origin,
+        }
+    }
+
+    /// The origin, followed by the id if there is one.
+    pub fn encode(&self) -> Vec<u8> {
+        self.origin.into_iter().chain(self.id.into_iter().flatten()).collect()
+    }
+
+    /// Reads what [`ClusterIdentity::encode`] wrote.
+    pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
+        let invalid = || malformed(format!("a cluster identity of {} bytes", bytes.len()));
+        let (origin, id) = bytes.split_first_chunk().ok_or_else(invalid)?;
+        let id = (!id.is_empty()).then(|| id.try_into().map_err(|_| invalid())).transpose()?;
+        Ok(Self { origin: *origin, id })
+    }
+}
+
+impl fmt::Display for ClusterIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.id {
+            Some(id) => write!(f, "cluster {}", hex::encode(id)),
+            None => write!(f, "the new cluster with origin {}", hex::encode(self.origin)),
+        }
+    }
+}
+
+/// A peer's Raft state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Status {
+    /// The peer has no log.
+    Empty {
+        /// The members of the cluster to which the peer belonged before.
+        former_members: Vec<PeerId>,
+        /// The origin of the cluster that it founds if it finds none.
+        would_found: Option<Origin>,
+    },
+    /// The peer has a log.
+    Member(Box<ClusterView>),
+}
+
+/// A cluster as one peer's log shows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClusterView {
+    /// The cluster.
+    pub cluster: ClusterIdentity,
+    /// The latest committed membership.
+    pub members: Vec<PeerId>,
+    /// The log entry of that membership.
+    pub members_at: LogId,
+    /// The last log entry.
+    pub last: LogId,
+    /// The size of the pinset.
+    pub n_pins: u64,
+    /// The leader, if the peer is in contact with one.
+    pub leader: Option<PeerId>,
+    /// The id of the data directory with which the asking peer is registered.
+    pub asker_directory: Option<Vec<u8>>,
+    /// The latest membership under which that directory was seen.
+    pub asker_seen_at: LogId,
+    /// Whether another process answers Raft requests under the id of the asking peer.
+    pub is_asker_running: bool,
+    /// Whether the peer is alone with an imported pinset and names the asking peer in its `--bootstrap`.
+    pub invites_asker: bool,
+}
+
+impl Status {
+    /// The bytes of a frame.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        match self {
+            Self::Empty { former_members, would_found } => {
+                former_members.iter().for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
+                would_found.iter().for_each(|origin| put_bytes(&mut out, 10, origin));
+            }
+            Self::Member(view) => {
+                put_bytes(&mut out, 1, &view.cluster.encode());
+                view.members.iter().for_each(|peer| put_bytes(&mut out, 2, &peer.to_bytes()));
+                put_log_id(&mut out, 3, Some(&view.members_at));
+                put_log_id(&mut out, 4, Some(&view.last));
+                put_number_if_any(&mut out, 5, view.n_pins);
+                view.leader.iter().for_each(|peer| put_bytes(&mut out, 6, &peer.to_bytes()));
+                view.asker_directory.iter().for_each(|id| put_bytes(&mut out, 7, id));
+                put_log_id(&mut out, 8, Some(&view.asker_seen_at));
+                put_number_if_any(&mut out, 9, view.is_asker_running.into());
+                put_number_if_any(&mut out, 11, view.invites_asker.into());
+            }
+        }
+        out
+    }
+
+    /// Reads a frame.
+    pub fn decode(frame: &[u8]) -> Result<Self, Error> {
+        let (mut view, mut cluster, mut would_found) = (ClusterView::default(), None, None);
+        let mut fields = Fields::new(frame);
+        while let Some(field) = fields.next()? {
+            match field {
+                (1, Value::Bytes(bytes)) => cluster = Some(ClusterIdentity::decode(bytes)?),
+                (2, Value::Bytes(bytes)) => view.members.push(decode_member(bytes)?.0),
+                (3, Value::Bytes(bytes)) => view.members_at = decode_log_id(bytes)?,
+                (4, Value::Bytes(bytes)) => view.last = decode_log_id(bytes)?,
+                (5, Value::Varint(number)) => view.n_pins = number,
+                (6, Value::Bytes(bytes)) => view.leader = Some(decode_member(bytes)?.0),
+                (7, Value::Bytes(bytes)) => view.asker_directory = Some(bytes.to_vec()),
+                (8, Value::Bytes(bytes)) => view.asker_seen_at = decode_log_id(bytes)?,
+                (9, Value::Varint(number)) => view.is_asker_running = number != 0,
+                (10, Value::Bytes(bytes)) => would_found = Some(ClusterIdentity::decode(bytes)?.origin),
+                (11, Value::Varint(number)) => view.invites_asker = number != 0,
+                _ => {}
+            }
+        }
+        Ok(match cluster {
+            Some(cluster) => Self::Member(Box::new(ClusterView { cluster, ..view })),
+            None => Self::Empty { former_members: view.members, would_found },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::CommittedLeaderId;
+    use rand::rngs::StdRng;
+    use rand::{RngExt as _, SeedableRng as _};
+
+    use super::super::Member;
+    use super::*;
+
+    fn random_peer(rng: &mut StdRng) -> PeerId {
+        let key = libp2p::identity::Keypair::ed25519_from_bytes(rng.random::<[u8; 32]>()).unwrap();
+        key.public().to_peer_id()
+    }
+
+    fn random_status(rng: &mut StdRng) -> Status {
+        let members: Vec<PeerId> = (0..rng.random_range(0..4)).map(|_| random_peer(rng)).collect();
+        if rng.random() {
+            return Status::Empty {
+                former_members: members,
+                would_found: rng.random::<bool>().then(|| rng.random()),
+            };
+        }
+        let [members_at, last, asker_seen_at] = [(); 3].map(|()| {
+            LogId::new(CommittedLeaderId::new(rng.random(), Member(random_peer(rng))), rng.random())
+        });
+        Status::Member(Box::new(ClusterView {
+            cluster: ClusterIdentity { origin: rng.random(), id: rng.random::<bool>().then(|| rng.random()) },
+            leader: members.first().copied(),
+            members,
+            members_at,
+            last,
+            n_pins: rng.random(),
+            asker_directory: rng.random::<bool>().then(|| rng.random::<[u8; 16]>().to_vec()),
+            asker_seen_at,
+            is_asker_running: rng.random(),
+            invites_asker: rng.random(),
+        }))
+    }
+
+    #[test]
+    fn a_status_survives_encoding_and_an_altered_one_never_panics() {
+        let mut rng = StdRng::seed_from_u64(1);
+        for _ in 0..100 {
+            let status = random_status(&mut rng);
+            let mut frame = status.encode();
+            assert_eq!(Status::decode(&frame).unwrap(), status);
+            for position in 0..frame.len() {
+                let _ = Status::decode(&frame[..position]);
+                let flip: u8 = rng.random();
+                frame[position] ^= flip;
+                let _ = Status::decode(&frame);
+                frame[position] ^= flip;
+            }
+        }
+    }
+}

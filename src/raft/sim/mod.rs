@@ -1,0 +1,395 @@
+//! Whole clusters in simulated time: a seed decides every fault, and what clients saw has to make sense.
+//!
+//! Each history has five members, whose messages are late, lost and doubled, whose lines are cut, whose disks are slow,
+//! who die between a write and its sync, alone or all at once, who leave the cluster and come back, while the clock jumps. Clients pin, unpin
+//! and read all the time. In the end the faults stop, and all members must agree.
+//!
+//! `RAFT_HISTORIES=n` runs so many, `RAFT_SEED=n` begins with that seed; a failure prints the command that replays it.
+//! `RAFT_LOG=raft=debug,sim=debug` prints the log with starts and crashes, `sim=trace` each message.
+//!
+//! A seed replays exactly, which [`replay`] checks. For that, the code under test must take its random numbers from
+//! [`chance`] and its time from Tokio, spawn through `Tasks`, mark each `select!` as `biased`, and not depend on the order of
+//! a hash map. [`base::task::wake_order`] seeds the order of tasks. The one `select!` without `biased` that openraft runs
+//! here, in its replication backoff, has the same effect in either order as long as the clock moves by whole milliseconds.
+
+mod answers;
+mod check;
+mod replay;
+mod runtime;
+mod scenes;
+mod world;
+
+use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, Once};
+use std::time::Duration;
+
+use base::task::wake_order::Ordered;
+use cluster_compat::api::NOT_APPLIED;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, Pin};
+use consensus_suite::{cid, pin};
+use state::consensus::Consensus as _;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::check::{Action, Call, MAX_CALLS, Value, is_linearizable};
+use self::replay::record;
+pub(super) use self::runtime::Runtime;
+use self::world::{Handles, World, below, happens, up_to};
+use super::{Raft, chance};
+
+/// Histories of a test run; `RAFT_HISTORIES` asks for others.
+const N_HISTORIES: u64 = 1000;
+
+const N_NODES: usize = 5;
+const N_CLIENTS: usize = 6;
+const N_PINS: u64 = 4;
+
+/// How long the faults go on.
+const TROUBLE: Duration = Duration::from_secs(10);
+
+/// When a client gives up on a call.
+const CLIENT_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Longest wait for agreement once they have stopped.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// A mistake that the simulation has to notice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Bug {
+    /// A write is acknowledged before the disk has it.
+    NoSync,
+    /// A member that starts again does not know for whom it has voted.
+    ForgottenVote,
+    /// A member reads its own pinset because it believes itself the leader.
+    StaleRead,
+}
+
+/// What clients have seen, by pin.
+struct History {
+    clock: AtomicU64,
+    calls: Mutex<Vec<Vec<Call>>>,
+}
+
+impl History {
+    fn now(&self) -> u64 {
+        self.clock.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn add(&self, key: u64, call: Call) {
+        record(format_args!("pin {key}: {call:?}"));
+        self.calls.lock().unwrap()[key as usize].push(call);
+    }
+}
+
+fn value_of(raft: &Raft, cid: &Cid) -> Value {
+    raft.pinset().get(cid).unwrap().map(|pin| pin.options.name.parse().unwrap())
+}
+
+/// Calls random members until the time is over.
+async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Option<Bug>) {
+    while Instant::now() < until {
+        sleep(Duration::from_millis(20) + up_to(Duration::from_millis(500))).await;
+        let Some(raft) = handles.lock().unwrap()[below(N_NODES)].clone() else { continue };
+        let key = below(N_PINS as usize) as u64;
+        if history.calls.lock().unwrap()[key as usize].len() + N_NODES + N_CLIENTS >= MAX_CALLS {
+            continue;
+        }
+        let begin = history.now();
+        if happens(0.4) {
+            let is_confirmed = if bug == Some(Bug::StaleRead) {
+                raft.local.metrics().state.is_leader()
+            } else {
+                matches!(timeout(CLIENT_PATIENCE, raft.read_barrier()).await, Ok(Ok(())))
+            };
+            if is_confirmed {
+                let action = Action::Read(value_of(&raft, &cid(key)));
+                history.add(key, Call { begin, end: Some(history.now()), action });
+            }
+            continue;
+        }
+        let value = happens(0.7).then_some(begin as u32);
+        let written = async {
+            match value {
+                Some(value) => {
+                    raft.log_pin(Pin { timestamp: Time::ZERO, ..pin(key, &value.to_string()) }).await
+                }
+                None => raft.log_unpin(pin(key, "")).await,
+            }
+        };
+        // Some clients wait for the member's own error.
+        let end = match timeout(if happens(0.2) { PATIENCE } else { CLIENT_PATIENCE }, written).await {
+            Ok(Ok(())) => Some(history.now()),
+            // The history has no place for this write, so any read of its value is a violation.
+            Ok(Err(error)) if error.to_string().ends_with(NOT_APPLIED) => continue,
+            Ok(Err(_)) | Err(_) => None,
+        };
+        history.add(key, Call { begin, end, action: Action::Write(value) });
+    }
+}
+
+/// Does something bad, or makes up for it. The leader is met more often than others.
+async fn trouble(world: &mut World) {
+    let n = match world.leader() {
+        Some(leader) if happens(0.4) => leader,
+        _ => below(N_NODES),
+    };
+    let fault = below(13);
+    record(format_args!("fault {fault} at node {n}"));
+    match fault {
+        0 | 1 => world.crash(n).await,
+        2..=4 if !world.nodes[n].is_blank => world.launch(n, !world.has_log(n)).await,
+        5 | 6 => {
+            // one member alone, in one direction or in both
+            let (is_deaf, is_mute) = (happens(0.7), happens(0.7));
+            for other in (0..N_NODES).filter(|other| *other != n) {
+                world.cut(other, n, is_deaf);
+                world.cut(n, other, is_mute);
+            }
+            sleep(up_to(Duration::from_secs(4))).await;
+        }
+        7 => world.net.heal(),
+        8 => tokio::time::advance(Duration::from_millis(below(3000) as u64)).await,
+        9 => {
+            world.net.is_rough.store(happens(0.7), Ordering::Relaxed);
+            world.net.is_silent.store(happens(0.5), Ordering::Relaxed);
+        }
+        10 => swing(world, n).await,
+        11 => lose_power(world).await,
+        _ => change_members(world, n).await,
+    }
+}
+
+/// All die at once, and start again.
+async fn lose_power(world: &mut World) {
+    for n in 0..N_NODES {
+        world.crash(n).await;
+    }
+    start_all(world).await;
+}
+
+async fn start_all(world: &mut World) {
+    for n in 0..N_NODES {
+        if !world.nodes[n].is_blank {
+            world.launch(n, !world.has_log(n)).await;
+        }
+    }
+}
+
+/// Two halves, and one member that belongs to the one, dies, and belongs to the other.
+async fn swing(world: &mut World, swinging: usize) {
+    let others: Vec<usize> = (1..N_NODES).map(|i| (swinging + i) % N_NODES).collect();
+    let halves = others.split_at(N_NODES / 2);
+    for round in 0..4 {
+        world.net.heal();
+        let away = if round % 2 == 0 { halves.1 } else { halves.0 };
+        for (one, other) in halves.0.iter().flat_map(|one| halves.1.iter().map(move |other| (*one, *other))) {
+            world.cut(one, other, true);
+            world.cut(other, one, true);
+        }
+        for other in away {
+            world.cut(swinging, *other, true);
+            world.cut(*other, swinging, true);
+        }
+        if !world.nodes[swinging].is_blank {
+            world.launch(swinging, !world.has_log(swinging)).await;
+        }
+        sleep(up_to(Duration::from_millis(1500))).await;
+        world.crash(swinging).await;
+    }
+    world.net.heal();
+}
+
+/// Takes a member out, or brings one back that has nothing.
+async fn change_members(world: &mut World, n: usize) {
+    let peer = world.nodes[n].peer;
+    let other = (n + 1 + below(N_NODES - 1)) % N_NODES;
+    let Some(raft) = world.handles.lock().unwrap()[other].clone() else { return };
+    if world.nodes[n].is_blank {
+        world.nodes[n].is_blank = false;
+        world.launch(n, true).await;
+        let _ = timeout(Duration::from_secs(6), raft.add_peer(peer)).await;
+    } else if matches!(timeout(Duration::from_secs(4), raft.rm_peer(peer)).await, Ok(Ok(()))) {
+        world.wipe(n).await;
+    }
+}
+
+/// Runs one history. The error describes the violation.
+async fn run(bug: Option<Bug>) -> Result<(), String> {
+    let mut world = World::start(N_NODES, 3 + below(3), bug).await;
+    let history =
+        Arc::new(History { clock: AtomicU64::new(1), calls: Mutex::new(vec![Vec::new(); N_PINS as usize]) });
+    let until = Instant::now() + TROUBLE;
+    let clients = base::task::Tasks::new();
+    for _ in 0..N_CLIENTS {
+        clients.spawn("client", client(Arc::clone(&world.handles), Arc::clone(&history), until, bug));
+    }
+    while Instant::now() < until {
+        sleep(up_to(Duration::from_millis(900))).await;
+        trouble(&mut world).await;
+    }
+    world.net.heal();
+    world.net.is_rough.store(false, Ordering::Relaxed);
+    clients.join(PATIENCE).await;
+    start_all(&mut world).await;
+    settle(&world, &history).await?;
+    world.net.forgotten.get().cloned().map_or(Ok(()), Err)?;
+    for (key, calls) in history.calls.lock().unwrap().iter().enumerate() {
+        if !is_linearizable(calls) {
+            return Err(format!("pin {key} has no history that makes sense: {calls:#?}"));
+        }
+    }
+    world.end().await;
+    Ok(())
+}
+
+/// Waits until all members hold the same, which counts as a last look by a client.
+async fn settle(world: &World, history: &History) -> Result<(), String> {
+    let rafts: Vec<Arc<Raft>> = world.handles.lock().unwrap().iter().flatten().cloned().collect();
+    let agreed = async {
+        loop {
+            sleep(Duration::from_millis(200)).await;
+            let Some(leader) = rafts.iter().find(|raft| raft.local.leader() == Some(raft.local.peer)) else {
+                continue;
+            };
+            let members = leader.members();
+            let members = rafts.iter().filter(|raft| members.contains(&raft.local.peer));
+            let mut is_agreed =
+                leader.local.metrics().membership_config.membership().get_joint_config().len() == 1;
+            for raft in members.clone() {
+                is_agreed &= raft.read_barrier().await.is_ok();
+            }
+            // a write that its client has given up may still come through, to one member after the other
+            let mut held = members.map(|raft| values_of(raft));
+            if let Some(first) = held.next().filter(|first| is_agreed && held.all(|other| other == *first)) {
+                return first;
+            }
+        }
+    };
+    let values = timeout(PATIENCE, agreed).await.map_err(|_| {
+        let states = rafts.iter().map(|raft| format!("\n{:?} {}", values_of(raft), raft.local.metrics()));
+        format!("the members do not come to an agreement:{}", states.collect::<String>())
+    })?;
+    for (key, value) in (0..).zip(values) {
+        let begin = history.now();
+        history.add(key, Call { begin, end: Some(history.now()), action: Action::Read(value) });
+    }
+    Ok(())
+}
+
+fn values_of(raft: &Raft) -> Vec<Value> {
+    (0..N_PINS).map(|key| value_of(raft, &cid(key))).collect()
+}
+
+thread_local! {
+    /// Whether histories run on this thread, and not another test.
+    static RUNS_HISTORIES: Cell<bool> = const { Cell::new(false) };
+    /// What panicked in the history that runs on this thread. Its tasks go on without the one that did.
+    static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+/// Notes panics of histories, which would otherwise look like a member that is gone.
+fn watch_panics() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        let before = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            if RUNS_HISTORIES.get() {
+                PANIC.with_borrow_mut(|noted| *noted = noted.take().or_else(|| Some(panic.to_string())));
+            } else {
+                before(panic);
+            }
+        }));
+    });
+}
+
+/// Real time after which a history goes round in circles: usual ones take a fraction of a second.
+const MAX_REAL: Duration = Duration::from_secs(120);
+
+/// Ends the process where a history does not end. Simulated time stands still then, so nothing in it can report it.
+fn watch_clock(seed: u64) -> std::sync::mpsc::Sender<()> {
+    let (is_over, over) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        if over.recv_timeout(MAX_REAL) == Err(std::sync::mpsc::RecvTimeoutError::Timeout) {
+            eprintln!("no end after {MAX_REAL:?}\n{}", replay_command(seed));
+            std::process::abort();
+        }
+    });
+    is_over
+}
+
+/// Runs the history of a seed, in a runtime of its own.
+fn run_seed(seed: u64, bug: Option<Bug>) -> Result<(), String> {
+    watch_panics();
+    let _log = std::env::var("RAFT_LOG").map(|filter| {
+        tracing::subscriber::set_default(
+            tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).without_time().finish(),
+        )
+    });
+    let _is_over = watch_clock(seed);
+    chance::seed(seed);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    RUNS_HISTORIES.set(true);
+    let outcome = catch_unwind(AssertUnwindSafe(|| runtime.unwrap().block_on(Ordered::new(run(bug)))));
+    RUNS_HISTORIES.set(false);
+    match PANIC.take() {
+        Some(panic) => Err(panic),
+        None => outcome.unwrap(),
+    }
+}
+
+fn replay_command(seed: u64) -> String {
+    format!("to replay: RAFT_SEED={seed} RAFT_HISTORIES=1 cargo test -p cluster_raft sim::what_clients_see")
+}
+
+fn number(name: &str) -> Option<u64> {
+    std::env::var(name).ok()?.parse().ok()
+}
+
+#[test]
+fn what_clients_see_makes_sense_whatever_fails() {
+    let first = number("RAFT_SEED").unwrap_or(1);
+    let end = first + number("RAFT_HISTORIES").unwrap_or(N_HISTORIES);
+    let next = AtomicU64::new(first);
+    let n_threads = std::thread::available_parallelism().map_or(1, usize::from);
+    std::thread::scope(|scope| {
+        for _ in 0..n_threads {
+            scope.spawn(|| {
+                loop {
+                    let seed = next.fetch_add(1, Ordering::Relaxed);
+                    if seed >= end {
+                        return;
+                    }
+                    if let Err(cause) = run_seed(seed, None) {
+                        panic!("{cause}\n{}", replay_command(seed));
+                    }
+                }
+            });
+        }
+    });
+}
+
+/// Histories until a mistake has to show.
+const MAX_UNNOTICED: u64 = 1000;
+
+fn is_noticed(bug: Bug) {
+    let noticed = (1..=MAX_UNNOTICED).find_map(|seed| Some((seed, run_seed(seed, Some(bug)).err()?)));
+    eprintln!("{bug:?} was noticed in history {noticed:?}");
+    assert!(noticed.is_some(), "{bug:?} was not noticed in {MAX_UNNOTICED} histories");
+}
+
+#[test]
+fn a_sync_that_is_left_out_is_noticed() {
+    is_noticed(Bug::NoSync);
+}
+
+#[test]
+fn a_vote_that_is_forgotten_is_noticed() {
+    is_noticed(Bug::ForgottenVote);
+}
+
+#[test]
+fn a_read_from_a_deposed_leader_is_noticed() {
+    is_noticed(Bug::StaleRead);
+}

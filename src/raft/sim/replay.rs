@@ -1,0 +1,81 @@
+//! The trace of a history, and the test that a seed always gives the same one.
+
+use std::cell::RefCell;
+use std::fmt::Arguments;
+use std::process::Command;
+
+use tokio::time::Instant;
+
+use super::{number, run_seed};
+
+/// Seeds that are replayed. `RAFT_SEED` and `RAFT_HISTORIES` choose others.
+const N_REPLAYED: u64 = 6;
+
+/// Tells a second process to write its traces into this directory instead of comparing them.
+const TRACE_DIRECTORY: &str = "RAFT_TRACE_DIRECTORY";
+
+#[derive(Default)]
+struct Trace {
+    began_at: Option<Instant>,
+    lines: Vec<String>,
+}
+
+thread_local! {
+    /// The trace of the history on this thread, if one is wanted.
+    static TRACE: RefCell<Option<Trace>> = const { RefCell::new(None) };
+}
+
+/// Adds an event to the trace, with the simulated time.
+pub(super) fn record(event: Arguments<'_>) {
+    TRACE.with_borrow_mut(|trace| {
+        if let Some(Trace { began_at, lines }) = trace {
+            lines.push(format!("{:?} {event}", began_at.get_or_insert_with(Instant::now).elapsed()));
+        }
+    });
+}
+
+/// Every message, disk write, fault and call of a history, and its result.
+fn trace_of(seed: u64) -> String {
+    TRACE.set(Some(Trace::default()));
+    let outcome = run_seed(seed, None);
+    format!("{}\n{outcome:?}", TRACE.take().unwrap().lines.join("\n"))
+}
+
+fn assert_same(seed: u64, first: &str, second: &str) {
+    let difference = first.lines().zip(second.lines()).enumerate().find(|(_, (one, other))| one != other);
+    assert!(
+        first == second,
+        "two runs differ, first at {difference:#?}\nto try again: RAFT_SEED={seed} RAFT_HISTORIES=1 cargo test \
+         -p cluster_raft sim::replay"
+    );
+}
+
+#[test]
+fn a_seed_replays_exactly_in_this_process_and_in_another() {
+    let first = number("RAFT_SEED").unwrap_or(1);
+    let seeds = first..first + number("RAFT_HISTORIES").unwrap_or(N_REPLAYED);
+    if let Some(directory) = std::env::var_os(TRACE_DIRECTORY).map(std::path::PathBuf::from) {
+        // The reverse order shows that no history depends on the one before it.
+        seeds
+            .rev()
+            .for_each(|seed| std::fs::write(directory.join(seed.to_string()), trace_of(seed)).unwrap());
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let other = Command::new(std::env::current_exe().unwrap())
+        .arg("sim::replay::a_seed_replays_exactly")
+        .env(TRACE_DIRECTORY, directory.path())
+        .output()
+        .unwrap();
+    assert!(other.status.success(), "{other:?}");
+    let (mut previous, mut has_crash) = (String::new(), false);
+    for seed in seeds {
+        let trace = trace_of(seed);
+        assert!(trace.contains("Append") && trace != previous, "the trace of seed {seed} shows no history");
+        assert_same(seed, &trace, &trace_of(seed));
+        assert_same(seed, &trace, &std::fs::read_to_string(directory.path().join(seed.to_string())).unwrap());
+        has_crash |= trace.contains("crashes");
+        previous = trace;
+    }
+    assert!(has_crash);
+}

@@ -1,0 +1,480 @@
+//! Five members on a network and disks that fail, in simulated time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use base::task::Tasks;
+use base::task::wake_order::SeededWakeOrder;
+use cluster_compat::config;
+use cluster_compat::types::PeerId;
+use openraft::LeaderId;
+use state::Pinset;
+use state::index::Indexer;
+use store::{Kv, KvRead, Mem, Reads};
+use tokio::sync::{mpsc, oneshot};
+use tracing::{debug, trace};
+
+use super::super::disk::{Disk, Write, Writes, gather, write_group};
+use super::super::gate::Gate;
+use super::super::image::PassingFile;
+use super::super::member::Local;
+use super::super::network::{Answer, Transport};
+use super::super::{Raft, RunArgs, chance};
+use super::Bug;
+use super::replay::record;
+use crate::protocol::{ClusterIdentity, LogId, Member, Reply, Request, SnapshotHead};
+
+const NETWORK_TIMEOUT_MILLIS: u16 = 3000;
+
+pub(super) const WAIT_FOR_LEADER: Duration = Duration::from_secs(4);
+
+/// Whether something of a probability happens.
+pub(super) fn happens(probability: f32) -> bool {
+    chance::fraction() < probability
+}
+
+/// A number below `n`.
+pub(super) fn below(n: usize) -> usize {
+    (u64::from_be_bytes(chance::bytes()) % n as u64) as usize
+}
+
+pub(super) fn up_to(limit: Duration) -> Duration {
+    limit.mul_f32(chance::fraction())
+}
+
+/// A member and its leader.
+type Following = (PeerId, LeaderId<Member>);
+
+/// What the members share.
+pub(super) struct Net {
+    /// Running members. Taken for a look; never over an await.
+    locals: Mutex<BTreeMap<PeerId, Arc<Local>>>,
+    /// Directions in which nothing passes.
+    cut: Mutex<BTreeSet<(PeerId, PeerId)>>,
+    folders: BTreeMap<PeerId, PathBuf>,
+    /// The last entry that each member has confirmed to each leader, with its present folder.
+    confirmed: Mutex<BTreeMap<Following, Option<LogId>>>,
+    /// The first of them that a member lacked later. The cluster copes with that, so clients seldom see it.
+    pub(super) forgotten: OnceLock<String>,
+    /// Whether messages are lost, doubled and late.
+    pub(super) is_rough: AtomicBool,
+    /// Whether a request that reaches no member fails only after [`NETWORK_TIMEOUT_MILLIS`], as with a host that hangs.
+    pub(super) is_silent: AtomicBool,
+}
+
+impl Net {
+    /// The member that a message reaches: as on real streams, only those who know each other's folder.
+    fn target(&self, from: PeerId, to: PeerId) -> Option<Arc<Local>> {
+        if self.cut.lock().unwrap().contains(&(from, to)) {
+            return None;
+        }
+        let locals = self.locals.lock().unwrap();
+        let (sender, target) = (locals.get(&from)?, locals.get(&to)?);
+        let admits = |one: &Local, other: &Local| {
+            one.gate.admit(&other.peer, &other.gate.greeting(true).unwrap()).is_ok()
+        };
+        (admits(target, sender) && admits(sender, target)).then(|| Arc::clone(target))
+    }
+
+    /// Has a member answer, and holds that against what it has confirmed before.
+    async fn deliver(&self, from: PeerId, to: &Arc<Local>, request: Request) -> Reply {
+        let Request::Append { vote, previous, ref entries, .. } = request else {
+            return to.answer(from, request).await;
+        };
+        let (key, last) = ((to.peer, vote.leader_id), entries.last().map(|entry| entry.log_id));
+        let before = self.confirmed.lock().unwrap().get(&key).copied().flatten();
+        let reply = to.answer(from, request).await;
+        let is_running = self.locals.lock().unwrap().get(&to.peer).is_some_and(|now| Arc::ptr_eq(now, to));
+        if reply == Reply::Appended && is_running {
+            self.confirmed.lock().unwrap().insert(key, last.max(before));
+        } else if reply == Reply::Conflict && previous <= before {
+            self.forgotten
+                .get_or_init(|| format!("{} has confirmed {before:?} and lacks {previous:?}", to.peer));
+        }
+        reply
+    }
+
+    async fn pass(&self) -> bool {
+        let is_rough = self.is_rough.load(Ordering::Relaxed);
+        let late =
+            if is_rough && happens(0.02) { Duration::from_millis(1500) } else { Duration::from_millis(4) };
+        tokio::time::sleep(Duration::from_micros(100) + up_to(late)).await;
+        !(is_rough && happens(0.02))
+    }
+
+    fn cut(&self, from: PeerId, to: PeerId) {
+        self.cut.lock().unwrap().insert((from, to));
+    }
+
+    pub(super) fn heal(&self) {
+        self.cut.lock().unwrap().clear();
+    }
+}
+
+/// The network as one running member sees it.
+struct Link {
+    peer: PeerId,
+    net: Arc<Net>,
+    is_alive: Arc<AtomicBool>,
+    tasks: Tasks,
+}
+
+#[async_trait]
+impl Transport for Link {
+    fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<Answer> {
+        let (respond_to, answer) = oneshot::channel();
+        let (from, net, is_alive) = (self.peer, Arc::clone(&self.net), Arc::clone(&self.is_alive));
+        record(format_args!("{from} sends to {to}: {request:?}"));
+        self.tasks.spawn("message", async move {
+            if !net.pass().await || !is_alive.load(Ordering::Relaxed) {
+                return;
+            }
+            let Some(local) = net.target(from, to) else {
+                if net.is_silent.load(Ordering::Relaxed) {
+                    tokio::time::sleep(Duration::from_millis(NETWORK_TIMEOUT_MILLIS.into())).await;
+                }
+                return;
+            };
+            if net.is_rough.load(Ordering::Relaxed) && happens(0.02) {
+                // arrives twice
+                local.answer(from, request.clone()).await;
+            }
+            trace!(target: "sim", "{from} to {to}: {request:?}");
+            let reply = net.deliver(from, &local, request).await;
+            trace!(target: "sim", "{to} answers {from}: {reply:?}");
+            record(format_args!("{to} answers {from}: {reply:?}"));
+            if net.pass().await && net.target(to, from).is_some() {
+                let _ = respond_to.send(Ok(reply));
+            }
+        });
+        answer
+    }
+
+    async fn send_snapshot(&self, to: PeerId, head: SnapshotHead, file: PassingFile) -> Answer {
+        let lost = || "lost".to_owned();
+        tokio::time::sleep(up_to(Duration::from_millis(300))).await;
+        if !self.net.pass().await || !self.is_alive.load(Ordering::Relaxed) {
+            return Err(lost());
+        }
+        let local = self.net.target(self.peer, to).ok_or_else(lost)?;
+        let copy = PassingFile::new(&self.net.folders[&to]);
+        std::fs::copy(file.path(), copy.path()).map_err(|cause| cause.to_string())?;
+        record(format_args!("{} sends to {to}: {head:?}", self.peer));
+        let reply = local.on_snapshot(head, copy).await;
+        if self.net.pass().await { Ok(reply) } else { Err(lost()) }
+    }
+}
+
+/// A disk whose writes take time, and are lost with the member until they are done.
+struct SimDisk {
+    kv: Arc<Forgetful>,
+    folder: PathBuf,
+    is_alive: Arc<AtomicBool>,
+    /// Whether nothing that is written ends.
+    is_stuck: Arc<AtomicBool>,
+    bug: Option<Bug>,
+}
+
+impl Disk for SimDisk {
+    fn kv(&self) -> &dyn Kv {
+        &*self.kv
+    }
+
+    fn folder(&self) -> PathBuf {
+        self.folder.clone()
+    }
+
+    fn serve(self: Arc<Self>, mut writes: mpsc::Receiver<Write>, tasks: &Tasks) {
+        tasks.spawn("disk", async move {
+            while let Some(first) = writes.recv().await {
+                let group = gather(first, &mut writes);
+                record(format_args!("{:?} commits {} writes", self.folder.file_name(), group.len()));
+                let is_slow = happens(0.01);
+                let sync = up_to(Duration::from_millis(if is_slow { 700 } else { 3 }));
+                if self.bug == Some(Bug::NoSync) {
+                    // acknowledged and readable, but gone if the member dies before the disk is done
+                    self.kv.begin_unsynced();
+                    write_group(&*self.kv, group);
+                    tokio::time::sleep(sync * 20).await;
+                    if self.is_alive.load(Ordering::Relaxed) {
+                        self.kv.end_unsynced();
+                    }
+                    continue;
+                }
+                tokio::time::sleep(sync).await;
+                while self.is_stuck.load(Ordering::Relaxed) {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+                if !self.is_alive.load(Ordering::Relaxed) {
+                    return;
+                }
+                write_group(&*self.kv, group);
+            }
+        });
+    }
+
+    fn background(self: Arc<Self>, job: super::super::disk::Look) {
+        job(&*self.kv);
+    }
+
+    fn is_inline(&self) -> bool {
+        true
+    }
+}
+
+/// Tables that can lose what was not synced.
+#[derive(Default)]
+struct Forgetful {
+    kv: Mem,
+    /// What stood where something was changed and not synced.
+    undo: Mutex<Option<Vec<Row>>>,
+}
+
+type Row = (store::Table, Vec<u8>, Option<Vec<u8>>);
+
+impl Forgetful {
+    fn begin_unsynced(&self) {
+        *self.undo.lock().unwrap() = Some(self.rows());
+    }
+
+    fn end_unsynced(&self) {
+        *self.undo.lock().unwrap() = None;
+    }
+
+    fn rows(&self) -> Vec<Row> {
+        let mut rows = Vec::new();
+        self.kv
+            .with_snapshot(&mut |view| {
+                for table in store::Table::ALL {
+                    let visited = view.scan(table, b"", None, &mut |key, value| {
+                        rows.push((table, key.to_vec(), Some(value.to_vec())));
+                        std::ops::ControlFlow::Continue(())
+                    });
+                    visited.unwrap();
+                }
+            })
+            .unwrap();
+        rows
+    }
+
+    /// What a crash leaves.
+    fn crash(&self) {
+        let Some(before) = self.undo.lock().unwrap().take() else { return };
+        store::kv::write(&self.kv, |t| {
+            store::Table::ALL.into_iter().try_for_each(|table| t.clear(table))?;
+            before
+                .iter()
+                .try_for_each(|(table, key, value)| t.put(*table, key, value.as_deref().unwrap_or_default()))
+        })
+        .unwrap_or_else(|cause: store::Error| panic!("{cause}"));
+    }
+}
+
+impl Reads for Forgetful {
+    fn with_snapshot(&self, job: &mut dyn FnMut(&dyn KvRead)) -> Result<(), store::Error> {
+        self.kv.with_snapshot(job)
+    }
+}
+
+impl Kv for Forgetful {
+    fn with_transaction(
+        &self,
+        job: &mut dyn FnMut(&mut dyn store::KvWrite) -> store::Outcome,
+    ) -> Result<(), store::Error> {
+        self.kv.with_transaction(job)
+    }
+}
+
+/// A member, running or not.
+pub(super) struct Node {
+    pub(super) peer: PeerId,
+    /// Whether it is no member for sure, and has nothing.
+    pub(super) is_blank: bool,
+    kv: Arc<Forgetful>,
+    pub(super) is_disk_stuck: Arc<AtomicBool>,
+    running: Option<Running>,
+    bug: Option<Bug>,
+}
+
+struct Running {
+    raft: Arc<Raft>,
+    is_alive: Arc<AtomicBool>,
+    tasks: Tasks,
+}
+
+/// Handles of the running members, by number.
+pub(super) type Handles = Arc<Mutex<Vec<Option<Arc<Raft>>>>>;
+
+/// All of it.
+pub(super) struct World {
+    pub(super) net: Arc<Net>,
+    pub(super) handles: Handles,
+    pub(super) nodes: Vec<Node>,
+    config: config::Raft,
+    _folder: tempfile::TempDir,
+    _wake_order: SeededWakeOrder,
+}
+
+impl World {
+    /// `n_members` of `n_nodes` begin a cluster.
+    pub(super) async fn start(n_nodes: usize, n_members: usize, bug: Option<Bug>) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let peers: Vec<PeerId> = (0..n_nodes)
+            .map(|n| {
+                let key = libp2p::identity::Keypair::ed25519_from_bytes([n as u8 + 1; 32]).unwrap();
+                key.public().to_peer_id()
+            })
+            .collect();
+        let folders: BTreeMap<_, _> =
+            peers.iter().map(|peer| (*peer, folder.path().join(peer.to_string()))).collect();
+        folders.values().for_each(|folder| std::fs::create_dir(folder).unwrap());
+        let millis = cluster_compat::go::time::Duration::from_millis;
+        let config = config::Raft {
+            init_peerset: peers[..n_members].to_vec(),
+            wait_for_leader_timeout: millis(WAIT_FOR_LEADER.as_millis().try_into().unwrap()),
+            network_timeout: millis(NETWORK_TIMEOUT_MILLIS.into()),
+            snapshot_interval: millis(400),
+            snapshot_threshold: 12,
+            trailing_logs: 8,
+            max_append_entries: 3,
+            ..config::Raft::default()
+        };
+        let net = Net {
+            locals: Mutex::default(),
+            cut: Mutex::default(),
+            folders,
+            confirmed: Mutex::default(),
+            forgotten: OnceLock::new(),
+            is_rough: AtomicBool::new(false),
+            is_silent: AtomicBool::new(false),
+        };
+        let nodes = peers.iter().map(|peer| Node {
+            peer: *peer,
+            is_blank: true,
+            kv: Arc::default(),
+            is_disk_stuck: Arc::default(),
+            running: None,
+            bug,
+        });
+        let mut world = Self {
+            net: Arc::new(net),
+            handles: Arc::new(Mutex::new(vec![None; n_nodes])),
+            nodes: nodes.collect(),
+            config,
+            _folder: folder,
+            _wake_order: SeededWakeOrder::new(u64::from_be_bytes(chance::bytes())),
+        };
+        for n in 0..n_members {
+            world.nodes[n].is_blank = false;
+            world.launch(n, false).await;
+        }
+        world
+    }
+
+    /// Starts a node on what its disk has.
+    pub(super) async fn launch(&mut self, n: usize, is_staging: bool) {
+        let node = &mut self.nodes[n];
+        if node.running.is_some() {
+            return;
+        }
+        debug!(target: "sim", "{} starts", node.peer);
+        record(format_args!("{} starts", node.peer));
+        let (is_alive, tasks) = (Arc::new(AtomicBool::new(true)), Tasks::new());
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk {
+            kv: Arc::clone(&node.kv),
+            folder: self.net.folders[&node.peer].clone(),
+            is_alive: Arc::clone(&is_alive),
+            is_stuck: Arc::clone(&node.is_disk_stuck),
+            bug: node.bug,
+        });
+        let writes = Writes::start(&disk, &tasks);
+        let gate = Arc::new(Gate::open(&disk, &writes, node.peer).await.unwrap());
+        gate.bind(ClusterIdentity::default()).await.unwrap();
+        let transport = Link {
+            peer: node.peer,
+            net: Arc::clone(&self.net),
+            is_alive: Arc::clone(&is_alive),
+            tasks: tasks.clone(),
+        };
+        let (events, mut received) = mpsc::channel(1024);
+        tasks.spawn("tracker", async move { while received.recv().await.is_some() {} });
+        let raft = Raft::run(RunArgs {
+            indexer: Indexer::default(),
+            config: self.config.clone(),
+            peer: node.peer,
+            disk,
+            writes,
+            gate,
+            transport: Arc::new(transport),
+            is_staging,
+            events,
+            tasks: tasks.clone(),
+            pinset: Pinset::new(Arc::clone(&node.kv) as Arc<dyn Reads>),
+        });
+        let raft = raft.await.unwrap_or_else(|cause| panic!("{} does not start: {cause}", node.peer));
+        self.net.locals.lock().unwrap().insert(node.peer, Arc::clone(&raft.local));
+        self.handles.lock().unwrap()[n] = Some(Arc::clone(&raft));
+        node.running = Some(Running { raft, is_alive, tasks });
+    }
+
+    /// Stops a node at once; what its disk was doing is not done.
+    pub(super) async fn crash(&mut self, n: usize) {
+        let node = &mut self.nodes[n];
+        let Some(running) = node.running.take() else { return };
+        debug!(target: "sim", "{} crashes", node.peer);
+        record(format_args!("{} crashes", node.peer));
+        self.handles.lock().unwrap()[n] = None;
+        running.is_alive.store(false, Ordering::Relaxed);
+        self.net.locals.lock().unwrap().remove(&node.peer);
+        running.tasks.stop();
+        let _ = running.raft.local.engine().shutdown().await;
+        node.kv.crash();
+        if node.bug == Some(Bug::ForgottenVote) {
+            store::kv::write(&node.kv.kv, |t| t.delete(store::Table::RaftState, b"vote").map(drop))
+                .unwrap_or_else(|cause: store::Error| panic!("{cause}"));
+        }
+    }
+
+    /// The next crash takes a node's disk back to what it holds now.
+    pub(super) fn back_up(&self, n: usize) {
+        self.nodes[n].kv.begin_unsynced();
+    }
+
+    /// Stops all nodes.
+    pub(super) async fn end(mut self) {
+        for n in 0..self.nodes.len() {
+            self.crash(n).await;
+        }
+    }
+
+    /// Forgets everything a node had: it was taken out of the cluster.
+    pub(super) async fn wipe(&mut self, n: usize) {
+        self.crash(n).await;
+        debug!(target: "sim", "{} loses its folder", self.nodes[n].peer);
+        self.net.confirmed.lock().unwrap().retain(|(peer, _), _| *peer != self.nodes[n].peer);
+        self.nodes[n].kv = Arc::default();
+        self.nodes[n].is_blank = true;
+    }
+
+    /// Cuts the way from one node to another, if asked to.
+    pub(super) fn cut(&self, from: usize, to: usize, is_cut: bool) {
+        if is_cut {
+            self.net.cut(self.nodes[from].peer, self.nodes[to].peer);
+        }
+    }
+
+    /// A node that leads, as it believes.
+    pub(super) fn leader(&self) -> Option<usize> {
+        let leads = |running: &Running| running.raft.local.metrics().state.is_leader();
+        self.nodes.iter().position(|node| node.running.as_ref().is_some_and(leads))
+    }
+
+    /// Whether a node has been part of a cluster.
+    pub(super) fn has_log(&self, n: usize) -> bool {
+        store::kv::read(&*self.nodes[n].kv, super::super::rows::last).unwrap().is_some()
+    }
+}

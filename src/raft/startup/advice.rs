@@ -1,0 +1,108 @@
+//! Tells the operator why a peer cannot start and which command helps.
+
+use std::path::{Path, PathBuf};
+
+use cluster_compat::types::PeerId;
+use net::Network;
+
+use super::super::ORIGINAL_PEER;
+use super::decision::{Obsolete, Obstacle};
+
+/// What the commands in a message are built from.
+pub(super) struct Advisor {
+    pub(super) config_directory: PathBuf,
+    pub(super) peerstore_file: PathBuf,
+    pub(super) member_file: PathBuf,
+    pub(super) network: Network,
+}
+
+impl Advisor {
+    pub(super) fn explain(&self, obstacle: &Obstacle) -> String {
+        let service = format!("ipfs-cluster-service --config {}", quote(&self.config_directory));
+        let bootstrap = |via: &PeerId| {
+            let addr = self.network.addrs_of(&[*via]).first().map(ToString::to_string);
+            format!("`{service} daemon --bootstrap {}`", addr.unwrap_or_else(|| format!("/p2p/{via}")))
+        };
+        let (peerstore, member_file) = (quote(&self.peerstore_file), quote(&self.member_file));
+        match obstacle {
+            Obstacle::DuplicateIdentity { witness } => format!(
+                "a second peer runs with the same identity.json, and {witness} is in contact with it. Stop one of the \
+                 two. To make this one a new member, run `ipfs-cluster-service --config NEW_DIRECTORY init`, replace \
+                 this peer's identity.json by the new one, and run `{service} state cleanup` and {}",
+                bootstrap(witness)
+            ),
+            Obstacle::GoCluster { via } => format!("{via} {ORIGINAL_PEER}"),
+            Obstacle::NotAMember { via } => format!(
+                "this peer has no Raft state, and it will not found a second cluster beside that of {via}. To join that \
+                 cluster, run {}. To found a separate one, remove its peers from {peerstore}, peer_addresses and \
+                 init_peerset",
+                bootstrap(via)
+            ),
+            Obstacle::TwoClusters { via: [one, other] } => format!(
+                "this peer has no Raft state, and {one} and {other} belong to different clusters that both list it. \
+                 Choose one with {} or {}",
+                bootstrap(one),
+                bootstrap(other)
+            ),
+            Obstacle::Removed { via } => format!(
+                "this peer was removed from its cluster while it was away. To join again, run {}",
+                bootstrap(via)
+            ),
+            Obstacle::OtherCluster { via } => format!(
+                "{via} belongs to another Raft cluster than the state of this peer, which was left unchanged. To \
+                 keep this peer's pinset, stop the other peers, run `ipfs-cluster-service state cleanup` on each of \
+                 them, and start this peer first. To discard this peer's pinset and join that cluster, run `{service} \
+                 state cleanup` and then {}",
+                bootstrap(via)
+            ),
+            Obstacle::MayHaveCluster { silent } => format!(
+                "this peer has no Raft state, and it will not found a cluster while peers that may belong to one do \
+                 not answer: {}. Start them, or join through another member with `{service} daemon --bootstrap \
+                 ADDRESS`. If they are gone for good and you want a new, empty cluster, stop all peers, run `rm -f \
+                 {peerstore} {member_file}` and start this peer first",
+                list(silent)
+            ),
+            Obstacle::OtherFounder { peer } => format!(
+                "this peer has no Raft state, and {peer} is about to found a cluster. To join it, run {}",
+                bootstrap(peer)
+            ),
+            Obstacle::NoClusterToJoin => format!(
+                "no peer of --bootstrap answers as a member of a cluster, so this peer keeps the pins of its own \
+                 cluster. Start a bootstrap peer, or continue alone with `{service} daemon`"
+            ),
+            Obstacle::Restored { silent } => format!(
+                "the Raft directory is an older copy, so this peer must hear from the leader or from all members \
+                 before it may vote. These do not answer: {}. Start them. If they are gone for good and you accept \
+                 the loss of their latest pins, run `rm {member_file}` and start this peer again",
+                list(silent)
+            ),
+            Obstacle::MembershipUnconfirmed => format!(
+                "this peer was joining or leaving its cluster when it stopped, and no member of that cluster answers. \
+                 Start the other members. To discard this peer's state, run `{service} state cleanup`"
+            ),
+        }
+    }
+}
+
+/// Why a state is no longer used.
+pub(super) const fn describe(reason: Obsolete) -> &'static str {
+    match reason {
+        Obsolete::Unusable => "this peer cannot use the state in its Raft directory",
+        Obsolete::Removed => "the cluster has removed this peer",
+        Obsolete::Superseded => "the cluster has continued with a later Raft directory of this peer",
+        Obsolete::NeverShared => "this peer belongs in another cluster than the one that it founded",
+    }
+}
+
+fn list(peers: &[PeerId]) -> String {
+    peers.iter().map(PeerId::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// A path as one word of a shell command.
+fn quote(path: &Path) -> String {
+    let text = path.display().to_string();
+    if text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
+        return text;
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}

@@ -1,0 +1,404 @@
+//! The start-up decision: resume, join, found, wait or refuse. It is a pure function of what is on disk and what the
+//! other peers answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_compat::types::PeerId;
+
+use crate::protocol::{ClusterIdentity, ClusterView, LogId, Origin, Status};
+
+/// Everything that the decision depends on.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Facts<'a> {
+    pub(super) intent: &'a Intent,
+    pub(super) state: &'a State,
+    /// The members according to the member file.
+    pub(super) former_members: &'a [PeerId],
+    /// A peer that did not answer has no entry.
+    pub(super) answers: &'a Answers,
+}
+
+/// What the command line and the configuration say.
+#[derive(Debug, Clone)]
+pub(super) struct Intent {
+    pub(super) peer: PeerId,
+    /// Whether `--bootstrap` has an address of another peer. Such a peer never founds a cluster.
+    pub(super) has_bootstrap: bool,
+    /// The peers of `--bootstrap`, as far as their addresses could be resolved.
+    pub(super) bootstrap: Vec<PeerId>,
+    /// Whether the peer joins a cluster that does not list it. A peer that leaves on every shutdown has to.
+    pub(super) always_joins: bool,
+    /// The other peers of the peerstore file.
+    pub(super) peerstore: Vec<PeerId>,
+    /// The other peers of `peer_addresses`.
+    pub(super) configured: Vec<PeerId>,
+    /// The other peers of `init_peerset`.
+    pub(super) cofounders: Vec<PeerId>,
+    /// The origin of the cluster that this peer would found.
+    pub(super) origin: Origin,
+}
+
+/// What the data directory holds.
+#[derive(Debug, Clone)]
+pub(super) enum State {
+    /// No log.
+    Empty,
+    /// Nothing that this peer can use: a damaged database, a Go peer's log, or the state of another peer that ran alone.
+    Unusable,
+    /// The state of another peer that was a member of a larger cluster.
+    OfAnotherMember,
+    /// This peer's log.
+    Log(Box<OwnLog>),
+}
+
+/// A summary of this peer's log.
+#[derive(Debug, Clone)]
+pub(super) struct OwnLog {
+    pub(super) cluster: ClusterIdentity,
+    /// The id of the data directory.
+    pub(super) directory: Option<Vec<u8>>,
+    /// The latest membership, committed or not.
+    pub(super) members: Vec<PeerId>,
+    pub(super) members_at: LogId,
+    pub(super) n_pins: u64,
+    /// Whether the log began with `state import`.
+    pub(super) is_imported: bool,
+    /// Whether the member file shows that the directory is an older copy.
+    pub(super) is_restored: bool,
+}
+
+/// What each peer answered.
+pub(super) type Answers = BTreeMap<PeerId, Answer>;
+
+/// What one peer answered.
+#[derive(Debug, Clone)]
+pub(super) enum Answer {
+    Status(Status),
+    /// It is a Go peer in Raft mode.
+    GoPeer,
+}
+
+/// What to do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Decision {
+    /// Open the state and take part. If the state is unusable, opening it reports why.
+    Resume {
+        /// Vote for no candidate whose log ends before this entry.
+        floor: Option<LogId>,
+        /// Ask this member to add this peer, because the cluster does not list it yet.
+        join_via: Option<PeerId>,
+    },
+    /// Begin with an empty log in the cluster of `via`.
+    Join { cluster: ClusterIdentity, via: PeerId },
+    /// Start without a cluster, and decide again when a bootstrap peer has one.
+    AwaitBootstrap,
+    /// Found a new cluster.
+    Found,
+    /// Move the state to a backup, and decide again.
+    SetAside(Obsolete),
+    /// Ask again. If the answers do not change in time, exit with this reason.
+    Wait(Obstacle),
+    /// Exit and leave the state as it is.
+    Refuse(Obstacle),
+}
+
+/// Why a state is set aside.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Obsolete {
+    Unusable,
+    /// Its own cluster has committed the removal of this peer.
+    Removed,
+    /// Its own cluster has continued with a later state of this peer.
+    Superseded,
+    /// It was never shared with another peer, and this peer joins a cluster.
+    NeverShared,
+}
+
+/// Why a peer cannot start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// The member `witness` is in contact with another process that has this peer's identity.
+    DuplicateIdentity {
+        witness: PeerId,
+    },
+    GoCluster {
+        via: PeerId,
+    },
+    /// A known peer belongs to a cluster that does not list this peer.
+    NotAMember {
+        via: PeerId,
+    },
+    /// Two different clusters list this peer.
+    TwoClusters {
+        via: [PeerId; 2],
+    },
+    Removed {
+        via: PeerId,
+    },
+    /// This peer holds the state of one cluster, and the peers that it needs belong to another.
+    OtherCluster {
+        via: PeerId,
+    },
+    /// These peers may belong to a cluster, so this peer cannot found one.
+    MayHaveCluster {
+        silent: Vec<PeerId>,
+    },
+    /// Another peer is about to found a cluster.
+    OtherFounder {
+        peer: PeerId,
+    },
+    /// This peer keeps its pins until a bootstrap peer has a cluster to join.
+    NoClusterToJoin,
+    /// The state is an older copy, and these members may know what it has forgotten.
+    Restored {
+        silent: Vec<PeerId>,
+    },
+    /// The log does not list this peer, and no member answers to confirm that.
+    MembershipUnconfirmed,
+}
+
+/// The plain case: continue with the state as it is.
+pub(super) const RESUME: Decision = Decision::Resume { floor: None, join_via: None };
+
+/// A peer that answered, and its view of its cluster.
+type Witness<'a> = (PeerId, &'a ClusterView);
+
+/// Decides how a peer starts.
+pub(super) fn decide(facts: Facts<'_>) -> Decision {
+    if let Some((witness, _)) = facts.witnesses().find(|(_, view)| view.is_asker_running) {
+        return Decision::Refuse(Obstacle::DuplicateIdentity { witness });
+    }
+    match facts.state {
+        State::Empty => decide_without_log(facts),
+        State::Unusable if facts.intent.has_bootstrap => Decision::SetAside(Obsolete::Unusable),
+        State::Unusable | State::OfAnotherMember => RESUME,
+        State::Log(log) => decide_with_log(facts, log),
+    }
+}
+
+fn decide_without_log(facts: Facts<'_>) -> Decision {
+    let intent = facts.intent;
+    let join = |(via, view): Witness<'_>| Decision::Join { cluster: view.cluster, via };
+    let clusters = facts.clusters();
+    let bootstrap = facts.bootstrap_cluster();
+    if let Some(chosen) = bootstrap.filter(|(_, view)| is_established(view)) {
+        return join(chosen);
+    }
+    let accepts = |view: &ClusterView| facts.is_wanted_by(view) || intent.always_joins;
+    let mut homes = clusters.iter().filter(|(_, view)| is_established(view) && accepts(view));
+    match (homes.next(), homes.next()) {
+        (Some(home), None) => return join(*home),
+        (Some(one), Some(other)) => return Decision::Refuse(Obstacle::TwoClusters { via: [one.0, other.0] }),
+        (None, _) => {}
+    }
+    if let Some(chosen) = bootstrap {
+        return join(chosen);
+    }
+    let is_go_peer =
+        |(peer, answer): &(&PeerId, &Answer)| matches!(answer, Answer::GoPeer) && facts.knows(peer);
+    if let Some((via, _)) = facts.answers.iter().find(is_go_peer) {
+        return Decision::Refuse(Obstacle::GoCluster { via: *via });
+    }
+    if intent.has_bootstrap {
+        return Decision::AwaitBootstrap;
+    }
+    // A cofounder that started first is no obstacle, because both write the same first entry.
+    match clusters.iter().find(|(_, view)| is_established(view) || view.cluster.origin != intent.origin) {
+        Some(other) if accepts(other.1) => join(*other),
+        Some((via, _)) => Decision::Refuse(Obstacle::NotAMember { via: *via }),
+        None => decide_to_found(facts),
+    }
+}
+
+/// No peer that answered has a cluster. Founding is safe unless a silent peer may have one.
+fn decide_to_found(facts: Facts<'_>) -> Decision {
+    let intent = facts.intent;
+    let mut required = BTreeSet::new();
+    if facts.former_members.iter().any(|peer| facts.knows(peer)) {
+        required.extend(facts.former_members);
+    } else if facts.former_members.is_empty() && intent.cofounders.is_empty() {
+        // `init --peers` fills the peerstore of cofounders before their first start, so theirs proves nothing.
+        required.extend(&intent.peerstore);
+    }
+    let mut other_founder = None;
+    for (peer, answer) in facts.answers.iter().filter(|(peer, _)| facts.knows(peer)) {
+        let Answer::Status(Status::Empty { former_members, would_found }) = answer else { continue };
+        required.extend(former_members);
+        // If two peers would found different clusters at the same time, the one with the lower id does.
+        if *peer < intent.peer && would_found.is_some_and(|origin| origin != intent.origin) {
+            other_founder = other_founder.or(Some(*peer));
+        }
+    }
+    match (facts.silent(required), other_founder) {
+        (silent, _) if !silent.is_empty() => Decision::Wait(Obstacle::MayHaveCluster { silent }),
+        (_, Some(peer)) => Decision::Wait(Obstacle::OtherFounder { peer }),
+        (_, None) => Decision::Found,
+    }
+}
+
+fn decide_with_log(facts: Facts<'_>, log: &OwnLog) -> Decision {
+    if let Some(decision) = check_own_cluster(facts, log).or_else(|| check_other_clusters(facts, log)) {
+        return decision;
+    }
+    let fellows = || facts.fellows(log);
+    if !log.members.contains(&facts.intent.peer) && fellows().next().is_none() {
+        return Decision::Wait(Obstacle::MembershipUnconfirmed);
+    }
+    // A restored member has forgotten entries that it acknowledged. The leader has all of those that were committed, and
+    // so have the other members taken together.
+    let silent = facts.silent(facts.former_members);
+    if log.is_restored && !silent.is_empty() && !fellows().any(|(peer, view)| view.leader == Some(peer)) {
+        return Decision::Wait(Obstacle::Restored { silent });
+    }
+    let floor = fellows().map(|(_, view)| view.last).max().filter(|_| log.is_restored);
+    let newest = fellows().max_by_key(|(_, view)| view.members_at);
+    let is_unlisted =
+        |view: &ClusterView| !facts.is_listed_in(view) || !log.members.contains(&facts.intent.peer);
+    let join_via = newest.filter(|(_, view)| facts.wants_to_join() && is_unlisted(view)).map(|(via, _)| via);
+    Decision::Resume { floor, join_via }
+}
+
+/// Looks for proof from this log's own cluster that the log is obsolete.
+fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
+    if let Some(via) = witness_of_removal(facts, log) {
+        return Some(match facts.wants_to_join() {
+            true => Decision::SetAside(Obsolete::Removed),
+            false => Decision::Refuse(Obstacle::Removed { via }),
+        });
+    }
+    let is_alone = log.members == [facts.intent.peer];
+    let (via, _) = facts.fellows(log).filter(|(_, view)| view.cluster.id.is_some()).find(|(_, view)| {
+        let knows_other_directory = view.asker_directory.is_some() && view.asker_directory != log.directory;
+        let is_replaced = log.cluster.id.is_none() || view.asker_seen_at > log.members_at;
+        // A copy from the time before the first join would elect itself.
+        (knows_other_directory && is_replaced) || (is_alone && view.members_at > log.members_at)
+    })?;
+    let is_import = log.cluster.id.is_none() && log.n_pins > 0;
+    Some(match is_import {
+        true => Decision::Refuse(Obstacle::OtherCluster { via }),
+        false => Decision::SetAside(Obsolete::Superseded),
+    })
+}
+
+/// Finds a peer of this log's cluster that has committed a later membership without this peer.
+pub(super) fn witness_of_removal(facts: Facts<'_>, log: &OwnLog) -> Option<PeerId> {
+    let certain =
+        facts.fellows(log).filter(|(_, view)| view.cluster.id.is_some() || log.cluster.id.is_none());
+    let (via, newest) = certain.max_by_key(|(_, view)| view.members_at)?;
+    let is_later = newest.members_at > log.members_at
+        || (newest.members_at == log.members_at && !log.members.contains(&facts.intent.peer));
+    (is_later && !facts.is_listed_in(newest)).then_some(via)
+}
+
+/// Handles peers of other clusters. They never cause a state that was shared to be set aside.
+fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
+    let is_alone = log.members == [facts.intent.peer];
+    let was_always_alone = is_alone && log.members_at.index == 0;
+    if was_always_alone && facts.intent.has_bootstrap {
+        return give_way_to_bootstrap(facts, log);
+    }
+    let is_foreign = |(_, view): &Witness<'_>| !view.cluster.matches(&log.cluster) && is_established(view);
+    let strangers: Vec<Witness<'_>> = facts.witnesses().filter(is_foreign).collect();
+    let mut claimants = strangers.iter().filter(|(_, view)| facts.is_listed_in(view));
+    let is_unused = log.cluster.id.is_none() && log.n_pins == 0;
+    let has_other_bootstrap = strangers.iter().any(|(peer, _)| facts.intent.bootstrap.contains(peer));
+    if is_unused && (has_other_bootstrap || claimants.clone().next().is_some()) {
+        return Some(Decision::SetAside(Obsolete::NeverShared));
+    }
+    // A leftover member of an abandoned cluster has no leader, and must not stop the cluster that replaces it.
+    if is_alone && let Some((via, _)) = claimants.find(|(_, view)| view.leader.is_some()) {
+        return Some(match was_always_alone && log.n_pins == 0 {
+            true => Decision::SetAside(Obsolete::NeverShared),
+            false => Decision::Refuse(Obstacle::OtherCluster { via: *via }),
+        });
+    }
+    let lost: Vec<PeerId> =
+        strangers.iter().map(|(peer, _)| *peer).filter(|peer| log.members.contains(peer)).collect();
+    let has_no_quorum = lost.len() * 2 >= log.members.len();
+    lost.first().filter(|_| has_no_quorum).map(|via| Decision::Refuse(Obstacle::OtherCluster { via: *via }))
+}
+
+/// A peer that has only ever run alone joins the cluster of its bootstrap peer. But if it has imported a backup, the
+/// bootstrap peer may be the one that is being restored, and must join this peer instead.
+fn give_way_to_bootstrap(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
+    let is_empty_founder = |peer: &PeerId| {
+        matches!(facts.answers.get(peer), Some(Answer::Status(Status::Empty { would_found: Some(_), .. })))
+    };
+    match facts.bootstrap_cluster() {
+        // It has joined this peer a moment ago.
+        Some((_, view)) if view.cluster.matches(&log.cluster) => None,
+        Some((via, view)) if log.is_imported && view.n_pins < log.n_pins => {
+            Some(Decision::Refuse(Obstacle::OtherCluster { via }))
+        }
+        None if log.is_imported && facts.intent.bootstrap.iter().any(is_empty_founder) => None,
+        None if log.n_pins > 0 => Some(Decision::Wait(Obstacle::NoClusterToJoin)),
+        Some(_) | None => Some(Decision::SetAside(Obsolete::NeverShared)),
+    }
+}
+
+/// Whether a cluster has anything to lose: it has had a leader, or it holds imported pins.
+const fn is_established(view: &ClusterView) -> bool {
+    view.cluster.id.is_some() || view.n_pins > 0
+}
+
+impl<'a> Facts<'a> {
+    /// The peers that have a log.
+    pub(super) fn witnesses(self) -> impl Iterator<Item = Witness<'a>> {
+        self.answers.iter().filter_map(|(peer, answer)| match answer {
+            Answer::Status(Status::Member(view)) => Some((*peer, &**view)),
+            _ => None,
+        })
+    }
+
+    /// The peers that have a copy of this log.
+    fn fellows(self, log: &'a OwnLog) -> impl Iterator<Item = Witness<'a>> {
+        self.witnesses().filter(|(_, view)| view.cluster.matches(&log.cluster))
+    }
+
+    /// The most recent view of each cluster. A peer that was merely discovered counts only if it wants this peer.
+    fn clusters(self) -> Vec<Witness<'a>> {
+        let is_relevant = |(peer, view): &Witness<'_>| self.knows(peer) || self.is_wanted_by(view);
+        let mut views: Vec<Witness<'_>> = self.witnesses().filter(is_relevant).collect();
+        views.sort_by_key(|(_, view)| {
+            std::cmp::Reverse((view.cluster.id.is_some(), view.members_at, view.last))
+        });
+        let mut clusters: Vec<Witness<'_>> = Vec::new();
+        for (peer, view) in views {
+            if !clusters.iter().any(|(_, seen)| seen.cluster.matches(&view.cluster)) {
+                clusters.push((peer, view));
+            }
+        }
+        clusters
+    }
+
+    /// The cluster of the first bootstrap peer that has one.
+    fn bootstrap_cluster(self) -> Option<Witness<'a>> {
+        self.intent.bootstrap.iter().find_map(|wanted| self.witnesses().find(|(peer, _)| peer == wanted))
+    }
+
+    /// Whether the command line, the configuration or the peerstore names a peer.
+    fn knows(self, peer: &PeerId) -> bool {
+        let Intent { bootstrap, peerstore, configured, cofounders, .. } = self.intent;
+        [bootstrap, peerstore, configured, cofounders].iter().any(|peers| peers.contains(peer))
+    }
+
+    fn is_listed_in(self, view: &ClusterView) -> bool {
+        view.members.contains(&self.intent.peer)
+    }
+
+    fn is_wanted_by(self, view: &ClusterView) -> bool {
+        self.is_listed_in(view) || view.invites_asker
+    }
+
+    const fn wants_to_join(self) -> bool {
+        self.intent.has_bootstrap || self.intent.always_joins
+    }
+
+    fn silent<'p>(self, peers: impl IntoIterator<Item = &'p PeerId>) -> Vec<PeerId> {
+        let is_silent = |peer: &PeerId| *peer != self.intent.peer && !self.answers.contains_key(peer);
+        peers.into_iter().copied().filter(is_silent).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,149 @@
+//! The member file, `raft-member.json`: what a peer remembers about its cluster outside the Raft directory.
+//!
+//! It outlives the directory, so a peer that lost the directory still knows whom to ask before it founds a cluster. The
+//! file and the directory also hold the same generation number. A directory with a lower number is an older copy.
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_compat::types::PeerId;
+use serde::{Deserialize, Serialize};
+use state::consensus::Error;
+use state::consensus::import::message;
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::super::disk::Writes;
+use super::super::member::Local;
+use super::super::rows;
+use crate::protocol::ClusterIdentity;
+
+/// The file's name in the configuration directory.
+pub(super) const NAME: &str = "raft-member.json";
+
+/// How soon a change of the membership reaches the file.
+const CHECK_EVERY: Duration = Duration::from_millis(100);
+
+/// How often the generation grows while the log does. A snapshot of a running peer's disk is recognised after that time.
+const GENERATION_EVERY: Duration = Duration::from_secs(10);
+
+/// The content of the file.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct MemberRecord {
+    /// The cluster's id in hexadecimal.
+    cluster: String,
+    generation: u64,
+    pub(super) members: Vec<PeerId>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Json {
+    cluster: String,
+    generation: u64,
+    members: Vec<String>,
+}
+
+impl MemberRecord {
+    /// Reads the file, if there is one. Performs blocking I/O.
+    pub(super) fn read(path: &Path) -> Result<Option<Self>, Error> {
+        let failed = |cause: String| {
+            message(format!(
+                "cannot read {}: {cause}. Delete the file; the peer writes a new one",
+                path.display()
+            ))
+        };
+        let json: Json = match std::fs::read(path) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|cause| failed(cause.to_string()))?,
+            Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(cause) => return Err(failed(cause.to_string())),
+        };
+        let members =
+            json.members.iter().map(|id| id.parse().map_err(|_| failed(format!("{id:?} is not a peer id"))));
+        Ok(Some(Self {
+            members: members.collect::<Result<_, _>>()?,
+            cluster: json.cluster,
+            generation: json.generation,
+        }))
+    }
+
+    /// Whether a directory of `cluster` at `generation` is older than the one that this peer used last.
+    pub(super) fn is_newer_than(&self, cluster: &ClusterIdentity, generation: u64) -> bool {
+        cluster.id.is_some_and(|id| hex::encode(id) == self.cluster) && generation < self.generation
+    }
+
+    /// Replaces the file durably. Performs blocking I/O.
+    fn write(&self, path: &Path) -> io::Result<()> {
+        let members = self.members.iter().map(PeerId::to_string).collect();
+        let json = Json { cluster: self.cluster.clone(), generation: self.generation, members };
+        let temporary = path.with_extension("json.tmp");
+        let mut file = std::fs::File::create(&temporary)?;
+        file.write_all(format!("{}\n", serde_json::to_string_pretty(&json)?).as_bytes())?;
+        file.sync_all()?;
+        std::fs::rename(&temporary, path)?;
+        path.parent().map_or(Ok(()), |directory| std::fs::File::open(directory)?.sync_all())
+    }
+}
+
+/// Keeps the file up to date.
+pub(crate) struct Recorder {
+    path: PathBuf,
+    record: MemberRecord,
+    writes: Writes,
+    has_failed: bool,
+}
+
+impl Recorder {
+    /// Begins a new generation, so that every copy of the directory from before this start is recognised.
+    pub(super) async fn start(path: PathBuf, record: Option<MemberRecord>, writes: Writes) -> Self {
+        let mut recorder =
+            Self { path, record: record.clone().unwrap_or_default(), writes, has_failed: false };
+        if let Some(record) = record {
+            recorder.save(record).await;
+        }
+        recorder
+    }
+
+    /// Runs until it is dropped.
+    pub(crate) async fn run(mut self, local: Arc<Local>) {
+        let (mut saved_at, mut saved_index) = (Instant::now(), None);
+        loop {
+            tokio::time::sleep(CHECK_EVERY).await;
+            let metrics = local.metrics();
+            let members: Vec<PeerId> =
+                metrics.membership_config.nodes().map(|(member, _)| member.0).collect();
+            // A new member first replays memberships from before its time.
+            let is_current =
+                members.contains(&local.peer) && local.newcomer.is_reached_by(metrics.last_applied);
+            let Some(id) = local.gate.first().filter(|_| is_current) else { continue };
+            let record =
+                MemberRecord { cluster: hex::encode(id), generation: self.record.generation, members };
+            let is_due = saved_at.elapsed() >= GENERATION_EVERY;
+            let has_changed = record != self.record && (is_due || !self.has_failed);
+            if has_changed || (is_due && saved_index != metrics.last_log_index) {
+                self.save(record).await;
+                (saved_at, saved_index) = (Instant::now(), metrics.last_log_index);
+            }
+        }
+    }
+
+    /// Writes the directory first, so that a crash in between does not make it look restored. A failure is only logged,
+    /// because a peer must be able to start on a full disk.
+    async fn save(&mut self, mut record: MemberRecord) {
+        record.generation = record.generation.saturating_add(1);
+        let (path, generation, written) = (self.path.clone(), record.generation, record.clone());
+        let saved = async {
+            self.writes.commit(move |t| rows::put_generation(t, generation)).await?;
+            tokio::task::spawn_blocking(move || written.write(&path)).await.map_err(message)?.map_err(message)
+        };
+        match saved.await {
+            Ok(()) => (self.record, self.has_failed) = (record, false),
+            Err(cause) if !self.has_failed => {
+                self.has_failed = true;
+                warn!(target: "raft", "cannot update {}: {cause}", self.path.display());
+            }
+            Err(_) => {}
+        }
+    }
+}

@@ -1,0 +1,389 @@
+//! Decides how a Raft peer starts, so that an unchanged command line never wipes or splits a cluster.
+//!
+//! ```text
+//!   stored (data directory) ──┐
+//!   member_file ──────────────┼─▶ decision ─▶ resume, join or found ─▶ Raft::launch
+//!   survey (other peers) ─────┘       └─────▶ set aside and repeat, wait, or exit with advice
+//! ```
+//!
+//! - Only [`decision::decide`] chooses to found a cluster or to set a state aside at the start.
+//! - A peer exchanges no Raft message until it has chosen a cluster, and it keeps that cluster until it stops.
+//! - A peer that could lead without asking anybody repeats the decision while it runs, and stops if the result changes.
+
+mod advice;
+mod decision;
+mod member_file;
+mod responder;
+mod stored;
+mod survey;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::config;
+use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer};
+use net::Network;
+use parking_lot::Mutex;
+use state::consensus::Error;
+use state::consensus::import::message;
+use store::kv;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use self::advice::Advisor;
+use self::decision::{Decision, Facts, Intent, State, decide};
+use self::member_file::{MemberRecord, Recorder};
+use self::responder::{Responder, Source};
+use self::stored::Summary;
+use self::survey::Surveyor;
+use super::disk::Writes;
+use super::gate::Gate;
+use super::member::Local;
+use super::offline::{self, Folder};
+use super::{READY_MARGIN, identity, rows};
+use crate::protocol::{ClusterIdentity, Member, STARTING, Status};
+
+/// How long a peer stays reachable before it founds a cluster. A leader that misses a member dials it within that time.
+const FOUNDING_DELAY: Duration = Duration::from_secs(1);
+
+/// The pause between two surveys of a peer that waits.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// The pause between two surveys of a running peer that has founded a cluster and has no other member yet.
+const RECHECK_PAUSE: Duration = Duration::from_secs(1);
+
+/// How long a peer that stops waits for its cluster to confirm its removal.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What [`Startup::decide`] needs.
+pub struct StartupArgs {
+    pub config: config::Raft,
+    pub folder: Folder,
+    pub config_directory: PathBuf,
+    pub peerstore_file: PathBuf,
+    /// The addresses in that file.
+    pub peerstore: Vec<Multiaddr>,
+    pub peer_addresses: Vec<Multiaddr>,
+    pub bootstrap: Vec<Multiaddr>,
+    /// Whether the peer leaves its cluster when it stops.
+    pub leaves: bool,
+    pub network: Network,
+    pub tasks: Tasks,
+}
+
+/// The outcome of the start-up decision, and the means to repeat it.
+pub struct Startup {
+    surveyor: Surveyor,
+    responder: Arc<Responder>,
+    /// Absent if the member was started as a library, without a configuration directory.
+    advisor: Option<Advisor>,
+    record: Option<MemberRecord>,
+    /// `Resume`, `Join`, `AwaitBootstrap` or `Found`.
+    decision: Decision,
+}
+
+impl Startup {
+    /// Makes the decision before the database is opened. This may set the state aside. The error says what to do.
+    pub async fn decide(args: StartupArgs) -> Result<Self, Error> {
+        let StartupArgs { config, folder, config_directory, peerstore_file, network, tasks, .. } = args;
+        let peer = network.local_peer();
+        let others = |addrs: &[Multiaddr]| {
+            addrs.iter().filter_map(multiaddr_peer).filter(|other| *other != peer).collect()
+        };
+        let is_own = |addr: &Multiaddr| multiaddr_peer(addr) == Some(peer);
+        let bootstrap: Vec<Multiaddr> = args.bootstrap.iter().filter(|addr| !is_own(addr)).cloned().collect();
+        let intent = Intent {
+            has_bootstrap: !bootstrap.is_empty(),
+            // If all peers share one command line, the first peer names only itself.
+            always_joins: args.leaves || (bootstrap.is_empty() && !args.bootstrap.is_empty()),
+            peerstore: others(&args.peerstore),
+            configured: others(&args.peer_addresses),
+            ..intent_of(peer, &config)
+        };
+        let member_file = config_directory.join(member_file::NAME);
+        let path = member_file.clone();
+        let record = blocking(move || MemberRecord::read(&path)).await?;
+        let advisor = Advisor { config_directory, peerstore_file, member_file, network: network.clone() };
+        let former_members = record.as_ref().map(|record| record.members.clone()).unwrap_or_default();
+        let surveyor = Surveyor { network, intent, bootstrap, former_members };
+        let mut startup = Self::new(surveyor, Some(advisor), record, &tasks)?;
+        startup.decision =
+            startup.repeat_until_decided(&folder, config.wait_for_leader_timeout.to_std()).await?;
+        Ok(startup)
+    }
+
+    /// For a caller that has opened the database and decided by itself whether to found a cluster or to be added to one.
+    pub(super) fn given(
+        network: &Network,
+        config: &config::Raft,
+        is_staging: bool,
+        tasks: &Tasks,
+    ) -> Result<Self, Error> {
+        let intent = Intent {
+            has_bootstrap: is_staging,
+            always_joins: true,
+            ..intent_of(network.local_peer(), config)
+        };
+        let surveyor =
+            Surveyor { network: network.clone(), intent, bootstrap: Vec::new(), former_members: Vec::new() };
+        let decision = if is_staging { Decision::AwaitBootstrap } else { Decision::Found };
+        Ok(Self { decision, ..Self::new(surveyor, None, None, tasks)? })
+    }
+
+    fn new(
+        surveyor: Surveyor,
+        advisor: Option<Advisor>,
+        record: Option<MemberRecord>,
+        tasks: &Tasks,
+    ) -> Result<Self, Error> {
+        let would_found = (!surveyor.intent.has_bootstrap).then_some(surveyor.intent.origin);
+        let when_empty = Status::Empty { former_members: surveyor.former_members.clone(), would_found };
+        let bootstrap = surveyor.bootstrap.iter().filter_map(multiaddr_peer).collect();
+        let responder = Arc::new(Responder { source: Mutex::new(Source::Unknown), when_empty, bootstrap });
+        responder.serve(&surveyor.network, tasks).map_err(message)?;
+        Ok(Self { surveyor, responder, advisor, record, decision: decision::RESUME })
+    }
+
+    async fn repeat_until_decided(
+        &self,
+        folder: &Folder,
+        wait_for_leader: Duration,
+    ) -> Result<Decision, Error> {
+        let began = Instant::now();
+        let (mut state, mut logged) = (self.examine(folder).await?, None);
+        loop {
+            let is_settled = began.elapsed() >= FOUNDING_DELAY;
+            match decide(self.surveyor.survey(&state, STARTING).await.facts()) {
+                Decision::SetAside(reason) => {
+                    let pins = match &state {
+                        State::Log(log) => format!(" with its {} pins", log.n_pins),
+                        _ => String::new(),
+                    };
+                    warn!(target: "raft", "setting the Raft state aside{pins}: {}", advice::describe(reason));
+                    let obsolete = folder.clone();
+                    blocking(move || offline::clean(&obsolete)).await?;
+                    state = self.examine(folder).await?;
+                    if !matches!(state, State::Empty) {
+                        return Err(message(format!("{} could not be emptied", folder.path.display())));
+                    }
+                    continue;
+                }
+                Decision::Wait(obstacle) if began.elapsed() < wait_for_leader + READY_MARGIN => {
+                    if is_settled && logged.as_ref() != Some(&obstacle) {
+                        warn!(target: "raft", "waiting for other peers: {}", self.explain(&obstacle));
+                        logged = Some(obstacle);
+                    }
+                }
+                Decision::Wait(obstacle) | Decision::Refuse(obstacle) => {
+                    return Err(message(self.explain(&obstacle)));
+                }
+                Decision::Found if !is_settled => {}
+                decision => {
+                    if matches!(state, State::Log(_)) && self.surveyor.intent.has_bootstrap {
+                        info!(target: "service", "this peer is a member of a cluster already: its Raft data folder stays");
+                    }
+                    return Ok(decision);
+                }
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Reads the data directory, and reports it to other peers from now on.
+    async fn examine(&self, folder: &Folder) -> Result<State, Error> {
+        let (folder, peer, record) = (folder.clone(), self.surveyor.intent.peer, self.record.clone());
+        let (state, summary) = blocking(move || Ok(stored::examine(&folder, peer, record.as_ref())?)).await?;
+        *self.responder.source.lock() = match state {
+            State::Empty | State::Log(_) => Source::Stored(summary.map(Arc::new)),
+            State::Unusable if self.surveyor.intent.has_bootstrap => Source::Stored(None),
+            State::Unusable | State::OfAnotherMember => Source::Unknown,
+        };
+        Ok(state)
+    }
+
+    /// Whether the peer begins without a log and waits to be added to a cluster.
+    pub fn is_staging(&self) -> bool {
+        self.decision != Decision::Found
+    }
+
+    /// Stores what was decided. The engine must not run yet. Returns what keeps the member file up to date.
+    pub(super) async fn apply(&self, gate: &Gate, writes: &Writes) -> Result<Option<Recorder>, Error> {
+        match self.decision {
+            Decision::Found => {
+                let cluster = ClusterIdentity { origin: self.surveyor.intent.origin, id: None };
+                gate.bind(cluster).await?;
+            }
+            Decision::Join { cluster, via } => {
+                info!(target: "raft", "joining {cluster} through {via}");
+                gate.bind(cluster).await?;
+            }
+            Decision::Resume { floor: Some(floor), .. } => {
+                warn!(target: "raft", "the Raft directory is an older copy; this peer catches up before it can lead");
+                let raised = writes.commit(move |t| {
+                    let floor = rows::floor(t.as_read())?.unwrap_or(floor).max(floor);
+                    rows::put_floor(t, &floor)
+                });
+                raised.await?;
+            }
+            _ => {}
+        }
+        let Some(advisor) = &self.advisor else { return Ok(None) };
+        Ok(Some(Recorder::start(advisor.member_file.clone(), self.record.clone(), writes.clone()).await))
+    }
+
+    /// From now on, status requests are answered from the running member.
+    pub(super) fn report(&self, local: &Arc<Local>) {
+        *self.responder.source.lock() = Source::Running(Arc::downgrade(local));
+    }
+
+    /// Completes the start of a running member. `join` receives addresses through which it must ask to be added. Returns
+    /// only if the peer must stop, with the reason.
+    pub(super) async fn supervise(&self, local: &Local, join: impl Fn(Vec<Multiaddr>)) -> String {
+        let outcome = match self.decision {
+            Decision::Join { via, .. } | Decision::Resume { join_via: Some(via), .. } => {
+                join(self.surveyor.entry_points(via));
+                Ok(())
+            }
+            Decision::AwaitBootstrap => {
+                join(self.surveyor.bootstrap.clone());
+                self.await_cluster(local, join).await
+            }
+            _ => self.recheck_founding(local).await,
+        };
+        match outcome {
+            Ok(()) => std::future::pending().await,
+            Err(reason) => reason,
+        }
+    }
+
+    async fn await_cluster(&self, local: &Local, join: impl Fn(Vec<Multiaddr>)) -> Result<(), String> {
+        while local.gate.cluster().is_none() {
+            sleep(RETRY_PAUSE).await;
+            let survey = self.surveyor.survey(&State::Empty, STARTING).await;
+            match decide(survey.facts()) {
+                Decision::Join { cluster, via } => {
+                    info!(target: "raft", "joining {cluster} through {via}");
+                    local.gate.bind(cluster).await.map_err(|cause| cause.to_string())?;
+                    // The leader could not reach this peer during the earlier attempts.
+                    join(self.surveyor.entry_points(via));
+                }
+                Decision::Refuse(obstacle) => return Err(self.explain(&obstacle)),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// A peer may have founded its cluster because the members of its real one were unreachable. This notices their
+    /// return, until the new cluster has had a leader and has a second member.
+    async fn recheck_founding(&self, local: &Local) -> Result<(), String> {
+        loop {
+            sleep(RECHECK_PAUSE).await;
+            let state = running_state(local);
+            let State::Log(log) = &state else { continue };
+            if !log.members.contains(&local.peer) || (log.cluster.id.is_some() && log.members.len() > 1) {
+                return Ok(());
+            }
+            let survey = self.surveyor.survey(&state, b"").await;
+            // The answers may show a member that this peer has added meanwhile.
+            match decide(Facts { state: &running_state(local), ..survey.facts() }) {
+                Decision::SetAside(reason) => {
+                    return Err(format!(
+                        "{}. Start it again, and it joins that cluster",
+                        advice::describe(reason)
+                    ));
+                }
+                Decision::Refuse(obstacle) => return Err(self.explain(&obstacle)),
+                _ => {}
+            }
+        }
+    }
+
+    /// Why a running member does not become ready, if the other peers show a reason.
+    pub(super) async fn why_not_ready(&self, local: &Local) -> Option<String> {
+        let state = running_state(local);
+        let mut survey = self.surveyor.survey(&state, b"").await;
+        // The advice is the same whichever flags the peer was started with.
+        survey.intent = Intent { has_bootstrap: false, always_joins: false, ..survey.intent };
+        match decide(survey.facts()) {
+            Decision::Refuse(obstacle) => Some(self.explain(&obstacle)),
+            Decision::SetAside(reason) => Some(format!("{}. Start it again", advice::describe(reason))),
+            _ => {
+                let led = survey
+                    .facts()
+                    .witnesses()
+                    .find(|(_, view)| view.leader.is_some() && view.members.contains(&local.peer));
+                led.filter(|_| local.leader().is_none()).map(|(witness, _)| {
+                    format!(
+                        "{witness} has a leader, but that leader does not reach this peer. Check the network, and that \
+                         no second peer runs with the same identity.json"
+                    )
+                })
+            }
+        }
+    }
+
+    /// Whether the cluster has committed the removal of this running member.
+    pub(super) async fn is_removal_confirmed(&self, local: &Local) -> bool {
+        let confirmed = async {
+            loop {
+                let state = running_state(local);
+                let State::Log(log) = &state else { return false };
+                let applied = kv::read(local.disk.kv(), rows::members)
+                    .ok()
+                    .filter(|members| members.log_id() >= &Some(log.members_at));
+                if applied.is_some_and(|members| members.membership().get_node(&Member(local.peer)).is_none())
+                {
+                    return true;
+                }
+                if decision::witness_of_removal(self.surveyor.survey(&state, b"").await.facts(), log)
+                    .is_some()
+                {
+                    return true;
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        timeout(CONFIRMATION_TIMEOUT, confirmed).await.unwrap_or(false)
+    }
+
+    fn explain(&self, obstacle: &decision::Obstacle) -> String {
+        match &self.advisor {
+            Some(advisor) => advisor.explain(obstacle),
+            None => format!("this peer cannot take part in its cluster: {obstacle:?}"),
+        }
+    }
+}
+
+/// The intent of a peer that has only the `raft` section of its configuration.
+fn intent_of(peer: PeerId, config: &config::Raft) -> Intent {
+    let founders: BTreeSet<Member> = config.init_peerset.iter().copied().chain([peer]).map(Member).collect();
+    Intent {
+        peer,
+        has_bootstrap: false,
+        bootstrap: Vec::new(),
+        always_joins: false,
+        peerstore: Vec::new(),
+        configured: Vec::new(),
+        cofounders: founders.iter().map(|member| member.0).filter(|other| *other != peer).collect(),
+        origin: identity::OriginDigest::new(&founders).finish(),
+    }
+}
+
+/// The state of a running member. The engine reports a database that cannot be read.
+fn running_state(local: &Local) -> State {
+    match kv::read(local.disk.kv(), Summary::read) {
+        Ok(Some(summary)) => State::Log(Box::new(summary.own_log(Some(&local.metrics().membership_config)))),
+        Ok(None) => State::Empty,
+        Err(_) => State::Unusable,
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    job: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    tokio::task::spawn_blocking(job).await.map_err(message)?
+}

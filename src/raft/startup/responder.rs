@@ -1,0 +1,102 @@
+//! The server of the status protocol: tells other peers which cluster this peer belongs to.
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::types::PeerId;
+use futures::io::AsyncWriteExt as _;
+use net::answer::answer_each;
+use net::{Admission, Network, Quota, Stream};
+use parking_lot::Mutex;
+use store::kv;
+use tokio::time::timeout;
+use tracing::debug;
+
+use super::super::member::Local;
+use super::super::{frames, network};
+use super::stored::Summary;
+use crate::protocol::{ClusterView, Request, STARTING, STATUS_PROTOCOL, Status};
+
+/// Status requests that are served at the same time.
+const STREAMS: Quota = Quota { per_peer: 4, total: 64 };
+
+/// How long a client may take to send its request and read the response.
+const SERVE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a process with the identity of a starting peer may take to reveal itself.
+const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Where this peer's status comes from.
+#[derive(Clone)]
+pub(super) enum Source {
+    /// The peer must not answer, because its state is unusable or not examined yet.
+    Unknown,
+    /// The peer is starting, and its database is closed.
+    Stored(Option<Arc<Summary>>),
+    Running(Weak<Local>),
+}
+
+/// Answers status requests.
+pub(super) struct Responder {
+    /// Locked only to clone or replace the value.
+    pub(super) source: Mutex<Source>,
+    /// The response while there is no log.
+    pub(super) when_empty: Status,
+    pub(super) bootstrap: Vec<PeerId>,
+}
+
+impl Responder {
+    pub(super) fn serve(self: &Arc<Self>, network: &Network, tasks: &Tasks) -> Result<(), net::Error> {
+        let streams = network.accept(&[STATUS_PROTOCOL], STREAMS.total)?;
+        let responder = Arc::clone(self);
+        let serve = move |peer: PeerId, stream: Stream| {
+            let responder = Arc::clone(&responder);
+            async move {
+                if let Ok(Err(cause)) = timeout(SERVE_TIMEOUT, responder.respond(peer, stream)).await {
+                    debug!(target: "raft", %peer, "status request: {cause}");
+                }
+            }
+        };
+        let admission = (network.clone(), Admission::new(STREAMS, Quota::each(0)));
+        tasks.spawn(
+            "raft status",
+            answer_each(streams, "raft status".into(), admission, tasks.clone(), serve),
+        );
+        Ok(())
+    }
+
+    async fn respond(&self, asker: PeerId, mut stream: Stream) -> io::Result<()> {
+        let request = frames::read(&mut stream, STARTING.len()).await?.unwrap_or_default();
+        let source = self.source.lock().clone();
+        let view = match source {
+            Source::Unknown => return Ok(()),
+            Source::Stored(summary) => summary.map(|summary| summary.view_for(&asker, &self.bootstrap)),
+            Source::Running(local) => {
+                let Some(local) = local.upgrade() else { return Ok(()) };
+                live_view(&local, asker, &self.bootstrap, request == STARTING).await?
+            }
+        };
+        let status = view.map_or_else(|| self.when_empty.clone(), |view| Status::Member(Box::new(view)));
+        frames::write(&mut stream, &status.encode()).await?;
+        stream.close().await
+    }
+}
+
+async fn live_view(
+    local: &Local,
+    asker: PeerId,
+    bootstrap: &[PeerId],
+    is_starting: bool,
+) -> io::Result<Option<ClusterView>> {
+    let summary = kv::read(local.disk.kv(), Summary::read).map_err(io::Error::other)?;
+    let Some(mut view) = summary.map(|summary| summary.view_for(&asker, bootstrap)) else { return Ok(None) };
+    view.leader = local.leader();
+    if is_starting && view.members.contains(&asker) {
+        // A starting peer answers no Raft request, so a response can only come from another process.
+        let probe = network::ask(&*local.transport, asker, Request::Probe { last: None }, DUPLICATE_TIMEOUT);
+        view.is_asker_running = probe.await.is_ok();
+    }
+    Ok(Some(view))
+}

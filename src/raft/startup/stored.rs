@@ -1,0 +1,137 @@
+//! Reads from a member's database what the start-up decision and the status protocol need.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use cluster_compat::types::PeerId;
+use store::{KvRead, Table, backups, kv};
+
+use super::super::offline::Folder;
+use super::super::rows;
+use super::decision::{OwnLog, State};
+use super::member_file::MemberRecord;
+use crate::protocol::{ClusterView, LogId, Payload, StoredMembership};
+
+/// A summary of a database that has a log.
+#[derive(Clone)]
+pub(super) struct Summary {
+    view: ClusterView,
+    /// The registered directory of each other member, and the latest membership under which it was seen.
+    directories: BTreeMap<PeerId, (Vec<u8>, LogId)>,
+    own_directory: Option<Vec<u8>>,
+    is_imported: bool,
+}
+
+impl Summary {
+    /// Reads a few rows. Returns `None` if there is no log.
+    pub(super) fn read(tables: &dyn KvRead) -> Result<Option<Self>, store::Error> {
+        let Some(last) = rows::last(tables)? else { return Ok(None) };
+        let cluster = rows::cluster(tables)?;
+        let mut committed = rows::members(tables)?;
+        // The first entry is the same on all founders, so it needs no commit.
+        if committed.log_id().is_none()
+            && let Some(row) = tables.get(Table::RaftLog, &rows::key(0))?
+            && let Payload::Membership(first) = rows::entry(&rows::key(0), row)?.payload
+        {
+            committed = StoredMembership::new(Some(LogId::default()), first);
+        }
+        let n_pins = tables.len(Table::Values)?;
+        let (members, members_at) = unpack(&committed);
+        let mut directories = BTreeMap::new();
+        for member in &members {
+            if let Some(directory) = rows::folder_of(tables, &member.to_bytes())? {
+                let seen_at = rows::seen_at(tables, &directory)?.unwrap_or_default();
+                directories.insert(*member, (directory, seen_at));
+            }
+        }
+        let view = ClusterView { cluster, members, members_at, last, n_pins, ..ClusterView::default() };
+        // Founding and joining both store a floor.
+        let is_imported = rows::floor(tables)?.is_none();
+        Ok(Some(Self { view, directories, own_directory: rows::folder(tables)?, is_imported }))
+    }
+
+    /// The view that is reported to `asker` by a peer with these bootstrap peers.
+    pub(super) fn view_for(&self, asker: &PeerId, bootstrap: &[PeerId]) -> ClusterView {
+        let (asker_directory, seen_at) = self.directories.get(asker).cloned().unzip();
+        let is_alone = self.view.members.len() == 1 && self.view.members_at.index == 0;
+        ClusterView {
+            asker_directory,
+            asker_seen_at: seen_at.unwrap_or_default(),
+            invites_asker: self.is_imported && is_alone && bootstrap.contains(asker),
+            ..self.view.clone()
+        }
+    }
+
+    /// The log as its owner sees it. `latest` is the last membership in the log, if it may not be committed yet.
+    pub(super) fn own_log(&self, latest: Option<&StoredMembership>) -> OwnLog {
+        let committed = (self.view.members.clone(), self.view.members_at);
+        let (members, members_at) =
+            latest.map(unpack).filter(|(_, at)| *at > committed.1).unwrap_or(committed);
+        OwnLog {
+            cluster: self.view.cluster,
+            directory: self.own_directory.clone(),
+            members,
+            members_at,
+            n_pins: self.view.n_pins,
+            is_imported: self.is_imported,
+            is_restored: false,
+        }
+    }
+}
+
+/// Examines the directory of a peer that is not running, including every entry of its log. Performs blocking I/O.
+pub(super) fn examine(
+    folder: &Folder,
+    peer: PeerId,
+    record: Option<&MemberRecord>,
+) -> Result<(State, Option<Summary>), store::Error> {
+    if !store::exists(&folder.path) && !backups::is_original(&folder.path) {
+        return Ok((State::Empty, None));
+    }
+    if folder.is_unreadable() {
+        return Ok((State::Unusable, None));
+    }
+    let db = Folder::open(&folder.path, folder.map_size_bytes)?;
+    let examined = kv::read(&db, |tables| {
+        let is_own = rows::owner(tables)?.is_none_or(|owner| owner == peer.to_bytes());
+        let Some(summary) = Summary::read(tables)? else {
+            return Ok((if is_own { State::Empty } else { State::Unusable }, None));
+        };
+        let (latest, has_unapplied_writes) = scan_log(tables)?;
+        let mut log = summary.own_log(latest.as_ref());
+        if !is_own {
+            let was_always_alone = log.members.len() == 1 && log.members_at.index == 0;
+            return Ok((if was_always_alone { State::Unusable } else { State::OfAnotherMember }, None));
+        }
+        let generation = rows::generation(tables)?;
+        log.n_pins = log.n_pins.max(has_unapplied_writes.into());
+        log.is_restored = record.is_some_and(|record| record.is_newer_than(&log.cluster, generation));
+        Ok((State::Log(Box::new(log)), Some(summary)))
+    });
+    match examined {
+        Err(store::Error::Damaged { .. }) => Ok((State::Unusable, None)),
+        examined => examined,
+    }
+}
+
+/// Checks all entries. Returns the last membership among them, and whether any write is not applied yet.
+fn scan_log(tables: &dyn KvRead) -> Result<(Option<StoredMembership>, bool), store::Error> {
+    let applied = rows::applied(tables)?;
+    let (mut latest, mut has_unapplied_writes, mut damage) = (None, false, None);
+    tables.scan(Table::RaftLog, b"", None, &mut |key, row| {
+        match rows::entry(key, row).map(|entry| (Some(entry.log_id), entry.payload)) {
+            Ok((at, Payload::Membership(members))) => latest = Some(StoredMembership::new(at, members)),
+            Ok((at, Payload::Batch(batch))) if at > applied => {
+                has_unapplied_writes |= !batch.read().is_ok_and(|(_, _, changes)| changes.is_empty());
+            }
+            Ok(_) => {}
+            Err(cause) => damage = Some(cause),
+        }
+        if damage.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    damage.map_or(Ok((latest, has_unapplied_writes)), Err)
+}
+
+fn unpack(membership: &StoredMembership) -> (Vec<PeerId>, LogId) {
+    (membership.nodes().map(|(member, _)| member.0).collect(), membership.log_id().unwrap_or_default())
+}

@@ -1,0 +1,162 @@
+//! The client of the status protocol: asks other peers which cluster they belong to.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
+
+use cluster_compat::types::{Multiaddr, PeerId, multiaddr_peer};
+use futures::StreamExt as _;
+use futures::io::AsyncWriteExt as _;
+use futures::stream::FuturesUnordered;
+use net::{Network, rpc};
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::debug;
+
+use super::super::{frames, gate};
+use super::decision::{Answer, Answers, Facts, Intent, State};
+use crate::protocol::{ClusterIdentity, ClusterView, ORIGINAL_PROTOCOL, PROTOCOL, STATUS_PROTOCOL, Status};
+
+/// The longest status, which has room for over a thousand members.
+const MAX_STATUS_BYTES: usize = 64 << 10;
+
+/// The most peers that are asked. Named peers come before discovered ones.
+const MAX_ASKED: usize = 64;
+
+/// How long a peer with a log waits for answers. An offline member delays its start by at most that time.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a peer without a log waits for answers. A missed answer matters more to it.
+const EMPTY_SURVEY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Collects the inputs of the decision that come from the network.
+pub(super) struct Surveyor {
+    pub(super) network: Network,
+    pub(super) intent: Intent,
+    /// The addresses of `--bootstrap`, without this peer's own.
+    pub(super) bootstrap: Vec<Multiaddr>,
+    pub(super) former_members: Vec<PeerId>,
+}
+
+/// The result of one survey.
+pub(super) struct Survey<'a> {
+    pub(super) intent: Intent,
+    pub(super) state: &'a State,
+    pub(super) former_members: &'a [PeerId],
+    pub(super) answers: Answers,
+}
+
+impl Surveyor {
+    /// Asks every peer that may know something.
+    pub(super) async fn survey<'a>(&'a self, state: &'a State, request: &[u8]) -> Survey<'a> {
+        let (mut intent, mut members) = (self.intent.clone(), [].as_slice());
+        let mut limit = EMPTY_SURVEY_TIMEOUT;
+        if let State::Log(log) = state {
+            (members, limit) = (&log.members, SURVEY_TIMEOUT);
+        }
+        for addr in &self.bootstrap {
+            // The join reports an address that cannot be used.
+            let resolved = timeout(limit, self.network.import_addr(addr)).await.ok().and_then(Result::ok);
+            intent.bootstrap.extend(resolved.filter(|peer| *peer != intent.peer));
+        }
+        let mut discovered = self.network.connected_peers();
+        discovered.extend(self.network.known_peers().into_iter().map(|contact| contact.peer));
+        if intent.always_joins && intent.has_bootstrap && self.bootstrap.is_empty() {
+            // A member that was started as a library is added by whichever peer connects to it.
+            intent.configured.clone_from(&discovered);
+        }
+        let Intent { bootstrap, cofounders, configured, peerstore, .. } = &intent;
+        let lists: [&[PeerId]; 7] =
+            [bootstrap, members, &self.former_members, cofounders, configured, peerstore, &discovered];
+        let mut seen = BTreeSet::from([intent.peer]);
+        let peers: Vec<PeerId> =
+            lists.into_iter().flatten().copied().filter(|peer| seen.insert(*peer)).take(MAX_ASKED).collect();
+        // The answer of this peer's own leader settles everything, unless a bootstrap peer may name another cluster.
+        let is_enough = |answers: &Answers| {
+            let is_own_leader = |(peer, answer): (&PeerId, &Answer)| matches!(answer, Answer::Status(Status::Member(view)) if view.leader == Some(*peer) && view.members.contains(&intent.peer));
+            answers.iter().any(is_own_leader) && bootstrap.iter().all(|peer| answers.contains_key(peer))
+        };
+        let answers = ask_all(&self.network, &peers, request, limit, is_enough).await;
+        Survey { intent, state, former_members: &self.former_members, answers }
+    }
+
+    /// The addresses through which to ask the cluster of `via` for membership.
+    pub(super) fn entry_points(&self, via: PeerId) -> Vec<Multiaddr> {
+        if self.bootstrap.iter().any(|addr| multiaddr_peer(addr) == Some(via)) {
+            return self.bootstrap.clone();
+        }
+        let known = self.network.addrs_of(&[via]).into_iter().next();
+        vec![known.unwrap_or_else(|| Multiaddr::empty().with(libp2p::multiaddr::Protocol::P2p(via)))]
+    }
+}
+
+impl Survey<'_> {
+    pub(super) const fn facts(&self) -> Facts<'_> {
+        Facts {
+            intent: &self.intent,
+            state: self.state,
+            former_members: self.former_members,
+            answers: &self.answers,
+        }
+    }
+}
+
+/// Asks all `peers` at once. Returns when all have answered or failed, when `is_enough` is satisfied, or after `limit`.
+async fn ask_all(
+    network: &Network,
+    peers: &[PeerId],
+    request: &[u8],
+    limit: Duration,
+    is_enough: impl Fn(&Answers) -> bool,
+) -> Answers {
+    let deadline = Instant::now() + limit;
+    let mut asked: FuturesUnordered<_> =
+        peers.iter().map(|peer| async move { (*peer, ask(network, *peer, request).await) }).collect();
+    let mut answers = Answers::new();
+    while !is_enough(&answers)
+        && let Ok(Some((peer, answer))) = timeout_at(deadline, asked.next()).await
+    {
+        match answer {
+            Ok(answer) => drop(answers.insert(peer, answer)),
+            Err(cause) => debug!(target: "raft", %peer, "no status: {cause}"),
+        }
+    }
+    answers
+}
+
+async fn ask(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Answer> {
+    let opened = network.open(peer, &[STATUS_PROTOCOL, PROTOCOL, ORIGINAL_PROTOCOL]).await;
+    let (mut stream, protocol) = opened.map_err(io::Error::other)?;
+    if protocol == ORIGINAL_PROTOCOL {
+        return Ok(Answer::GoPeer);
+    }
+    // A peer without the status protocol responds to an empty greeting with its own, and then closes the stream.
+    let is_current = protocol == STATUS_PROTOCOL;
+    frames::write(&mut stream, if is_current { request } else { b"" }).await?;
+    stream.flush().await?;
+    let response = frames::read(&mut stream, MAX_STATUS_BYTES).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+    let status = match is_current {
+        true => Status::decode(&response).map_err(io::Error::other)?,
+        false => status_of_older_peer(network, peer, &response).await?,
+    };
+    Ok(Answer::Status(status))
+}
+
+/// Pieces a status together from the greeting and the `Id` call of a peer that has no status protocol.
+async fn status_of_older_peer(network: &Network, peer: PeerId, greeting: &[u8]) -> io::Result<Status> {
+    let client = rpc::Client::new(network.clone());
+    let response =
+        client.call(peer, rpc::Call::Id, rpc::NOTHING.to_vec(), None).await.map_err(io::Error::other)?;
+    let members = wire::id::decode(&response).map_err(io::Error::other)?.cluster_peers.unwrap_or_default();
+    if members.is_empty() {
+        return Ok(Status::Empty { former_members: Vec::new(), would_found: None });
+    }
+    let (id, members_at) = gate::parse_greeting(greeting).and_then(|greeting| greeting.membership).unzip();
+    Ok(Status::Member(Box::new(ClusterView {
+        cluster: ClusterIdentity { id, ..ClusterIdentity::default() },
+        members,
+        members_at: members_at.unwrap_or_default(),
+        // Such a peer does not tell, and its cluster must not look unused.
+        n_pins: u64::MAX,
+        ..ClusterView::default()
+    })))
+}

@@ -1,0 +1,87 @@
+//! The types that openraft works with.
+
+use std::fmt;
+
+use openraft::entry::{FromAppData, RaftEntry, RaftPayload};
+use openraft::{EmptyNode, RaftLogId, RaftTypeConfig};
+
+use super::image::Image;
+use crate::protocol::{Batch, Entry, LogId, Member, Membership, Payload};
+
+/// The engine with our types.
+pub(super) type Engine = openraft::Raft<Types>;
+
+/// The metrics of the engine.
+pub(super) type Metrics = openraft::RaftMetrics<Member, EmptyNode>;
+
+/// The types of a member.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Types;
+
+impl RaftTypeConfig for Types {
+    type D = Batch;
+    type R = Applied;
+    type NodeId = Member;
+    type Node = EmptyNode;
+    type Entry = Entry;
+    type SnapshotData = Image;
+    #[cfg(not(test))]
+    type AsyncRuntime = openraft::TokioRuntime;
+    #[cfg(test)]
+    type AsyncRuntime = super::sim::Runtime;
+    type Responder = openraft::impls::OneshotResponder<Self>;
+}
+
+/// What became of an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Applied {
+    /// It took effect, now or when it was proposed before.
+    Done,
+    /// It is not known any more whether it did before: it is too old, and had no effect now.
+    TooOld,
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.log_id)
+    }
+}
+
+impl RaftPayload<Member, EmptyNode> for Entry {
+    fn is_blank(&self) -> bool {
+        matches!(self.payload, Payload::Blank)
+    }
+
+    fn get_membership(&self) -> Option<&Membership> {
+        match &self.payload {
+            Payload::Membership(membership) => Some(membership),
+            _ => None,
+        }
+    }
+}
+
+impl RaftLogId<Member> for Entry {
+    fn get_log_id(&self) -> &LogId {
+        &self.log_id
+    }
+
+    fn set_log_id(&mut self, log_id: &LogId) {
+        self.log_id = *log_id;
+    }
+}
+
+impl RaftEntry<Member, EmptyNode> for Entry {
+    fn new_blank(log_id: LogId) -> Self {
+        Self { log_id, payload: Payload::Blank }
+    }
+
+    fn new_membership(log_id: LogId, membership: Membership) -> Self {
+        Self { log_id, payload: Payload::Membership(membership) }
+    }
+}
+
+impl FromAppData<Batch> for Entry {
+    fn from_app_data(batch: Batch) -> Self {
+        Self { log_id: LogId::default(), payload: Payload::Batch(batch) }
+    }
+}
