@@ -120,12 +120,12 @@ pub(super) struct Situation<'a> {
 impl Situation<'_> {
     /// The next step of a move that an operator has requested.
     pub(super) fn plan_move(&self, order: &Move) -> Step {
-        let Some(Replication { max, peers, .. }) = Replication::of(self.pin) else { return Step::Done };
+        let Some(Replication { min, max, peers }) = Replication::of(self.pin) else { return Step::Done };
         let Move { from, to, .. } = *order;
         let n_wanted = match order.max {
             // A user has changed the factor since the move was requested.
             Some(then) if then != self.pin.options.replication_factor_max => max,
-            _ => usize::try_from(order.n_peers).unwrap_or(max),
+            _ => usize::try_from(order.n_peers).unwrap_or(max).max(min),
         };
         if !peers.contains(&from) || peers.contains(&to) && peers.len() <= n_wanted {
             return Step::Done;

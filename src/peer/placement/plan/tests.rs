@@ -156,6 +156,22 @@ fn surplus_replicas_go_even_without_repair_but_not_during_the_moves_of_others() 
 
 /// Peers behave like Go peers, which delete content as soon as it is not allocated to them. So the plan alone must keep it.
 #[test]
+fn a_move_keeps_its_source_if_the_minimum_was_raised_meanwhile() {
+    let world = World::new("ab");
+    let (from, to) = (world.peers[0], world.peers[1]);
+    let pin = pin(2, 2, &[from, to]);
+    let situation = Situation {
+        pin: &pin,
+        view: &world.view,
+        health: &|_| Pinned,
+        failed_targets: &[],
+        repairs: true,
+        is_retained: false,
+    };
+    assert_eq!(situation.plan_move(&Move { cid: pin.cid, from, to, n_peers: 1, max: Some(2) }), Step::Done);
+}
+
+#[test]
 fn no_history_loses_content_and_every_history_converges() {
     histories("PLACEMENT", 500, |seed| {
         let (mut chance, mut w) = (Chance::new(seed), World::new("aabbc"));
