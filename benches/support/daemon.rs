@@ -1,4 +1,4 @@
-//! An IPFS daemon that holds any number of pins and costs next to nothing: it sends its list out of a file.
+//! A stub IPFS daemon for benchmarks. It streams its pin list from a file, so it is cheap for any number of pins.
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -10,16 +10,16 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-/// Pins of one chunk of a list, as the embedded node sends them.
+/// Number of pins per HTTP chunk of the pin list, the same as in the embedded node.
 const PINS_PER_CHUNK: usize = 256;
 
-/// dag-cbor: it fails to pin such CIDs, which begin with `bafyr`.
+/// The dag-cbor codec. The stub fails to pin CIDs with this codec, which begin with `bafyr`.
 pub(crate) const REFUSED_CODEC: u64 = 0x71;
 
-/// Who it is.
+/// The peer id that the stub reports.
 const ID: &str = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
 
-/// A daemon on a port of its own, until it is dropped.
+/// A stub daemon that listens on a loopback port until it is dropped.
 pub(crate) struct Daemon {
     multiaddr: String,
     _folder: tempfile::TempDir,
@@ -27,12 +27,12 @@ pub(crate) struct Daemon {
 }
 
 impl Daemon {
-    /// Makes it the daemon of a peer's configuration.
+    /// Points the IPFS connector in a peer's configuration at this daemon.
     pub(crate) fn serve(&self, config: &mut serde_json::Value) {
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = self.multiaddr.clone().into();
     }
 
-    /// It holds these pins, and all that are added but for those of [`REFUSED_CODEC`].
+    /// Starts a daemon that lists `pins`. It accepts every new pin except CIDs with [`REFUSED_CODEC`].
     pub(crate) async fn start(pins: impl Iterator<Item = Cid>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let list = folder.path().join("pin-ls");
@@ -45,7 +45,7 @@ impl Daemon {
             let mut connections = JoinSet::new();
             while let Ok((socket, _)) = listener.accept().await {
                 let list = Arc::clone(&list);
-                // a client may go away in the middle
+                // Errors are ignored because a client may disconnect during a response.
                 connections.spawn(async move { serve(socket, &list).await.ok() });
             }
         });
@@ -53,7 +53,7 @@ impl Daemon {
     }
 }
 
-/// The body of the answer to `pin/ls`, in its chunks.
+/// Writes the body of the `pin/ls` response to a file, in chunked transfer encoding.
 fn write_list(path: &Path, pins: impl Iterator<Item = Cid>) {
     let mut file = BufWriter::new(File::create(path).unwrap());
     let (mut chunk, mut n_lines) = (String::new(), 0);
@@ -97,7 +97,7 @@ async fn serve(socket: TcpStream, list: &Path) -> std::io::Result<()> {
                 tokio::io::copy_buf(&mut list, &mut socket).await?;
                 continue;
             }
-            // one alone is looked up before it is pinned, many are compared
+            // The peer looks up a single CID before pinning it; it looks up several CIDs to reconcile them.
             "pin/ls" if cids.len() == 1 => {
                 refuse(&mut socket, &format!("path '{}' is not pinned", cids[0])).await?;
                 continue;

@@ -1,4 +1,4 @@
-//! A peer as a process, and what it takes of the machine.
+//! Measures the CPU time and memory of a peer process.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use tokio::net::UnixStream;
 
 use super::support::{Peer, eventually};
 
-/// A peer that is no member: no peer does what is allocated to it.
+/// The id of a peer outside the cluster. Pins allocated to this id cause no work on any daemon.
 pub(crate) const ELSEWHERE: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 
-/// A peer is idle when it has used less than a twentieth of a processor for so long.
+/// A peer counts as idle once it has used less than 5 % of a core for this long.
 const IDLE_FOR: Duration = Duration::from_secs(2);
 
-/// Processor time of a process so far.
+/// Returns the user and system CPU time that the peer has used so far.
 pub(crate) fn cpu(peer: &Peer) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", peer.pid())).unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
@@ -22,7 +22,7 @@ pub(crate) fn cpu(peer: &Peer) -> Duration {
     Duration::from_millis(ticks * 10)
 }
 
-/// The processor time of a peer when it begins to be idle.
+/// Waits until the peer is idle and returns the CPU time that it had used when it became idle.
 pub(crate) async fn until_idle(peer: &Peer) -> Duration {
     loop {
         let before = cpu(peer);
@@ -33,7 +33,7 @@ pub(crate) async fn until_idle(peer: &Peer) -> Duration {
     }
 }
 
-/// Its anonymous memory, in MiB.
+/// Returns the peer's anonymous resident memory in MiB.
 pub(crate) fn anonymous(peer: &Peer) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).unwrap();
     let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
@@ -47,7 +47,7 @@ pub(crate) async fn is_ready(peer: &Peer) {
         .unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
 }
 
-/// A connection that costs next to nothing, so that the peers are measured and not their clients.
+/// A minimal HTTP client, so that a benchmark measures the peers and not the client.
 pub(crate) struct Client(BufReader<UnixStream>);
 
 impl Client {
@@ -55,7 +55,7 @@ impl Client {
         Self(BufReader::new(UnixStream::connect(peer.path("rest")).await.unwrap()))
     }
 
-    /// Pins a CID with options: a query, or nothing.
+    /// Pins a CID. `options` is empty or a query string that starts with `?`.
     pub(crate) async fn pin(&mut self, cid: &Cid, options: &str) {
         let request =
             format!("POST /pins/{cid}{options} HTTP/1.1\r\nHost: peer\r\nContent-Length: 0\r\n\r\n");
@@ -79,7 +79,7 @@ impl Client {
     }
 }
 
-/// How many pins a peer lists, without keeping them.
+/// Counts the pins that a peer lists, without buffering the response.
 pub(crate) async fn n_listed(peer: &Peer) -> usize {
     let Ok(mut reply) = peer.client("rest").get("http://peer/allocations").send().await else { return 0 };
     let mut n_lines = 0;

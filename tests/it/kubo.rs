@@ -1,4 +1,4 @@
-//! Real Kubo daemons for tests of the embedded node: offline from the public network, and gone when dropped.
+//! Runs real Kubo daemons, isolated from the public network and killed on drop.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
-/// Longest start of a daemon on a busy machine.
+/// Timeout for a Kubo daemon to start; generous because the machine may be busy.
 const START_LIMIT: Duration = Duration::from_secs(120);
 
-/// A daemon of Kubo.
+/// A running Kubo daemon with a temporary repository.
 pub(crate) struct Kubo {
     child: Child,
     folder: tempfile::TempDir,
@@ -23,19 +23,20 @@ pub(crate) struct Kubo {
     pub(crate) addrs: Vec<Multiaddr>,
 }
 
-/// A daemon's RPC.
+/// A client for the Kubo RPC API.
 pub(crate) struct Rpc {
     client: reqwest::Client,
     api: String,
 }
 
-/// The program that `KUBO_BIN` names; without one the test is skipped.
+/// Returns the Kubo binary named by `KUBO_BIN`. If the variable is unset, records the test as skipped and returns
+/// `None`.
 pub(crate) fn program() -> Option<PathBuf> {
     program_of("KUBO_BIN").map(PathBuf::from)
 }
 
 impl Kubo {
-    /// A daemon that listens on `ip`, on TCP and QUIC, after `change` has had its configuration.
+    /// Starts a daemon that listens on `ip` with TCP and QUIC. `change` edits its configuration before the start.
     pub(crate) async fn start(program: &Path, ip: &str, change: impl FnOnce(&mut Value)) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let init = Command::new(program).arg("init").env("IPFS_PATH", folder.path()).output().await.unwrap();
@@ -104,58 +105,60 @@ impl Kubo {
         std::fs::write(&path, config.to_string()).unwrap();
     }
 
-    /// Ends the process as kill -9 does.
+    /// Kills the daemon with SIGKILL.
     pub(crate) async fn kill(&mut self) {
         self.child.kill().await.unwrap();
     }
 
-    /// Starts it again after [`Kubo::kill`]. Its RPC keeps its address only if the configuration names a port.
+    /// Restarts the daemon after [`Kubo::kill`]. The RPC address stays valid only if the configuration has a fixed
+    /// port.
     pub(crate) async fn restart(&mut self, program: &Path) {
         self.child = Self::run(program, self.folder.path()).await;
     }
 
-    /// Where its blocks are.
+    /// Returns the directory of the daemon's blockstore.
     pub(crate) fn blocks(&self) -> PathBuf {
         self.folder.path().join("blocks")
     }
 
-    /// Its address on one transport.
+    /// Returns the first swarm address that contains `transport`.
     pub(crate) fn addr(&self, transport: &str) -> Multiaddr {
         self.addrs.iter().find(|addr| addr.to_string().contains(transport)).cloned().unwrap()
     }
 }
 
 impl Rpc {
-    /// The RPC at a TCP address.
+    /// Creates a client for the RPC API on the loopback TCP port of `addr`.
     pub(crate) fn new(addr: &Multiaddr) -> Self {
         let port = addr.to_string().rsplit('/').next().unwrap().to_owned();
         Self { client: reqwest::Client::new(), api: format!("http://127.0.0.1:{port}/api/v0") }
     }
 
-    /// The RPC behind a client that reaches nothing else.
+    /// Wraps an HTTP client that is bound to one server, for example through a Unix socket.
     pub(crate) fn behind(client: reqwest::Client) -> Self {
         Self { client, api: "http://node/api/v0".into() }
     }
 
-    /// Its multiaddress.
+    /// Returns the multiaddress of the RPC API.
     pub(crate) fn addr(&self) -> String {
         let port = self.api.split([':', '/']).nth(4).unwrap_or_default();
         format!("/ip4/127.0.0.1/tcp/{port}")
     }
 
-    /// One call; its whole answer.
+    /// Calls an endpoint. Returns the response body, as an error if the status is not a success.
     pub(crate) async fn ask(&self, endpoint: &str, args: &[(&str, &str)]) -> Result<Vec<u8>, String> {
         let request = self.client.post(self.url(endpoint, args));
         Self::body(request.send().await.unwrap()).await
     }
 
-    /// A call whose answer is one document.
+    /// Calls an endpoint and parses the response as one JSON value (`Null` if it is not JSON). Panics if the call
+    /// fails.
     pub(crate) async fn call(&self, endpoint: &str, args: &[(&str, &str)]) -> Value {
         let body = self.ask(endpoint, args).await.unwrap_or_else(|e| panic!("{endpoint}: {e}"));
         serde_json::from_slice(&body).unwrap_or(Value::Null)
     }
 
-    /// Sends files in one form; the documents of the answer.
+    /// Uploads files in one multipart request and returns the JSON values of the response. Panics if the call fails.
     pub(crate) async fn send(
         &self,
         endpoint: &str,
@@ -165,7 +168,7 @@ impl Rpc {
         self.try_send(endpoint, args, files).await.unwrap_or_else(|e| panic!("{endpoint}: {e}"))
     }
 
-    /// The same, where it may be refused.
+    /// Like [`Rpc::send`], but returns the error body if the call fails.
     pub(crate) async fn try_send(
         &self,
         endpoint: &str,

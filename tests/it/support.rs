@@ -1,4 +1,4 @@
-//! A peer as a process: initialised by the program itself, reached over Unix sockets, so that no port is guessed.
+//! Runs a cluster peer as a child process. The peer's APIs listen on Unix sockets, so tests need no free TCP port.
 
 // a benchmark reads this file from another folder
 #[path = "support/members.rs"]
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 
 pub(crate) use self::members::Members;
 
-/// Variables that keep a peer with a node of its own on this machine, on ports given by the system.
+/// Environment variables that restrict a peer with an embedded IPFS node to loopback ports chosen by the system.
 pub(crate) const ON_LOOPBACK: [(&str, &str); 7] = [
     ("CLUSTER_LISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0"),
     ("CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0"),
@@ -32,7 +32,8 @@ pub(crate) const ON_LOOPBACK: [(&str, &str); 7] = [
     ("CLUSTER_EMBEDDED_MDNS", "false"),
 ];
 
-/// What is under test: our service, or another that `IPFS_CLUSTER_SERVICE` names, to see what the reference does.
+/// Returns the service binary under test. Set `IPFS_CLUSTER_SERVICE` to run the tests against another binary, such as
+/// the Go implementation.
 pub(crate) fn program() -> OsString {
     std::env::var_os("IPFS_CLUSTER_SERVICE")
         .unwrap_or_else(|| env!("CARGO_BIN_EXE_ipfs-cluster-service").into())
@@ -44,21 +45,21 @@ fn on_folder(program: impl AsRef<OsStr>, folder: &Path, args: &[&str]) -> Comman
     command
 }
 
-/// Our service with these arguments, on a folder.
+/// Builds a command that runs this workspace's `ipfs-cluster-service` with `args` on a configuration directory.
 pub(crate) fn service(folder: &Path, args: &[&str]) -> Command {
     on_folder(env!("CARGO_BIN_EXE_ipfs-cluster-service"), folder, args)
 }
 
-/// Starts a command, and drops what it prints.
+/// Spawns a command and discards its output.
 pub(crate) fn spawn_quiet(command: &mut Command) -> Child {
     command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
 }
 
-/// The secret of clusters of these tests.
+/// The cluster secret used by the tests.
 pub(crate) const SECRET: &str = "5f0a3c9d1e7b24680f1e2d3c4b5a69788796a5b4c3d2e1f00123456789abcdef";
 
-/// A free port, for a peer that is found at its old address when it comes back. It is below those that the
-/// system gives to outgoing connections, and is given out once.
+/// Returns a free TCP port for a peer that must keep its address across restarts. The port is below the system's range
+/// of ephemeral ports, and successive calls return different ports.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
@@ -71,13 +72,13 @@ pub(crate) fn free_port() -> u16 {
     }
 }
 
-/// What a member of a cluster needs: a known secret, and gossip that starts soon.
+/// Configures a peer for a multi-peer cluster: sets the secret and shortens the gossip heartbeat.
 pub(crate) fn set_member(config: &mut Value, secret: &str) {
     config["cluster"]["secret"] = secret.into();
     config["cluster"]["pubsub"]["heartbeat_interval"] = "500ms".into();
 }
 
-/// A peer of its own folder.
+/// A cluster peer with its own temporary configuration directory. Dropping it kills the process.
 pub(crate) struct Peer {
     program: OsString,
     loglevel: Option<&'static str>,
@@ -85,7 +86,7 @@ pub(crate) struct Peer {
     child: Option<Child>,
 }
 
-/// Clients that each send one request after the other, with a pause, until it is over.
+/// Runs `n_clients` concurrent loops that each call `request` and then sleep for `pause`, until the flag is set.
 pub(crate) async fn keep_requesting(
     n_clients: usize,
     pause: Duration,
@@ -101,7 +102,7 @@ pub(crate) async fn keep_requesting(
     futures::future::join_all((0..n_clients).map(|_| client())).await;
 }
 
-/// What came back.
+/// The status code and body of an HTTP response.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) status: u16,
@@ -113,7 +114,7 @@ impl Reply {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The documents of the body, one a line.
+    /// Parses the body as newline-delimited JSON.
     pub(crate) fn documents(&self) -> Vec<Value> {
         self.text()
             .lines()
@@ -123,12 +124,12 @@ impl Reply {
 }
 
 impl Peer {
-    /// Runs `init`, then points the peer at a daemon and at sockets in its folder.
+    /// Runs `init`, then applies [`Peer::configure`].
     pub(crate) fn init(daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Self {
         Self::init_program(program(), daemon, change)
     }
 
-    /// As [`Peer::init`], with any program that has the reference's command line.
+    /// Like [`Peer::init`], but runs `program`, which must accept the command line of `ipfs-cluster-service`.
     pub(crate) fn init_program(
         program: OsString,
         daemon: &FakeKubo,
@@ -146,12 +147,12 @@ impl Peer {
         peer
     }
 
-    /// A peer in raft mode that listens on a port of its own, also when it comes back.
+    /// Initialises a Raft peer with a fixed swarm port, which the peer keeps across restarts.
     pub(crate) fn init_raft(daemon: &FakeKubo, secret: &str, change: impl FnOnce(&mut Value)) -> Self {
         Self::init_raft_program(program(), daemon, secret, change)
     }
 
-    /// As [`Peer::init_raft`], with any program that has the reference's command line.
+    /// Like [`Peer::init_raft`], but runs `program`, which must accept the command line of `ipfs-cluster-service`.
     pub(crate) fn init_raft_program(
         program: OsString,
         daemon: &FakeKubo,
@@ -167,7 +168,7 @@ impl Peer {
         peer
     }
 
-    /// Its present `service.json`, changed.
+    /// Edits the peer's `service.json`.
     pub(crate) fn reconfigure(&self, change: impl FnOnce(&mut Value)) {
         let path = self.path("service.json");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
@@ -175,7 +176,8 @@ impl Peer {
         std::fs::write(&path, config.to_string()).unwrap();
     }
 
-    /// Points the peer at a daemon and at sockets in its folder.
+    /// Configures the peer to use `daemon` and to serve its APIs on Unix sockets in its directory, then applies
+    /// `change`.
     pub(crate) fn configure(&self, daemon: &FakeKubo, change: impl FnOnce(&mut Value)) {
         let path = self.path("service.json");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
@@ -186,13 +188,13 @@ impl Peer {
         config["api"]["ipfsproxy"]["listen_multiaddress"] = self.socket("proxy").into();
         config["api"]["ipfsproxy"]["node_multiaddress"] = daemon.multiaddr().into();
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = daemon.multiaddr().into();
-        // its port would be a fixed one
+        // The Pinning Service API is disabled because it would listen on a fixed port.
         config["api"].as_object_mut().unwrap().remove("pinsvcapi");
         change(&mut config);
         std::fs::write(&path, config.to_string()).unwrap();
     }
 
-    /// As [`Peer::init`], for a cluster of several.
+    /// Like [`Peer::init`], but for a member of a multi-peer cluster.
     pub(crate) fn init_member(daemon: &FakeKubo, secret: &str, change: impl FnOnce(&mut Value)) -> Self {
         Self::init(daemon, |config| {
             set_member(config, secret);
@@ -200,41 +202,41 @@ impl Peer {
         })
     }
 
-    /// From its next start on, what runs on the folder is our service.
+    /// Makes the peer run the binary under test from its next start.
     pub(crate) fn becomes_ours(&mut self) {
         self.becomes(program());
     }
 
-    /// From its next start on, what runs on the folder is that program.
+    /// Makes the peer run `program` from its next start.
     pub(crate) fn becomes(&mut self, program: OsString) {
         self.program = program;
     }
 
-    /// Whether it runs the program under test.
+    /// Returns whether the peer runs the binary under test.
     pub(crate) fn is_ours(&self) -> bool {
         self.program == program()
     }
 
-    /// From its next start on, it logs what `--loglevel` would make it log.
+    /// Sets the log levels for the next start, in the syntax of `--loglevel`.
     pub(crate) fn set_loglevel(&mut self, levels: &'static str) {
         self.loglevel = Some(levels);
     }
 
-    /// The id in its identity file.
+    /// Returns the peer id from `identity.json`.
     pub(crate) fn id(&self) -> String {
         let identity: Value =
             serde_json::from_slice(&std::fs::read(self.path("identity.json")).unwrap()).unwrap();
         identity["id"].as_str().unwrap().to_owned()
     }
 
-    /// Where it listens, by its configuration.
+    /// Returns the configured swarm address, including the peer id.
     pub(crate) fn addr(&self) -> String {
         let config: Value =
             serde_json::from_slice(&std::fs::read(self.path("service.json")).unwrap()).unwrap();
         format!("{}/p2p/{}", config["cluster"]["listen_multiaddress"].as_str().unwrap(), self.id())
     }
 
-    /// Its id and the address others reach it by.
+    /// Queries the running peer for its id and its loopback TCP address.
     pub(crate) async fn id_and_addr(&self) -> (String, String) {
         let id = self.rest("GET", "/id").await.documents().remove(0);
         let addrs = id["addresses"].as_array().unwrap().iter();
@@ -242,14 +244,14 @@ impl Peer {
         (id["id"].as_str().unwrap().to_owned(), addr.expect("it listens on loopback").to_owned())
     }
 
-    /// Names of all pins by their CIDs.
+    /// Returns the pinset as a map from CID to pin name.
     pub(crate) async fn pins(&self) -> BTreeMap<String, String> {
         let text = |pin: &Value, key: &str| pin[key].as_str().unwrap().to_owned();
         let pins = self.rest("GET", "/allocations").await.documents();
         pins.iter().map(|pin| (text(pin, "cid"), text(pin, "name"))).collect()
     }
 
-    /// Lines of its log that contain a text.
+    /// Returns the lines of the peer's log that contain `text`.
     pub(crate) fn logged(&self, text: &str) -> Vec<String> {
         self.log().lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
     }
@@ -262,21 +264,21 @@ impl Peer {
         format!("/unix{}", self.path(name).display())
     }
 
-    /// Runs a command of the service to its end.
+    /// Runs a subcommand of the service and waits for it to exit.
     pub(crate) fn service(&self, args: &[&str]) -> Output {
         on_folder(&self.program, self.folder.path(), args).output().unwrap()
     }
 
-    /// Starts the daemon and waits until its REST API answers.
+    /// Starts the peer and waits until its REST API responds.
     pub(crate) async fn start(&mut self) {
         self.start_with(&[]).await;
     }
 
-    /// As [`Peer::start`], with more arguments.
+    /// Like [`Peer::start`], with extra arguments for the `daemon` subcommand.
     pub(crate) async fn start_with(&mut self, args: &[&str]) {
         self.spawn(args);
         let client = self.client("rest");
-        // an original crashes when it is queried before it is ready
+        // A Go peer crashes if it is queried before it is ready.
         let is_ours = self.is_ours();
         let up = async || {
             (is_ours || self.log().contains("IPFS Cluster is READY"))
@@ -287,10 +289,10 @@ impl Peer {
             .unwrap_or_else(|missing| panic!("{missing}\n{}", self.log()));
     }
 
-    /// Starts the daemon, whatever becomes of it.
+    /// Spawns the peer without waiting for it to become ready.
     pub(crate) fn spawn(&mut self, args: &[&str]) {
         for name in ["rest", "proxy"] {
-            // what a killed peer leaves behind
+            // A killed peer leaves its socket files behind.
             let _ = std::fs::remove_file(self.path(name));
         }
         let log = std::fs::File::options().create(true).append(true).open(self.path("log")).unwrap();
@@ -308,42 +310,42 @@ impl Peer {
         std::fs::read_to_string(self.path("log")).unwrap_or_default()
     }
 
-    /// A client that speaks to one of the peer's sockets, whatever host its URLs name.
+    /// Returns an HTTP client that sends every request to the named Unix socket of the peer, ignoring the URL's host.
     pub(crate) fn client(&self, socket: &str) -> reqwest::Client {
         // Loading the system's certificates for every request would take most of a test's time.
         reqwest::Client::builder().tls_certs_only([]).unix_socket(self.path(socket)).build().unwrap()
     }
 
-    /// One request to the REST API.
+    /// Sends one request to the REST API.
     pub(crate) async fn rest(&self, method: &str, target: &str) -> Reply {
         send(&self.client("rest"), method, target).await.unwrap()
     }
 
-    /// The process of a started peer.
+    /// Returns the process id. Panics if the peer has not been started.
     pub(crate) fn pid(&self) -> u32 {
         self.child.as_ref().unwrap().id()
     }
 
-    /// Whether its process was started and has not ended.
+    /// Returns whether the process was started and has not exited.
     pub(crate) fn is_running(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| child.try_wait().unwrap().is_none())
     }
 
-    /// Ends the process as kill -9 does.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
         let mut child = self.child.take().unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
     }
 
-    /// Asks the process to stop, as an operator does, and waits for its end.
+    /// Sends SIGINT to the process and waits for it to exit.
     pub(crate) async fn stop(&mut self) -> ExitStatus {
         let pid = rustix::process::Pid::from_child(self.child.as_ref().unwrap());
         rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
         self.ended().await
     }
 
-    /// Waits until the process ends by itself.
+    /// Waits for the process to exit by itself.
     pub(crate) async fn ended(&mut self) -> ExitStatus {
         let mut child = self.child.take().unwrap();
         let mut status = None;
@@ -369,7 +371,7 @@ impl Drop for Peer {
     }
 }
 
-/// One request over a client of [`Peer::client`].
+/// Sends one request with a client from [`Peer::client`].
 pub(crate) async fn send(
     client: &reqwest::Client,
     method: &str,
@@ -380,7 +382,7 @@ pub(crate) async fn send(
     Ok(Reply { status: response.status().as_u16(), body: response.bytes().await? })
 }
 
-/// A form with one file.
+/// Attaches a multipart body with a single file to the request.
 pub(crate) fn with_file(request: reqwest::RequestBuilder, file: &[u8]) -> reqwest::RequestBuilder {
     let head = "--limit\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\
                 Content-Type: application/octet-stream\r\n\r\n";
@@ -388,7 +390,7 @@ pub(crate) fn with_file(request: reqwest::RequestBuilder, file: &[u8]) -> reqwes
     request.header("Content-Type", "multipart/form-data; boundary=limit").body(body)
 }
 
-/// The n-th of a series of CIDs.
+/// Returns a deterministic raw CID that is distinct for each `n`.
 pub(crate) fn cid(n: usize) -> Cid {
     Cid::new_v1(0x55, Code::Sha2_256.digest(&n.to_be_bytes()))
 }

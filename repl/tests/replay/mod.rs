@@ -1,4 +1,4 @@
-//! Transcripts: a head, lines that are typed (`> `), and what the shell answers to each.
+//! Replays shell transcripts. A transcript has a header, then input lines (`> `), each followed by its output.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -9,18 +9,18 @@ use cluster_compat::go::time::Time;
 use cluster_repl::{Connector, Screen, Session, SessionArgs, contents};
 use regex::Regex;
 
-/// What a transcript wants to be replayed with.
+/// The settings in a transcript's header.
 pub(crate) struct Head {
-    /// The cluster that is queried.
+    /// Name of the test cluster that the shell connects to.
     pub(crate) cluster: String,
-    /// Columns of the terminal; `None` is a pipe.
+    /// Width of the terminal; `None` means that the output is a pipe.
     pub(crate) columns: Option<usize>,
-    /// Whether all questions are answered with yes.
+    /// Whether confirmation prompts are answered with yes.
     pub(crate) yes: bool,
 }
 
 impl Head {
-    /// Reads the lines before the first that is typed.
+    /// Parses the lines before the first input line.
     pub(crate) fn of(transcript: &str) -> Self {
         let mut head = Self { cluster: "three".into(), columns: Some(80), yes: false };
         for line in transcript.lines().take_while(|line| !line.starts_with("> ")) {
@@ -36,7 +36,7 @@ impl Head {
     }
 }
 
-/// What differs from run to run, and what stands for it.
+/// Patterns for output that varies between runs, with the placeholders that replace it.
 static MASKS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let masks = [
         (r"\b\d{1,2} s ago", "now"),
@@ -53,7 +53,7 @@ fn masked(text: &str, folder: &Path) -> String {
     MASKS.iter().fold(text, |text, (pattern, with)| pattern.replace_all(&text, *with).into_owned())
 }
 
-/// Runs the typed lines of a transcript; the same with what is answered now.
+/// Runs the input lines of a transcript and returns a new transcript with the actual output.
 pub(crate) async fn replay(
     transcript: &str,
     head: &Head,
@@ -95,7 +95,7 @@ pub(crate) async fn replay(
     out
 }
 
-/// Where two transcripts part, and how they go on.
+/// Formats the first line at which two transcripts differ, with six lines of each from that point.
 pub(crate) fn difference(expected: &str, answered: &str) -> String {
     let first = expected.lines().zip(answered.lines()).position(|(old, new)| old != new);
     let at = first.unwrap_or_else(|| expected.lines().count().min(answered.lines().count()));

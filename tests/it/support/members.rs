@@ -1,12 +1,12 @@
-//! Several peers of one cluster.
+//! A cluster of several peer processes.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
 
 use super::{Peer, eventually, free_port};
 
-/// Peers of one cluster, each beside a fake daemon of its own. They listen on ports of their own, so that they are found
-/// there again when they come back.
+/// The peers of one cluster, each with its own fake IPFS daemon. Each peer has a fixed swarm port, so the others can
+/// reconnect to it after a restart.
 pub(crate) struct Members {
     pub(crate) daemons: Vec<FakeKubo>,
     pub(crate) peers: Vec<Peer>,
@@ -14,7 +14,7 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// Peers that `make` initialises, by their number. None runs yet.
+    /// Initialises `n` peers by calling `make` with each index. Does not start them.
     pub(crate) async fn init(n: usize, make: impl Fn(usize, &FakeKubo) -> Peer) -> Self {
         let (mut daemons, mut peers) = (Vec::new(), Vec::new());
         for n in 0..n {
@@ -31,7 +31,7 @@ impl Members {
         Self { daemons, peers, ids }
     }
 
-    /// Writes the addresses of all others into the configuration of each.
+    /// Sets each peer's `peer_addresses` to the addresses of all other peers.
     pub(crate) fn introduce(&self) {
         let addrs: Vec<String> = self.peers.iter().map(Peer::addr).collect();
         for (peer, own) in self.peers.iter().zip(&addrs) {
@@ -40,14 +40,14 @@ impl Members {
         }
     }
 
-    /// Starts all, one after the other.
+    /// Starts all peers in order.
     pub(crate) async fn start(&mut self) {
         for peer in &mut self.peers {
             peer.start().await;
         }
     }
 
-    /// Starts these, the first of which the others join, and waits until each can allocate to all of them.
+    /// Starts the given peers as in [`Members::join`], then waits until each can allocate pins to all of them.
     pub(crate) async fn bring(&mut self, which: &[usize]) {
         self.join(which).await;
         for n in which {
@@ -55,7 +55,7 @@ impl Members {
         }
     }
 
-    /// Starts some members; each joins the first of them.
+    /// Starts the given peers; all but the first bootstrap to the first.
     pub(crate) async fn join(&mut self, which: &[usize]) {
         let addr = self.peers[which[0]].addr();
         for n in which {
@@ -64,7 +64,8 @@ impl Members {
         }
     }
 
-    /// Waits until a member could give pins to others. Each of the metrics that this takes travels on its own.
+    /// Waits until peer `at` has every metric that it needs to allocate pins to the peers in `of`. The metrics are
+    /// published separately, so each one is awaited.
     pub(crate) async fn has_metrics(&self, at: usize, of: &[usize]) {
         for name in ["ping", "freespace", "tag:group"] {
             eventually("all metrics of all are known", async || {
@@ -76,7 +77,7 @@ impl Members {
         }
     }
 
-    /// Waits until each lists all without an error, and knows their IPFS daemons.
+    /// Waits until every peer lists all members without errors and knows the ids of their IPFS daemons.
     pub(crate) async fn know_each_other(&self) {
         let n = self.peers.len();
         for peer in &self.peers {
@@ -91,7 +92,7 @@ impl Members {
         }
     }
 
-    /// The pinset as a member has it.
+    /// Returns the pinset of peer `at`.
     pub(crate) async fn pins(&self, at: usize) -> Vec<Value> {
         self.peers[at].rest("GET", "/allocations").await.documents()
     }
