@@ -9,10 +9,6 @@
 //! one. `IPFS_CLUSTER_SERVICE` names another build of the program to measure in its place.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
-#![allow(dead_code, unused_imports, reason = "the tests use the rest of their support")]
-
-#[path = "../tests/it/support.rs"]
-mod support;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,12 +16,11 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::json;
+use test_support::{Peer, cid, free_port, send};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
-
-use self::support::{Peer, cid, free_port, send};
 
 /// Pins that come in a second.
 const PINS_PER_SECOND: u32 = 100;

@@ -9,14 +9,6 @@
 //! machine pins may expire before all are written.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
-#![allow(dead_code, unused_imports, reason = "the tests use the rest of their support")]
-
-#[path = "support/daemon.rs"]
-mod daemon;
-#[path = "support/measured.rs"]
-mod measured;
-#[path = "../tests/it/support.rs"]
-mod support;
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -27,12 +19,11 @@ use std::time::{Duration, Instant};
 use cluster_compat::go::time::{self, Time};
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::types::Cid;
+use test_support::bench::daemon::{Daemon, REFUSED_CODEC};
+use test_support::bench::measure::{Client, anonymous, cpu, is_ready, until_idle};
+use test_support::{Peer, SECRET, cid};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
-
-use self::daemon::{Daemon, REFUSED_CODEC};
-use self::measured::{Client, anonymous, cpu, is_ready, until_idle};
-use self::support::{Peer, SECRET, cid};
 
 /// Pins that are written one after another.
 const N_NEW: usize = 10_000;

@@ -8,14 +8,6 @@
 //! member joins one that holds `HELD` pins (100000), which concern neither's daemon. The last lines are ratios.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
-#![allow(dead_code, unused_imports, reason = "the tests use the rest of their support")]
-
-#[path = "support/daemon.rs"]
-mod daemon;
-#[path = "support/measured.rs"]
-mod measured;
-#[path = "../tests/it/support.rs"]
-mod support;
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -24,10 +16,9 @@ use std::time::{Duration, Instant};
 
 use cluster_compat::testing::kubo::FakeKubo;
 use futures::future::join_all;
-
-use self::daemon::Daemon;
-use self::measured::{Client, ELSEWHERE, anonymous, cpu, is_ready, n_listed, until_idle};
-use self::support::{Peer, SECRET, cid};
+use test_support::bench::daemon::Daemon;
+use test_support::bench::measure::{Client, ELSEWHERE, anonymous, cpu, is_ready, n_listed, until_idle};
+use test_support::{Peer, SECRET, cid};
 
 /// Pins by one connection, and by 64.
 const N_PINS: [(usize, usize); 2] = [(1, 1_500), (64, 15_000)];
@@ -41,7 +32,7 @@ fn main() {
     if held.is_empty() {
         held.push(100_000);
     }
-    let ours = support::program();
+    let ours = test_support::program();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let measure = |program: &OsString| {
         runtime.block_on(async {

@@ -2,19 +2,15 @@
 //! allocates more than a multiple of its input.
 //!
 //! `FUZZ_SECONDS`, `FUZZ_TARGET`, `FUZZ_SEED`, `FUZZ_INPUT` and `FUZZ_SEEDS`: see `fuzz/README.md`.
-#![allow(clippy::unwrap_used, clippy::expect_used, unreachable_pub, reason = "tests")]
-
-#[path = "../fuzz/src/lib.rs"]
-mod targets;
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 use std::alloc::System;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use cluster_compat::testing::chance::Chance;
+use fuzz_decoders::{TARGETS, Target};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
-
-use self::targets::{TARGETS, Target};
 
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;

@@ -3,8 +3,6 @@
 //! `BLESS=1` writes down what it answers; read the difference before you keep it.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
-mod replay;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -16,8 +14,7 @@ use cluster_compat::types::{Alert, GlobalPinInfo, Id, Metric, Pin, Summary, Why,
 use cluster_repl::Address;
 use futures::FutureExt as _;
 use serde_json::json;
-
-use replay::{Head, difference, replay};
+use test_support::replay::{Head, difference, replay};
 
 /// Content of the clusters.
 const CIDS: [&str; 5] = [

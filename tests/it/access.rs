@@ -8,8 +8,7 @@ mod scopes;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
-
-use crate::support::{Peer, Reply, SECRET, eventually, with_file};
+use test_support::{Peer, Reply, SECRET, eventually, with_file};
 
 /// `admin:secret`, which [`close_all_apis`] configures.
 const ADMIN: &str = "Basic YWRtaW46c2VjcmV0";

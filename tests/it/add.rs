@@ -4,11 +4,11 @@ use cluster_compat::api::EntryKind;
 use cluster_compat::go::query;
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use serde_json::{Value, json};
+use test_support::recipes::{self, Data, Recipe};
+use test_support::{Peer, SECRET, eventually};
 
 use crate::attacks::{form, named, part};
 use crate::raw::{Answer, Body, exchange};
-use crate::recipes::{self, Data, Recipe};
-use crate::support::{Peer, SECRET, eventually};
 
 const KIND: &str = "multipart/form-data; boundary=b";
 

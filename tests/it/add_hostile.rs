@@ -4,12 +4,12 @@
 use std::time::{Duration, Instant};
 
 use cluster_compat::testing::kubo::FakeKubo;
+use test_support::{Peer, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
 use crate::attacks::{self, Attack, Expect, form, named, part};
 use crate::raw::{Answer, Body, exchange};
-use crate::support::{Peer, eventually};
 use crate::{attack_cars, raw};
 
 /// What a peer may hold at most while it is under attack: with debug code, and a section of 32 MiB more than once.

@@ -2,10 +2,10 @@
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
+use test_support::{Peer, eventually};
 
 use crate::attacks::{form, named, part};
 use crate::raw::{Answer, Body, exchange};
-use crate::support::{Peer, eventually};
 
 const KIND: &str = "multipart/form-data; boundary=b";
 

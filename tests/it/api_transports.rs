@@ -8,8 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use cluster_compat::testing::kubo::FakeKubo;
 use ipfs_cluster::daemon::demo::Demo;
 use libp2p::identity::Keypair;
-
-use crate::support::{Peer, free_port};
+use test_support::{Peer, free_port};
 
 /// Runs our ctl against an endpoint.
 fn ctl(args: &[&str]) -> Output {

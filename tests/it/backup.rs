@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
+use test_support::{Members, Peer, SECRET, cid, eventually, free_port, send};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::raft::three;
-use crate::support::{Members, Peer, SECRET, cid, eventually, free_port, send};
 
 /// Both consensus modes, by the names of their data directories.
 pub(crate) const MODES: [&str; 2] = ["lmdb", "raft"];

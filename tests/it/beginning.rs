@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::json;
-
-use crate::support::{Peer, eventually, free_port, service, spawn_quiet};
+use test_support::{Peer, eventually, free_port, service, spawn_quiet};
 
 /// A listener of another program, and its address.
 fn taken() -> (TcpListener, String) {

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use serde_json::{Value, json};
+use test_support::kubo::{self, Kubo, Rpc};
+use test_support::{Peer, SECRET, cid, eventually, with_file};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 
 use crate::attacks::named;
-use crate::kubo::{self, Kubo, Rpc};
 use crate::raw::Answer;
 use crate::sharded;
-use crate::support::{Peer, SECRET, cid, eventually, with_file};
 
 /// Longest wait for what must not hang.
 const LIMIT: Duration = Duration::from_secs(60);

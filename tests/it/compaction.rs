@@ -5,9 +5,9 @@ use std::ffi::OsString;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
+use test_support::{Peer, SECRET, cid, eventually_within, free_port, set_member};
 
 use crate::lab::{LIMIT, original, tail};
-use crate::support::{Peer, SECRET, cid, eventually_within, free_port, set_member};
 
 /// A member that compacts within seconds. Go ignores the keys that it does not know.
 fn member(config: &mut Value) {

@@ -6,8 +6,8 @@ use std::process::Command;
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::testing::skip;
 use portable_pty::CommandBuilder;
+use test_support::{Peer, cid, eventually};
 
-use crate::support::{Peer, cid, eventually};
 use crate::terminal::Terminal;
 
 /// Lines up to the key Tab, and how they are completed. `PEER` is the id of the peer, `CID` its pin, `FOLDER` where

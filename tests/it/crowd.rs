@@ -9,9 +9,8 @@ use cluster_compat::types::{Multiaddr, PeerId};
 use libp2p::identity::Keypair;
 use net::rpc::{Call, Client};
 use net::{Network, NetworkArgs};
+use test_support::Peer;
 use tokio::time::Instant;
-
-use crate::support::Peer;
 
 const SECRET: [u8; 32] = [42; 32];
 

@@ -5,8 +5,8 @@ use std::process::{Command, Output, Stdio};
 
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use portable_pty::CommandBuilder;
+use test_support::{Peer, cid, with_file};
 
-use crate::support::{Peer, cid, with_file};
 use crate::terminal::Terminal;
 
 const CTL: &str = env!("CARGO_BIN_EXE_ipfs-cluster-ctl");

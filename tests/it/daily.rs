@@ -2,8 +2,7 @@
 
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::Value;
-
-use crate::support::{Peer, Reply, cid, eventually, with_file};
+use test_support::{Peer, Reply, cid, eventually, with_file};
 
 fn status_of(reply: &Reply) -> String {
     let document: Value = reply.documents().remove(0);

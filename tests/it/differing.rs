@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_compat::testing::kubo::{Part, Rule};
-
-use crate::support::{Members, Peer, cid, eventually};
+use test_support::{Members, Peer, cid, eventually};
 
 const SECRET: &str = "5151515151515151515151515151515151515151515151515151515151515151";
 

@@ -2,11 +2,11 @@
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
+use test_support::{Peer, cid, eventually};
 
 use crate::moves::pin;
 use crate::repair::{init, start_connected};
 use crate::sharded;
-use crate::support::{Peer, cid, eventually};
 
 async fn edit(peer: &Peer, cid: &str, query: &str) -> Value {
     let reply = peer.rest("PATCH", &format!("/pins/{cid}?{query}")).await;

@@ -2,9 +2,8 @@
 
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::Value;
+use test_support::{Peer, SECRET, cid};
 use tokio::time::{Duration, timeout};
-
-use crate::support::{Peer, SECRET, cid};
 
 /// How long an event may take.
 const LIMIT: Duration = Duration::from_secs(60);

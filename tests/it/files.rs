@@ -5,8 +5,7 @@ use std::process::Output;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
-
-use crate::support::{Peer, cid, service};
+use test_support::{Peer, cid, service};
 
 fn succeeded(output: Output) -> String {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::kubo::{self, Kubo};
+use test_support::{Peer, Reply, SECRET, cid, eventually, free_port, send, service, set_member};
 
-use crate::kubo::{self, Kubo};
 use crate::lab::original;
-use crate::support::{Peer, Reply, SECRET, cid, eventually, free_port, send, service, set_member};
 
 /// What a follower answers to every write.
 const REFUSAL: &str = "this peer is configured to be in follower mode. Write operations are disabled";

@@ -2,8 +2,7 @@
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::json;
-
-use crate::support::{Peer, SECRET, cid, eventually};
+use test_support::{Peer, SECRET, cid, eventually};
 
 /// More than get an event each.
 const N_PINS: usize = 25_000;

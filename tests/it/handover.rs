@@ -2,11 +2,11 @@
 
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::{Value, json};
+use test_support::{Members, Peer, cid, eventually, with_file};
 
 use crate::lab::{Kind, Lab, original};
 use crate::moves::pin;
 use crate::repair::{init, start_connected};
-use crate::support::{Members, Peer, cid, eventually, with_file};
 
 /// Makes every pin fail in a daemon.
 pub(crate) fn refuse_pins(daemon: &FakeKubo) {

@@ -11,9 +11,9 @@ use cluster_compat::types::{Metric, Multiaddr, PeerId};
 use libp2p::identity::Keypair;
 use net::{Network, NetworkArgs};
 use tempfile::TempDir;
+use test_support::{eventually, free_port};
 
 use crate::lab::original;
-use crate::support::{eventually, free_port};
 
 const SECRET: [u8; 32] = [42; 32];
 const TOPIC: &str = "monitor.metrics";

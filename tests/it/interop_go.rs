@@ -6,11 +6,11 @@ use std::time::Duration;
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::types::{Cid, Pin};
 use serde_json::{Value, json};
+use test_support::{Peer, SECRET, cid, eventually};
 use tokio::time::Instant;
 use wire::{key, pin_pb};
 
 use crate::scripted::Scripted;
-use crate::support::{Peer, SECRET, cid, eventually};
 
 /// How soon a write of one side is to be on the other, once their meshes stand.
 const PROMPT: Duration = Duration::from_secs(2);

@@ -9,11 +9,11 @@ use cluster_compat::config::Cluster;
 use cluster_compat::types::{Cid, PeerId};
 use libp2p::identity::Keypair;
 use net::{Blocks, Message, Network, NetworkArgs, PeerEvent};
+use test_support::SECRET;
 use tokio::sync::mpsc;
 use wire::crdt_pb::node_cid;
 
 use crate::scripted::Scripted;
-use crate::support::SECRET;
 
 const TOPIC: &str = "monitor.metrics";
 

@@ -14,12 +14,10 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::testing::program_of;
-use futures::StreamExt as _;
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
+use test_support::{Peer, SECRET, cid, eventually_within, free_port, send, set_member};
 use tokio::time::{Instant, sleep};
-
-use crate::support::{Peer, SECRET, cid, eventually_within, free_port, send, set_member};
 
 /// How soon a write is to be everywhere.
 const PROMPT: Duration = Duration::from_secs(2);

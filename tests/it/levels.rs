@@ -5,9 +5,9 @@ use std::ffi::OsString;
 
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::{Value, json};
+use test_support::{Peer, cid, eventually, free_port, with_file};
 
 use crate::lab::original;
-use crate::support::{Peer, cid, eventually, free_port, with_file};
 
 /// One peer above another.
 struct Levels {

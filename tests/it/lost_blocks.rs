@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use cluster_compat::testing::kubo::FakeKubo;
-
-use crate::kubo::{self, Kubo};
-use crate::support::{Peer, eventually};
+use test_support::kubo::{self, Kubo};
+use test_support::{Peer, eventually};
 
 /// Files of blocks with this many bytes at least are those of chunks.
 const CHUNK_BYTES: u64 = 200_000;

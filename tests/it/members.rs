@@ -2,8 +2,7 @@
 
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
-
-use crate::support::{Members, Peer, SECRET, cid, eventually, send, with_file};
+use test_support::{Members, Peer, SECRET, cid, eventually, send, with_file};
 
 /// Two members, the second joined by the first.
 async fn two(args: &[&str], change: impl Fn(usize, &mut Value)) -> Members {
@@ -16,22 +15,22 @@ async fn two(args: &[&str], change: impl Fn(usize, &mut Value)) -> Members {
     two
 }
 
-impl Members {
-    /// The answers of both to one request; the same, times and the order of lines aside.
-    async fn both(&self, method: &str, target: &str) -> Vec<Value> {
-        let mut answers = Vec::new();
-        for peer in &self.peers {
-            let mut documents = peer.rest(method, target).await.documents();
-            for document in &mut documents {
-                forget_times(document);
-            }
-            documents.sort_by_key(Value::to_string);
-            answers.push(documents);
+
+/// The answers of both to one request; the same, times and the order of lines aside.
+async fn both(members: &Members, method: &str, target: &str) -> Vec<Value> {
+    let mut answers = Vec::new();
+    for peer in &members.peers {
+        let mut documents = peer.rest(method, target).await.documents();
+        for document in &mut documents {
+            forget_times(document);
         }
-        assert_eq!(answers[0], answers[1], "{method} {target}");
-        answers.remove(0)
+        documents.sort_by_key(Value::to_string);
+        answers.push(documents);
     }
+    assert_eq!(answers[0], answers[1], "{method} {target}");
+    answers.remove(0)
 }
+
 
 fn forget_times(value: &mut Value) {
     match value {
@@ -51,19 +50,19 @@ fn forget_times(value: &mut Value) {
 #[tokio::test(flavor = "multi_thread")]
 async fn whichever_member_is_asked_the_answer_is_the_clusters() {
     let two = two(&[], |_, _| {}).await;
-    let peers = two.both("GET", "/peers").await;
+    let peers = both(&two, "GET", "/peers").await;
     assert_eq!(peers.len(), 2);
-    let unknown = two.both("GET", &format!("/pins/{}", cid(1))).await;
+    let unknown = both(&two, "GET", &format!("/pins/{}", cid(1))).await;
     for id in &two.ids {
         assert_eq!(unknown[0]["peer_map"][id]["status"], "unpinned");
     }
-    let graph = two.both("GET", "/health/graph").await.remove(0);
+    let graph = both(&two, "GET", "/health/graph").await.remove(0);
     for (id, other) in [(&two.ids[0], &two.ids[1]), (&two.ids[1], &two.ids[0])] {
         assert_eq!(graph["cluster_links"][id], serde_json::json!([other]));
         assert_eq!(graph["cluster_trust_links"][id], true);
         assert!(graph["cluster_to_ipfs"][id].is_string());
     }
-    let collected = two.both("POST", "/ipfs/gc").await.remove(0);
+    let collected = both(&two, "POST", "/ipfs/gc").await.remove(0);
     assert_eq!(collected["peer_map"].as_object().unwrap().len(), 2);
     let reply = two.peers[0].rest("POST", "/peers").await;
     assert_eq!(reply.status, 400);

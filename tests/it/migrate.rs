@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
+use test_support::{Peer, SECRET, cid, eventually, free_port, set_member};
 
 use crate::lab::original;
-use crate::support::{Peer, SECRET, cid, eventually, free_port, set_member};
 
 /// Runs a command that must succeed; its standard output.
 fn done(peer: &Peer, args: &[&str]) -> String {

@@ -6,10 +6,10 @@
 use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use test_support::{Peer, cid, eventually_within, send};
 use tokio::time::{Duration, Instant, timeout};
 
 use crate::lab::{Kind, LIMIT, Lab, kinds, original};
-use crate::support::{Peer, cid, eventually_within, send};
 
 /// Longer than any answer may take: a peer that hangs is reported.
 const ANSWER_LIMIT: Duration = Duration::from_secs(25);
@@ -53,7 +53,7 @@ async fn start(mut lab: Lab, kinds: &[Kind]) -> Lab {
     lab.join_all(kinds).await;
     let (cid, name) = lab.pin(0, 1).await;
     let mut expected = std::collections::BTreeMap::from([(cid, name)]);
-    let (cid, last) = (crate::support::cid(2), lab.ids.last().unwrap());
+    let (cid, last) = (test_support::cid(2), lab.ids.last().unwrap());
     let target = format!("/pins/{cid}?name=n2&replication=1&user-allocations={last}");
     let is_known = eventually_within(LIMIT, "each peer knows all metrics of all", async || {
         let mut is_known = true;

@@ -6,8 +6,7 @@ use std::path::Path;
 use cluster_compat::testing::kubo::FakeKubo;
 use regex::Regex;
 use serde_json::Value;
-
-use crate::support::{Peer, SECRET, eventually};
+use test_support::{Peer, SECRET, eventually};
 
 fn file(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/monitoring").join(name);

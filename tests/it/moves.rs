@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::Value;
+use test_support::{Members, Peer, SECRET, cid, eventually};
 
 use crate::lab::{Kind, Lab, original};
 use crate::raft::three;
 use crate::repair::start_connected;
-use crate::support::{Members, Peer, SECRET, cid, eventually};
 
 /// Ids of the peers that a pin is allocated to. It waits for a pin that was made through another peer.
 pub(crate) async fn allocations(peer: &Peer, n: usize) -> Vec<String> {

@@ -10,9 +10,8 @@ use cluster_compat::types::{Multiaddr, PeerId};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
 use net::{Error, Message, Network, NetworkArgs, Validator};
+use test_support::eventually;
 use tokio::sync::mpsc;
-
-use crate::support::eventually;
 
 const SECRET: [u8; 32] = [7; 32];
 const TOPIC: &str = "monitor.metrics";

@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::{ON_LOOPBACK, Peer, eventually, service, spawn_quiet, with_file};
 use tokio::sync::{Mutex, Notify};
-
-use crate::support::{ON_LOOPBACK, Peer, eventually, service, spawn_quiet, with_file};
 
 /// Rounds of the test that kills, unless [`ROUNDS`] has another number.
 const DEFAULT_ROUNDS: usize = 3;

@@ -1,8 +1,7 @@
 //! A whole cluster without another program: every member has its own node, and content moves between them by bitswap.
 
 use serde_json::{Value, json};
-
-use crate::support::{Members, Peer, SECRET, eventually, with_file};
+use test_support::{Members, Peer, SECRET, eventually, with_file};
 
 const N_MEMBERS: usize = 3;
 
@@ -29,37 +28,37 @@ pub(crate) async fn start_with(change: impl Fn(usize, &mut Value)) -> Members {
     // addresses of this machine alone are not passed on
     for at in 1..N_MEMBERS {
         for known in 0..at {
-            members.connect_node(at, known).await;
+            connect_node(&members, at, known).await;
         }
     }
     members.know_each_other().await;
     members
 }
 
-impl Members {
-    /// The answer of a member's node.
-    async fn ask(&self, at: usize, path: &str) -> (u16, Vec<u8>) {
-        let request = self.peers[at].client("node-socket").post(format!("http://node/api/v0/{path}"));
-        let reply = request.send().await.unwrap();
-        (reply.status().as_u16(), reply.bytes().await.unwrap().to_vec())
-    }
 
-    /// The states of a pin, of all members.
-    async fn states(&self, cid: &str) -> Vec<String> {
-        let status = self.peers[0].rest("GET", &format!("/pins/{cid}")).await.documents().remove(0);
-        let states = status["peer_map"].as_object().unwrap().values();
-        states.map(|state| state["status"].as_str().unwrap().to_owned()).collect()
-    }
-
-    /// Connects the node of a member with that of another.
-    async fn connect_node(&self, at: usize, other: usize) {
-        let (_, id) = self.ask(other, "id").await;
-        let id: Value = serde_json::from_slice(&id).unwrap();
-        let addr = id["Addresses"][0].as_str().unwrap();
-        let (status, answer) = self.ask(at, &format!("swarm/connect?arg={addr}")).await;
-        assert_eq!(status, 200, "{}", String::from_utf8_lossy(&answer));
-    }
+/// The answer of a member's node.
+async fn ask(members: &Members, at: usize, path: &str) -> (u16, Vec<u8>) {
+    let request = members.peers[at].client("node-socket").post(format!("http://node/api/v0/{path}"));
+    let reply = request.send().await.unwrap();
+    (reply.status().as_u16(), reply.bytes().await.unwrap().to_vec())
 }
+
+/// The states of a pin, of all members.
+async fn states(members: &Members, cid: &str) -> Vec<String> {
+    let status = members.peers[0].rest("GET", &format!("/pins/{cid}")).await.documents().remove(0);
+    let states = status["peer_map"].as_object().unwrap().values();
+    states.map(|state| state["status"].as_str().unwrap().to_owned()).collect()
+}
+
+/// Connects the node of a member with that of another.
+async fn connect_node(members: &Members, at: usize, other: usize) {
+    let (_, id) = ask(members, other, "id").await;
+    let id: Value = serde_json::from_slice(&id).unwrap();
+    let addr = id["Addresses"][0].as_str().unwrap();
+    let (status, answer) = ask(members, at, &format!("swarm/connect?arg={addr}")).await;
+    assert_eq!(status, 200, "{}", String::from_utf8_lossy(&answer));
+}
+
 
 /// Bytes that do not repeat, of several chunks.
 fn content(n_bytes: usize) -> Vec<u8> {
@@ -86,18 +85,18 @@ async fn content_that_one_member_has_comes_to_the_others_by_bitswap_and_goes_eve
     let bytes = content(3 << 20);
     // its blocks go to the first node alone
     let cid = add(&members.peers[0], "local=true", &bytes).await;
-    let is_pinned = async || members.states(&cid).await == ["pinned"; N_MEMBERS];
+    let is_pinned = async || states(&members, &cid).await == ["pinned"; N_MEMBERS];
     eventually("every member pins it", is_pinned).await.unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
     for at in 0..N_MEMBERS {
         // no other peer gets a request
-        let (status, content) = members.ask(at, &format!("cat?arg={cid}&offline=true")).await;
+        let (status, content) = ask(&members, at, &format!("cat?arg={cid}&offline=true")).await;
         assert!(status == 200 && content == bytes, "member {at}: {status}");
     }
     assert_eq!(members.peers[1].rest("DELETE", &format!("/pins/{cid}")).await.status, 200);
     let is_gone = async || {
         let mut gone = true;
         for at in 0..N_MEMBERS {
-            gone &= members.ask(at, &format!("pin/ls?arg={cid}")).await.0 == 500;
+            gone &= ask(&members, at, &format!("pin/ls?arg={cid}")).await.0 == 500;
         }
         gone
     };
@@ -105,7 +104,7 @@ async fn content_that_one_member_has_comes_to_the_others_by_bitswap_and_goes_eve
     let collected = members.peers[2].rest("POST", "/ipfs/gc").await;
     assert_eq!(collected.status, 200, "{}", collected.text());
     for at in 0..N_MEMBERS {
-        let (status, _) = members.ask(at, &format!("block/stat?arg={cid}&offline=true")).await;
+        let (status, _) = ask(&members, at, &format!("block/stat?arg={cid}&offline=true")).await;
         assert_eq!(status, 500, "member {at} has collected it");
     }
     assert!(members.daemons.iter().all(|daemon| daemon.requests().is_empty()));
@@ -118,9 +117,9 @@ async fn a_member_that_was_away_catches_up_from_the_others() {
     let bytes = content(700_000);
     let cid = add(&members.peers[0], "", &bytes).await;
     members.peers[2].start().await;
-    members.connect_node(2, 0).await;
+    connect_node(&members, 2, 0).await;
     let has_it = async || {
-        let (status, content) = members.ask(2, &format!("cat?arg={cid}&offline=true")).await;
+        let (status, content) = ask(&members, 2, &format!("cat?arg={cid}&offline=true")).await;
         status == 200 && content == bytes
     };
     eventually("it holds what came meanwhile", has_it)

@@ -6,8 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use cluster_compat::testing::skip;
 use serde_json::Value;
-
-use crate::support::{ON_LOOPBACK, eventually, with_file};
+use test_support::{ON_LOOPBACK, eventually, with_file};
 
 /// Bytes of the disk; the node leaves 64 MiB of it free.
 const DISK: u64 = 256 << 20;

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use test_support::eventually;
+
 use crate::nodes::{Local, within};
-use crate::support::eventually;
 
 fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers().get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()

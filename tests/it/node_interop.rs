@@ -22,10 +22,10 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use serde_json::json;
+use test_support::eventually;
+use test_support::kubo::{self, Kubo, Rpc};
 
-use crate::kubo::{self, Kubo, Rpc};
 use crate::open_swarm::start_open;
-use crate::support::eventually;
 
 fn number(name: &str, default: usize) -> usize {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)

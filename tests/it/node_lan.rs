@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use serde_json::json;
+use test_support::{ON_LOOPBACK, eventually, service};
 
 use crate::nodes::{Local, within};
-use crate::support::{ON_LOOPBACK, eventually, service};
 
 const FIRST: &str = "/ipfs/QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn";
 const SECOND: &str = "/ipfs/bafkqaaa";

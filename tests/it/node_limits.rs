@@ -5,10 +5,10 @@ use std::process::{Child, Command, Stdio};
 use cid::Cid;
 use multihash_codetable::{Code, MultihashDigest as _};
 use serde_json::Value;
+use test_support::kubo::Rpc;
+use test_support::{ON_LOOPBACK, eventually};
 
-use crate::kubo::Rpc;
 use crate::nodes::{Local, within};
-use crate::support::{ON_LOOPBACK, eventually};
 
 const DAG_PB: u64 = 0x70;
 const DAG_CBOR: u64 = 0x71;

@@ -4,8 +4,7 @@ use cluster_compat::config::Embedded;
 pub(crate) use cluster_compat::testing::wait::within;
 use cluster_compat::types::Multiaddr;
 use node::{Node, NodeArgs};
-
-use crate::kubo::Rpc;
+use test_support::kubo::Rpc;
 
 /// A node that listens on this machine alone.
 pub(crate) struct Local {

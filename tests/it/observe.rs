@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
-
-use crate::support::{Peer, SECRET, cid, eventually, service};
+use test_support::{Peer, SECRET, cid, eventually, service};
 
 /// Families of the original that we do not have, and why.
 const NOT_SERVED: &[(&str, &str)] = &[

@@ -7,12 +7,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::types::{Id, Metric};
 use serde_json::{Value, json};
+use test_support::{Peer, SECRET, cid, eventually};
 use tokio::time::Instant;
 use wire::call::{Response, ServiceId};
 use wire::{id, metric};
 
 use crate::scripted::Scripted;
-use crate::support::{Peer, SECRET, cid, eventually};
 
 /// What one silent member may cost, and what a busy machine adds.
 const ANSWER_LIMIT: Duration = Duration::from_secs(15 + 5);

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::support::{cid, service, spawn_quiet};
+use test_support::{cid, service, spawn_quiet};
 
 /// How long a command may take on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);

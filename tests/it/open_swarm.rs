@@ -11,8 +11,7 @@ use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
 use multihash_codetable::{Code, MultihashDigest as _};
 use net::{Blocks, Network, OpenArgs};
-
-use crate::kubo::{self, Kubo};
+use test_support::kubo::{self, Kubo};
 
 /// Blocks in memory, found by their hashes.
 #[derive(Default)]

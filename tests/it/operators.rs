@@ -2,9 +2,9 @@
 
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use serde_json::{Value, json};
+use test_support::{Peer, cid, eventually};
 
 use crate::raft::three;
-use crate::support::{Peer, cid, eventually};
 
 async fn document(peer: &Peer, method: &str, target: &str) -> Value {
     let reply = peer.rest(method, target).await;

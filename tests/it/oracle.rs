@@ -12,11 +12,11 @@ use cluster_compat::testing::chance::Chance;
 use cluster_compat::testing::skip;
 use cluster_compat::types::Cid;
 use serde_json::{Value, json};
+use test_support::{cid, eventually};
 use wire::crdt_pb::{Delta, Element};
 use wire::{crdt_pb, key};
 
 use crate::scripted::Scripted;
-use crate::support::{cid, eventually};
 
 /// Histories that are kept: with those of the reference itself there are 39.
 const N_HISTORIES: u64 = 11;

@@ -16,11 +16,11 @@ use cluster_compat::types::{Multiaddr, Pin, PinOptions, TrackerStatus};
 use futures::StreamExt as _;
 use ipfs_cluster::daemon::demo::Demo;
 use serde_json::json;
+use test_support::{cid, eventually};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::browser::Browser;
-use crate::support::{cid, eventually};
 
 /// A name that would be an image if it were taken for markup.
 const MARKUP: &str = "<img src=x onerror=\"document.title='taken'\">\n&amp;";

@@ -10,10 +10,10 @@ use cluster_compat::http::respond;
 use cluster_compat::testing::cluster::{FakeCluster, PEER};
 use cluster_compat::types::{GlobalPinInfo, Pin, TrackerStatus};
 use http::StatusCode;
+use test_support::cid;
 
 use crate::browser::Browser;
 use crate::page::{check_names, check_width, served, served_behind};
-use crate::support::cid;
 
 const N_ERRORS: usize = 10_000;
 

@@ -8,10 +8,10 @@ use cluster_compat::go::json;
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::types::Pin;
 use serde_json::{Value, json};
+use test_support::{Peer, cid, eventually, free_port};
 
 use crate::browser::Browser;
 use crate::node_cluster;
-use crate::support::{Peer, cid, eventually, free_port};
 
 /// Pins of the large pinset.
 const N_PINS: usize = 50_000;

@@ -2,51 +2,51 @@
 
 use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::{Value, json};
+use test_support::{Members, cid, eventually};
 
 use crate::handover::{holds, on, refuse_pins};
 use crate::moves::{allocations, pin, post};
 use crate::raft::three;
 use crate::repair::{init, start, start_connected};
-use crate::support::{Members, cid, eventually};
 
-impl Members {
-    /// Pins a CID on some members through the first, and waits until their daemons have it.
-    async fn store(&self, n: usize, which: &[usize]) {
-        pin(&self.peers[0], n, &on(self, which)).await;
-        eventually("the daemons have the pin", async || which.iter().all(|at| holds(&self.daemons[*at], n)))
-            .await
-            .unwrap();
-    }
 
-    /// Waits until the first member allocates a pin to exactly these.
-    async fn is_allocated(&self, n: usize, which: &[usize]) {
-        let mut expected: Vec<String> = which.iter().map(|at| self.ids[*at].clone()).collect();
-        expected.sort();
-        let found =
-            eventually("the pin has its peers", async || allocations(&self.peers[0], n).await == expected)
-                .await;
-        found.unwrap_or_else(|missing| panic!("{missing}: {which:?}\n{}", self.logs()));
-    }
-
-    async fn misses(&self, at: usize) {
-        let is_missed =
-            async || self.peers[0].rest("GET", "/peers/missing").await.text().contains(&self.ids[at]);
-        eventually("the peer is missed", is_missed).await.unwrap();
-    }
-
-    /// Lets every new pin of a daemon wait forever.
-    fn stall(&self, at: usize) {
-        self.daemons[at].set_rules(vec![Rule::new("/api/v0/pin/add", vec![Part::Hang])]);
-    }
+/// Pins a CID on some members through the first, and waits until their daemons have it.
+async fn store(members: &Members, n: usize, which: &[usize]) {
+    pin(members: &Members.peers[0], n, &on(members, which)).await;
+    eventually("the daemons have the pin", async || which.iter().all(|at| holds(members: &Members.daemons[*at], n)))
+        .await
+        .unwrap();
 }
+
+/// Waits until the first member allocates a pin to exactly these.
+async fn is_allocated(members: &Members, n: usize, which: &[usize]) {
+    let mut expected: Vec<String> = which.iter().map(|at| members.ids[*at].clone()).collect();
+    expected.sort();
+    let found =
+        eventually("the pin has its peers", async || allocations(members: &Members.peers[0], n).await == expected)
+            .await;
+    found.unwrap_or_else(|missing| panic!("{missing}: {which:?}\n{}", members.logs()));
+}
+
+async fn misses(members: &Members, at: usize) {
+    let is_missed =
+        async || members.peers[0].rest("GET", "/peers/missing").await.text().contains(members: &Members.ids[at]);
+    eventually("the peer is missed", is_missed).await.unwrap();
+}
+
+/// Lets every new pin of a daemon wait forever.
+fn stall(members: &Members, at: usize) {
+    members.daemons[at].set_rules(vec![Rule::new("/api/v0/pin/add", vec![Part::Hang])]);
+}
+
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_offline_holder_stays_allocated_until_its_replacement_has_the_content() {
     let mut members = start_connected(2).await;
-    members.store(0, &[1]).await;
+    store(&members, 0, &[1]).await;
     refuse_pins(&members.daemons[0]);
     members.peers[1].kill();
-    members.misses(1).await;
+    misses(&members, 1).await;
     eventually("pinning again adds a peer", async || {
         pin(&members.peers[0], 0, "replication=1").await;
         allocations(&members.peers[0], 0).await.contains(&members.ids[0])
@@ -54,7 +54,7 @@ async fn an_offline_holder_stays_allocated_until_its_replacement_has_the_content
     .await
     .unwrap();
     members.daemons[0].wait_for("pin/add", 4).await;
-    members.is_allocated(0, &[0, 1]).await;
+    is_allocated(&members, 0, &[0, 1]).await;
     members.daemons[0].set_rules(Vec::new());
     members.peers[1].start().await;
     eventually("one replica is left", async || allocations(&members.peers[0], 0).await.len() == 1)
@@ -65,7 +65,7 @@ async fn an_offline_holder_stays_allocated_until_its_replacement_has_the_content
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_peer_still_counts_as_a_holder() {
     let members = start_connected(2).await;
-    members.store(0, &[1]).await;
+    store(&members, 0, &[1]).await;
     members.daemons[1].set_repo(1000, 1000);
     let is_full = async || {
         !members.peers[0].rest("GET", "/monitor/metrics/freespace").await.text().contains(&members.ids[1])
@@ -83,7 +83,7 @@ async fn a_failed_replica_gets_past_several_peers_that_cannot_fetch() {
         refuse_pins(&members.daemons[at]);
     }
     pin(&members.peers[0], 0, &on(&members, &[0, 1])).await;
-    members.is_allocated(0, &[0, 3]).await;
+    is_allocated(&members, 0, &[0, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,25 +93,25 @@ async fn a_drain_continues_when_the_drained_peer_dies() {
     members.peers[2].reconfigure(|config| config["cluster"]["repair"] = json!({ "max_pins_per_second": 1 }));
     members.bring(&[0, 1, 2]).await;
     for n in 0..20 {
-        members.store(n, &[0, 2]).await;
+        store(&members, n, &[0, 2]).await;
     }
     // The peer that got the command is the one that dies.
     post(&members.peers[2], "/peers/n2/drain").await;
     members.peers[2].kill();
     for n in 0..20 {
-        members.is_allocated(n, &[0, 1]).await;
+        is_allocated(&members, n, &[0, 1]).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_moves_because_of_a_peer_in_maintenance() {
     let mut members = start(5, false).await;
-    members.store(0, &[0, 3]).await;
-    members.store(1, &[0, 4]).await;
+    store(&members, 0, &[0, 3]).await;
+    store(&members, 1, &[0, 4]).await;
     assert_eq!(post(&members.peers[1], "/peers/n3/maintenance").await["on"], true);
     assert_eq!(members.peers[0].rest("GET", "/peers/maintenance").await.documents()[0][0]["peername"], "n3");
     members.peers[3].kill();
-    members.misses(3).await;
+    misses(&members, 3).await;
     // A peer that fails later is replaced, so the first one would have been too.
     members.peers[4].kill();
     eventually("the other peer is replaced", async || {
@@ -119,7 +119,7 @@ async fn nothing_moves_because_of_a_peer_in_maintenance() {
     })
     .await
     .unwrap();
-    members.is_allocated(0, &[0, 3]).await;
+    is_allocated(&members, 0, &[0, 3]).await;
     assert_eq!(members.peers[2].rest("DELETE", "/peers/n3/maintenance").await.documents()[0]["on"], false);
     eventually("it is replaced now", async || {
         !allocations(&members.peers[0], 0).await.contains(&members.ids[3])
@@ -132,7 +132,7 @@ async fn nothing_moves_because_of_a_peer_in_maintenance() {
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_daemons_trip_the_mass_failure_guard() {
     let mut members = start(4, false).await;
-    members.store(0, &[2, 3]).await;
+    store(&members, 0, &[2, 3]).await;
     members.daemons.truncate(2);
     eventually("the guard has tripped", async || {
         !members.peers[0].logged("2 of 4 members vanished").is_empty()
@@ -144,7 +144,7 @@ async fn dead_daemons_trip_the_mass_failure_guard() {
 #[tokio::test(flavor = "multi_thread")]
 async fn safe_to_stop_names_the_pins_that_need_a_peer() {
     let members = start_connected(3).await;
-    members.store(0, &[1]).await;
+    store(&members, 0, &[1]).await;
     pin(&members.peers[0], 1, "replication-min=2&replication-max=3").await;
     let at_risk = async |peer: &str| -> Vec<Value> {
         let rows = members.peers[0].rest("GET", &format!("/peers/{peer}/safe-to-stop")).await.documents();
@@ -167,10 +167,10 @@ async fn safe_to_stop_names_the_pins_that_need_a_peer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn moves_show_their_progress_and_a_cancelled_one_leaves_the_replica_where_it_was() {
     let members = start_connected(3).await;
-    members.store(0, &[0]).await;
-    members.stall(1);
+    store(&members, 0, &[0]).await;
+    stall(&members, 1);
     post(&members.peers[0], &format!("/pins/{}/move?to=n1", cid(0))).await;
-    members.is_allocated(0, &[0, 1]).await;
+    is_allocated(&members, 0, &[0, 1]).await;
     let progress = members.peers[2].rest("GET", "/moves").await.documents().remove(0);
     assert_eq!(
         (&progress[0]["left"], &progress[0]["moves"][0]["to"]),
@@ -178,7 +178,7 @@ async fn moves_show_their_progress_and_a_cancelled_one_leaves_the_replica_where_
     );
     assert_eq!(members.peers[2].rest("DELETE", &format!("/moves/{}", cid(1))).await.status, 404);
     assert_eq!(members.peers[2].rest("DELETE", "/moves").await.documents()[0][0]["cancelled"], 1);
-    members.is_allocated(0, &[0]).await;
+    is_allocated(&members, 0, &[0]).await;
     assert!(holds(&members.daemons[0], 0));
 }
 
@@ -195,7 +195,7 @@ async fn an_audit_reports_replicas_in_one_zone_and_a_rebalance_spreads_them() {
     )]);
     members.introduce();
     members.bring(&[0, 1, 2]).await;
-    members.store(0, &[0, 1]).await;
+    store(&members, 0, &[0, 1]).await;
     let audit = async || members.peers[0].rest("GET", "/health/audit").await;
     eventually("the audit reports it", async || audit().await.text().contains(r#""shared_zone":true"#))
         .await
@@ -214,7 +214,7 @@ async fn a_raft_member_with_the_only_replica_is_not_removed() {
     members.peers[0].start().await;
     members.settled().await;
     members.has_metrics(0, &[0, 1, 2]).await;
-    members.store(0, &[2]).await;
+    store(&members, 0, &[2]).await;
     refuse_pins(&members.daemons[0]);
     refuse_pins(&members.daemons[1]);
     let target = format!("/peers/{}", members.ids[2]);
@@ -236,21 +236,21 @@ async fn a_raft_member_with_the_only_replica_is_not_removed() {
 async fn a_retained_replica_is_a_source_for_repair_and_keeps_a_drain_unfinished() {
     let members = start(3, false).await;
     refuse_pins(&members.daemons[0]);
-    members.stall(1);
+    stall(&members, 1);
     members.daemons[2].set_pinned(&cid(0).to_string(), "recursive");
     post(&members.peers[0], "/peers/n2/drain").await;
     pin(&members.peers[0], 0, &on(&members, &[0])).await;
     let left =
         async || members.peers[0].rest("GET", "/peers/drained").await.documents()[0][0]["left"].clone();
     eventually("the retained replica counts", async || left().await == 1).await.unwrap();
-    members.is_allocated(0, &[0, 1]).await;
+    is_allocated(&members, 0, &[0, 1]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_update_onto_an_existing_pin_keeps_its_holders_and_its_mode() {
     let members = start_connected(2).await;
-    members.store(0, &[0]).await;
-    members.store(1, &[1]).await;
+    store(&members, 0, &[0]).await;
+    store(&members, 1, &[1]).await;
     members.daemons[0]
         .set_rules(["pin/add", "pin/update"].map(|command| Rule::new(command, vec![Part::Hang])).into());
     pin(&members.peers[0], 1, &format!("pin-update={}", cid(0))).await;

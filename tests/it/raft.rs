@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
-
-use crate::support::{Members, Peer, SECRET, cid, eventually, program, send};
+use test_support::{Members, Peer, SECRET, cid, eventually, program, send};
 
 /// Connections that pin at the same time.
 const N_WRITERS: usize = 12;
@@ -47,28 +46,28 @@ pub(crate) async fn three_of(program: &OsStr) -> Members {
     three
 }
 
-impl Members {
-    /// Waits until all running members follow one leader, and returns it.
-    pub(crate) async fn settled(&self) -> usize {
-        let mut leader = None;
-        let agreed = async || {
-            let mut leaders = BTreeSet::new();
-            for peer in &self.peers {
-                match send(&peer.client("rest"), "GET", "/health/raft").await {
-                    Ok(reply) => leaders.insert(reply.documents()[0]["leader"].to_string()),
-                    Err(_) => return false,
-                };
-            }
-            let first = leaders.pop_first().unwrap();
-            leader = self.ids.iter().position(|id| first.contains(id));
-            leaders.is_empty() && leader.is_some()
-        };
-        eventually("one leader is followed", agreed)
-            .await
-            .unwrap_or_else(|missing| panic!("{missing}\n{}", self.logs()));
-        leader.unwrap()
-    }
-}
+
+
+
+
+
+
+
+
+
+
+
+
+
+
+
+
+
+
+
+
+
+
 
 pub(crate) async fn listed(peer: &Peer) -> BTreeSet<String> {
     let pins = peer.rest("GET", "/allocations").await.documents();

@@ -1,9 +1,9 @@
 //! Members that join by `--bootstrap`: at the same moment, again with the same line, and after they were removed.
 
 use cluster_compat::testing::kubo::FakeKubo;
+use test_support::{Members, Peer, SECRET, cid, eventually, send};
 
 use crate::raft::{health, listed, three};
-use crate::support::{Members, Peer, SECRET, cid, eventually, send};
 
 /// One peer that leads, and two that join it at the same moment.
 async fn joined() -> Members {

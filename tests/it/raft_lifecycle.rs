@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
-
-use crate::support::{Members, Peer, SECRET, cid, eventually, send};
+use test_support::{Members, Peer, SECRET, cid, eventually, send};
 
 /// How the members find each other at their first start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

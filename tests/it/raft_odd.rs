@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
 
 use cluster_compat::testing::kubo::FakeKubo;
+use test_support::{Peer, SECRET, cid, eventually, send};
 
 use crate::raft::{health, listed, three, three_of};
-use crate::support::{Peer, SECRET, cid, eventually, send};
 
 const OTHER_SECRET: &str = "0000000000000000000000000000000000000000000000000000000000000001";
 

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use serde_json::json;
+use test_support::{Members, Peer, SECRET, cid, eventually, with_file};
 
 use crate::raft::listed;
-use crate::support::{Members, Peer, SECRET, cid, eventually, with_file};
 
 const WAIT_FOR_LEADER: Duration = Duration::from_secs(6);
 

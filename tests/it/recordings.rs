@@ -11,8 +11,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 
 use regex::{Captures, Regex};
 use serde_json::{Value, json};
-
-use crate::support::{SECRET, free_port};
+use test_support::{SECRET, free_port};
 
 /// The peers that recordings name by their number; the first is the one that is run.
 const IDS: [&str; 5] = [

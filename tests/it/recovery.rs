@@ -6,10 +6,10 @@ use std::fs;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use store::{Db, Table, kv};
+use test_support::{Members, Peer, SECRET, cid, eventually};
 
 use crate::backup::{MODES, exported, import, peer_of, pins_file, run};
 use crate::raft::three;
-use crate::support::{Members, Peer, SECRET, cid, eventually};
 
 type Damage = fn(&mut Vec<u8>);
 

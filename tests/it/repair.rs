@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_compat::testing::kubo::Rule;
 use serde_json::Value;
-
-use crate::support::{Members, Peer, SECRET, cid, eventually};
+use test_support::{Members, Peer, SECRET, cid, eventually};
 
 /// Members with two to three copies of each pin, which notice soon who is away.
 pub(crate) async fn init(n: usize, disable_repinning: bool) -> Members {
@@ -39,24 +38,24 @@ pub(crate) async fn start_connected(n: usize) -> Members {
     members
 }
 
-impl Members {
-    /// Waits until each pin is on three of these.
-    async fn hold_three_each(&self, which: &[usize], n_pins: usize) {
-        let ids: BTreeSet<&str> = which.iter().map(|n| self.ids[*n].as_str()).collect();
-        for at in which {
-            eventually("every pin has three copies on working peers", async || {
-                let pins = self.pins(*at).await;
-                let is_whole = |pin: &Value| {
-                    let peers = pin["allocations"].as_array().unwrap();
-                    peers.iter().filter(|peer| ids.contains(peer.as_str().unwrap())).count() == 3
-                };
-                pins.len() == n_pins && pins.iter().all(is_whole)
-            })
-            .await
-            .unwrap();
-        }
+
+/// Waits until each pin is on three of these.
+async fn hold_three_each(members: &Members, which: &[usize], n_pins: usize) {
+    let ids: BTreeSet<&str> = which.iter().map(|n| members.ids[*n].as_str()).collect();
+    for at in which {
+        eventually("every pin has three copies on working peers", async || {
+            let pins = members.pins(*at).await;
+            let is_whole = |pin: &Value| {
+                let peers = pin["allocations"].as_array().unwrap();
+                peers.iter().filter(|peer| ids.contains(peer.as_str().unwrap())).count() == 3
+            };
+            pins.len() == n_pins && pins.iter().all(is_whole)
+        })
+        .await
+        .unwrap();
     }
 }
+
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_stays_away_after_a_restart_of_all_is_missed_and_replaced() {
@@ -64,12 +63,12 @@ async fn a_member_that_stays_away_after_a_restart_of_all_is_missed_and_replaced(
     for n in 0..40 {
         assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}?name=n{n}", cid(n))).await.status, 200);
     }
-    members.hold_three_each(&[0, 1, 2, 3], 40).await;
+    hold_three_each(&members, &[0, 1, 2, 3], 40).await;
     for peer in &mut members.peers {
         peer.stop().await;
     }
     members.bring(&[0, 1, 2]).await;
-    members.hold_three_each(&[0, 1, 2], 40).await;
+    hold_three_each(&members, &[0, 1, 2], 40).await;
 
     // A late ping makes a working member look missing for a moment, so the rows are found by id.
     let row_of_absent = async |at: usize| {
@@ -102,7 +101,7 @@ async fn what_is_unpinned_while_a_dead_member_is_replaced_stays_unpinned() {
     for n in 0..200 {
         assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
     }
-    members.hold_three_each(&[0, 1, 2, 3], 200).await;
+    hold_three_each(&members, &[0, 1, 2, 3], 200).await;
     members.peers[3].kill();
     eventually("the repair has begun", async || {
         members.peers[..3].iter().any(|peer| !peer.logged("repinned").is_empty())
@@ -112,7 +111,7 @@ async fn what_is_unpinned_while_a_dead_member_is_replaced_stays_unpinned() {
     for n in 0..150 {
         assert_eq!(members.peers[n % 3].rest("DELETE", &format!("/pins/{}", cid(n))).await.status, 200);
     }
-    members.hold_three_each(&[0, 1, 2], 50).await;
+    hold_three_each(&members, &[0, 1, 2], 50).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,10 +120,10 @@ async fn copies_leave_a_peer_whose_daemon_is_dead_or_cannot_take_them() {
     for n in 0..20 {
         assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
     }
-    members.hold_three_each(&[0, 1, 2, 3], 20).await;
+    hold_three_each(&members, &[0, 1, 2, 3], 20).await;
     // it pings on
     members.daemons.remove(3).stop().await;
-    members.hold_three_each(&[0, 1, 2], 20).await;
+    hold_three_each(&members, &[0, 1, 2], 20).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

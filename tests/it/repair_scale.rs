@@ -13,9 +13,8 @@ use std::time::Duration;
 
 use cluster_compat::testing::skip;
 use serde_json::json;
+use test_support::{Members, Peer, SECRET, cid, set_member};
 use tokio::time::{Instant, sleep};
-
-use crate::support::{Members, Peer, SECRET, cid, set_member};
 
 const N_PEERS: usize = 5;
 

@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
+use test_support::{Members, Peer, SECRET, cid, eventually_within, keep_requesting, send, set_member};
 use tokio::sync::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use crate::lab::{original, tail};
-use crate::support::{Members, Peer, SECRET, cid, eventually_within, keep_requesting, send, set_member};
 
 const N_PEERS: usize = 3;
 

@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
+use test_support::{Peer, cid, eventually, send};
 use tokio::sync::Mutex;
-
-use crate::support::{Peer, cid, eventually, send};
 
 /// Pins sent over all rounds of a test.
 const N_PINS: usize = 10_000;

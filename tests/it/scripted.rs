@@ -9,8 +9,7 @@ use cluster_compat::testing::skip;
 use cluster_compat::types::{Multiaddr, PeerId};
 use parking_lot::Mutex;
 use serde_json::Value;
-
-use crate::support::{SECRET, eventually};
+use test_support::{SECRET, eventually};
 
 /// The program, or why there is none.
 fn program() -> Result<&'static Path, &'static str> {

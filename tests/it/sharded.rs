@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
-
-use crate::support::{Peer, eventually};
+use test_support::{Peer, eventually};
 
 /// Adds a file of `len` bytes; gives the events.
 pub(crate) async fn add(peer: &Peer, query: &str, name: &str, len: usize) -> Vec<Value> {

@@ -11,9 +11,9 @@ use cluster_compat::types::{TrackerStatus, parse_cid};
 use futures::FutureExt as _;
 use ipfs_cluster::daemon::demo::Demo;
 use portable_pty::CommandBuilder;
+use test_support::replay::{Head, difference, replay};
+use test_support::{Peer, eventually};
 
-use crate::replay::{Head, difference, replay};
-use crate::support::{Peer, eventually};
 use crate::terminal::Terminal;
 
 /// Runs one of the programs; standard input is `input`.

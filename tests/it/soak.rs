@@ -10,10 +10,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use cluster_compat::testing::skip;
+use test_support::{Members, Peer, SECRET, cid, eventually, keep_requesting, send};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
-
-use crate::support::{Members, Peer, SECRET, cid, eventually, keep_requesting, send};
 
 /// The one that restarts is the last.
 const N_PEERS: usize = 3;

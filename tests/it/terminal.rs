@@ -4,8 +4,7 @@ use std::io::{Read as _, Write};
 use std::sync::{Arc, Mutex};
 
 use portable_pty::{Child, CommandBuilder, ExitStatus, MasterPty, PtySize, native_pty_system};
-
-use crate::support::eventually;
+use test_support::eventually;
 
 /// A program and its terminal; it is killed when this is dropped.
 pub(crate) struct Terminal {

@@ -1,8 +1,7 @@
 //! What a peer still has to do with its IPFS daemon, and what it reports about it.
 
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
-
-use crate::support::{Peer, cid, eventually};
+use test_support::{Peer, cid, eventually};
 
 const N_PINS: usize = 40;
 

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::{Value, json};
-
-use crate::support::{Members, Peer, SECRET, cid, eventually};
+use test_support::{Members, Peer, SECRET, cid, eventually};
 
 /// Three peers that trust the first two. `change` configures the third.
 async fn cluster(change: impl FnOnce(&mut Value)) -> Members {

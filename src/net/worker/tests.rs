@@ -9,6 +9,7 @@ use cluster_compat::types::{Cid, Multiaddr, PeerId};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
 use multihash_codetable::{Code, MultihashDigest as _};
+use test_support::kubo;
 
 use super::*;
 use crate::bitswap::{Bitswap, Blocks};
@@ -172,10 +173,6 @@ async fn a_connection_that_carries_something_or_leads_to_a_member_is_not_one_too
         .await
         .unwrap();
 }
-
-#[path = "../../../tests/it/kubo.rs"]
-#[allow(dead_code, reason = "the tests of whole peers use the rest")]
-mod kubo;
 
 /// An embedded node's swarm that any peer may join.
 async fn start_open(change: impl FnOnce(&mut Worker)) -> TestPeer {

@@ -1,8 +1,9 @@
 //! Web pages of other origins and DNS rebinding, in Chromium. The browser resolves every name below `.test` to loopback.
 
+use test_support::{cid, free_port};
+
 use super::*;
 use crate::browser::Browser;
-use crate::support::{cid, free_port};
 
 /// Opens a document of an origin, so that scripts run on its behalf. The APIs' own error pages serve for that.
 fn visit(browser: &mut Browser, origin: &str) {

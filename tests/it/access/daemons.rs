@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use test_support::free_port;
+use test_support::kubo::{self, Kubo};
+
 use super::*;
-use crate::kubo::{self, Kubo};
-use crate::support::free_port;
 
 #[tokio::test]
 async fn the_api_token_of_the_embedded_node_applies_at_the_proxy() {

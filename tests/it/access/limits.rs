@@ -1,10 +1,10 @@
 //! The limit on the size of a pin, and clients that never read.
 
+use test_support::cid;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 
 use super::*;
-use crate::support::cid;
 
 const TOO_LARGE: &str = "the limit is 1048576 bytes";
 

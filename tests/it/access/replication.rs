@@ -1,7 +1,8 @@
 //! How tokens and revocations travel between peers.
 
+use test_support::Members;
+
 use super::*;
-use crate::support::Members;
 
 /// A request of each API that a `read` token may send.
 const READS: [(&str, &str); 3] =

@@ -4,9 +4,9 @@ use cluster_compat::access::{Permission, rpc_commands};
 use cluster_compat::pinsvc::PinSvc;
 use cluster_compat::rest::Rest;
 use cluster_compat::types::Scope;
+use test_support::cid;
 
 use super::*;
-use crate::support::cid;
 
 /// The socket, a request and the declared permission of every route. Parameters are placeholders that name nothing.
 fn all_routes() -> Vec<(&'static str, String, Permission)> {
@@ -112,14 +112,14 @@ async fn an_add_token_can_repeat_an_add_but_changes_no_pin() {
 #[tokio::test]
 async fn a_refused_add_leaves_a_direct_pin_direct_in_the_daemon() {
     let daemon = FakeKubo::start().await.unwrap();
-    let port = crate::support::free_port();
+    let port = test_support::free_port();
     let api = format!("/ip4/127.0.0.1/tcp/{port}");
     let mut peer = closed_peer(&daemon, |config| {
         embed(config);
         config["ipfs_connector"]["embedded"]["api_listen_multiaddress"] = json!([api]);
     });
     start(&mut peer).await;
-    let node = crate::kubo::Rpc::new(&api.parse().unwrap());
+    let node = test_support::kubo::Rpc::new(&api.parse().unwrap());
     let stored = upload(&peer, "rest", "/add?no-pin=true", ADMIN, b"content").await;
     let cid = stored.documents()[0]["cid"].as_str().unwrap().to_owned();
     assert_eq!(call(&peer, "rest", &format!("POST /pins/{cid}?mode=direct"), ADMIN).await.status, 200);

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use cluster_compat::testing::chance::Chance;
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::SECRET;
 use tokio::time::{Instant, sleep};
 
 use super::machines::{Endpoint, Machines, connect_daemons, succeeded};
 use super::oracle::Ledger;
-use crate::support::SECRET;
 
 /// The cluster secret of the smaller side of a partition.
 const OTHER_SECRET: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
+use test_support::kubo::Kubo;
+use test_support::{Members, Peer, SECRET, eventually, free_port};
 use tokio::sync::Mutex;
-
-use crate::kubo::Kubo;
-use crate::support::{Members, Peer, SECRET, eventually, free_port};
 
 /// How long a request may take. One that takes longer has an unknown outcome.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -6,10 +6,10 @@ use std::time::Duration;
 use cluster_compat::testing::chance::Chance;
 use reqwest::RequestBuilder;
 use serde_json::json;
+use test_support::with_file;
 
 use super::machines::{Endpoint, documents, succeeded};
 use super::oracle::{Fate, Ledger};
-use crate::support::with_file;
 
 /// Small chunks give each file several blocks.
 const CHUNKER: &str = "chunker=size-1024";

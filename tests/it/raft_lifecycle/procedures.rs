@@ -1,7 +1,8 @@
 //! The backup and recovery procedures of `docs/raft.md`, step by step.
 
+use test_support::{Peer, SECRET, eventually, service};
+
 use super::{ALL, Deployment, Style, copy_directory, remove_directory, suggested_address};
-use crate::support::{Peer, SECRET, eventually, service};
 
 /// Takes a backup through the first peer, pins something that the backup lacks, and stops the cluster. Returns the file.
 async fn back_up_and_stop(cluster: &mut Deployment) -> String {
@@ -18,7 +19,7 @@ async fn back_up_and_stop(cluster: &mut Deployment) -> String {
 }
 
 async fn assert_later_pin_is_gone(cluster: &mut Deployment, n_in_backup: usize) {
-    let later = crate::support::cid(n_in_backup + 1).to_string();
+    let later = test_support::cid(n_in_backup + 1).to_string();
     for n in ALL {
         assert!(
             !cluster.peer(n).pins().await.contains_key(&later),

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster_compat::testing::chance::Chance;
+use test_support::{cid, send};
 use tokio::time::sleep;
 
 use super::{ALL, Deployment, Style, copy_directory, remove_directory, suggested_address};
 use crate::chaos::number;
-use crate::support::{cid, send};
 
 /// What happens to one member.
 #[derive(Debug, Clone, Copy)]

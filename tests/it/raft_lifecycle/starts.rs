@@ -1,9 +1,9 @@
 //! Starts that could wipe or split a cluster.
 
 use cluster_compat::testing::program_of;
+use test_support::eventually;
 
 use super::{ALL, Deployment, Style, remove_directory, suggested_address};
-use crate::support::eventually;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_keep_their_state_after_their_bootstrap_peer_is_retired() {

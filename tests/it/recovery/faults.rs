@@ -8,9 +8,9 @@ use std::process::Command;
 
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::testing::skip;
+use test_support::{Peer, SECRET, cid, eventually, send, service, with_file};
 
 use crate::backup::{MODES, exported, import, names, peer_of, pins_file, run, succeeded};
-use crate::support::{Peer, SECRET, cid, eventually, send, service, with_file};
 
 const SERVICE: &str = env!("CARGO_BIN_EXE_ipfs-cluster-service");
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use cluster_compat::types::AddParams;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use test_support::recipes::Data;
 
-use super::recipes::Data;
 use super::vectors::case;
 use super::{Collector, Item, Memory, add, file, params, pinned};
 use crate::adder::Error;

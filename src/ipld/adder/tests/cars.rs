@@ -8,8 +8,8 @@ use bytes::Bytes;
 use cluster_compat::api::{self, EntryKind, ErrorKind};
 use cluster_compat::types::{AddParams, Cid, Format};
 use serde_json::Value;
+use test_support::recipes::Data;
 
-use super::recipes::Data;
 use super::{Collector, Item, Memory, add, entry, params, pinned};
 use crate::adder::Error;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cluster_compat::api::EntryKind;
 use cluster_compat::types::AddParams;
+use test_support::recipes::{entry, names};
 
-use super::recipes::{entry, names};
 use super::{Collector, Memory, add, params};
 use crate::builder::Link;
 use crate::cids::CidBuilder;

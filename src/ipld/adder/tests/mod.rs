@@ -7,7 +7,6 @@ mod cars;
 mod forced;
 mod kubo;
 mod rabin;
-mod recipes;
 mod rows;
 mod shards;
 mod uploads;
@@ -21,8 +20,8 @@ use bytes::Bytes;
 use cluster_compat::api::{self, Entry, EntryKind, Upload};
 use cluster_compat::types::{AddParams, AddedOutput, Cid, PinOptions};
 use futures::StreamExt;
+use test_support::recipes::entry;
 
-use self::recipes::entry;
 use super::collector::Collector;
 use super::{Error, import};
 

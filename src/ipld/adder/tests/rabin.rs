@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cluster_compat::api::EntryKind;
 use cluster_compat::types::AddParams;
+use test_support::recipes::{ChaCha, GoRand, entry};
 
-use super::recipes::{ChaCha, GoRand, entry};
 use super::{Collector, Memory, add, params};
 
 const WINDOW: usize = 16;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use cluster_compat::types::{AddParams, Block, Cid};
 use serde_json::Value;
+use test_support::recipes::{self, ChaCha, Data};
 
-use super::recipes::{self, ChaCha, Data};
 use super::{Collector, Memory, add, entry, pinned};
 use crate::DAG_PB;
 use crate::adder::buffer::Pool;

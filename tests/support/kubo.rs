@@ -15,29 +15,29 @@ use tokio::process::{Child, Command};
 const START_LIMIT: Duration = Duration::from_secs(120);
 
 /// A running Kubo daemon with a temporary repository.
-pub(crate) struct Kubo {
+pub struct Kubo {
     child: Child,
     folder: tempfile::TempDir,
-    pub(crate) rpc: Rpc,
-    pub(crate) peer: PeerId,
-    pub(crate) addrs: Vec<Multiaddr>,
+    pub rpc: Rpc,
+    pub peer: PeerId,
+    pub addrs: Vec<Multiaddr>,
 }
 
 /// A client for the Kubo RPC API.
-pub(crate) struct Rpc {
+pub struct Rpc {
     client: reqwest::Client,
     api: String,
 }
 
 /// Returns the Kubo binary named by `KUBO_BIN`. If the variable is unset, records the test as skipped and returns
 /// `None`.
-pub(crate) fn program() -> Option<PathBuf> {
+pub fn program() -> Option<PathBuf> {
     program_of("KUBO_BIN").map(PathBuf::from)
 }
 
 impl Kubo {
     /// Starts a daemon that listens on `ip` with TCP and QUIC. `change` edits its configuration before the start.
-    pub(crate) async fn start(program: &Path, ip: &str, change: impl FnOnce(&mut Value)) -> Self {
+    pub async fn start(program: &Path, ip: &str, change: impl FnOnce(&mut Value)) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let init = Command::new(program).arg("init").env("IPFS_PATH", folder.path()).output().await.unwrap();
         assert!(init.status.success(), "{}", String::from_utf8_lossy(&init.stderr));
@@ -98,7 +98,7 @@ impl Kubo {
     }
 
     /// Changes the configuration for the next start.
-    pub(crate) fn reconfigure(&self, change: impl FnOnce(&mut Value)) {
+    pub fn reconfigure(&self, change: impl FnOnce(&mut Value)) {
         let path = self.folder.path().join("config");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         change(&mut config);
@@ -106,70 +106,65 @@ impl Kubo {
     }
 
     /// Kills the daemon with SIGKILL.
-    pub(crate) async fn kill(&mut self) {
+    pub async fn kill(&mut self) {
         self.child.kill().await.unwrap();
     }
 
     /// Restarts the daemon after [`Kubo::kill`]. The RPC address stays valid only if the configuration has a fixed
     /// port.
-    pub(crate) async fn restart(&mut self, program: &Path) {
+    pub async fn restart(&mut self, program: &Path) {
         self.child = Self::run(program, self.folder.path()).await;
     }
 
     /// Returns the directory of the daemon's blockstore.
-    pub(crate) fn blocks(&self) -> PathBuf {
+    pub fn blocks(&self) -> PathBuf {
         self.folder.path().join("blocks")
     }
 
     /// Returns the first swarm address that contains `transport`.
-    pub(crate) fn addr(&self, transport: &str) -> Multiaddr {
+    pub fn addr(&self, transport: &str) -> Multiaddr {
         self.addrs.iter().find(|addr| addr.to_string().contains(transport)).cloned().unwrap()
     }
 }
 
 impl Rpc {
     /// Creates a client for the RPC API on the loopback TCP port of `addr`.
-    pub(crate) fn new(addr: &Multiaddr) -> Self {
+    pub fn new(addr: &Multiaddr) -> Self {
         let port = addr.to_string().rsplit('/').next().unwrap().to_owned();
         Self { client: reqwest::Client::new(), api: format!("http://127.0.0.1:{port}/api/v0") }
     }
 
     /// Wraps an HTTP client that is bound to one server, for example through a Unix socket.
-    pub(crate) fn behind(client: reqwest::Client) -> Self {
+    pub fn behind(client: reqwest::Client) -> Self {
         Self { client, api: "http://node/api/v0".into() }
     }
 
     /// Returns the multiaddress of the RPC API.
-    pub(crate) fn addr(&self) -> String {
+    pub fn addr(&self) -> String {
         let port = self.api.split([':', '/']).nth(4).unwrap_or_default();
         format!("/ip4/127.0.0.1/tcp/{port}")
     }
 
     /// Calls an endpoint. Returns the response body, as an error if the status is not a success.
-    pub(crate) async fn ask(&self, endpoint: &str, args: &[(&str, &str)]) -> Result<Vec<u8>, String> {
+    pub async fn ask(&self, endpoint: &str, args: &[(&str, &str)]) -> Result<Vec<u8>, String> {
         let request = self.client.post(self.url(endpoint, args));
         Self::body(request.send().await.unwrap()).await
     }
 
     /// Calls an endpoint and parses the response as one JSON value (`Null` if it is not JSON). Panics if the call
     /// fails.
-    pub(crate) async fn call(&self, endpoint: &str, args: &[(&str, &str)]) -> Value {
+    pub async fn call(&self, endpoint: &str, args: &[(&str, &str)]) -> Value {
         let body = self.ask(endpoint, args).await.unwrap_or_else(|e| panic!("{endpoint}: {e}"));
         serde_json::from_slice(&body).unwrap_or(Value::Null)
     }
 
     /// Uploads files in one multipart request and returns the JSON values of the response. Panics if the call fails.
-    pub(crate) async fn send(
-        &self,
-        endpoint: &str,
-        args: &[(&str, &str)],
-        files: Vec<Vec<u8>>,
-    ) -> Vec<Value> {
+    pub async fn send(&self, endpoint: &str, args: &[(&str, &str)], files: Vec<Vec<u8>>) -> Vec<Value> {
         self.try_send(endpoint, args, files).await.unwrap_or_else(|e| panic!("{endpoint}: {e}"))
     }
 
     /// Like [`Rpc::send`], but returns the error body if the call fails.
-    pub(crate) async fn try_send(
+    pub async fn try_send(
         &self,
         endpoint: &str,
         args: &[(&str, &str)],

@@ -1,21 +1,23 @@
 //! A cluster of several peer processes.
 
+use std::collections::BTreeSet;
+
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
 
-use super::{Peer, eventually, free_port};
+use crate::{Peer, eventually, free_port, send};
 
 /// The peers of one cluster, each with its own fake IPFS daemon. Each peer has a fixed swarm port, so the others can
 /// reconnect to it after a restart.
-pub(crate) struct Members {
-    pub(crate) daemons: Vec<FakeKubo>,
-    pub(crate) peers: Vec<Peer>,
-    pub(crate) ids: Vec<String>,
+pub struct Members {
+    pub daemons: Vec<FakeKubo>,
+    pub peers: Vec<Peer>,
+    pub ids: Vec<String>,
 }
 
 impl Members {
     /// Initialises `n` peers by calling `make` with each index. Does not start them.
-    pub(crate) async fn init(n: usize, make: impl Fn(usize, &FakeKubo) -> Peer) -> Self {
+    pub async fn init(n: usize, make: impl Fn(usize, &FakeKubo) -> Peer) -> Self {
         let (mut daemons, mut peers) = (Vec::new(), Vec::new());
         for n in 0..n {
             let daemon = FakeKubo::start().await.unwrap();
@@ -32,7 +34,7 @@ impl Members {
     }
 
     /// Sets each peer's `peer_addresses` to the addresses of all other peers.
-    pub(crate) fn introduce(&self) {
+    pub fn introduce(&self) {
         let addrs: Vec<String> = self.peers.iter().map(Peer::addr).collect();
         for (peer, own) in self.peers.iter().zip(&addrs) {
             let others: Vec<&String> = addrs.iter().filter(|addr| *addr != own).collect();
@@ -41,14 +43,14 @@ impl Members {
     }
 
     /// Starts all peers in order.
-    pub(crate) async fn start(&mut self) {
+    pub async fn start(&mut self) {
         for peer in &mut self.peers {
             peer.start().await;
         }
     }
 
     /// Starts the given peers as in [`Members::join`], then waits until each can allocate pins to all of them.
-    pub(crate) async fn bring(&mut self, which: &[usize]) {
+    pub async fn bring(&mut self, which: &[usize]) {
         self.join(which).await;
         for n in which {
             self.has_metrics(*n, which).await;
@@ -56,7 +58,7 @@ impl Members {
     }
 
     /// Starts the given peers; all but the first bootstrap to the first.
-    pub(crate) async fn join(&mut self, which: &[usize]) {
+    pub async fn join(&mut self, which: &[usize]) {
         let addr = self.peers[which[0]].addr();
         for n in which {
             let args = if *n == which[0] { vec![] } else { vec!["--bootstrap", addr.as_str()] };
@@ -66,7 +68,7 @@ impl Members {
 
     /// Waits until peer `at` has every metric that it needs to allocate pins to the peers in `of`. The metrics are
     /// published separately, so each one is awaited.
-    pub(crate) async fn has_metrics(&self, at: usize, of: &[usize]) {
+    pub async fn has_metrics(&self, at: usize, of: &[usize]) {
         for name in ["ping", "freespace", "tag:group"] {
             eventually("all metrics of all are known", async || {
                 let metrics = self.peers[at].rest("GET", &format!("/monitor/metrics/{name}")).await.text();
@@ -78,7 +80,7 @@ impl Members {
     }
 
     /// Waits until every peer lists all members without errors and knows the ids of their IPFS daemons.
-    pub(crate) async fn know_each_other(&self) {
+    pub async fn know_each_other(&self) {
         let n = self.peers.len();
         for peer in &self.peers {
             let knows_all = async || {
@@ -92,12 +94,33 @@ impl Members {
         }
     }
 
+    /// Waits until all members of a Raft cluster respond and agree on a leader, and returns the leader's index.
+    pub async fn settled(&self) -> usize {
+        let mut leader = None;
+        let agreed = async || {
+            let mut leaders = BTreeSet::new();
+            for peer in &self.peers {
+                match send(&peer.client("rest"), "GET", "/health/raft").await {
+                    Ok(reply) => leaders.insert(reply.documents()[0]["leader"].to_string()),
+                    Err(_) => return false,
+                };
+            }
+            let first = leaders.pop_first().unwrap();
+            leader = self.ids.iter().position(|id| first.contains(id));
+            leaders.is_empty() && leader.is_some()
+        };
+        eventually("one leader is followed", agreed)
+            .await
+            .unwrap_or_else(|missing| panic!("{missing}\n{}", self.logs()));
+        leader.unwrap()
+    }
+
     /// Returns the pinset of peer `at`.
-    pub(crate) async fn pins(&self, at: usize) -> Vec<Value> {
+    pub async fn pins(&self, at: usize) -> Vec<Value> {
         self.peers[at].rest("GET", "/allocations").await.documents()
     }
 
-    pub(crate) fn logs(&self) -> String {
+    pub fn logs(&self) -> String {
         self.peers.iter().map(Peer::log).collect::<Vec<_>>().join("\n---\n")
     }
 }

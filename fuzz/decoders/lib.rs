@@ -4,6 +4,7 @@
 //! `fuzz_targets/decoder.rs` gives them to libFuzzer; `tests/hostile.rs` of the main package runs them with seeded
 //! mutations wherever `cargo test` runs. Targets panic where something is wrong: what was decoded must read the same
 //! when encoded again, and whatever comes in, a state must load again.
+#![allow(clippy::expect_used, reason = "a fuzz target reports a bug by panicking")]
 
 mod uploads;
 
@@ -257,10 +258,8 @@ fn feed(store: &Mem, state: &mut State, event: Event<'_>) -> Vec<Cid> {
 }
 
 fn fixture(name: &str) -> String {
-    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folders = [package.join("fixtures"), package.join("../fixtures")];
-    let text = folders.iter().find_map(|folder| std::fs::read_to_string(folder.join(name)).ok());
-    text.unwrap_or_else(|| panic!("no fixture {name}"))
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fixtures").join(name);
+    std::fs::read_to_string(path).unwrap_or_else(|error| panic!("cannot read fixture {name}: {error}"))
 }
 
 fn bytes_of(value: &Value) -> Vec<u8> {

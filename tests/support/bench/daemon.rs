@@ -14,13 +14,13 @@ use tokio::task::JoinSet;
 const PINS_PER_CHUNK: usize = 256;
 
 /// The dag-cbor codec. The stub fails to pin CIDs with this codec, which begin with `bafyr`.
-pub(crate) const REFUSED_CODEC: u64 = 0x71;
+pub const REFUSED_CODEC: u64 = 0x71;
 
 /// The peer id that the stub reports.
 const ID: &str = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
 
 /// A stub daemon that listens on a loopback port until it is dropped.
-pub(crate) struct Daemon {
+pub struct Daemon {
     multiaddr: String,
     _folder: tempfile::TempDir,
     _tasks: JoinSet<()>,
@@ -28,12 +28,12 @@ pub(crate) struct Daemon {
 
 impl Daemon {
     /// Points the IPFS connector in a peer's configuration at this daemon.
-    pub(crate) fn serve(&self, config: &mut serde_json::Value) {
+    pub fn serve(&self, config: &mut serde_json::Value) {
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = self.multiaddr.clone().into();
     }
 
     /// Starts a daemon that lists `pins`. It accepts every new pin except CIDs with [`REFUSED_CODEC`].
-    pub(crate) async fn start(pins: impl Iterator<Item = Cid>) -> Self {
+    pub async fn start(pins: impl Iterator<Item = Cid>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let list = folder.path().join("pin-ls");
         write_list(&list, pins);

@@ -1,9 +1,5 @@
 //! Runs a cluster peer as a child process. The peer's APIs listen on Unix sockets, so tests need no free TCP port.
 
-// a benchmark reads this file from another folder
-#[path = "support/members.rs"]
-mod members;
-
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -13,16 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_compat::testing::kubo::FakeKubo;
-pub(crate) use cluster_compat::testing::wait::{eventually, eventually_within};
+use cluster_compat::testing::wait::eventually;
 use cluster_compat::types::Cid;
 use multihash_codetable::{Code, MultihashDigest as _};
 use serde_json::Value;
 use tempfile::TempDir;
 
-pub(crate) use self::members::Members;
-
 /// Environment variables that restrict a peer with an embedded IPFS node to loopback ports chosen by the system.
-pub(crate) const ON_LOOPBACK: [(&str, &str); 7] = [
+pub const ON_LOOPBACK: [(&str, &str); 7] = [
     ("CLUSTER_LISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0"),
     ("CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0"),
     ("CLUSTER_IPFSPROXY_LISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0"),
@@ -32,11 +26,19 @@ pub(crate) const ON_LOOPBACK: [(&str, &str); 7] = [
     ("CLUSTER_EMBEDDED_MDNS", "false"),
 ];
 
+/// Finds the `ipfs-cluster-service` that Cargo built in `target/<profile>/`, above the running test or benchmark.
+///
+/// `CARGO_BIN_EXE_*` is not an option here, because Cargo sets it only when compiling the root package's own tests.
+fn built_service() -> PathBuf {
+    let executable = std::env::current_exe().unwrap();
+    let mut candidates = executable.ancestors().skip(1).map(|dir| dir.join("ipfs-cluster-service"));
+    candidates.find(|path| path.is_file()).expect("ipfs-cluster-service is not built; run `cargo build`")
+}
+
 /// Returns the service binary under test. Set `IPFS_CLUSTER_SERVICE` to run the tests against another binary, such as
 /// the Go implementation.
-pub(crate) fn program() -> OsString {
-    std::env::var_os("IPFS_CLUSTER_SERVICE")
-        .unwrap_or_else(|| env!("CARGO_BIN_EXE_ipfs-cluster-service").into())
+pub fn program() -> OsString {
+    std::env::var_os("IPFS_CLUSTER_SERVICE").unwrap_or_else(|| built_service().into())
 }
 
 fn on_folder(program: impl AsRef<OsStr>, folder: &Path, args: &[&str]) -> Command {
@@ -46,21 +48,21 @@ fn on_folder(program: impl AsRef<OsStr>, folder: &Path, args: &[&str]) -> Comman
 }
 
 /// Builds a command that runs this workspace's `ipfs-cluster-service` with `args` on a configuration directory.
-pub(crate) fn service(folder: &Path, args: &[&str]) -> Command {
-    on_folder(env!("CARGO_BIN_EXE_ipfs-cluster-service"), folder, args)
+pub fn service(folder: &Path, args: &[&str]) -> Command {
+    on_folder(built_service(), folder, args)
 }
 
 /// Spawns a command and discards its output.
-pub(crate) fn spawn_quiet(command: &mut Command) -> Child {
+pub fn spawn_quiet(command: &mut Command) -> Child {
     command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
 }
 
 /// The cluster secret used by the tests.
-pub(crate) const SECRET: &str = "5f0a3c9d1e7b24680f1e2d3c4b5a69788796a5b4c3d2e1f00123456789abcdef";
+pub const SECRET: &str = "5f0a3c9d1e7b24680f1e2d3c4b5a69788796a5b4c3d2e1f00123456789abcdef";
 
 /// Returns a free TCP port for a peer that must keep its address across restarts. The port is below the system's range
 /// of ephemeral ports, and successive calls return different ports.
-pub(crate) fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
         let n = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -73,13 +75,13 @@ pub(crate) fn free_port() -> u16 {
 }
 
 /// Configures a peer for a multi-peer cluster: sets the secret and shortens the gossip heartbeat.
-pub(crate) fn set_member(config: &mut Value, secret: &str) {
+pub fn set_member(config: &mut Value, secret: &str) {
     config["cluster"]["secret"] = secret.into();
     config["cluster"]["pubsub"]["heartbeat_interval"] = "500ms".into();
 }
 
 /// A cluster peer with its own temporary configuration directory. Dropping it kills the process.
-pub(crate) struct Peer {
+pub struct Peer {
     program: OsString,
     loglevel: Option<&'static str>,
     folder: TempDir,
@@ -87,7 +89,7 @@ pub(crate) struct Peer {
 }
 
 /// Runs `n_clients` concurrent loops that each call `request` and then sleep for `pause`, until the flag is set.
-pub(crate) async fn keep_requesting(
+pub async fn keep_requesting(
     n_clients: usize,
     pause: Duration,
     is_over: &AtomicBool,
@@ -104,18 +106,18 @@ pub(crate) async fn keep_requesting(
 
 /// The status code and body of an HTTP response.
 #[derive(Debug)]
-pub(crate) struct Reply {
-    pub(crate) status: u16,
-    pub(crate) body: Bytes,
+pub struct Reply {
+    pub status: u16,
+    pub body: Bytes,
 }
 
 impl Reply {
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
     /// Parses the body as newline-delimited JSON.
-    pub(crate) fn documents(&self) -> Vec<Value> {
+    pub fn documents(&self) -> Vec<Value> {
         self.text()
             .lines()
             .map(|line| serde_json::from_str(line).unwrap_or_else(|e| panic!("{line}: {e}")))
@@ -125,16 +127,12 @@ impl Reply {
 
 impl Peer {
     /// Runs `init`, then applies [`Peer::configure`].
-    pub(crate) fn init(daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Self {
+    pub fn init(daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Self {
         Self::init_program(program(), daemon, change)
     }
 
     /// Like [`Peer::init`], but runs `program`, which must accept the command line of `ipfs-cluster-service`.
-    pub(crate) fn init_program(
-        program: OsString,
-        daemon: &FakeKubo,
-        change: impl FnOnce(&mut Value),
-    ) -> Self {
+    pub fn init_program(program: OsString, daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Self {
         let peer = Self::init_with(program, &[]);
         peer.configure(daemon, change);
         peer
@@ -148,12 +146,12 @@ impl Peer {
     }
 
     /// Initialises a Raft peer with a fixed swarm port, which the peer keeps across restarts.
-    pub(crate) fn init_raft(daemon: &FakeKubo, secret: &str, change: impl FnOnce(&mut Value)) -> Self {
+    pub fn init_raft(daemon: &FakeKubo, secret: &str, change: impl FnOnce(&mut Value)) -> Self {
         Self::init_raft_program(program(), daemon, secret, change)
     }
 
     /// Like [`Peer::init_raft`], but runs `program`, which must accept the command line of `ipfs-cluster-service`.
-    pub(crate) fn init_raft_program(
+    pub fn init_raft_program(
         program: OsString,
         daemon: &FakeKubo,
         secret: &str,
@@ -169,7 +167,7 @@ impl Peer {
     }
 
     /// Edits the peer's `service.json`.
-    pub(crate) fn reconfigure(&self, change: impl FnOnce(&mut Value)) {
+    pub fn reconfigure(&self, change: impl FnOnce(&mut Value)) {
         let path = self.path("service.json");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         change(&mut config);
@@ -178,7 +176,7 @@ impl Peer {
 
     /// Configures the peer to use `daemon` and to serve its APIs on Unix sockets in its directory, then applies
     /// `change`.
-    pub(crate) fn configure(&self, daemon: &FakeKubo, change: impl FnOnce(&mut Value)) {
+    pub fn configure(&self, daemon: &FakeKubo, change: impl FnOnce(&mut Value)) {
         let path = self.path("service.json");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         config["cluster"]["listen_multiaddress"] = "/ip4/127.0.0.1/tcp/0".into();
@@ -195,7 +193,7 @@ impl Peer {
     }
 
     /// Like [`Peer::init`], but for a member of a multi-peer cluster.
-    pub(crate) fn init_member(daemon: &FakeKubo, secret: &str, change: impl FnOnce(&mut Value)) -> Self {
+    pub fn init_member(daemon: &FakeKubo, secret: &str, change: impl FnOnce(&mut Value)) -> Self {
         Self::init(daemon, |config| {
             set_member(config, secret);
             change(config);
@@ -203,41 +201,41 @@ impl Peer {
     }
 
     /// Makes the peer run the binary under test from its next start.
-    pub(crate) fn becomes_ours(&mut self) {
+    pub fn becomes_ours(&mut self) {
         self.becomes(program());
     }
 
     /// Makes the peer run `program` from its next start.
-    pub(crate) fn becomes(&mut self, program: OsString) {
+    pub fn becomes(&mut self, program: OsString) {
         self.program = program;
     }
 
     /// Returns whether the peer runs the binary under test.
-    pub(crate) fn is_ours(&self) -> bool {
+    pub fn is_ours(&self) -> bool {
         self.program == program()
     }
 
     /// Sets the log levels for the next start, in the syntax of `--loglevel`.
-    pub(crate) fn set_loglevel(&mut self, levels: &'static str) {
+    pub fn set_loglevel(&mut self, levels: &'static str) {
         self.loglevel = Some(levels);
     }
 
     /// Returns the peer id from `identity.json`.
-    pub(crate) fn id(&self) -> String {
+    pub fn id(&self) -> String {
         let identity: Value =
             serde_json::from_slice(&std::fs::read(self.path("identity.json")).unwrap()).unwrap();
         identity["id"].as_str().unwrap().to_owned()
     }
 
     /// Returns the configured swarm address, including the peer id.
-    pub(crate) fn addr(&self) -> String {
+    pub fn addr(&self) -> String {
         let config: Value =
             serde_json::from_slice(&std::fs::read(self.path("service.json")).unwrap()).unwrap();
         format!("{}/p2p/{}", config["cluster"]["listen_multiaddress"].as_str().unwrap(), self.id())
     }
 
     /// Queries the running peer for its id and its loopback TCP address.
-    pub(crate) async fn id_and_addr(&self) -> (String, String) {
+    pub async fn id_and_addr(&self) -> (String, String) {
         let id = self.rest("GET", "/id").await.documents().remove(0);
         let addrs = id["addresses"].as_array().unwrap().iter();
         let addr = addrs.filter_map(Value::as_str).find(|addr| addr.starts_with("/ip4/127.0.0.1/tcp/"));
@@ -245,18 +243,18 @@ impl Peer {
     }
 
     /// Returns the pinset as a map from CID to pin name.
-    pub(crate) async fn pins(&self) -> BTreeMap<String, String> {
+    pub async fn pins(&self) -> BTreeMap<String, String> {
         let text = |pin: &Value, key: &str| pin[key].as_str().unwrap().to_owned();
         let pins = self.rest("GET", "/allocations").await.documents();
         pins.iter().map(|pin| (text(pin, "cid"), text(pin, "name"))).collect()
     }
 
     /// Returns the lines of the peer's log that contain `text`.
-    pub(crate) fn logged(&self, text: &str) -> Vec<String> {
+    pub fn logged(&self, text: &str) -> Vec<String> {
         self.log().lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
     }
 
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
@@ -265,17 +263,17 @@ impl Peer {
     }
 
     /// Runs a subcommand of the service and waits for it to exit.
-    pub(crate) fn service(&self, args: &[&str]) -> Output {
+    pub fn service(&self, args: &[&str]) -> Output {
         on_folder(&self.program, self.folder.path(), args).output().unwrap()
     }
 
     /// Starts the peer and waits until its REST API responds.
-    pub(crate) async fn start(&mut self) {
+    pub async fn start(&mut self) {
         self.start_with(&[]).await;
     }
 
     /// Like [`Peer::start`], with extra arguments for the `daemon` subcommand.
-    pub(crate) async fn start_with(&mut self, args: &[&str]) {
+    pub async fn start_with(&mut self, args: &[&str]) {
         self.spawn(args);
         let client = self.client("rest");
         // A Go peer crashes if it is queried before it is ready.
@@ -290,7 +288,7 @@ impl Peer {
     }
 
     /// Spawns the peer without waiting for it to become ready.
-    pub(crate) fn spawn(&mut self, args: &[&str]) {
+    pub fn spawn(&mut self, args: &[&str]) {
         for name in ["rest", "proxy"] {
             // A killed peer leaves its socket files behind.
             let _ = std::fs::remove_file(self.path(name));
@@ -306,47 +304,47 @@ impl Peer {
         self.child = Some(child);
     }
 
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         std::fs::read_to_string(self.path("log")).unwrap_or_default()
     }
 
     /// Returns an HTTP client that sends every request to the named Unix socket of the peer, ignoring the URL's host.
-    pub(crate) fn client(&self, socket: &str) -> reqwest::Client {
+    pub fn client(&self, socket: &str) -> reqwest::Client {
         // Loading the system's certificates for every request would take most of a test's time.
         reqwest::Client::builder().tls_certs_only([]).unix_socket(self.path(socket)).build().unwrap()
     }
 
     /// Sends one request to the REST API.
-    pub(crate) async fn rest(&self, method: &str, target: &str) -> Reply {
+    pub async fn rest(&self, method: &str, target: &str) -> Reply {
         send(&self.client("rest"), method, target).await.unwrap()
     }
 
     /// Returns the process id. Panics if the peer has not been started.
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.as_ref().unwrap().id()
     }
 
     /// Returns whether the process was started and has not exited.
-    pub(crate) fn is_running(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| child.try_wait().unwrap().is_none())
     }
 
     /// Kills the process with SIGKILL.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         let mut child = self.child.take().unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
     }
 
     /// Sends SIGINT to the process and waits for it to exit.
-    pub(crate) async fn stop(&mut self) -> ExitStatus {
+    pub async fn stop(&mut self) -> ExitStatus {
         let pid = rustix::process::Pid::from_child(self.child.as_ref().unwrap());
         rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
         self.ended().await
     }
 
     /// Waits for the process to exit by itself.
-    pub(crate) async fn ended(&mut self) -> ExitStatus {
+    pub async fn ended(&mut self) -> ExitStatus {
         let mut child = self.child.take().unwrap();
         let mut status = None;
         let ended = eventually("the process ends", async || {
@@ -372,18 +370,14 @@ impl Drop for Peer {
 }
 
 /// Sends one request with a client from [`Peer::client`].
-pub(crate) async fn send(
-    client: &reqwest::Client,
-    method: &str,
-    target: &str,
-) -> Result<Reply, reqwest::Error> {
+pub async fn send(client: &reqwest::Client, method: &str, target: &str) -> Result<Reply, reqwest::Error> {
     let method: reqwest::Method = method.parse().unwrap();
     let response = client.request(method, format!("http://peer{target}")).send().await?;
     Ok(Reply { status: response.status().as_u16(), body: response.bytes().await? })
 }
 
 /// Attaches a multipart body with a single file to the request.
-pub(crate) fn with_file(request: reqwest::RequestBuilder, file: &[u8]) -> reqwest::RequestBuilder {
+pub fn with_file(request: reqwest::RequestBuilder, file: &[u8]) -> reqwest::RequestBuilder {
     let head = "--limit\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\
                 Content-Type: application/octet-stream\r\n\r\n";
     let body = [head.as_bytes(), file, b"\r\n--limit--\r\n"].concat();
@@ -391,6 +385,6 @@ pub(crate) fn with_file(request: reqwest::RequestBuilder, file: &[u8]) -> reqwes
 }
 
 /// Returns a deterministic raw CID that is distinct for each `n`.
-pub(crate) fn cid(n: usize) -> Cid {
+pub fn cid(n: usize) -> Cid {
     Cid::new_v1(0x55, Code::Sha2_256.digest(&n.to_be_bytes()))
 }

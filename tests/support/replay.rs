@@ -10,18 +10,18 @@ use cluster_repl::{Connector, Screen, Session, SessionArgs, contents};
 use regex::Regex;
 
 /// The settings in a transcript's header.
-pub(crate) struct Head {
+pub struct Head {
     /// Name of the test cluster that the shell connects to.
-    pub(crate) cluster: String,
+    pub cluster: String,
     /// Width of the terminal; `None` means that the output is a pipe.
-    pub(crate) columns: Option<usize>,
+    pub columns: Option<usize>,
     /// Whether confirmation prompts are answered with yes.
-    pub(crate) yes: bool,
+    pub yes: bool,
 }
 
 impl Head {
     /// Parses the lines before the first input line.
-    pub(crate) fn of(transcript: &str) -> Self {
+    pub fn of(transcript: &str) -> Self {
         let mut head = Self { cluster: "three".into(), columns: Some(80), yes: false };
         for line in transcript.lines().take_while(|line| !line.starts_with("> ")) {
             match line.split_once(": ") {
@@ -54,12 +54,7 @@ fn masked(text: &str, folder: &Path) -> String {
 }
 
 /// Runs the input lines of a transcript and returns a new transcript with the actual output.
-pub(crate) async fn replay(
-    transcript: &str,
-    head: &Head,
-    client: RestClient,
-    connector: Connector,
-) -> String {
+pub async fn replay(transcript: &str, head: &Head, client: RestClient, connector: Connector) -> String {
     let mut out = String::new();
     for line in transcript.lines().take_while(|line| !line.starts_with("> ")) {
         out.push_str(line);
@@ -96,7 +91,7 @@ pub(crate) async fn replay(
 }
 
 /// Formats the first line at which two transcripts differ, with six lines of each from that point.
-pub(crate) fn difference(expected: &str, answered: &str) -> String {
+pub fn difference(expected: &str, answered: &str) -> String {
     let first = expected.lines().zip(answered.lines()).position(|(old, new)| old != new);
     let at = first.unwrap_or_else(|| expected.lines().count().min(answered.lines().count()));
     let of = |text: &str| text.lines().skip(at).take(6).collect::<Vec<_>>().join("\n");

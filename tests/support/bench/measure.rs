@@ -6,16 +6,16 @@ use cluster_compat::types::Cid;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 
-use super::support::{Peer, eventually};
+use crate::{Peer, eventually};
 
 /// The id of a peer outside the cluster. Pins allocated to this id cause no work on any daemon.
-pub(crate) const ELSEWHERE: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
+pub const ELSEWHERE: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 
 /// A peer counts as idle once it has used less than 5 % of a core for this long.
 const IDLE_FOR: Duration = Duration::from_secs(2);
 
 /// Returns the user and system CPU time that the peer has used so far.
-pub(crate) fn cpu(peer: &Peer) -> Duration {
+pub fn cpu(peer: &Peer) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", peer.pid())).unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
     let ticks: u64 = fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap();
@@ -23,7 +23,7 @@ pub(crate) fn cpu(peer: &Peer) -> Duration {
 }
 
 /// Waits until the peer is idle and returns the CPU time that it had used when it became idle.
-pub(crate) async fn until_idle(peer: &Peer) -> Duration {
+pub async fn until_idle(peer: &Peer) -> Duration {
     loop {
         let before = cpu(peer);
         tokio::time::sleep(IDLE_FOR).await;
@@ -34,13 +34,13 @@ pub(crate) async fn until_idle(peer: &Peer) -> Duration {
 }
 
 /// Returns the peer's anonymous resident memory in MiB.
-pub(crate) fn anonymous(peer: &Peer) -> f64 {
+pub fn anonymous(peer: &Peer) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).unwrap();
     let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse::<f64>().unwrap() / 1024.0
 }
 
-pub(crate) async fn is_ready(peer: &Peer) {
+pub async fn is_ready(peer: &Peer) {
     let ready = async || !peer.logged("IPFS Cluster is READY").is_empty();
     eventually("the peer is ready", ready)
         .await
@@ -48,15 +48,15 @@ pub(crate) async fn is_ready(peer: &Peer) {
 }
 
 /// A minimal HTTP client, so that a benchmark measures the peers and not the client.
-pub(crate) struct Client(BufReader<UnixStream>);
+pub struct Client(BufReader<UnixStream>);
 
 impl Client {
-    pub(crate) async fn to(peer: &Peer) -> Self {
+    pub async fn to(peer: &Peer) -> Self {
         Self(BufReader::new(UnixStream::connect(peer.path("rest")).await.unwrap()))
     }
 
     /// Pins a CID. `options` is empty or a query string that starts with `?`.
-    pub(crate) async fn pin(&mut self, cid: &Cid, options: &str) {
+    pub async fn pin(&mut self, cid: &Cid, options: &str) {
         let request =
             format!("POST /pins/{cid}{options} HTTP/1.1\r\nHost: peer\r\nContent-Length: 0\r\n\r\n");
         self.0.write_all(request.as_bytes()).await.unwrap();
@@ -80,7 +80,7 @@ impl Client {
 }
 
 /// Counts the pins that a peer lists, without buffering the response.
-pub(crate) async fn n_listed(peer: &Peer) -> usize {
+pub async fn n_listed(peer: &Peer) -> usize {
     let Ok(mut reply) = peer.client("rest").get("http://peer/allocations").send().await else { return 0 };
     let mut n_lines = 0;
     while let Ok(Some(chunk)) = reply.chunk().await {

@@ -1,0 +1,20 @@
+//! Helpers shared by the tests and benchmarks of the workspace.
+//!
+//! This crate must not depend on the root package or on a crate under `src/`: those crates use it in their own tests.
+//! Fakes that need no child process are in `cluster_compat::testing`.
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failure in a helper should fail the test")]
+
+pub mod bench;
+pub mod kubo;
+mod members;
+mod peer;
+pub mod recipes;
+pub mod replay;
+
+pub use cluster_compat::testing::wait::{eventually, eventually_within};
+
+pub use self::members::Members;
+pub use self::peer::{
+    ON_LOOPBACK, Peer, Reply, SECRET, cid, free_port, keep_requesting, program, send, service, set_member,
+    spawn_quiet, with_file,
+};
