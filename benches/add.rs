@@ -1,6 +1,6 @@
-//! What adding costs without a daemon: `cargo bench --bench add`. Blocks are taken and forgotten.
+//! Benchmarks the importer without an IPFS daemon: `cargo bench --bench add`. Blocks are discarded.
 //!
-//! The last lines give memory per entry of a large directory.
+//! The last lines of the output report the peak memory per entry of a large directory.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
 
@@ -21,13 +21,13 @@ use tokio::sync::{mpsc, oneshot};
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// Bytes of the large file.
+/// Size of the file in the large-file benchmarks.
 const FILE_BYTES: usize = 64 << 20;
 
-/// Length of the pieces an upload arrives in.
+/// Size of the pieces in which an upload arrives.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Files of a folder, and their length.
+/// Number of files in the directory benchmark; each has `SMALL_BYTES` bytes.
 const N_FILES: usize = 10_000;
 const SMALL_BYTES: usize = 4096;
 
@@ -38,7 +38,7 @@ fn main() {
     }
 }
 
-/// Takes blocks and pins, and forgets them.
+/// An importer host that discards all blocks and pins.
 struct Nowhere(PeerId);
 
 #[async_trait]
@@ -74,7 +74,7 @@ impl Host for Nowhere {
     }
 }
 
-/// Files of one length in one folder, or a single one.
+/// An upload of `n` files of `len` bytes each, in one directory.
 struct Files {
     n: usize,
     len: usize,
@@ -85,7 +85,7 @@ struct Files {
 
 impl Files {
     fn new(n: usize, len: usize) -> Self {
-        // no two chunks alike: each file differs in its first bytes, and no period of the pieces is a chunk
+        // All chunks differ: each file starts with its own number, and the piece length does not divide the chunk size.
         let piece: Vec<u8> =
             (0..PIECE_BYTES as u32 + 1).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
         Self { n, len, next: 0, left: 0, piece: piece.into() }
@@ -120,7 +120,7 @@ impl Upload for Files {
     }
 }
 
-/// Imports; the number of events.
+/// Runs an import and returns the number of output events.
 fn add(params: AddParams, files: Files) -> usize {
     let runtime = tokio::runtime::Builder::new_multi_thread().build().unwrap();
     let peer = libp2p_peer();
@@ -157,7 +157,7 @@ fn small_files_in_a_folder(bencher: Bencher<'_, '_>) {
     });
 }
 
-/// The most memory in use while a directory is imported, for each of its entries.
+/// Prints the peak memory per entry while a directory is imported.
 fn memory() {
     for n in [10_000, 1_000_000] {
         let region = Region::new(ALLOCATOR);

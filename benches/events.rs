@@ -1,12 +1,12 @@
-//! What a crowd that follows the events costs the peer that serves it:
+//! Benchmarks the CPU cost of serving many subscribers of the event stream:
 //!
 //! ```text
 //! cargo bench --bench events [-- LISTENERS [SECONDS]]
 //! ```
 //!
-//! A peer takes 100 pins a second, first with no listener at `GET /events`, then with `LISTENERS` (1000) of them over TCP that
-//! read everything. The figures are processor time of the peer's process, in percent of one core; the listeners are in this
-//! one. `IPFS_CLUSTER_SERVICE` names another build of the program to measure in its place.
+//! A peer receives 100 pins per second, first without subscribers, then with `LISTENERS` (default 1000) TCP clients
+//! that read `GET /events`. The results are the CPU time of the peer process in percent of one core; the clients run in
+//! the benchmark process. Set `IPFS_CLUSTER_SERVICE` to measure another build.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
 
@@ -22,13 +22,13 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-/// Pins that come in a second.
+/// Rate at which the benchmark sends pins.
 const PINS_PER_SECOND: u32 = 100;
 
-/// Fewest bytes that the events of a pin have.
+/// Lower bound on the total size of the events for one pin.
 const MIN_PIN_BYTES: u64 = 500;
 
-/// How long the first pins and connections may disturb.
+/// Time allowed for warming up before a measurement and for draining events after it.
 const SETTLE: Duration = Duration::from_secs(2);
 
 fn main() {
@@ -39,14 +39,14 @@ fn main() {
     tokio::runtime::Runtime::new().unwrap().block_on(measure(n_listeners, span));
 }
 
-/// Seconds that a process has spent in its own code and in the kernel.
+/// Returns the user and system CPU time of the peer process, in seconds.
 fn cpu(peer: &Peer) -> [f64; 2] {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", peer.pid())).unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
     [11, 12].map(|at| fields[at].parse::<f64>().unwrap() / 100.0)
 }
 
-/// Reads the events until the connection ends.
+/// Reads the event stream until the connection closes, counting bytes and reads.
 async fn listen(port: u16, n_bytes: Arc<AtomicU64>, n_reads: Arc<AtomicU64>) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     stream.write_all(b"GET /events HTTP/1.1\r\nHost: peer\r\n\r\n").await.unwrap();
@@ -57,7 +57,7 @@ async fn listen(port: u16, n_bytes: Arc<AtomicU64>, n_reads: Arc<AtomicU64>) {
     }
 }
 
-/// Pins at the rate of the benchmark, and gives the peer's processor time in percent of a core: its own, and the kernel's.
+/// Sends pins at the benchmark's rate for `span`. Returns the peer's user and system CPU time in percent of a core.
 async fn load(peer: &Peer, next: &mut usize, span: Duration) -> [f64; 2] {
     let client = peer.client("rest");
     let (began, before) = (Instant::now(), cpu(peer));
@@ -98,7 +98,7 @@ async fn measure(n_listeners: u64, span: Duration) {
     let before = [&n_bytes, &n_reads].map(|count| count.load(Ordering::Relaxed));
     let first = next;
     let listened = load(&peer, &mut next, span).await;
-    // what is on its way
+    // Wait for the events that are still in flight.
     sleep(SETTLE).await;
     let n_bytes = n_bytes.load(Ordering::Relaxed) - before[0];
     let n_reads = n_reads.load(Ordering::Relaxed) - before[1];

@@ -1,12 +1,12 @@
-//! What a large pinset costs a whole peer, beside an empty one:
+//! Benchmarks a peer process with a large pinset against one with an empty pinset:
 //!
 //! ```text
 //! cargo bench --bench large [-- PINS]
 //! ```
 //!
-//! The peer holds `PINS` pins (100000) that its daemon has too, in the order in which the embedded node lists them. A
-//! million takes two minutes and 2 GB of the folder for temporary files, ten million a quarter of an hour and 20 GB. On a busy
-//! machine pins may expire before all are written.
+//! The peer holds `PINS` pins (default 100000). Its stub daemon lists the same pins, in the embedded node's order. A
+//! million pins take two minutes and 2 GB in the temporary directory; ten million take 15 minutes and 20 GB. On a busy
+//! machine, the expiry benchmark can fail because pins expire before all of them are written.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
 
@@ -25,25 +25,25 @@ use test_support::{Peer, SECRET, cid};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-/// Pins that are written one after another.
+/// Number of pins in the sequential write benchmark.
 const N_NEW: usize = 10_000;
 
-/// Pins that fail.
+/// Number of pins that the stub daemon rejects.
 const N_FAILING: usize = 100;
 
-/// Pins that expire together.
+/// Number of pins that expire at the same time.
 const N_EXPIRING: usize = 1000;
 
-/// Pins that have a name in common.
+/// Number of pins that share each name.
 const PINS_PER_NAME: usize = 100;
 
-/// Requests of which the median counts.
+/// Number of requests per query benchmark; the median time is reported.
 const N_REQUESTS: usize = 21;
 
-/// Pause between two looks at something that does not announce itself.
+/// Interval for polling a condition that produces no event.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Measurements in the order in which they are measured.
+/// Named results, in the order in which they were measured.
 type Measurements = Vec<(&'static str, f64)>;
 
 fn main() {
@@ -104,7 +104,7 @@ async fn measure(n_pins: usize) -> Measurements {
     figures
 }
 
-/// Pins of this peer, as `state import` reads them.
+/// Imports `n_pins` pins, allocated to the peer itself, with `state import`.
 fn import(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     let (path, id) = (peer.path("pins.json"), peer.id());
     let mut file = BufWriter::new(File::create(&path).unwrap());
@@ -125,7 +125,7 @@ fn import(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     figures.push(("disk a pin after an import, bytes", disk_bytes(peer) / n_pins as f64));
 }
 
-/// Bytes that the files of a peer take.
+/// Returns the disk usage of the peer's directory.
 fn disk_bytes(peer: &Peer) -> f64 {
     fn of(path: &Path) -> u64 {
         let metadata = std::fs::symlink_metadata(path).unwrap();
@@ -139,17 +139,17 @@ fn disk_bytes(peer: &Peer) -> f64 {
     of(&peer.path("")) as f64
 }
 
-/// What a list has been like.
+/// Measurements of one list response.
 struct List {
     n_lines: usize,
     first_byte: Duration,
     took: Duration,
-    /// Most anonymous memory of the peer meanwhile, in MiB, where that took long enough to be seen.
+    /// Peak anonymous memory of the peer during the response, in MiB; 0 if the response was too quick to sample.
     memory: f64,
     cursor: String,
 }
 
-/// Reads a list as it comes, with next to no work for its client.
+/// Streams a list response and measures it, doing minimal work on the client side.
 async fn read_list(peer: &Peer, path: &str) -> List {
     let mut socket = UnixStream::connect(peer.path("rest")).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: peer\r\nConnection: close\r\n\r\n");
@@ -164,7 +164,7 @@ async fn read_list(peer: &Peer, path: &str) -> List {
         if head.len() < 4096 {
             head.extend_from_slice(&buffer[..n_read.min(4096)]);
         }
-        // the lines of the head and those that frame the chunks end otherwise
+        // Only JSON lines end in `}`, so header lines and chunk framing are not counted.
         let ends_line = |at: &usize| if *at == 0 { last == b'}' } else { buffer[at - 1] == b'}' };
         n_lines += memchr::memchr_iter(b'\n', &buffer[..n_read]).filter(ends_line).count();
         last = buffer[end];
@@ -183,7 +183,7 @@ async fn read_list(peer: &Peer, path: &str) -> List {
     List { n_lines, first_byte: first_byte.unwrap(), took, memory, cursor: cursor.unwrap_or_default() }
 }
 
-/// Both whole lists: pins a second, time to the first byte, most anonymous memory.
+/// Measures the full `/pins` and `/allocations` lists: pins per second, time to first byte and peak memory.
 async fn lists(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     let lists = [
         ("/pins?local=true", ["pins listed/s", "pins: first byte, ms", "pins: anonymous memory, MiB"]),
@@ -204,7 +204,7 @@ async fn lists(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     }
 }
 
-/// The median time of a query in milliseconds. `path_of` makes a path of the number of the request and the last cursor.
+/// Returns the median time of a query in ms. `path_of` builds each path from the request number and the last cursor.
 async fn median(peer: &Peer, n_answers: usize, path_of: impl Fn(usize, &str) -> String) -> f64 {
     let (mut cursor, mut times) = (String::new(), Vec::new());
     for n in 0..N_REQUESTS {
@@ -225,7 +225,7 @@ async fn pages(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
         let by_name = |n, _: &str| format!("{path}name=batch%20{}", name_of(n));
         figures.push((name, median(peer, PINS_PER_NAME, by_name).await));
     }
-    // no other name begins like the last one
+    // The last name is not a prefix of any other name.
     let last = n_pins / PINS_PER_NAME - 1;
     for (name, matching) in
         [("beginning of a name, newest first, ms", "prefix"), ("part of a name, newest first, ms", "partial")]
@@ -243,7 +243,7 @@ async fn pages(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     figures.push(("page of 1000 statuses, ms", median(peer, 1000, next).await));
 }
 
-/// Pins one by one, and pins that expire together.
+/// Measures sequential pin requests, then the expiry of many pins at once.
 async fn writes(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     until_idle(peer).await;
     let mut client = Client::to(peer).await;
@@ -255,7 +255,7 @@ async fn writes(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     until_idle(peer).await;
     figures.push(("a new pin: CPU, µs", (cpu(peer) - spent_before).as_secs_f64() * 1e6 / N_NEW as f64));
     figures.push(("a new pin: acknowledged after, µs", took.as_secs_f64() * 1e6 / N_NEW as f64));
-    // times are stored in whole seconds
+    // Expiry times are truncated to whole seconds, so the pins can expire up to a second early.
     let expires_in = Duration::from_secs(14);
     let (expires_at, began) = (Time::now().add(time::Duration::from_secs(15)), Instant::now());
     for n in 0..N_EXPIRING {
@@ -273,12 +273,12 @@ async fn writes(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
     figures.push(("1000 pins expire: CPU, s", (cpu(peer) - spent_before).as_secs_f64()));
 }
 
-/// A number in a peer's summary.
+/// Returns a numeric field of `/health/summary`.
 async fn summary(peer: &Peer, key: &str) -> u64 {
     peer.rest("GET", "/health/summary").await.documents()[0][key].as_u64().unwrap()
 }
 
-/// Pins that have failed are listed, and recovered.
+/// Measures listing and recovering failed pins.
 async fn failures(peer: &Peer, figures: &mut Measurements) {
     let failing: Vec<Cid> = (0..N_FAILING).map(|n| Cid::new_v1(REFUSED_CODEC, *cid(n).hash())).collect();
     let mut client = Client::to(peer).await;
@@ -297,7 +297,7 @@ async fn failures(peer: &Peer, figures: &mut Measurements) {
     figures.push(("100 pins in error are recovered, ms", began.elapsed().as_secs_f64() * 1e3));
 }
 
-/// A peer with nothing joins.
+/// Measures how a peer with an empty pinset joins the cluster and catches up.
 async fn fresh_member(holder: &Peer, unused: &FakeKubo, figures: &mut Measurements) {
     let daemon = Daemon::start(std::iter::empty()).await;
     let mut fresh = Peer::init_member(unused, SECRET, |config| daemon.serve(config));

@@ -1,6 +1,6 @@
-//! What a pin costs: to acknowledge, to list, to encode. `cargo bench --bench pins`.
+//! Benchmarks writing, listing and encoding pins: `cargo bench --bench pins`.
 //!
-//! The last lines give processor time per pin, which wall-clock figures hide behind the disk.
+//! The last lines of the output report CPU time per pin, because disk latency dominates the wall-clock results.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
 
@@ -29,10 +29,10 @@ use wire::{crdt_pb, pin, pin_pb};
 
 const MAP_SIZE_BYTES: u64 = 1 << 34;
 
-/// Pins that are listed.
+/// Size of the pinset in the read benchmarks.
 const N_LISTED: u64 = 100_000;
 
-/// Pins one round of writers writes.
+/// Number of pins written in one benchmark iteration.
 const N_WRITTEN: u64 = 4096;
 
 fn main() {
@@ -85,7 +85,7 @@ impl Peer {
         Self { runtime, crdt, db, tasks }
     }
 
-    /// `n_writers` tasks write the pins of a range between them.
+    /// Writes the pins in `range`, split among `n_writers` concurrent writers.
     fn write(&self, range: std::ops::Range<u64>, n_writers: u64) {
         let writers = (0..n_writers).map(|writer| {
             let crdt = Arc::clone(&self.crdt);
@@ -121,7 +121,7 @@ fn pins_acknowledged(bencher: Bencher, n_writers: u64) {
     peer.stop();
 }
 
-/// A pinset on disk.
+/// Creates an on-disk pinset of [`N_LISTED`] pins.
 fn listed(folder: &Path) -> Pinset {
     let db = Db::open(folder, MAP_SIZE_BYTES).unwrap();
     offline::import(&db, samples(0..N_LISTED), &Overrides::default(), &std::env::temp_dir()).unwrap();
@@ -161,7 +161,7 @@ fn pins_imported(bencher: Bencher) {
     });
 }
 
-/// A pinset on disk with its index.
+/// Creates an on-disk pinset of [`N_LISTED`] pins and builds its index.
 fn indexed(folder: &Path) -> Pinset {
     let db = Db::open(folder, MAP_SIZE_BYTES).unwrap();
     offline::import(&db, samples(0..N_LISTED), &Overrides::default(), &std::env::temp_dir()).unwrap();
@@ -189,7 +189,7 @@ fn index_built(bencher: Bencher) {
     });
 }
 
-/// One pin of [`N_LISTED`], by its name.
+/// Finds one pin among [`N_LISTED`] by its exact name.
 #[divan::bench]
 fn pin_by_name(bencher: Bencher) {
     let folder = tempfile::tempdir().unwrap();
@@ -198,7 +198,7 @@ fn pin_by_name(bencher: Bencher) {
     bencher.bench_local(|| assert_eq!(pinset.find(&query).unwrap().unwrap().items.len(), 1));
 }
 
-/// The pins whose names have a text, which no index leads to.
+/// Finds pins by a substring of their name, which no index supports.
 #[divan::bench]
 fn pins_by_part_of_a_name(bencher: Bencher) {
     let folder = tempfile::tempdir().unwrap();
@@ -207,7 +207,7 @@ fn pins_by_part_of_a_name(bencher: Bencher) {
     bencher.bench_local(|| assert_eq!(pinset.find(&query).unwrap().unwrap().items.len(), 11));
 }
 
-/// A page of 1,000 pins out of the middle.
+/// Reads a page of 1,000 pins, starting at a cursor inside the pinset.
 #[divan::bench(args = [PinSort::Cid, PinSort::Name, PinSort::Created])]
 fn page_by_cursor(bencher: Bencher, sort: PinSort) {
     let folder = tempfile::tempdir().unwrap();
@@ -232,7 +232,7 @@ fn json_of_a_pin(bencher: Bencher) {
     bencher.bench_local(|| json::to_vec(&pin));
 }
 
-/// A row of `GET /allocations`, which writes itself.
+/// Serialises a row of `GET /allocations` with `Pin::write_json`.
 #[divan::bench]
 fn row_of_a_pin(bencher: Bencher) {
     let pin = sample(1);
@@ -268,7 +268,7 @@ fn pin_of_msgpack(bencher: Bencher) {
     bencher.bench_local(|| pin::decode(&data).unwrap());
 }
 
-/// User and system time of this process so far, in seconds (Linux: ticks of 10 ms).
+/// Returns the user and system CPU time of this process in seconds. Assumes Linux with clock ticks of 10 ms.
 fn processor_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields: Vec<_> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();

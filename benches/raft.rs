@@ -1,11 +1,12 @@
-//! Whole peers in raft mode, beside the original's where `IPFS_CLUSTER_GO` names its `ipfs-cluster-service`:
+//! Benchmarks Raft peer processes, and compares them with the Go implementation if `IPFS_CLUSTER_GO` names its binary:
 //!
 //! ```text
 //! IPFS_CLUSTER_GO=/path/to/ipfs-cluster-service cargo bench --bench raft [-- HELD...]
 //! ```
 //!
-//! Three peers pin everything on a stand-in daemon, by 1 and by 64 connections that are spread over them. Then a fresh
-//! member joins one that holds `HELD` pins (100000), which concern neither's daemon. The last lines are ratios.
+//! Three peers with a stub IPFS daemon receive pins over 1 and then 64 connections, spread across the peers. Then a new
+//! member joins a peer that holds `HELD` pins (default 100000), none of which is allocated to either peer. The last
+//! column is the ratio of the Rust result to the Go result.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
 
@@ -20,10 +21,10 @@ use test_support::bench::daemon::Daemon;
 use test_support::bench::measure::{Client, ELSEWHERE, anonymous, cpu, is_ready, n_listed, until_idle};
 use test_support::{Peer, SECRET, cid};
 
-/// Pins by one connection, and by 64.
+/// Pairs of the number of concurrent connections and the number of pins written over them.
 const N_PINS: [(usize, usize); 2] = [(1, 1_500), (64, 15_000)];
 
-/// Measurements of one program, in the order in which all of them are measured.
+/// Named results for one implementation. All implementations produce them in the same order.
 type Measurements = Vec<(String, f64)>;
 
 fn main() {
@@ -85,7 +86,8 @@ async fn commits(program: &OsString) -> Measurements {
                     if n >= until {
                         return;
                     }
-                    // one writer alone goes from peer to peer, so that the leader's place does not matter
+                    // A single writer rotates among the peers, so the result does not depend on which peer is the
+                    // leader.
                     let at = if n_writers == 1 { n } else { writer } % clients.len();
                     clients[at].pin(&cid(n), "").await;
                 }
@@ -93,7 +95,7 @@ async fn commits(program: &OsString) -> Measurements {
         });
         join_all(writers).await;
         let took = began.elapsed();
-        // with what the daemon is asked after the last commit
+        // Waiting for idleness includes the cost of the IPFS requests that follow the last commit.
         let spent = join_all(peers.iter().map(until_idle)).await.into_iter().sum::<Duration>() - spent_before;
         next.store(until, Ordering::Relaxed);
         figures.push((format!("commits/s, {n_writers} writers"), n_pins as f64 / took.as_secs_f64()));
@@ -103,7 +105,7 @@ async fn commits(program: &OsString) -> Measurements {
     figures
 }
 
-/// Pins of another peer, as `state import` reads them.
+/// Writes a file for `state import` with pins that are allocated to a peer outside the cluster. Returns its path.
 fn write_pins(peer: &Peer, n_held: usize) -> String {
     let path = peer.path("pins.json");
     let mut file = std::io::BufWriter::new(std::fs::File::create(&path).unwrap());
@@ -138,7 +140,7 @@ async fn fresh_member(program: &OsString, n_held: usize) -> Measurements {
         n_seen = n_listed(&fresh).await;
     }
     let took = began.elapsed().as_secs_f64();
-    // what was needed to get there is given back by and by
+    // Wait for the allocator to release the memory that was used while catching up.
     tokio::time::sleep(Duration::from_secs(10)).await;
     vec![
         (format!("{n_held} pins: a fresh member has them, s"), took),

@@ -1,7 +1,7 @@
-//! Hostile bytes for every decoder of `fuzz/`: recorded bytes, mutated with a fixed seed. Nothing panics, and nothing
-//! allocates more than a multiple of its input.
+//! Runs every fuzz target in `fuzz/decoders` on recorded inputs with seeded mutations. No decoder may panic or allocate
+//! more than a fixed multiple of its input size.
 //!
-//! `FUZZ_SECONDS`, `FUZZ_TARGET`, `FUZZ_SEED`, `FUZZ_INPUT` and `FUZZ_SEEDS`: see `fuzz/README.md`.
+//! See `fuzz/README.md` for `FUZZ_SECONDS`, `FUZZ_TARGET`, `FUZZ_SEED`, `FUZZ_INPUT` and `FUZZ_SEEDS`.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 use std::alloc::System;
@@ -15,16 +15,16 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// Mutated inputs for each target in an ordinary run.
+/// Default number of mutated inputs per target.
 const N_INPUTS: u64 = 1000;
 
-/// Longest input.
+/// Maximum length of a mutated input.
 const MAX_INPUT_BYTES: usize = 16 << 10;
 
-/// What may be allocated whatever the input: messages of errors, first capacities.
+/// Allocation allowed regardless of the input size, for error messages and initial capacities.
 const BASE_BYTES: usize = 4 << 10;
 
-/// Changes recorded bytes, the same way for the same seed.
+/// Mutates seed inputs; deterministic for a given random seed.
 struct Mutator(Chance);
 
 impl Mutator {
@@ -32,12 +32,12 @@ impl Mutator {
         self.0.below(256) as u8
     }
 
-    /// A place in `data`, or its end.
+    /// Returns a random offset in `data`, which may be its end.
     fn place(&mut self, data: &[u8]) -> usize {
         self.0.below(data.len() + 1)
     }
 
-    /// One or a few changes of one seed.
+    /// Picks a seed input and applies one to four mutations.
     fn mutate(&mut self, seeds: &[Vec<u8>]) -> Vec<u8> {
         let mut data = seeds[self.0.below(seeds.len())].clone();
         for _ in 0..1 + self.0.below(4) {
@@ -48,7 +48,7 @@ impl Mutator {
                 3 => data.truncate(at),
                 4 => drop(data.splice(at..at, std::iter::repeat_n(self.byte(), self.0.below(64)))),
                 5 => {
-                    // a length or number as large as it can be written
+                    // Insert a varint or msgpack length or number with an extreme value.
                     let huge: &[u8] = [
                         &[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01][..],
                         &[0xff, 0xff, 0xff, 0xff, 0x0f],
@@ -65,7 +65,7 @@ impl Mutator {
                     drop(data.drain(at..end));
                 }
                 7 => {
-                    // the same piece again and again: lists of many items
+                    // Repeat a slice many times, which produces lists with many items.
                     let end = (at + 1 + self.0.below(60)).min(data.len());
                     let piece = data[at..end].repeat(1 + self.0.below(100));
                     drop(data.splice(at..at, piece));
@@ -92,7 +92,7 @@ fn run(target: &Target, input: &[u8]) -> usize {
     n_allocated
 }
 
-/// Runs one input and gives what it allocated for each byte.
+/// Runs one input, asserts the allocation limit, and returns the bytes allocated per input byte.
 fn check(target: &Target, input: &[u8]) -> usize {
     let n_allocated = run(target, input);
     let allowed = input.len().saturating_mul(target.max_growth).saturating_add(BASE_BYTES);
@@ -122,7 +122,7 @@ fn attack(target: &Target, seed: u64, seconds: Option<u64>) {
     }
     let (started, mut n_inputs, mut most) = (Instant::now(), 0, 0);
     let mut mutator = Mutator(Chance::new(seed));
-    // what is read once for all, such as the time zone, is not counted
+    // Run the seeds once first, so that one-time initialisation such as loading the time zone is not counted.
     for good in &seeds {
         run(target, good);
     }
@@ -145,7 +145,7 @@ fn attack(target: &Target, seed: u64, seconds: Option<u64>) {
     );
 }
 
-/// One test, so that nothing else allocates beside it.
+/// All targets run in one test, because allocations by concurrent tests would be counted too.
 #[test]
 fn no_bytes_make_a_decoder_panic_or_hoard() {
     let seed = setting("FUZZ_SEED").map_or(1, |seed| seed.parse().expect("FUZZ_SEED is a number"));

@@ -1,5 +1,5 @@
-//! The end of a test run: lists the tests that could not run, and why. Cargo runs the targets of a package in the order of
-//! their names, and this package last.
+//! Prints the tests that were skipped during a test run, with the reasons. This target runs last because Cargo runs the
+//! root package last and orders its test targets by name.
 
 fn main() -> std::io::Result<()> {
     let skipped = cluster_compat::testing::take_skipped()?;

@@ -1,9 +1,8 @@
-//! What is done with hostile bytes: a function for each decoder of bytes that come from peers or files, the seeds it
-//! starts from, and how much it may allocate.
+//! Fuzz targets for every decoder of bytes from peers or files, each with its seed inputs and an allocation limit.
 //!
-//! `fuzz_targets/decoder.rs` gives them to libFuzzer; `tests/hostile.rs` of the main package runs them with seeded
-//! mutations wherever `cargo test` runs. Targets panic where something is wrong: what was decoded must read the same
-//! when encoded again, and whatever comes in, a state must load again.
+//! `fuzz/fuzz_targets/decoder.rs` runs the targets under libFuzzer, and `tests/hostile.rs` runs them with seeded
+//! mutations in `cargo test`. A target panics if an invariant fails: a decoded value must survive an encode and decode
+//! round trip, and stored state must load again after any input.
 #![allow(clippy::expect_used, reason = "a fuzz target reports a bug by panicking")]
 
 mod uploads;
@@ -21,19 +20,19 @@ use wire::bitswap_pb::{Builder, Message, Part};
 use wire::msgpack::{Reader, Scanner};
 use wire::{add, call, crdt_pb, directives, edit, gc, id, key, metric, moves, pin, pin_pb, status};
 
-/// A decoder under attack.
+/// A fuzz target: one decoder and its checks.
 pub struct Target {
-    /// What `FUZZ_TARGET` calls it.
+    /// The name by which `FUZZ_TARGET` selects the target.
     pub name: &'static str,
-    /// Takes any bytes.
+    /// Runs the decoder on arbitrary bytes and panics if an invariant fails.
     pub run: fn(&[u8]),
-    /// Good bytes to begin with.
+    /// Returns the seed inputs from which mutation starts.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// Most bytes it may allocate, all in all, for each byte of input; what empty items of a list take in memory.
+    /// Maximum total allocation per input byte. The worst case is usually a list of empty items.
     pub max_growth: usize,
 }
 
-/// All targets.
+/// All fuzz targets.
 pub const TARGETS: &[Target] = &[
     Target { name: "crdt-node", run: crdt_node, seeds: nodes, max_growth: 80 },
     Target { name: "crdt-heads", run: crdt_heads, seeds: heads, max_growth: 80 },
@@ -71,7 +70,7 @@ fn crdt_heads(data: &[u8]) {
     }
 }
 
-/// Frames and requests of those who give and take whole pinsets.
+/// Checks that the frames and requests of CRDT snapshot transfer survive a round trip.
 fn crdt_set(data: &[u8]) {
     if let Ok(frame) = set_pb::Frame::decode(data) {
         assert_eq!(set_pb::Frame::decode(&frame.encode()), Ok(frame));
@@ -98,7 +97,7 @@ fn sets() -> Vec<Vec<u8>> {
     frames.iter().map(set_pb::Frame::encode).chain([request.encode()]).collect()
 }
 
-/// What is in a message is in the one built of its parts, kind by kind in the same order.
+/// Checks that rebuilding a Bitswap message from its parts preserves the parts of each kind and their order.
 fn a_bitswap_message(data: &[u8]) {
     let Ok(message) = Message::decode(data) else { return };
     let built = Builder::from(&message).build();
@@ -140,7 +139,8 @@ fn a_metric(data: &[u8]) {
     }
 }
 
-/// Finds the end of the first value at once, and again when the bytes come piece by piece.
+/// Checks that the msgpack scanner finds the same end of the first value whether the input arrives at once or in
+/// pieces.
 fn any_msgpack(data: &[u8]) {
     let whole = Scanner::new().scan(data);
     let mut scanner = Scanner::new();
@@ -195,8 +195,9 @@ fn peerstore(data: &[u8]) {
     assert_eq!(again, addrs);
 }
 
-/// A peer's announcements and blocks in any order. The input's first byte is how many operations follow, the
-/// rest is cut into blocks; hashes are not looked at here, so any bytes may stand for any node.
+/// Feeds announcements, blocks and local writes to the CRDT core in arbitrary order. The first byte gives the number of
+/// operation bytes; the rest of the input is split into blocks. The core does not verify hashes, so any block can be
+/// supplied for any CID.
 fn crdt_core(data: &[u8]) {
     let Some((n_operations, rest)) = data.split_first() else { return };
     let (operations, rest) = rest.split_at(rest.len().min(usize::from(*n_operations % 32)));
@@ -237,7 +238,7 @@ fn crdt_core(data: &[u8]) {
     }
 }
 
-/// One event and what follows from it; a store that cannot be written or read again is a bug.
+/// Handles an event and its continuations, and returns the CIDs to fetch. Panics on any storage or core error.
 fn feed(store: &Mem, state: &mut State, event: Event<'_>) -> Vec<Cid> {
     let mut wanted = Vec::new();
     let mut next = Some(event);
@@ -266,14 +267,14 @@ fn bytes_of(value: &Value) -> Vec<u8> {
     hex::decode(value.as_str().unwrap_or_default()).expect("fixtures are in hexadecimal")
 }
 
-/// Every string of bytes that `pick` finds in the items of a fixture.
+/// Returns the byte strings that `pick` extracts from the items of a JSON fixture.
 fn items(name: &str, pick: fn(&Value) -> Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let file: Value = serde_json::from_str(&fixture(name)).expect("fixtures are JSON");
     let items = file.get("items").unwrap_or(&file).as_array().cloned().unwrap_or_default();
     items.iter().flat_map(pick).collect()
 }
 
-/// A message of one field that repeats a piece: the items of a list that take least.
+/// Builds a protobuf message with one field of about 8,000 bytes that repeats `piece`, to maximise the number of items.
 fn flood(field: u8, piece: &[u8]) -> Vec<u8> {
     let n_pieces = 8000 / piece.len();
     let length = n_pieces * piece.len();
@@ -295,7 +296,7 @@ fn nodes() -> Vec<Vec<u8>> {
 
 fn heads() -> Vec<Vec<u8>> {
     let mut heads = items("crdt/heads.json", |item| vec![bytes_of(&item["data"])]);
-    // heads with the shortest CID
+    // This seed has many heads, each with the shortest possible CID.
     heads.push([0x0a, 6, 0x0a, 4, 1, 0x55, 0, 0].repeat(1000));
     heads
 }
@@ -316,11 +317,11 @@ fn texts_of_keys() -> Vec<Vec<u8>> {
 fn pins_as_protobuf() -> Vec<Vec<u8>> {
     let mut pins = items("wire/pins.json", |item| vec![bytes_of(&item["protobuf"])]);
     let one = pins[0].clone();
-    // metadata, old metadata, origins
+    // These seeds flood the options with metadata, legacy metadata and origins.
     for piece in [&[0x52, 3, 0x0a, 1, b'k'][..], &[0x32, 0], &[0x4a, 0], &[0x52, 0]] {
         pins.push([&one[..], &flood(0x32, piece)].concat());
     }
-    // allocations to a peer with the shortest id
+    // This seed has many allocations, each with the shortest possible peer id.
     pins.push([&one[..], &[0x1a, 3, 0, 1, 0].repeat(2000)].concat());
     pins
 }
@@ -340,7 +341,7 @@ fn calls() -> Vec<Vec<u8>> {
     };
     let mut calls: Vec<_> =
         ["wire/rpc-calls.json", "wire/rpc-served.json"].iter().flat_map(|name| items(name, values)).collect();
-    // lists of nothing, for each field that may be a list, and lists within lists
+    // These seeds have a long list of empty items for each field that may be a list, and deeply nested lists.
     for field in ["a", "cp", "cpa", "k", "o", "g", "ia", "md", "ip"] {
         let mut list = vec![0x81, 0xa0 | field.len() as u8];
         list.extend_from_slice(field.as_bytes());
@@ -366,7 +367,7 @@ fn peerstores() -> Vec<Vec<u8>> {
     .into()
 }
 
-/// As a file, and as the changes of a record whose checksum is right.
+/// Decodes the input both as a write-ahead log file and as the payload of a record with a valid checksum.
 fn wal_record(data: &[u8]) {
     let epoch = data.first_chunk().copied().unwrap_or_default();
     let _ = wal::decode(epoch, data);

@@ -1,4 +1,4 @@
-//! Uploads: forms, CAR files, and the blocks in them.
+//! Fuzz targets for uploads: multipart forms, CAR files and the blocks in them.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -32,12 +32,12 @@ thread_local! {
         tokio::runtime::Builder::new_current_thread().build().expect("a runtime without drivers");
 }
 
-/// Pieces of so many bytes.
+/// Splits `data` into pieces of `step` bytes.
 fn pieces(data: &[u8], step: usize) -> VecDeque<Bytes> {
     data.chunks(step).map(Bytes::copy_from_slice).collect()
 }
 
-/// All entries of a form with their contents, or what went wrong.
+/// Parses a multipart body. Returns the entries read with their content, and the error that ended parsing, if any.
 async fn entries(body: VecDeque<Bytes>) -> (Vec<(Entry, Vec<u8>)>, Option<String>) {
     let kind = "multipart/form-data; boundary=b".parse().expect("a header");
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, kind)]);
@@ -63,7 +63,7 @@ async fn entries(body: VecDeque<Bytes>) -> (Vec<(Entry, Vec<u8>)>, Option<String
     }
 }
 
-/// A form is read the same however it is cut; the first byte decides how.
+/// Checks that a form parses identically however its bytes are split. The first input byte sets the piece size.
 pub(super) fn form(data: &[u8]) {
     let Some((step, body)) = data.split_first() else { return };
     let (whole, cut) = RUNTIME.with(|runtime| {
@@ -75,7 +75,7 @@ pub(super) fn form(data: &[u8]) {
     assert!(whole.0.iter().map(|(_, content)| content.len()).sum::<usize>() <= body.len());
 }
 
-/// One file that comes in pieces.
+/// An upload of a single file that arrives in pieces.
 struct OneFile(Option<VecDeque<Bytes>>, VecDeque<Bytes>);
 
 #[async_trait]
@@ -93,7 +93,7 @@ impl Upload for OneFile {
     }
 }
 
-/// Takes blocks that are named after their data, and pins.
+/// An importer host that checks each block against its CID and records the pins.
 struct Keeper {
     pins: Mutex<Vec<Cid>>,
 }
@@ -138,7 +138,7 @@ impl Host for Keeper {
     }
 }
 
-/// What adding a CAR file gives: the lines of its events, or the error; and what is pinned.
+/// Imports a CAR file and returns its formatted events, including any error, and the pinned CIDs.
 fn added(file: VecDeque<Bytes>) -> (Vec<String>, Vec<Cid>) {
     let host = Arc::new(Keeper { pins: Mutex::default() });
     let params = AddParams { format: Format::Car, ..AddParams::default() };
@@ -150,7 +150,8 @@ fn added(file: VecDeque<Bytes>) -> (Vec<String>, Vec<Cid>) {
     (lines, pins)
 }
 
-/// A CAR file comes to the same however it is cut, and nothing of a bad one is pinned; the first byte decides how.
+/// Checks that a CAR import does not depend on how the bytes are split, and that a failed import pins nothing. The
+/// first input byte sets the piece size.
 pub(super) fn car(data: &[u8]) {
     let Some((step, file)) = data.split_first() else { return };
     let whole = added(pieces(file, usize::MAX));
@@ -170,21 +171,21 @@ fn section(section: &[u8]) -> Vec<u8> {
     [&bytes, section].concat()
 }
 
-/// A CAR file of one block.
+/// Encodes a CAR file with a single block.
 fn car_of(codec: u64, data: &[u8]) -> Vec<u8> {
     let cid = Cid::new_v1(codec, Code::Sha2_256.digest(data)).to_bytes();
     let header = [b"\xa2\x65roots\x81\xd8\x2a\x58\x25\0", &cid[..], b"\x67version\x01"].concat();
     [section(&header), section(&[&cid[..], data].concat())].concat()
 }
 
-/// Blocks as the reader of CAR files decodes them; the first byte chooses the codec.
+/// Imports the input as the only block of a CAR file. The first input byte selects the codec.
 pub(super) fn block(data: &[u8]) {
     let Some((codec, block)) = data.split_first() else { return };
     let codec = if codec % 4 == 0 { DAG_CBOR } else { DAG_PB };
     added(pieces(&car_of(codec, block), usize::MAX));
 }
 
-/// Good forms, in pieces of one length each.
+/// Returns valid multipart bodies, each prefixed with a byte for the piece size.
 pub(super) fn forms() -> Vec<Vec<u8>> {
     let part = |head: &str, content: &str| format!("--b\r\n{head}\r\n\r\n{content}\r\n");
     let named = |name: &str| format!("Content-Disposition: form-data; name=\"file\"; filename=\"{name}\"");
@@ -203,7 +204,7 @@ pub(super) fn forms() -> Vec<Vec<u8>> {
     forms.iter().zip([0u8, 3, 17, 255]).map(|(form, step)| [&[step], form.as_bytes()].concat()).collect()
 }
 
-/// The recorded CAR files, short ones.
+/// Returns the recorded CAR files that are smaller than 8 KiB.
 pub(super) fn cars() -> Vec<Vec<u8>> {
     let recorded = fixture("add/cars.jsonl");
     let cars = recorded.lines().filter_map(|line| {
@@ -214,7 +215,7 @@ pub(super) fn cars() -> Vec<Vec<u8>> {
     cars.chain([[&[255][..], &car_of(RAW, b"hello")].concat()]).collect()
 }
 
-/// A file, its parts, a link, directories of both kinds, and DAG-CBOR.
+/// Returns sample blocks: UnixFS files, a symlink, plain and sharded directories, and DAG-CBOR.
 pub(super) fn blocks() -> Vec<Vec<u8>> {
     let blocks = [
         "010a0408021800",

@@ -1,4 +1,4 @@
-//! Access control of whole peers: credentials, scopes, tokens, browsers and the limit on the size of a pin.
+//! Tests access control on peer processes: credentials, scopes, tokens, browsers and the pin size limit.
 
 mod browsers;
 mod daemons;
@@ -10,10 +10,10 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
 use test_support::{Peer, Reply, SECRET, eventually, with_file};
 
-/// `admin:secret`, which [`close_all_apis`] configures.
+/// The `Authorization` header for `admin:secret`, the credentials that [`close_all_apis`] configures.
 const ADMIN: &str = "Basic YWRtaW46c2VjcmV0";
 
-/// A peer whose three APIs need credentials, on the sockets `rest`, `proxy` and `pinsvc`.
+/// Initialises a peer that requires credentials on all three APIs (sockets `rest`, `proxy` and `pinsvc`).
 fn closed_peer(daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Peer {
     let peer = Peer::init_member(daemon, SECRET, change);
     close_all_apis(&peer);
@@ -31,7 +31,7 @@ fn close_all_apis(peer: &Peer) {
     });
 }
 
-/// Runs the embedded node in place of the daemon.
+/// Configures the embedded IPFS node instead of an external daemon.
 fn embed(config: &mut Value) {
     config["ipfs_connector"]["embedded"] = json!({
         "swarm_listen_multiaddress": ["/ip4/127.0.0.1/tcp/0"],
@@ -51,7 +51,7 @@ async fn start(peer: &mut Peer) {
     }
 }
 
-/// A request such as `GET /id` to a socket of the peer. An empty `authorization` is none.
+/// Builds a request from a line such as `GET /id` for one of the peer's sockets. An empty `authorization` is omitted.
 fn request(peer: &Peer, socket: &str, line: &str, authorization: &str) -> reqwest::RequestBuilder {
     let (method, target) = line.split_once(' ').unwrap();
     let request = peer.client(socket).request(method.parse().unwrap(), format!("http://peer{target}"));
@@ -78,7 +78,7 @@ async fn bearer(peer: &Peer, query: &str) -> String {
     format!("Bearer {}", created.documents()[0]["token"].as_str().unwrap())
 }
 
-/// The pinset.
+/// Returns the peer's pinset.
 async fn pins(peer: &Peer) -> Vec<Value> {
     call(peer, "rest", "GET /allocations", ADMIN).await.documents()
 }

@@ -1,4 +1,4 @@
-//! Uploads to whole peers: known inputs through both APIs, and destinations that fail in the middle.
+//! Tests uploads to peer processes: known inputs through the REST API and the proxy, and failing destinations.
 
 use cluster_compat::api::EntryKind;
 use cluster_compat::go::query;
@@ -12,11 +12,11 @@ use crate::raw::{Answer, Body, exchange};
 
 const KIND: &str = "multipart/form-data; boundary=b";
 
-/// Inputs with more entries or bytes are left to the importer's own tests.
+/// Inputs with more entries or bytes than these limits are covered only by the importer's own tests.
 const MAX_ENTRIES: usize = 2500;
 const MAX_BYTES: usize = 400_000;
 
-/// A recipe as clients send it.
+/// Encodes a recipe as a multipart request body.
 fn form_of(recipe: &Recipe) -> Body {
     let parts = recipe.entries.iter().map(|(entry, content)| {
         let name = named(&query::escape_raw(&entry.path));
@@ -31,7 +31,7 @@ fn form_of(recipe: &Recipe) -> Body {
     Body::Whole(form(&parts.collect::<Vec<_>>()))
 }
 
-/// The documents of an answer, one a line or all in one list.
+/// Parses a successful response, which is either newline-delimited JSON or one JSON array.
 fn documents(answer: &Answer) -> Vec<Value> {
     assert!(answer.status == 200 && answer.failure().is_none(), "{answer:?}");
     let documents = serde_json::Deserializer::from_str(&answer.body).into_iter::<Value>();
@@ -42,7 +42,7 @@ fn documents(answer: &Answer) -> Vec<Value> {
     }
 }
 
-/// T02: streamed by the one API and as a list by the other, in turns.
+/// Each input is added through both APIs: one streams its response and the other buffers it, alternating by input.
 #[tokio::test(flavor = "multi_thread")]
 async fn known_inputs_have_their_known_cids_through_both_apis() {
     let daemon = FakeKubo::start().await.unwrap();
@@ -53,7 +53,7 @@ async fn known_inputs_have_their_known_cids_through_both_apis() {
     for line in include_str!("../../fixtures/add/vectors.jsonl").lines() {
         let vector: Value = serde_json::from_str(line).unwrap();
         let id = vector["id"].as_str().unwrap();
-        // making the large ones takes longer than adding them
+        // The large inputs are skipped here because generating them is slow.
         if id.starts_with("C1") || id.starts_with('F') && id != "F22" {
             continue;
         }
@@ -76,7 +76,7 @@ async fn known_inputs_have_their_known_cids_through_both_apis() {
         let answer = exchange(&peer.path("proxy"), &format!("/api/v0/add?{options}"), KIND, &body).await;
         let last = documents(&answer).last().unwrap().clone();
         assert_eq!(last["Hash"], vector["cid"], "{id} through the proxy");
-        // Kubo's clients get no size of nothing
+        // The proxy omits `Size` for empty content.
         let size = &last["Size"];
         assert!(size.is_string() || size.is_null() && id.starts_with("A02"), "{id}: {last}");
         assert!(daemon.blocks().contains_key(vector["cid"].as_str().unwrap()), "{id} is in the daemon");
@@ -88,7 +88,7 @@ async fn known_inputs_have_their_known_cids_through_both_apis() {
     assert!(peer.stop().await.success());
 }
 
-/// Three files; the last is long enough that blocks are under way while it comes.
+/// Builds an upload of three files. The last is large enough that blocks are sent while it is still being received.
 fn three_files() -> Body {
     Body::Whole(form(&[
         part(&named("a"), "alpha"),
@@ -97,7 +97,7 @@ fn three_files() -> Body {
     ]))
 }
 
-/// T38: the options of the daemon's call are those of the first block.
+/// The options of the `block/put` request to the daemon are derived from the first block.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_daemon_sees_the_codec_and_hash_of_the_first_block() {
     let daemon = FakeKubo::start().await.unwrap();
@@ -120,7 +120,7 @@ async fn the_daemon_sees_the_codec_and_hash_of_the_first_block() {
     assert!(peer.stop().await.success());
 }
 
-/// T07, T08 and T09: the only destination takes the head of the call and is gone.
+/// The only destination daemon closes the connection in the middle of its `block/put` response.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lone_destination_that_fails_fails_the_add_at_its_end() {
     let daemon = FakeKubo::start().await.unwrap();
@@ -150,7 +150,7 @@ async fn a_lone_destination_that_fails_fails_the_add_at_its_end() {
     assert!(peer.stop().await.success());
 }
 
-/// T10: the pin lists all three, and the third is pinned when its daemon is well again.
+/// The pin is allocated to all three peers, and the third pins it after its daemon has recovered.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_destination_of_three_that_fails_is_made_up_for_later() {
     let mut peers: Vec<(FakeKubo, Peer)> = Vec::new();
@@ -179,7 +179,7 @@ async fn one_destination_of_three_that_fails_is_made_up_for_later() {
     let broken = || Rule::reply("block/put", "500 Internal Server Error", refusal);
     peers[2].0.set_rules(vec![broken(), Rule::reply("pin/add", "500 Internal Server Error", refusal)]);
     let options = "/add?replication-min=3&replication-max=3&wrap-with-directory=true";
-    // a metric that has just run out is no candidate for a moment
+    // The add is retried because a peer is briefly not a candidate when one of its metrics has just expired.
     let mut answer = None;
     eventually("all three are allocated", async || {
         let add = exchange(&peers[0].1.path("rest"), options, KIND, &three_files()).await;

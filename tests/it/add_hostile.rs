@@ -1,5 +1,5 @@
-//! Uploads that are cut, corrupt or made to hurt, to a whole peer, through both APIs: each is refused with a reason,
-//! nothing is pinned, and the peer goes on, in little memory.
+//! Sends truncated, corrupt and malicious uploads to a peer process through the REST API and the proxy. Each must be
+//! rejected with a reason, nothing may be pinned, and the peer must keep working in bounded memory.
 
 use std::time::{Duration, Instant};
 
@@ -12,13 +12,13 @@ use crate::attacks::{self, Attack, Expect, form, named, part};
 use crate::raw::{Answer, Body, exchange};
 use crate::{attack_cars, raw};
 
-/// What a peer may hold at most while it is under attack: with debug code, and a section of 32 MiB more than once.
+/// Maximum growth of the peer's memory under attack. Allows for a debug build and several copies of a 32 MiB section.
 const MAX_GROWTH_KIB: u64 = 384 << 10;
 
-/// How long one attack may take: nothing small costs seconds.
+/// Maximum duration of one attack; a small input must not cause excessive work.
 const MAX_TIME: Duration = Duration::from_secs(40);
 
-/// The two APIs, and how each answers.
+/// The socket and path of both add endpoints, each with a streamed and a buffered response.
 const WAYS: [(&str, &str); 4] = [
     ("rest", "/add?stream-channels=true"),
     ("rest", "/add?stream-channels=false"),
@@ -26,7 +26,7 @@ const WAYS: [(&str, &str); 4] = [
     ("proxy", "/api/v0/add?stream-channels=false"),
 ];
 
-/// A line of `/proc/<pid>/status` in KiB.
+/// Returns a field of the peer's `/proc/<pid>/status`, in KiB.
 fn memory(peer: &Peer, line: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).unwrap();
     let value = status.lines().find_map(|text| text.strip_prefix(line)).unwrap();
@@ -43,7 +43,7 @@ async fn started(daemon: &FakeKubo, change: impl FnOnce(&mut serde_json::Value))
     peer
 }
 
-/// Whether what came back is what was expected; otherwise why not.
+/// Checks a response against the expected outcome and describes any mismatch.
 fn judge(expect: Expect, answer: &Answer) -> Result<(), String> {
     let wrong = |why: &str| Err(format!("{why}: {answer:.2000?}"));
     match expect {
@@ -74,7 +74,7 @@ async fn attack(peer: &Peer, daemon: &FakeKubo, attacks: &[Attack]) {
             continue;
         }
         for (api, path) in WAYS {
-            // what is accepted is not pinned either, so that every pin is a fault
+            // Valid uploads are sent with `no-pin`, so that any pin indicates a bug.
             let pin = if matches!(attack.expect, Expect::Accepted(_)) { "&no-pin=true" } else { "" };
             let target = format!("{path}{}{pin}", attack.options);
             let since = Instant::now();
@@ -91,7 +91,7 @@ async fn attack(peer: &Peer, daemon: &FakeKubo, attacks: &[Attack]) {
             if pins.status != 200 && pins.status != 204 || !pins.body.is_empty() || !daemon.pins().is_empty()
             {
                 fails(format!("pinned: {} {}", pins.status, pins.text()));
-                // the next are not to blame
+                // Remove the pins so that the following attacks are not reported as failures too.
                 for cid in peer.pins().await.into_keys() {
                     peer.rest("DELETE", &format!("/pins/{cid}")).await;
                 }
@@ -111,7 +111,7 @@ async fn attack(peer: &Peer, daemon: &FakeKubo, attacks: &[Attack]) {
     eprintln!("{} attacks in {} ways; from {before} to {most} KiB", attacks.len(), WAYS.len());
 }
 
-/// An ordinary upload still goes through all.
+/// Asserts that a valid upload still succeeds on every endpoint.
 async fn is_well(peer: &Peer, daemon: &FakeKubo) {
     for (api, path) in WAYS {
         let body = Body::Whole(form(&[part(&named("fine"), api)]));
@@ -150,7 +150,7 @@ fn there_are_more_than_a_hundred_kinds_of_hostile_bodies() {
     assert!(n > 200, "{n}");
 }
 
-/// The start of an upload of several files, some of them large, none of it compressible.
+/// Builds a multipart body of several files with incompressible content, some of them large.
 fn long_form() -> Vec<u8> {
     let mut state = 1u64;
     let mut noise = |n: usize| -> Vec<u8> {
@@ -164,7 +164,7 @@ fn long_form() -> Vec<u8> {
     form(&files.map(|(name, n)| part(&named(name), noise(n))))
 }
 
-/// T45: a client that goes away, at twenty places of its upload, while it is answered and while it is not.
+/// The client disconnects at twenty offsets of its upload, both before and during the response.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_leaves_leaves_nothing() {
     const N_PLACES: usize = 20;
@@ -181,17 +181,17 @@ async fn a_client_that_leaves_leaves_nothing() {
         stream.write_all(head.as_bytes()).await.unwrap();
         stream.write_all(&form[..at]).await.unwrap();
         if at > 0 && at.is_multiple_of(2) && path.ends_with("true") {
-            // in the middle of the answer
+            // Disconnect in the middle of the response.
             let _ = tokio::time::timeout(raw::LIMIT, stream.read(&mut [0; 64])).await.unwrap();
         }
     };
-    // connections to the daemon are kept, so that the first round shows how many there are
+    // Connections to the daemon are pooled, so a first round establishes the baseline number of open files.
     for (api, path) in WAYS {
         leave(api, path, form.len() / 2).await;
     }
     let base = open_files(&peer) + 4;
     for n in 0..N_PLACES {
-        // never the whole form: its end is missing
+        // The end of the form is never sent.
         let at = (form.len() - 20) * n / (N_PLACES - 1);
         for (api, path) in WAYS {
             leave(api, path, at).await;
@@ -205,7 +205,6 @@ async fn a_client_that_leaves_leaves_nothing() {
     closed.await.unwrap_or_else(|missing| panic!("{missing}: {n_open} of {base}"));
     let pins = peer.rest("GET", "/allocations").await;
     assert!(pins.body.is_empty() && daemon.pins().is_empty(), "{}", pins.text());
-    // what a task left behind would hold
     let puts = daemon.saw("block/put").len();
     assert_eq!(peer.logged("panicked"), Vec::<String>::new());
     is_well(&peer, &daemon).await;
@@ -216,7 +215,7 @@ async fn a_client_that_leaves_leaves_nothing() {
     assert!(peer.stop().await.success());
 }
 
-/// A client that stops sending has the time the operator gives a request; one that is only slow has all of it.
+/// A stalled client is cut off by the configured timeout, but a client that is merely slow is not.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_stops_sending_is_left_after_its_time() {
     let daemon = FakeKubo::start().await.unwrap();
@@ -252,7 +251,7 @@ async fn a_client_that_stops_sending_is_left_after_its_time() {
     }
     let pins = peer.rest("GET", "/allocations").await;
     assert!(pins.body.is_empty() && daemon.pins().is_empty(), "{}", pins.text());
-    // longer than the daemon may be silent
+    // This pause is longer than `ipfs_request_timeout` but shorter than `read_timeout`.
     for (api, path) in WAYS {
         let answer = send(api, path, Some(Duration::from_millis(1800))).await;
         assert!(answer.status == 200 && answer.failure().is_none(), "{api} {path}: {answer:?}");

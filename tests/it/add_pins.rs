@@ -1,4 +1,4 @@
-//! What becomes of an upload's options: in its pin, in its allocations, in refusals.
+//! Tests how the options of an upload affect its pin and allocations, and when an upload is rejected.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ async fn send(peer: &Peer, api: &str, target: &str, head: &str, content: &[u8]) 
     exchange(&peer.path(api), target, KIND, &body).await
 }
 
-/// Adds one file; the last event.
+/// Adds one file and returns the last output event.
 async fn add(peer: &Peer, options: &str, content: &str) -> Value {
     let answer = send(peer, "rest", &format!("/add?{options}"), &named("a"), content.as_bytes()).await;
     assert!(answer.status == 200 && answer.failure().is_none(), "{options}: {answer:?}");
@@ -33,7 +33,6 @@ async fn pin_of(peer: &Peer, event: &Value) -> Option<Value> {
     (reply.status == 200).then(|| reply.documents().remove(0))
 }
 
-/// T33, T34, T35 and T36.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_options_of_an_upload_are_those_of_its_pin() {
     let (daemon, mut peer) = started(|_| {}).await;
@@ -49,23 +48,22 @@ async fn the_options_of_an_upload_are_those_of_its_pin() {
     );
     let (id, _) = peer.id_and_addr().await;
     assert_eq!((kept("allocations"), event["allocations"].clone()), (json!([id]), json!([id])));
-    // everywhere: the event lists all peers, the pin none
+    // With replication factor -1, the event lists all peers and the pin has no allocations.
     let event = add(&peer, "replication-min=-1&replication-max=-1", "two").await;
     assert_eq!(event["allocations"], json!([id]));
     let pin = pin_of(&peer, &event).await.unwrap();
     assert_eq!(pin["allocations"], json!([]));
-    // again: a new time, of whole seconds
+    // Adding the same content again refreshes the timestamp, which has a resolution of one second.
     let again =
         pin_of(&peer, &add(&peer, "replication-min=-1&replication-max=-1", "two").await).await.unwrap();
     assert!(again["timestamp"].as_str().unwrap() >= pin["timestamp"].as_str().unwrap(), "{again}");
-    // blocks, and no pin
+    // With `no-pin`, the blocks are stored but no pin is created.
     let event = add(&peer, "no-pin=true", "three").await;
     assert!(daemon.blocks().contains_key(event["cid"].as_str().unwrap()));
     assert_eq!(pin_of(&peer, &event).await, None);
     assert!(peer.stop().await.success());
 }
 
-/// T21, T24 and T25.
 #[tokio::test(flavor = "multi_thread")]
 async fn attributes_of_files_change_no_cid() {
     let (daemon, mut peer) = started(|_| {}).await;
@@ -88,7 +86,6 @@ async fn attributes_of_files_change_no_cid() {
     assert!(peer.stop().await.success());
 }
 
-/// T31.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upload_that_cannot_be_allocated_is_refused() {
     let (daemon, mut peer) = started(|_| {}).await;
@@ -100,7 +97,6 @@ async fn an_upload_that_cannot_be_allocated_is_refused() {
     assert!(peer.stop().await.success());
 }
 
-/// T32.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_refuses_uploads() {
     let (daemon, mut peer) = started(|config| config["cluster"]["follower_mode"] = true.into()).await;
@@ -113,7 +109,7 @@ async fn a_follower_refuses_uploads() {
     assert!(peer.stop().await.success());
 }
 
-/// T28: the first half of a CAR's blocks without a pin, then the rest with it.
+/// Uploads half of a CAR file's blocks with `no-pin`, then the other half with a pin.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_car_in_two_halves_is_pinned_with_the_second() {
     let (daemon, mut peer) = started(|_| {}).await;

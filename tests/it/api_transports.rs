@@ -1,4 +1,4 @@
-//! A whole peer whose APIs are served as an operator configures them: TLS, credentials, libp2p, several listeners.
+//! Tests the transports of a peer's APIs: TLS, credentials, libp2p and multiple listeners.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -10,9 +10,9 @@ use ipfs_cluster::daemon::demo::Demo;
 use libp2p::identity::Keypair;
 use test_support::{Peer, free_port};
 
-/// Runs our ctl against an endpoint.
+/// Runs `ipfs-cluster-ctl` with the test certificate as its trust root.
 fn ctl(args: &[&str]) -> Output {
-    // its own sockets block: nothing else of this process may wait for it meanwhile
+    // This call blocks the thread, so ctl must not depend on any task that runs on this thread.
     Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl"))
         .args(args)
         .env_remove("CLUSTER_CREDENTIALS")
@@ -48,7 +48,7 @@ async fn an_api_is_reached_by_libp2p_with_its_credentials_and_by_no_other_peer()
     let run = |args: &[&str]| text(&ctl(&[&["-l", &endpoint], args].concat()));
     assert_eq!(run(&["version"]), (Some(0), "1.1.6\n".into()));
     assert_eq!(run(&["status"]), (Some(0), String::new()));
-    // a long upload and its answer share the stream
+    // A large upload and its response share one libp2p stream.
     let file = peer.path("file");
     std::fs::write(&file, vec![7; 3 << 20]).unwrap();
     let (code, added) = run(&["add", &file.display().to_string()]);
@@ -101,7 +101,7 @@ async fn an_api_with_tls_and_credentials_is_served_on_every_listener() {
             (200, "{\"count\":0,\"results\":[]}\n".into())
         );
     }
-    // ctl trusts what SSL_CERT_FILE names, and asks names before chains
+    // Here ctl trusts the certificate in `SSL_CERT_FILE`. It checks the host name before the certificate chain.
     let endpoint = format!("/dns4/localhost/tcp/{}", ports[0]);
     let run = |args: &[&str]| text(&ctl(&[&["-l", &endpoint], args].concat()));
     let (code, refusal) = run(&["--basic-auth", "user:wrong", "id"]);
@@ -111,7 +111,7 @@ async fn an_api_with_tls_and_credentials_is_served_on_every_listener() {
         code == Some(2) && refusal.contains("Client sent an HTTP request to an HTTPS server."),
         "{refusal}"
     );
-    // also where the upload is still under way
+    // The server's error is also reported if it arrives while the upload is still being sent.
     let large = peer.path("large");
     std::fs::write(&large, vec![7; 8 << 20]).unwrap();
     let (code, refusal) = run(&["add", large.to_str().unwrap()]);
@@ -130,7 +130,7 @@ async fn a_client_of_tls_learns_at_once_that_a_port_is_plain() {
     let peer = &demo.peers()[0];
     for listener in [&peer.rest, &peer.proxy, &peer.pinsvc, &peer.gateway] {
         let port = listener.to_string().rsplit('/').next().unwrap().to_owned();
-        // a server that waited for a line of HTTP would end the handshake's time, with another text
+        // A server that waited for an HTTP request line would cause a handshake timeout, with a different message.
         let expected = format!(
             "An error occurred:\n  Code: 0\n  Message: Get \"https://127.0.0.1:{port}/id\": \
              http: server gave HTTP response to HTTPS client\n"

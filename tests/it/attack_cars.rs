@@ -1,4 +1,4 @@
-//! CAR files that are cut, corrupt or made to hurt.
+//! A corpus of truncated, corrupt and malicious CAR files.
 
 use cluster_compat::types::Cid;
 use multihash_codetable::{Code, MultihashDigest as _};
@@ -15,7 +15,7 @@ fn varint(value: u64) -> Vec<u8> {
     unsigned_varint::encode::u64(value, &mut unsigned_varint::encode::u64_buffer()).to_vec()
 }
 
-/// The head of a CBOR item.
+/// Encodes the head of a CBOR item: its major type and argument.
 fn item(major: u8, argument: u64) -> Vec<u8> {
     match argument {
         0..24 => vec![major << 5 | argument as u8],
@@ -28,12 +28,12 @@ fn text(text: &str) -> Vec<u8> {
     [&item(3, text.len() as u64)[..], text.as_bytes()].concat()
 }
 
-/// A link to the bytes of a CID.
+/// Encodes a binary CID as a DAG-CBOR link.
 fn link(cid: &[u8]) -> Vec<u8> {
     [&b"\xd8\x2a"[..], &item(2, cid.len() as u64 + 1), b"\0", cid].concat()
 }
 
-/// A map of keys and values.
+/// Encodes a CBOR map with text keys.
 fn map(entries: &[(&str, Vec<u8>)]) -> Vec<u8> {
     let entries_bytes = entries.iter().flat_map(|(key, value)| [text(key), value.clone()]);
     [item(5, entries.len() as u64)].into_iter().chain(entries_bytes).flatten().collect()
@@ -51,22 +51,22 @@ fn cid_of(codec: u64, data: &[u8]) -> Vec<u8> {
     Cid::new_v1(codec, Code::Sha2_256.digest(data)).to_bytes()
 }
 
-/// The section of a block with its right CID.
+/// Encodes a CAR section that holds a block under its correct CID.
 fn block(codec: u64, data: &[u8]) -> Vec<u8> {
     section(&[&cid_of(codec, data)[..], data].concat())
 }
 
-/// The header of a file with one root.
+/// Encodes a CARv1 header with one root.
 fn header(root: &[u8]) -> Vec<u8> {
     map(&[("roots", list(&[link(root)])), ("version", item(0, 1))])
 }
 
-/// A file of one root, and sections.
+/// Encodes a CARv1 file with one root and the given sections.
 fn car(root: &[u8], sections: &[Vec<u8>]) -> Vec<u8> {
     [&section(&header(root))[..], &sections.concat()].concat()
 }
 
-/// A file of the parts of its second version: where its header puts the data, and what it is.
+/// Encodes a CARv2 file with arbitrary values for the data offset, data size and index offset.
 fn second(offset: u64, size: u64, index: u64, data: &[u8]) -> Vec<u8> {
     let pragma = section(&map(&[("version", item(0, 2))]));
     let numbers = [offset, size, index].map(u64::to_le_bytes).concat();
@@ -83,14 +83,14 @@ fn attack(name: &str, car: Vec<u8>, expect: Expect) -> Attack {
     }
 }
 
-/// A root of raw bytes, and two files that have it for a root: one with another block, one with its own.
+/// Returns a raw root CID and two CAR files with that root. Only the second contains the root block.
 pub(crate) fn two_halves() -> (String, Vec<u8>, Vec<u8>) {
     let root = cid_of(RAW, b"the root");
     let text = Cid::try_from(&root[..]).unwrap().to_string();
     (text, car(&root, &[block(RAW, b"a block")]), car(&root, &[block(RAW, b"the root")]))
 }
 
-/// Headers.
+/// Returns attacks on the CAR header.
 fn headers() -> Vec<Attack> {
     let hello = block(RAW, b"hello");
     let root = cid_of(RAW, b"hello");
@@ -188,7 +188,7 @@ fn headers() -> Vec<Attack> {
     ]
 }
 
-/// Sections and the CIDs in them.
+/// Returns attacks on CAR sections and the CIDs in them.
 fn sections() -> Vec<Attack> {
     let root = cid_of(RAW, b"hello");
     let hello = block(RAW, b"hello");
@@ -307,7 +307,7 @@ fn sections() -> Vec<Attack> {
     ]
 }
 
-/// Blocks that do not fit their codec.
+/// Returns attacks with blocks that are invalid for their codec.
 fn blocks() -> Vec<Attack> {
     let good = block(RAW, b"hello");
     let root = cid_of(RAW, b"hello");
@@ -371,7 +371,7 @@ fn blocks() -> Vec<Attack> {
     ]
 }
 
-/// The second version, and parts that hold no file.
+/// Returns attacks on CARv2, and uploads whose part is not a CAR file.
 fn others() -> Vec<Attack> {
     let inner = car(&cid_of(RAW, b"hello"), &[block(RAW, b"hello")]);
     let size = inner.len() as u64;

@@ -1,43 +1,43 @@
-//! Multipart bodies that are cut, corrupt or made to hurt.
+//! A corpus of truncated, corrupt and malicious multipart bodies.
 
 use crate::raw::Body;
 
-/// What comes of an attack.
+/// The expected outcome of an attack.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Expect {
-    /// A refusal or a late error that contains a text.
+    /// The upload fails, at once or in a trailer, with a message that contains this text.
     Refused(&'static str),
-    /// As [`Expect::Refused`], or no answer at all: what is sent is no request.
+    /// The request is not valid HTTP, so the peer responds with 400 or closes the connection.
     Broken,
-    /// All is well, and the answer contains a text.
+    /// The upload succeeds and the response contains this text.
     Accepted(&'static str),
 }
 
 use Expect::{Accepted, Broken, Refused};
 
-/// One body.
+/// One malicious upload and its expected outcome.
 pub(crate) struct Attack {
     pub(crate) name: String,
-    /// Of the query.
+    /// Extra query parameters, each starting with `&`.
     pub(crate) options: &'static str,
     pub(crate) kind: String,
     pub(crate) body: Body,
     pub(crate) expect: Expect,
 }
 
-/// Content type of forms whose boundary is `b`.
+/// Content type of a multipart body with the boundary `b`.
 const FORM: &str = "multipart/form-data; boundary=b";
 
 fn attack(name: impl Into<String>, body: Body, expect: Expect) -> Attack {
     Attack { name: name.into(), options: "", kind: FORM.into(), body, expect }
 }
 
-/// A part with a head of its own.
+/// Encodes one multipart part with the given header lines.
 pub(crate) fn part(head: &str, content: impl AsRef<[u8]>) -> Vec<u8> {
     [b"--b\r\n", head.as_bytes(), b"\r\n\r\n", content.as_ref(), b"\r\n"].concat()
 }
 
-/// The head of a file.
+/// Returns the `Content-Disposition` header of a file part.
 pub(crate) fn named(name: &str) -> String {
     format!("Content-Disposition: form-data; name=\"file\"; filename=\"{name}\"")
 }
@@ -50,7 +50,7 @@ fn typed(name: &str, kind: &str, content: impl AsRef<[u8]>) -> Vec<u8> {
     part(&format!("{}\r\nContent-Type: {kind}", named(name)), content)
 }
 
-/// A whole form.
+/// Joins parts into a multipart body and appends the closing boundary.
 pub(crate) fn form(parts: &[Vec<u8>]) -> Vec<u8> {
     [&parts.concat()[..], b"--b--\r\n"].concat()
 }
@@ -59,7 +59,7 @@ fn whole(parts: &[Vec<u8>]) -> Body {
     Body::Whole(form(parts))
 }
 
-/// Boundaries, and what separates parts.
+/// Returns attacks on the multipart boundary and the separators between parts.
 fn boundaries() -> Vec<Attack> {
     let other = |name: &str, kind: &str, expect| Attack {
         kind: kind.into(),
@@ -137,7 +137,7 @@ fn boundaries() -> Vec<Attack> {
     ]
 }
 
-/// Heads of parts.
+/// Returns attacks on the headers of a part.
 fn heads() -> Vec<Attack> {
     let head = |name: &str, head: &str, expect| attack(name, whole(&[part(head, "x")]), expect);
     let a = named("a");
@@ -184,7 +184,7 @@ fn heads() -> Vec<Attack> {
     ]
 }
 
-/// Names, and trees made of them.
+/// Returns attacks with file names and directory trees.
 fn names() -> Vec<Attack> {
     let one = |what: &str, name: &str, expect| attack(what, whole(&[file(name, "x")]), expect);
     let deep = |n: usize| vec!["d"; n].join("%2F");
@@ -192,7 +192,7 @@ fn names() -> Vec<Attack> {
         options: "&wrap-with-directory=true",
         ..attack(name, whole(parts), expect)
     };
-    // each level of a path is a directory with a name that is long, too
+    // This path is deep, and each of its directories also has a long name.
     let long_and_deep = vec!["n".repeat(200); 1000].join("/");
     vec![
         one("a bad escape", "100%zz", Accepted("100%zz")),
@@ -286,7 +286,7 @@ fn names() -> Vec<Attack> {
     ]
 }
 
-/// How long a body is, and the length that it announces.
+/// Returns attacks on HTTP framing: `Content-Length` and chunked encoding.
 fn frames() -> Vec<Attack> {
     let good = || form(&[file("a", "some content")]);
     let framed = |name: &str, lines: &'static str, bytes: Vec<u8>, expect| {
@@ -366,7 +366,7 @@ fn frames() -> Vec<Attack> {
     ]
 }
 
-/// Parameters that do not fit the body, or anything.
+/// Returns attacks with invalid query parameters.
 fn options() -> Vec<Attack> {
     let option = |options: &'static str, expect| Attack {
         options,
@@ -393,7 +393,7 @@ fn options() -> Vec<Attack> {
     ]
 }
 
-/// A good form of several parts, cut at many places.
+/// Returns a valid multipart body truncated at many different offsets.
 fn cuts() -> Vec<Attack> {
     let whole = form(&[
         file("a", "some content"),

@@ -1,4 +1,4 @@
-//! The procedures of the section "Backup" in `docs/operation.md`.
+//! Tests the procedures in the section "Backup" of `docs/operation.md`.
 
 use std::fs;
 use std::process::Output;
@@ -11,14 +11,14 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::raft::three;
 
-/// Both consensus modes, by the names of their data directories.
+/// The two consensus modes, identified by the names of their data directories (`lmdb` is CRDT mode).
 pub(crate) const MODES: [&str; 2] = ["lmdb", "raft"];
 
 pub(crate) fn peer_of(mode: &str, daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Peer {
     if mode == "raft" { Peer::init_raft(daemon, SECRET, change) } else { Peer::init(daemon, change) }
 }
 
-/// A CRDT peer that keeps its address over a restart.
+/// Initialises a CRDT peer that keeps its address across restarts.
 pub(crate) fn crdt_member(daemon: &FakeKubo) -> Peer {
     Peer::init_member(daemon, SECRET, |config| {
         config["cluster"]["listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{}", free_port()).into();
@@ -31,12 +31,12 @@ pub(crate) fn succeeded(output: Output) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Runs a command of the service that must succeed.
+/// Runs a subcommand of the service, asserts that it succeeds, and returns its standard output.
 pub(crate) fn run(peer: &Peer, args: &[&str]) -> String {
     succeeded(peer.service(args))
 }
 
-/// The sorted names of the pins in an export or a backup.
+/// Returns the sorted names of the pins in an export or a backup.
 pub(crate) fn names(lines: &str) -> Vec<String> {
     let name = |line| Some(serde_json::from_str::<Value>(line).unwrap()["name"].as_str()?.to_owned());
     let mut names: Vec<String> = lines.lines().filter_map(name).collect();
@@ -48,8 +48,8 @@ pub(crate) fn exported(peer: &Peer) -> Vec<String> {
     names(&run(peer, &["state", "export"]))
 }
 
-/// Writes `NAME.json` with the pins `NAME 0`, `NAME 1` and so on, and returns its path. They are allocated to another peer,
-/// so that the daemon has nothing to do.
+/// Writes `NAME.json` with pins named `NAME 0`, `NAME 1` and so on, and returns its path. The pins are allocated to
+/// another peer, so they cause no work for the IPFS daemon.
 pub(crate) fn pins_file(peer: &Peer, name: &str, n_pins: usize) -> String {
     let pin = |n| {
         json!({
@@ -63,7 +63,7 @@ pub(crate) fn pins_file(peer: &Peer, name: &str, n_pins: usize) -> String {
     path.display().to_string()
 }
 
-/// Imports a [`pins_file`], and returns the names.
+/// Imports a [`pins_file`] and returns the sorted names of its pins.
 pub(crate) fn import(peer: &Peer, name: &str, n_pins: usize) -> Vec<String> {
     let file = pins_file(peer, name, n_pins);
     run(peer, &["state", "import", "-f", &file]);
@@ -75,7 +75,7 @@ async fn ctl_backup(host: &str, file: &str) -> Output {
     ctl.args(["--host", host, "backup", file]).output().await.unwrap()
 }
 
-/// Makes a backup, and returns its path, its text and what ctl has printed on standard error.
+/// Takes a backup with ctl. Returns the file's path, its content and ctl's standard error.
 async fn backup(peer: &Peer) -> (String, String, String) {
     let file = peer.path("pins.backup").display().to_string();
     let output = ctl_backup(&format!("/unix{}", peer.path("rest").display()), &file).await;
@@ -97,7 +97,7 @@ async fn a_backup_is_one_point_in_time_and_restores_a_peer() {
         let mut peer = peer_of(mode, &daemon, |_| {});
         import(&peer, "pin", N_PINS);
         peer.start().await;
-        // The pinset is a sliding window of numbers, whose CIDs are scattered over the order of the store.
+        // The pinset is a sliding window of numbered pins. Their CIDs are spread over the store's key order.
         let (n_slid, is_over, client) = (AtomicUsize::new(0), AtomicBool::new(false), peer.client("rest"));
         let slide = async {
             while !is_over.load(Ordering::SeqCst) {

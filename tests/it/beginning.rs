@@ -1,4 +1,4 @@
-//! The first start on a machine where something else already runs.
+//! Tests a peer's first start: ports that are already in use, and readiness notifications to systemd.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::json;
 use test_support::{Peer, eventually, free_port, service, spawn_quiet};
 
-/// A listener of another program, and its address.
+/// Occupies a TCP port, as another program would. Returns the listener and its multiaddress.
 fn taken() -> (TcpListener, String) {
     let socket = TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = format!("/ip4/127.0.0.1/tcp/{}", socket.local_addr().unwrap().port());
@@ -78,7 +78,7 @@ async fn systemd_is_notified_at_once_which_daemon_a_peer_waits_for_and_then_that
     let path = peer.path("notify");
     let socket = tokio::net::UnixDatagram::bind(&path).unwrap();
     let start = || spawn_quiet(service(&peer.path(""), &["daemon"]).env("NOTIFY_SOCKET", &path));
-    // one that was killed would leave its Unix sockets behind
+    // Use SIGTERM, because a killed peer would leave its Unix sockets behind.
     let stop = |child: &mut std::process::Child| {
         let pid = rustix::process::Pid::from_child(child);
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();

@@ -1,4 +1,4 @@
-//! Blocks from and for boxo's bitswap, where `GOPROBE` names the probe of the conformance suite; skipped elsewhere.
+//! Tests Bitswap against boxo's implementation. Skipped unless `GOPROBE` names the Go probe of the conformance suite.
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
@@ -25,7 +25,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 #[derive(Default)]
 struct Shelf {
     blocks: Mutex<HashMap<Cid, Vec<u8>>>,
-    /// A peer sent a request for a block that is not here.
+    /// Notified when a peer requests a block that is not in the store.
     missed: Notify,
 }
 
@@ -51,7 +51,7 @@ fn cid_of(data: &[u8]) -> Cid {
     Cid::new_v1(0x70, Code::Sha2_256.digest(data))
 }
 
-/// The probe as a peer; gone when dropped.
+/// The Go probe, running as a libp2p peer. Dropping it kills the process.
 struct Probe {
     _child: Child,
     stdin: ChildStdin,
@@ -131,7 +131,7 @@ async fn blocks_go_both_ways_beside_the_original_bitswap() {
     network.add_addr(&addr.clone().with_p2p(theirs).unwrap_or(addr)).unwrap();
     network.dial(theirs).await.unwrap();
 
-    // from it
+    // Fetch blocks from the probe.
     let blocks: Vec<Vec<u8>> = (0..n_blocks).map(|i| format!("theirs {i:0400}").into_bytes()).collect();
     for block in &blocks {
         probe.send_line(&format!("block {}", hex::encode(block))).await;
@@ -148,17 +148,17 @@ async fn blocks_go_both_ways_beside_the_original_bitswap() {
     let all = tokio::time::timeout(LIMIT, futures::future::join_all(all)).await.unwrap();
     assert!(all.into_iter().zip(&blocks).all(|(fetched, block)| fetched.unwrap() == block[..]));
     println!("{n_blocks} from the probe at once: {:?}", began.elapsed());
-    // one that it gets while we wait
+    // Fetch a block that the probe receives only after the request.
     let (late, likely) = (b"stored late", [theirs]);
     let (fetched, ()) = tokio::join!(network.fetch_block(cid_of(late), &likely), async {
-        // what is requested later is answered later: it knows by now what we wait for
+        // The probe handles requests in order, so after this fetch it has seen the want for the late block.
         network.fetch_block(cid_of(&blocks[0]), &likely).await.unwrap();
         probe.send_line(&format!("block {}", hex::encode(late))).await;
     });
     assert_eq!(fetched.unwrap(), &late[..]);
     probe.event("done").await;
 
-    // and from us
+    // Let the probe fetch blocks from the Rust peer.
     let blocks: Vec<Vec<u8>> = (0..n_blocks)
         .map(|i| format!("ours {i:0400}").into_bytes())
         .chain([vec![7; 1025], vec![8; 400 << 10], vec![9; 1 << 20]])

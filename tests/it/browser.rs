@@ -1,4 +1,4 @@
-//! Chromium without a window, driven by its DevTools protocol over a pipe: no port, and no library for a few commands.
+//! Drives headless Chromium through the DevTools protocol over a pipe, which needs neither a port nor a client library.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -12,16 +12,16 @@ use cluster_compat::testing::skip;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// How long a command may take, and whatever a page is to show.
+/// Timeout for a DevTools command and for a condition on the page.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Looks at what has come of a drop, 50 ms apart, before it counts as lost.
+/// Number of polls, 50 ms apart, after which a drag-and-drop counts as lost and is repeated.
 const LOOKS: u32 = 200;
 
-/// Names that the program has in distributions.
+/// Names of the Chromium executable in common distributions.
 const NAMES: [&str; 5] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome"];
 
-/// The program that `CHROMIUM_BIN` names, or the first of the usual ones.
+/// Returns the executable named by `CHROMIUM_BIN`, or else the first Chromium on `PATH`.
 fn program() -> Option<PathBuf> {
     if let Some(path) = std::env::var_os("CHROMIUM_BIN") {
         return Some(path.into());
@@ -32,22 +32,22 @@ fn program() -> Option<PathBuf> {
         .find(|path| path.is_file())
 }
 
-/// A browser with one page.
+/// A Chromium process with one open page.
 pub(crate) struct Browser {
     child: Child,
     commands: File,
     messages: Receiver<Value>,
     session: Option<String>,
     n_commands: u64,
-    /// Addresses that the page has requested.
+    /// URLs that the page has requested.
     pub(crate) requests: Vec<String>,
-    /// Errors of scripts, and what the policy of the page has refused.
+    /// Script errors, and violations of the page's Content Security Policy.
     pub(crate) complaints: Vec<String>,
     _folder: TempDir,
 }
 
 impl Browser {
-    /// Starts one, or prints that there is none.
+    /// Starts Chromium. If it is not installed, records the test as skipped and returns `None`.
     pub(crate) fn start() -> Option<Self> {
         let Some(program) = program() else {
             skip("there is no Chromium; CHROMIUM_BIN names one");
@@ -56,19 +56,19 @@ impl Browser {
         let folder = tempfile::tempdir().unwrap();
         let pipes = ["commands", "messages"].map(|name| folder.path().join(name));
         assert!(Command::new("mkfifo").args(&pipes).status().unwrap().success());
-        // the protocol is spoken on descriptors 3 and 4
+        // Chromium reads DevTools commands from descriptor 3 and writes messages to descriptor 4.
         let child = Command::new("sh")
             .args(["-c", "exec \"$0\" \"$@\" 3<commands 4>messages"])
             .arg(program)
             .args(["--headless=new", "--remote-debugging-pipe", "--no-first-run", "--no-sandbox"])
             .args(["--disable-gpu", "--disable-dev-shm-usage", "--disable-background-networking"])
             .args(["--disable-component-update", "--disable-sync", "--hide-scrollbars"])
-            // whatever a page asks for, it is on this machine
+            // These resolver rules keep every request of a page on this machine.
             .arg("--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
             .arg(format!("--user-data-dir={}", folder.path().join("profile").display()))
             .current_dir(folder.path())
             .env("HOME", folder.path())
-            // else it cannot read files whose names are not ASCII
+            // Without a UTF-8 locale, Chromium cannot read files with non-ASCII names.
             .env("LC_ALL", "C.UTF-8")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -111,7 +111,7 @@ impl Browser {
         Some(browser)
     }
 
-    /// One command of the protocol, and its result.
+    /// Sends a DevTools command and returns its result.
     pub(crate) fn call(&mut self, method: &str, params: Value) -> Value {
         self.n_commands += 1;
         let id = self.n_commands;
@@ -152,17 +152,17 @@ impl Browser {
         Some(message)
     }
 
-    /// Opens an address.
+    /// Navigates to a URL.
     pub(crate) fn open(&mut self, url: &str) {
         self.call("Page.navigate", json!({ "url": url }));
     }
 
-    /// Another page of the same: the part of the address behind `#`.
+    /// Navigates within the page by setting the URL fragment.
     pub(crate) fn go(&mut self, hash: &str) {
         self.eval(&format!("location.hash = {}", json!(hash)));
     }
 
-    /// The value of an expression; promises are awaited.
+    /// Evaluates a JavaScript expression and returns its value, awaiting it if it is a promise.
     pub(crate) fn eval(&mut self, expression: &str) -> Value {
         let params = json!({ "expression": expression, "awaitPromise": true, "returnByValue": true, "userGesture": true });
         let result = self.call("Runtime.evaluate", params);
@@ -170,12 +170,12 @@ impl Browser {
         result["result"]["value"].clone()
     }
 
-    /// The text that a person reads.
+    /// Returns the visible text of the page.
     pub(crate) fn text(&mut self) -> String {
         self.eval("document.body?.innerText ?? ''").as_str().unwrap_or_default().to_owned()
     }
 
-    /// Waits until an expression holds.
+    /// Waits until a JavaScript expression is truthy.
     pub(crate) fn wait(&mut self, expression: &str) {
         let deadline = Instant::now() + LIMIT;
         let look = format!(
@@ -191,12 +191,12 @@ impl Browser {
         }
     }
 
-    /// Waits until the page shows a text.
+    /// Waits until the page shows `text`.
     pub(crate) fn wait_for(&mut self, text: &str) {
         self.wait(&format!("document.body.innerText.includes({})", json!(text)));
     }
 
-    /// Presses the button or follows the link that has a text.
+    /// Clicks the visible button or link whose label is `text`.
     pub(crate) fn press(&mut self, text: &str) {
         let find = format!(
             "[...document.querySelectorAll('button, a')].find((one) => one.innerText.trim() === {} && one.checkVisibility())",
@@ -206,14 +206,14 @@ impl Browser {
         self.eval(&format!("{find}.click()"));
     }
 
-    /// Types into a field.
+    /// Types `text` into the input field that matches `selector`.
     pub(crate) fn fill(&mut self, selector: &str, text: &str) {
         self.wait(&format!("document.querySelector({})", json!(selector)));
         self.eval(&format!("document.querySelector({}).focus()", json!(selector)));
         self.call("Input.insertText", json!({ "text": text }));
     }
 
-    /// Gives files to a field for them.
+    /// Selects files in the file input that matches `selector`.
     pub(crate) fn choose(&mut self, selector: &str, files: &[PathBuf]) {
         let document = self.call("DOM.getDocument", json!({}));
         let root = &document["root"]["nodeId"];
@@ -221,8 +221,8 @@ impl Browser {
         self.call("DOM.setFileInputFiles", json!({ "nodeId": field["nodeId"], "files": files }));
     }
 
-    /// Drops files and folders of the disk where a selector finds something, until `is_taken` is so on the page: a drop is
-    /// lost that comes before the browser knows that the page takes what is above it.
+    /// Drags files or directories onto the element that matches `selector`, and repeats until the expression
+    /// `is_accepted` is true. Chromium loses a drop that arrives before it has learnt that the page accepts the drag.
     pub(crate) fn drop_on(&mut self, selector: &str, paths: &[PathBuf], is_taken: &str) {
         let place = format!("document.querySelector({})", json!(selector));
         self.wait(&place);
@@ -269,7 +269,7 @@ impl Browser {
         self.call("Input.dispatchKeyEvent", event);
     }
 
-    /// Goes on by the tab key until the focus is on what has a text or a label, and can be seen there.
+    /// Presses Tab until the focused element's text or label starts with `name`, and asserts that the focus is visible.
     pub(crate) fn tab_to(&mut self, name: &str) {
         let mut passed = Vec::new();
         for _ in 0..100 {
@@ -288,7 +288,7 @@ impl Browser {
         panic!("the tab key never comes to {name}, only to {passed:?}");
     }
 
-    /// Bytes that the scripts of the page hold.
+    /// Returns the size of the page's JavaScript heap in bytes, after a garbage collection.
     pub(crate) fn heap(&mut self) -> f64 {
         self.call("HeapProfiler.collectGarbage", json!({}));
         let metrics = self.call("Performance.getMetrics", json!({}));
@@ -296,7 +296,7 @@ impl Browser {
         metrics.iter().find(|metric| metric["name"] == "JSHeapUsedSize").unwrap()["value"].as_f64().unwrap()
     }
 
-    /// How large the window is, and whether the user prefers dark colours.
+    /// Sets the window size and the preferred colour scheme.
     pub(crate) fn set_screen(&mut self, width: u32, height: u32, is_dark: bool) {
         let metrics = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
         self.call("Emulation.setDeviceMetricsOverride", metrics);
@@ -305,7 +305,7 @@ impl Browser {
         self.call("Emulation.setEmulatedMedia", json!({ "features": [feature] }));
     }
 
-    /// Writes what is seen as a PNG.
+    /// Saves a screenshot as a PNG file.
     pub(crate) fn screenshot(&mut self, path: &Path) {
         let shot = self.call("Page.captureScreenshot", json!({ "format": "png" }));
         let data = base64::engine::general_purpose::STANDARD.decode(shot["data"].as_str().unwrap()).unwrap();
@@ -315,7 +315,7 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // its helpers end with it
+        // Chromium's helper processes exit with the main process.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,5 +1,5 @@
-//! What daemons do to content that is on its way: they collect garbage, wait for content that no peer has, and refuse
-//! an upload before they have read it. The embedded node always, a real Kubo where `KUBO_BIN` names one.
+//! Tests uploads and pins against IPFS daemons that collect garbage, wait for unavailable content, or reject an upload
+//! before reading it. Runs with the embedded node, and also with Kubo if `KUBO_BIN` is set.
 
 use std::time::Duration;
 
@@ -15,19 +15,19 @@ use crate::attacks::named;
 use crate::raw::Answer;
 use crate::sharded;
 
-/// Longest wait for what must not hang.
+/// Timeout for operations that must not hang.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A peer before its daemon.
+/// A cluster peer and its IPFS daemon.
 struct Placed {
     peer: Peer,
     daemon: Rpc,
-    /// What the daemon pins by itself.
+    /// Number of pins that the daemon has before the test adds any.
     n_own_pins: usize,
     _kubo: Option<Kubo>,
 }
 
-/// A peer with its own node, and one before a real Kubo.
+/// Starts a peer with the embedded node and, if Kubo is available, a second peer with Kubo.
 async fn peers(change: impl Fn(&mut Value)) -> Vec<Placed> {
     let unused_daemon = FakeKubo::start().await.unwrap();
     let peer = Peer::init(&unused_daemon, |config| {
@@ -55,7 +55,7 @@ async fn peers(change: impl Fn(&mut Value)) -> Vec<Placed> {
 }
 
 impl Placed {
-    /// What the daemon has of a file.
+    /// Reads a file from the daemon's local blocks only.
     async fn cat(&self, root: &str) -> Result<Vec<u8>, String> {
         let args = [("arg", root), ("offline", "true")];
         tokio::time::timeout(LIMIT, self.daemon.ask("cat", &args)).await.expect("the file ends")
@@ -70,20 +70,20 @@ impl Placed {
         eventually("the daemon has the first blocks", has_some).await.unwrap();
     }
 
-    /// Roots that the daemon holds with all that is beneath them.
+    /// Returns the daemon's recursive pins.
     async fn pins(&self) -> Vec<String> {
         let pins = self.daemon.call("pin/ls", &[("type", "recursive")]).await;
         pins["Keys"].as_object().into_iter().flatten().map(|(root, _)| root.clone()).collect()
     }
 
-    /// Waits until there are so many of them.
+    /// Waits until the daemon has exactly `n` recursive pins besides its initial ones.
     async fn has_pins(&self, n: usize) {
         let has_pins = async || self.pins().await.len() == self.n_own_pins + n;
         let found = eventually("no more pins than there should be", has_pins).await;
         assert!(found.is_ok(), "{n} pins expected: {:?}\n{}", self.pins().await, self.peer.log());
     }
 
-    /// Collects garbage through the cluster.
+    /// Runs garbage collection through the cluster's REST API.
     async fn collect(&self) {
         let collected = tokio::time::timeout(LIMIT, self.peer.rest("POST", "/ipfs/gc")).await;
         let collected = collected.expect("the collection ends");
@@ -94,7 +94,7 @@ impl Placed {
     }
 }
 
-/// An upload of one file whose client takes its time.
+/// An upload of one file whose content the test sends piece by piece.
 struct Upload(UnixStream);
 
 impl Upload {
@@ -114,7 +114,7 @@ impl Upload {
         self.0.write_all(content).await.unwrap();
     }
 
-    /// The root that the answer names.
+    /// Completes the upload and returns the root CID from the response.
     async fn end(mut self, peer: &Peer) -> String {
         self.send(b"\r\n--b--\r\n").await;
         let mut answer = Vec::new();
@@ -127,12 +127,12 @@ impl Upload {
     }
 }
 
-/// Six megabytes, no two chunks alike.
+/// Returns 6 MB of content in which all chunks differ.
 fn content() -> Vec<u8> {
     (0..1_500_000_u32).flat_map(u32::to_le_bytes).collect()
 }
 
-/// In one piece, and in shards: the query, and the pins that are left.
+/// The query of an unsharded and of a sharded upload, each with the number of pins that it leaves on the daemon.
 const WAYS: [(&str, usize); 2] = [("", 1), ("&shard=true&shard-size=2500000", 3)];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,11 +147,11 @@ async fn what_is_being_added_is_no_garbage() {
             let client = placed.peer.client("rest");
             let mut collection = JoinSet::new();
             collection.spawn(client.post("http://peer/ipfs/gc").send());
-            // it ends now, or waits for the upload
+            // The garbage collection either finishes now or waits for the upload.
             let ended = tokio::time::timeout(Duration::from_millis(300), collection.join_next()).await;
             upload.send(second).await;
             let root = upload.end(&placed.peer).await;
-            // once more, before any client has queried the pin
+            // Collect again before any client has queried the pin.
             placed.collect().await;
             if ended.is_err() {
                 let ended = tokio::time::timeout(LIMIT, collection.join_next()).await;
@@ -189,7 +189,7 @@ async fn a_client_that_stalls_holds_up_no_collection_and_loses_nothing() {
             placed.has_pins(0).await;
             placed.collect().await;
         }
-        // one that does not come back
+        // This client abandons its upload.
         let mut upload = Upload::begin(&placed.peer, "", content.len()).await;
         upload.send(&content[..content.len() / 2]).await;
         placed.has_blocks(5).await;
@@ -200,7 +200,7 @@ async fn a_client_that_stalls_holds_up_no_collection_and_loses_nothing() {
     }
 }
 
-/// More updates of a pin than there are workers, to content that no peer has.
+/// Sends more `pin-update` requests than there are pin workers, all to content that no peer has.
 async fn update_to_what_no_peer_has(peer: &Peer) {
     let request = with_file(peer.client("rest").post("http://peer/add"), b"old");
     let added: Value = serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap();
@@ -273,7 +273,7 @@ async fn an_upload_that_the_daemon_refuses_unread_has_its_message() {
     }
 }
 
-/// Two members that know each other.
+/// Starts two members and waits until the first has the metrics of both.
 async fn pair(here: &FakeKubo, there: &FakeKubo) -> [Peer; 2] {
     let mut one = Peer::init_member(here, SECRET, |_| {});
     one.start().await;
@@ -295,7 +295,7 @@ async fn pair(here: &FakeKubo, there: &FakeKubo) -> [Peer; 2] {
 async fn what_another_peer_sends_is_kept_though_its_pin_waits() {
     let (here, there) = (FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap());
     let [mut one, mut other] = pair(&here, &there).await;
-    // its queue never comes to an end
+    // The second daemon never completes a `pin/add`.
     there.set_rules(vec![Rule::new("pin/add", vec![Part::Hang])]);
     let request = with_file(one.client("rest").post("http://peer/add"), b"new");
     let added: Value = serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap();
@@ -322,7 +322,7 @@ async fn shards_are_kept_until_they_are_pinned_though_peers_are_killed_meanwhile
     pins.retain(|_, kind| kind != "meta-pin");
     let knows_all = async || sharded::types(&peers[1]).await.len() == pins.len() + 1;
     eventually("the other peer knows all pins", knows_all).await.unwrap();
-    // the cluster DAG is sent to no peer
+    // The cluster DAG's block is not sent to the second peer, so that peer has one temporary pin fewer.
     for (daemon, n_keepers) in daemons.iter().zip([pins.len(), pins.len() - 1]) {
         let kept = async || daemon.pins().len() == n_keepers;
         eventually("the daemon keeps what waits for its pin", kept).await.unwrap();
@@ -352,7 +352,7 @@ async fn an_add_does_not_wait_for_a_stuck_pin_and_a_collection() {
         eventually("the pin is stuck", is_fetching).await.unwrap();
         let add = async {
             let mut upload = Upload::begin(&placed.peer, "", 5).await;
-            // Kubo gives no sign that its collection is waiting.
+            // Sleep, because Kubo does not signal that its garbage collection is waiting.
             tokio::time::sleep(Duration::from_secs(1)).await;
             upload.send(b"hello").await;
             upload.end(&placed.peer).await

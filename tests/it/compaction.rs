@@ -1,4 +1,4 @@
-//! Whole CRDT peers after a compaction or a crash. The tests with Go peers need `IPFS_CLUSTER_GO`.
+//! Tests CRDT peer processes after history compaction or a crash. The tests with Go peers need `IPFS_CLUSTER_GO`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -9,7 +9,7 @@ use test_support::{Peer, SECRET, cid, eventually_within, free_port, set_member};
 
 use crate::lab::{LIMIT, original, tail};
 
-/// A member that compacts within seconds. Go ignores the keys that it does not know.
+/// Configures a member to compact its history within seconds. A Go peer ignores the `compaction` section.
 fn member(config: &mut Value) {
     set_member(config, SECRET);
     config["cluster"]["listen_multiaddress"] = format!("/ip4/127.0.0.1/tcp/{}", free_port()).into();
@@ -28,11 +28,11 @@ async fn unpin(peer: &Peer, n: usize) {
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
-/// Waits until a peer lists these pins with these names, and no others.
+/// Waits until the peer's pinset is exactly `expected`, given as CID numbers with their pin names.
 async fn lists(peer: &Peer, expected: &[(usize, &str)]) {
     let expected: BTreeMap<_, _> =
         expected.iter().map(|(n, name)| (cid(*n).to_string(), (*name).to_owned())).collect();
-    // A Go peer that has followed heads into the compacted history waits for two minutes.
+    // The timeout is doubled because a Go peer stalls for two minutes if it requests a compacted DAG node.
     if eventually_within(LIMIT * 2, "the pins are listed", async || peer.pins().await == expected)
         .await
         .is_err()
@@ -46,7 +46,7 @@ async fn logs(peer: &Peer, text: &str) {
     logged.unwrap_or_else(|missing| panic!("{missing}\n{}", tail(&peer.log())));
 }
 
-/// Pins one CID so often that the history is worth compacting.
+/// Pins one CID repeatedly, so that the history grows large enough to be compacted.
 async fn repin(peer: &Peer, n: usize) {
     for round in 0..20 {
         pin(peer, n, &format!("{round:03000}")).await;
@@ -54,10 +54,10 @@ async fn repin(peer: &Peer, n: usize) {
     pin(peer, n, "often").await;
 }
 
-/// What the pinset is after [`migrate_and_compact`].
+/// The expected pinset after [`migrate_and_compact`].
 const COMPACTED: [(usize, &str); 5] = [(0, "old"), (2, "renamed"), (4, "renamed"), (5, "often"), (6, "new")];
 
-/// Two Go peers become Rust peers, which change the pinset before and after they begin to compact its history.
+/// Migrates two Go peers to Rust peers, and changes the pinset both before and after compaction starts.
 async fn migrate_and_compact(go: &OsString, daemons: &[FakeKubo; 2]) -> [Peer; 2] {
     let mut peers = daemons.each_ref().map(|daemon| Peer::init_program(go.clone(), daemon, member));
     let addr = peers[0].addr();
@@ -96,7 +96,7 @@ async fn roll_back(peer: &mut Peer, go: &OsString, cleans_up: bool, other: &Peer
     peer.set_loglevel("info");
     std::fs::remove_file(peer.path("log")).unwrap();
     if cleans_up {
-        // The state commands of Go sometimes panic after their work.
+        // The Go `state` commands sometimes panic after finishing their work, so the cleanup is retried.
         assert!((0..3).any(|_| peer.service(&["state", "cleanup", "--force"]).status.success()));
     }
     peer.start_with(&["--bootstrap", &other.addr()]).await;
@@ -108,7 +108,7 @@ async fn a_cluster_is_rolled_back_after_a_compaction_as_the_manual_says() {
     let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
     let [mut last, mut first] = migrate_and_compact(&go, &daemons).await;
 
-    // While a Rust peer remains, a Go peer converges on its old datastore.
+    // While a Rust peer remains, a rolled-back Go peer converges from its old datastore.
     roll_back(&mut first, &go, false, &last).await;
     lists(&first, &COMPACTED).await;
     logs(&last, "pins that Go peers may hold from before").await;
@@ -119,14 +119,14 @@ async fn a_cluster_is_rolled_back_after_a_compaction_as_the_manual_says() {
     };
     eventually_within(LIMIT, "its IPFS daemon has the pins, and no others", is_in_step).await.unwrap();
 
-    // No old version returns when either peer removes a pin.
+    // Removing a pin on either peer must not resurrect an old version of that pin.
     unpin(&first, 2).await;
     unpin(&last, 4).await;
     let rest = [(0, "old"), (5, "often"), (6, "new")];
     lists(&first, &rest).await;
     lists(&last, &rest).await;
 
-    // No peer is left that could correct the last one, so it starts with an empty datastore.
+    // No Rust peer remains to correct the last peer's old datastore, so the last peer starts with an empty one.
     roll_back(&mut last, &go, true, &first).await;
     lists(&last, &rest).await;
     pin(&last, 7, "later").await;
@@ -148,7 +148,7 @@ async fn superseded_versions_are_removed_and_a_new_member_joins() {
     peers[0].start().await;
     peers[1].start_with(&["--bootstrap", &addr]).await;
     logs(&peers[0], "removed 20 superseded versions").await;
-    // It still has the history, and would serve that instead of a snapshot.
+    // Stop the second peer, which still has the full history and would serve that instead of a snapshot.
     assert!(peers[1].stop().await.success());
     peers[2].start_with(&["--bootstrap", &addr]).await;
     lists(&peers[2], &[(0, "often")]).await;

@@ -1,4 +1,4 @@
-//! Completions of ctl in the shells they are for, over a peer that has pins.
+//! Tests ctl's completion scripts in bash, zsh and fish, against a running peer.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,8 +10,8 @@ use test_support::{Peer, cid, eventually};
 
 use crate::terminal::Terminal;
 
-/// Lines up to the key Tab, and how they are completed. `PEER` is the id of the peer, `CID` its pin, `FOLDER` where
-/// its configuration is.
+/// Pairs of a typed line and the expected line after Tab. `PEER`, `CID` and `FOLDER` are placeholders for the peer's
+/// id, its pinned CID and its configuration directory.
 const LINES: [(&str, &str); 8] = [
     ("pin rm bafk", "pin rm CID"),
     ("recover bafk", "recover CID"),
@@ -23,13 +23,13 @@ const LINES: [(&str, &str); 8] = [
     ("add FOLDER/service.js", "add FOLDER/service.json"),
 ];
 
-/// `PATH` with our programs first.
+/// Returns `PATH` with the directory of the built binaries prepended.
 fn path() -> String {
     let programs = Path::new(env!("CARGO_BIN_EXE_ipfs-cluster-ctl")).parent().unwrap().display().to_string();
     format!("{programs}:{}", std::env::var("PATH").unwrap())
 }
 
-/// A peer with one pin and the lines above for it.
+/// Starts a peer with one pin and returns it with [`LINES`], with the placeholders filled in.
 async fn peer_and_lines() -> (Peer, FakeKubo, Vec<(String, String)>) {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| config["cluster"]["peername"] = "alpha".into());
@@ -51,7 +51,7 @@ async fn peer_and_lines() -> (Peer, FakeKubo, Vec<(String, String)>) {
     (peer, daemon, lines)
 }
 
-/// Types the lines with a Tab behind them into a shell that has read its script.
+/// Starts a shell, runs the `before` lines to load the completions, then types each test line followed by Tab.
 async fn type_lines(shell: &str, args: &[&str], before: &[&str]) {
     if Command::new(shell).arg("--version").output().is_err() {
         skip(format_args!("there is no {shell}"));
@@ -74,7 +74,7 @@ async fn type_lines(shell: &str, args: &[&str], before: &[&str]) {
     terminal.types("echo re''ady\r");
     terminal.shows("ready").await;
     for (n, (typed, expected)) in lines.iter().enumerate() {
-        // then to the start of the line, which is printed instead of run
+        // After Tab, Ctrl-A moves to the start of the line, where `echo` is inserted to print the completed line.
         terminal.types(&format!("{typed}\t"));
         terminal.types(&format!("\x01echo li''ne-{n} \r"));
         terminal.shows(&format!("line-{n} ")).await;

@@ -1,4 +1,4 @@
-//! Many calls of one peer at once, and what another notices of them.
+//! Tests that a flood of RPC calls from one peer does not delay the calls of another peer.
 
 use std::time::Duration;
 
@@ -14,19 +14,19 @@ use tokio::time::Instant;
 
 const SECRET: [u8; 32] = [42; 32];
 
-/// Calls of the one peer.
+/// Number of concurrent calls from the flooding peer.
 const N_CALLS: usize = 500;
 
-/// How long the daemon takes for each of them.
+/// Time that the fake daemon takes for each `repo/stat` request.
 const SLOW: Duration = Duration::from_millis(300);
 
-/// How long the other's quick calls may take: it shares a busy processor, but waits in no line of the first.
+/// Maximum extra latency for the second peer's calls. Allows for a busy CPU, but not for queueing behind the flood.
 const QUICK: Duration = Duration::from_secs(1);
 
-/// No argument.
+/// An empty msgpack map, the argument of calls that take no parameters.
 const NOTHING: &[u8] = b"\x80";
 
-/// A caller with a swarm of its own, connected to a peer.
+/// Starts a separate swarm and returns an RPC client that is connected to `peer`.
 async fn caller(addr: &Multiaddr, peer: PeerId, tasks: &Tasks) -> Client {
     let config =
         Cluster { listen_multiaddress: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()], ..Cluster::default() };

@@ -1,4 +1,4 @@
-//! What ctl reports beside the answers of the original: on standard error, and on a terminal.
+//! Tests the output that ctl adds to that of the Go implementation: diagnostics on standard error and progress bars.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -11,12 +11,12 @@ use crate::terminal::Terminal;
 
 const CTL: &str = env!("CARGO_BIN_EXE_ipfs-cluster-ctl");
 
-/// The arguments that name a peer.
+/// Returns the ctl arguments that select the peer's REST socket.
 fn host(peer: &Peer) -> [String; 2] {
     ["--host".to_owned(), format!("/unix{}", peer.path("rest").display())]
 }
 
-/// Runs ctl against a peer: exit code, standard output, standard error.
+/// Runs ctl against a peer and returns its exit code, standard output and standard error.
 fn ctl(peer: &Peer, args: &[&str]) -> (Option<i32>, String, String) {
     shown(&command(peer, args).output().unwrap())
 }
@@ -35,7 +35,7 @@ fn shown(output: &Output) -> (Option<i32>, String, String) {
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
 
-/// The same on a terminal.
+/// Runs ctl against a peer on a pseudo-terminal.
 fn on_terminal(peer: &Peer, args: &[&str]) -> Terminal {
     let mut command = CommandBuilder::new(CTL);
     command.args(host(peer));
@@ -71,7 +71,7 @@ async fn where_the_daemon_is_down_ctl_reports_it_and_what_programs_read_stays() 
     let failure = "An error occurred:\n  Code: 500\n  Message: failed to put block on all destinations\n";
     assert!(code == Some(2) && stdout.ends_with(failure), "{stdout}");
     assert_eq!(stderr, format!("alpha: dial tcp {port}: connect: connection refused\n"));
-    // a program that does not ask for reasons reads the text of the original
+    // A client that does not request failure details receives the same error text as from a Go peer.
     let request = peer.client("rest").post("http://peer/add?stream-channels=false");
     let added = with_file(request, b"x").send().await;
     let text = added.unwrap().text().await.unwrap();
@@ -93,7 +93,7 @@ async fn query_flags_beside_a_cid_are_named_as_ignored() {
         assert_eq!((plain_code, stderr.as_str()), (Some(code), ""));
         assert_eq!(with_flags(&["pin", "ls", cid]), (Some(code), stdout, warning.to_owned()));
     }
-    // a status has a time, so two of them cannot be compared as text
+    // A status includes a timestamp, so two outputs cannot be compared as text.
     for args in [&["status", &first][..], &["status", &first, &second]] {
         let (code, stdout, stderr) = with_flags(args);
         assert_eq!((code, stderr.as_str()), (Some(0), warning), "{args:?}");

@@ -1,4 +1,4 @@
-//! A day's work of an operator: add, pin, list, status, unpin, recover, over both APIs.
+//! Smoke tests of everyday operations on one peer: add, pin, list, status, unpin and recover.
 
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! What two members disagree on.
+//! Tests `GET /pins?differ=PEER`, which lists the pins whose status differs between two members.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use test_support::{Members, Peer, cid, eventually};
 
 const SECRET: &str = "5151515151515151515151515151515151515151515151515151515151515151";
 
-/// Pins on which both agree.
+/// Number of pins that have the same status on both peers.
 const N_ALIKE: usize = 30;
 
-/// The status of each pin that one peer names as different from another one, here and there.
+/// Returns, for each CID that differs between the peers `here` and `there`, its status on each of them.
 async fn differing(peer: &Peer, here: &str, there: &str) -> BTreeMap<String, [String; 2]> {
     let rows = peer.rest("GET", &format!("/pins?differ={there}")).await.documents();
     let status = |row: &serde_json::Value, peer: &str| {
@@ -24,7 +24,7 @@ async fn differing(peer: &Peer, here: &str, there: &str) -> BTreeMap<String, [St
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_peers_name_the_pins_that_differ_and_no_others() {
-    // the first one does not take what the second one writes
+    // The first peer trusts no other peer, so it ignores the second peer's writes.
     let mut members = Members::init(2, |n, daemon| {
         Peer::init_member(daemon, SECRET, |config| {
             if n == 0 {
@@ -55,7 +55,7 @@ async fn two_peers_name_the_pins_that_differ_and_no_others() {
     ]);
     eventually("both differences", async || differing(one, first, second).await == expected).await.unwrap();
 
-    // the first one does not answer peers that it does not trust
+    // The first peer rejects status requests from peers that it does not trust.
     let refused = other.rest("GET", &format!("/pins?differ={first}")).await;
     assert!(refused.text().contains("does not answer this peer"), "{}", refused.text());
     let answer = one.rest("GET", "/pins?differ=beta").await;

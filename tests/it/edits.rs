@@ -1,4 +1,4 @@
-//! What users write wins over what the cluster writes, and concurrent edits all apply.
+//! Tests pin edits: concurrent edits all apply, and a user's write wins over the cluster's automatic writes.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;

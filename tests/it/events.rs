@@ -1,18 +1,18 @@
-//! The events that a peer sends: pins, their states, other peers; over a restart too.
+//! Tests the event stream (`GET /events`): pin events, peer events, and resuming after a restart.
 
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::Value;
 use test_support::{Peer, SECRET, cid};
 use tokio::time::{Duration, timeout};
 
-/// How long an event may take.
+/// Timeout for the next event to arrive.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A stream of events under way.
+/// An open subscription to a peer's event stream.
 struct Reader {
     response: reqwest::Response,
     buffer: Vec<u8>,
-    /// What has come, without the signs of life.
+    /// The events received so far, excluding `alive` heartbeats.
     seen: Vec<Value>,
 }
 
@@ -21,7 +21,7 @@ impl Reader {
         let response = peer.client("rest").get(format!("http://peer{target}")).send().await.unwrap();
         assert_eq!(response.status(), 200);
         let mut reader = Self { response, buffer: Vec::new(), seen: Vec::new() };
-        // from here on nothing is missed
+        // Once the first heartbeat has arrived, the subscription is active and misses no event.
         assert_eq!(reader.next().await["type"], "alive");
         reader
     }
@@ -38,7 +38,7 @@ impl Reader {
         }
     }
 
-    /// Reads until an event has these values.
+    /// Reads events until one has all the `wanted` field values, and returns that event.
     async fn until(&mut self, wanted: &[(&str, &str)]) -> Value {
         loop {
             let event = self.next().await;
@@ -52,7 +52,7 @@ impl Reader {
     }
 }
 
-/// The types and states of events about a CID.
+/// Returns the status of each event about a CID, or the event's type if it has no status.
 fn story(seen: &[Value], cid: &str) -> Vec<String> {
     let about = seen.iter().filter(|event| event["cid"] == cid);
     about.map(|event| event["status"].as_str().or(event["type"].as_str()).unwrap().to_owned()).collect()
@@ -86,7 +86,7 @@ async fn the_life_of_a_pin_is_reported_in_order_and_a_reader_goes_on_over_a_rest
     let last = failed["id"].as_u64().unwrap();
     drop(reader);
     assert!(peer.stop().await.success());
-    // a peer that stops ends its answers, and does not wait until they are broken off
+    // A stopping peer ends its event streams cleanly instead of waiting until the connections are aborted.
     while errors.response.chunk().await.expect("the answer is whole").is_some() {}
     peer.start().await;
     let mut reader = Reader::open(&peer, &format!("/events?after={last}")).await;

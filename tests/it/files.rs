@@ -1,4 +1,4 @@
-//! The files of a peer as people, editors and programs leave them: what starts, and the error where it does not.
+//! Tests how a peer handles edited configuration files, differently encoded imports and unusable directories.
 
 use std::path::Path;
 use std::process::Output;
@@ -12,7 +12,7 @@ fn succeeded(output: Output) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// The last line of a command that must fail.
+/// Asserts that a command exited with code 1 and returns the last line of its standard error.
 fn refused(output: Output) -> String {
     assert_eq!(output.status.code(), Some(1));
     String::from_utf8(output.stderr).unwrap().lines().last().unwrap_or_default().to_owned()
@@ -128,7 +128,7 @@ fn a_folder_that_cannot_be_made_is_named_without_a_word_of_locks() {
             assert!(line.ends_with(&end) && !line.contains("lock"), "{args:?}: {line}");
         }
     }
-    // no user may make a folder there, root neither
+    // Not even root can create a directory under `/proc`.
     let line = run(Path::new("/proc/none"), &["daemon"]);
     assert!(line.starts_with("error creating the configuration folder: mkdir /proc/none: "), "{line}");
 }

@@ -1,5 +1,5 @@
-//! Followers: our `ipfs-cluster-follow` beside clusters of ours, and of original peers where `IPFS_CLUSTER_GO` names the
-//! reference's service; with a real daemon where `KUBO_BIN` names one.
+//! Tests `ipfs-cluster-follow` against Rust peers, against Go peers if `IPFS_CLUSTER_GO` is set, and with a real IPFS
+//! daemon if `KUBO_BIN` is set.
 
 use std::ffi::OsString;
 use std::io::{Read as _, Write as _};
@@ -17,10 +17,10 @@ use test_support::{Peer, Reply, SECRET, cid, eventually, free_port, send, servic
 
 use crate::lab::original;
 
-/// What a follower answers to every write.
+/// The error with which a follower rejects every write.
 const REFUSAL: &str = "this peer is configured to be in follower mode. Write operations are disabled";
 
-/// The folder of all clusters of a follower, and the peer of the only one.
+/// A follower process and its configuration directory, which contains a single cluster named `one`.
 struct Follower {
     folder: TempDir,
     daemon: String,
@@ -106,13 +106,13 @@ impl Drop for Follower {
     }
 }
 
-/// Serves one document at a URL, for as long as the test runs.
+/// Serves a document over HTTP for the rest of the test and returns its URL.
 fn serve(document: &str) -> String {
     serve_until(document).0
 }
 
-/// As [`serve`], until the flag is set and one more connection comes. It runs on a thread of its own, as commands are waited
-/// for.
+/// Like [`serve`], but stops at the first connection after the returned flag is set. The server has its own thread
+/// because the tests block while they wait for commands.
 fn serve_until(document: &str) -> (String, Arc<AtomicBool>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/template.json", listener.local_addr().unwrap());
@@ -164,7 +164,8 @@ fn set_trusted(peer: &Peer, trusted: &str) {
     std::fs::write(&path, config.to_string()).unwrap();
 }
 
-/// What the owner of a cluster publishes: its own configuration with its address, and settings that must not count.
+/// Returns the template that a cluster owner publishes: its configuration and address, plus settings that the follower
+/// must override.
 async fn template(owner: &Peer) -> String {
     let mut config: Value =
         serde_json::from_slice(&std::fs::read(owner.path("service.json")).unwrap()).unwrap();
@@ -175,7 +176,7 @@ async fn template(owner: &Peer) -> String {
     config.to_string()
 }
 
-/// A peer that trusts one peer, or all.
+/// Starts a peer that trusts `trusted` (a peer id or `*`), or only itself if that is `None`.
 async fn start_peer(
     program: Option<&OsString>,
     daemon: &FakeKubo,
@@ -187,7 +188,7 @@ async fn start_peer(
         config["cluster"]["peer_addresses"] = addrs;
         let port = free_port();
         config["cluster"]["listen_multiaddress"] = json!([format!("/ip4/127.0.0.1/tcp/{port}")]);
-        // only this brings earlier writes to a new peer
+        // A new peer learns of earlier writes only through a rebroadcast.
         config["consensus"]["crdt"]["rebroadcast_interval"] = "1s".into();
     };
     let mut peer = match program {
@@ -210,7 +211,7 @@ async fn lists(follower: &Follower, line: &str) {
     listed.await.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", follower.list(), follower.log()));
 }
 
-/// The whole life of a follower. `pins` are what its daemon can pin, `holds` asks the daemon.
+/// Tests a follower's life cycle. Its daemon must be able to pin `pins`; `holds` checks whether the daemon has a pin.
 async fn follows(
     program: Option<OsString>,
     daemon: String,
@@ -236,7 +237,7 @@ async fn follows(
         "{info}"
     );
 
-    // writes of an untrusted peer do not count, however it sends them
+    // The follower ignores the writes of an untrusted peer.
     let addr = owner.id_and_addr().await.1;
     let untrusted = start_peer(program.as_ref(), &daemon_b, Some("*"), json!([addr])).await;
     let ids = [id_of(&owner), id_of(&untrusted)];
@@ -250,7 +251,7 @@ async fn follows(
     lists(&follower, &format!("{:<20} {} owner\n", "pinned", pins[2])).await;
     assert!(!follower.list().contains(&pins[1]), "{}", follower.list());
 
-    // writes are refused, the trusted peer's collection of garbage too
+    // The follower rejects writes, and also garbage collection requested by the trusted peer.
     for (method, target) in [("POST", format!("/pins/{}", pins[1])), ("DELETE", format!("/pins/{}", pins[0]))]
     {
         let reply = follower.rest(method, &target).await;
@@ -260,11 +261,11 @@ async fn follows(
     assert_eq!(id["peername"], "from the template");
     let follower_id = id["id"].as_str().unwrap();
     let collected = owner.rest("POST", "/ipfs/gc").await.documents().remove(0);
-    // who refuses is left out of the answer
+    // A peer that rejects the garbage collection is omitted from the response.
     let rows = collected["peer_map"].as_object().unwrap();
     assert!(rows.contains_key(&ids[0]) && !rows.contains_key(follower_id), "{collected}");
 
-    // an orderly end, and the pins are there without the peer
+    // After a clean shutdown, `list` reads the pins offline.
     assert!(!follower.path("peerstore").exists());
     assert_eq!(follower.stop().await, Some(0), "{}", follower.log());
     assert!(!follower.path("api-socket").exists() && follower.path("peerstore").exists());
@@ -273,7 +274,7 @@ async fn follows(
         assert!(offline.contains(&format!("{:<20} {cid} {name}\n", "offline")), "{offline}");
     }
 
-    // a killed one comes back, and is alone in its folder
+    // A running follower locks its directory, and a killed follower can restart.
     follower.start(&[]).await;
     let second = follower.ended(&["run"]);
     assert!(second.status.code() == Some(1), "{second:?}");
@@ -287,7 +288,7 @@ async fn follows(
     follower.start(&[]).await;
     lists(&follower, &pins[2]).await;
 
-    // After damage, it gets the pins again once its database is moved away.
+    // After database corruption, the follower refetches the pins once the database is moved away.
     follower.kill();
     std::fs::write(follower.path("lmdb/data.mdb"), "garbage").unwrap();
     let refused = follower.ended(&["run"]);
@@ -297,7 +298,7 @@ async fn follows(
     lists(&follower, &pins[2]).await;
 }
 
-/// With daemons that are none.
+/// Runs the follower life cycle test with a fake IPFS daemon.
 async fn follows_on_a_fake(program: Option<OsString>) {
     let daemon = FakeKubo::start().await.unwrap();
     let pins = [1, 2, 3].map(|n| cid(n).to_string());

@@ -1,5 +1,5 @@
-//! Recorded messages of original peers in gossip and identify: read, written again, checked, and received by a
-//! network of ours. The raw peer of these tests writes frames itself.
+//! Tests gossipsub and identify messages recorded from Go peers: they round-trip, verify, and are accepted by a Rust
+//! peer's network. The sending peer in these tests writes raw frames.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::net::{Peer, config, try_start};
 
 const TOPIC: &str = "monitor.metrics";
 
-/// What the signature of a message begins with.
+/// Prefix of the bytes that a pubsub signature covers.
 const SIGNED_PREFIX: &[u8] = b"libp2p-pubsub:";
 
-/// Longest wait for anything below; far more than a busy machine needs.
+/// Timeout for every wait in this module; generous even for a busy machine.
 const LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -137,7 +137,7 @@ impl Published {
 
     fn is_signed(&self) -> bool {
         let source = PeerId::from_bytes(self.from.as_ref().unwrap()).unwrap();
-        // an Ed25519 id is the key, after a head of six bytes: identity multihash, its length, and the key's protobuf head
+        // An Ed25519 peer id embeds the protobuf-encoded public key after a two-byte identity multihash header.
         let key = match &self.key {
             Some(key) if !key.is_empty() => PublicKey::try_decode_protobuf(key).unwrap(),
             _ => PublicKey::try_decode_protobuf(&source.to_bytes()[2..]).unwrap(),
@@ -253,7 +253,7 @@ fn recorded_peers_identify_themselves_with_signed_records() {
     }
 }
 
-/// A listener that subscribes, and a stream to it on which anything can be written.
+/// Starts a subscribed peer and a second peer with a raw stream to it on `protocol`.
 async fn listener(protocol: &'static str) -> (Peer, Peer, mpsc::Receiver<Message>, Stream) {
     let start = async || try_start(&config(), None, vec![]).await.unwrap();
     let (listener, raw) = (start().await, start().await);
@@ -325,7 +325,7 @@ async fn big_frames_of_original_peers_do_not_end_the_stream() {
     let announcement = Rpc { control: Some(ihave), ..Rpc::default() }.encode_to_vec();
     assert!(announcement.len() > 240_000);
     write(&mut stream, &announcement).await;
-    // 900 KiB of small messages in one frame
+    // Send 900 KiB of small messages in one frame.
     let publish: Vec<Published> =
         (0..700).map(|i| Published::new(&author, 1_000_000 + i, vec![i as u8; 1200])).collect();
     let n_messages = publish.len();
@@ -349,13 +349,13 @@ async fn we_identify_ourselves_as_original_peers_do() {
     let file: Value = serde_json::from_str(include_str!("../../fixtures/wire/identify.json")).unwrap();
     let theirs: HashSet<&str> =
         file["peers"][0]["protocols"].as_array().unwrap().iter().map(|id| id.as_str().unwrap()).collect();
-    // what this network alone does not serve
+    // Bitswap and the cluster protocols are left out, because a bare `Network` does not serve them.
     let of_others = |id: &&str| !id.starts_with("/ipfs/bitswap") && !id.starts_with("/ipfscluster/");
     let spoken: HashSet<&str> = ours.protocols.iter().map(String::as_str).filter(of_others).collect();
     assert_eq!(spoken, theirs.into_iter().filter(|id| of_others(id)).collect());
     assert_eq!(ours.protocol_version.as_deref(), Some(""));
     let envelope = SignedEnvelope::from_protobuf_encoding(&ours.signed_peer_record.unwrap()).unwrap();
-    // the library signs in its own domain, which original peers do not take; they read the plain addresses then
+    // rust-libp2p signs peer records with its own domain, which Go peers reject; they use the unsigned addresses.
     assert_eq!(PeerRecord::from_signed_envelope(envelope).unwrap().addresses().len(), 1);
     assert_eq!(ours.listen_addrs.len(), 1);
 }

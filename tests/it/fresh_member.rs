@@ -1,13 +1,13 @@
-//! A member with nothing joins one whose pinset is too large to be handled pin by pin.
+//! Tests that an empty Raft member can join a peer whose pinset is too large to be processed pin by pin.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::json;
 use test_support::{Peer, SECRET, cid, eventually};
 
-/// More than get an event each.
+/// Size of the pinset; above the limit up to which a snapshot produces one event per pin.
 const N_PINS: usize = 25_000;
 
-/// One in so many is for the new member; the others are for a peer that is none.
+/// Every `EVERY`th pin is allocated to the new member; the others are allocated to a peer outside the cluster.
 const EVERY: usize = 100;
 const ELSEWHERE: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 

@@ -8,13 +8,13 @@ use crate::lab::{Kind, Lab, original};
 use crate::moves::pin;
 use crate::repair::{init, start_connected};
 
-/// Makes every pin fail in a daemon.
+/// Makes every `pin/add` request to the daemon fail.
 pub(crate) fn refuse_pins(daemon: &FakeKubo) {
     let refusal = r#"{"Message":"no space left on device","Code":0,"Type":"error"}"#;
     daemon.set_rules(vec![Rule::reply("/api/v0/pin/add", "500 Internal Server Error", refusal)]);
 }
 
-/// The options of a pin that is on exactly these members.
+/// Returns the query options that allocate a pin to exactly the given members.
 pub(crate) fn on(members: &Members, which: &[usize]) -> String {
     let ids: Vec<&str> = which.iter().map(|n| members.ids[*n].as_str()).collect();
     format!("replication={}&user-allocations={}", ids.len(), ids.join(","))
@@ -24,7 +24,7 @@ pub(crate) fn holds(daemon: &FakeKubo, n: usize) -> bool {
     daemon.pins().contains_key(&cid(n).to_string())
 }
 
-/// The field `retained` of a member's status, as another peer reports it.
+/// Returns the `retained` field in the status of pin `n` on member `id`, as reported by the peer `via`.
 async fn retained(via: &Peer, n: usize, id: &str) -> Value {
     via.rest("GET", &format!("/pins/{}", cid(n))).await.documents()[0]["peer_map"][id]["retained"].clone()
 }
@@ -76,7 +76,7 @@ async fn local_content_is_pinned_before_its_pin_is_acknowledged() {
     eventually("it is retained", async || !retained(&members.peers[0], 0, &members.ids[0]).await.is_null())
         .await
         .unwrap();
-    // Kubo would drop the pin to recreate it.
+    // Pinning again must not send a second `pin/add`, because Kubo would drop the pin in order to recreate it.
     pin(&members.peers[0], 0, &on(&members, &[1])).await;
     assert_eq!(members.daemons[0].n_requests("pin/add"), 1);
 }
@@ -93,7 +93,7 @@ async fn a_replica_on_an_untrusted_peer_counts_only_if_the_operator_allows_it() 
     members.has_metrics(0, &[0, 1]).await;
     members.daemons[0].set_pinned(&cid(0).to_string(), "recursive");
     pin(&members.peers[0], 0, &on(&members, &[1])).await;
-    // The untrusted peer may not ask for statuses, and still learns when it can release a replica.
+    // The untrusted peer is not allowed to query statuses, but still learns when it can release a replica.
     members.daemons[1].set_pinned(&cid(1).to_string(), "recursive");
     pin(&members.peers[0], 1, &on(&members, &[0])).await;
     eventually("the untrusted peer is done", async || {

@@ -1,4 +1,4 @@
-//! Beside an original peer, where `IPFS_CLUSTER_GO` names its `ipfs-cluster-service`; skipped elsewhere.
+//! Tests the exchange of metrics between a Rust swarm and a Go peer. Skipped unless `IPFS_CLUSTER_GO` is set.
 
 use std::ffi::OsStr;
 use std::process::{Child, Command, Stdio};
@@ -19,7 +19,7 @@ const SECRET: [u8; 32] = [42; 32];
 const TOPIC: &str = "monitor.metrics";
 const LIMIT: Duration = Duration::from_secs(40);
 
-/// An original peer; gone when dropped.
+/// A Go peer process. Dropping it kills the process.
 struct Original {
     child: Child,
     rest: u16,
@@ -120,7 +120,7 @@ async fn check_gossip(dials_us: bool) {
     let mut messages = network.subscribe(TOPIC, std::sync::Arc::new(|_: &PeerId, _: &[u8]| true)).unwrap();
     let our_addr: Multiaddr = format!("{}/p2p/{ours}", network.listen_addrs()[0]).parse().unwrap();
 
-    // it sends no metrics before it has a daemon
+    // A Go peer publishes no metrics until it has an IPFS daemon.
     let kubo = FakeKubo::start().await.unwrap();
     let original = Original::start(&binary, &kubo, dials_us.then_some(&our_addr));
     original.get_until("/id", &original.peer.to_string()).await;
@@ -131,12 +131,12 @@ async fn check_gossip(dials_us: bool) {
     let mut subscribers = network.subscribers(TOPIC).unwrap();
     tokio::time::timeout(LIMIT, subscribers.wait_for(|n| *n == 1)).await.expect("it subscribes").unwrap();
 
-    // its metrics reach us
+    // The Go peer's metrics must reach the Rust swarm.
     let message = tokio::time::timeout(LIMIT, messages.recv()).await.expect("a metric arrives").unwrap();
     let metric = wire::metric::decode(&message.data).unwrap();
     assert_eq!((message.source, metric.peer), (original.peer, Some(original.peer)));
 
-    // ours reach it, which makes us a member; it knows our address from identify
+    // A ping from the Rust swarm makes it a member in the Go peer's view. The Go peer learns its address from identify.
     network.publish(TOPIC, ping(ours));
     original.get_until("/monitor/metrics/ping", &ours.to_string()).await;
     original.get_until("/id", &our_addr.to_string()).await;

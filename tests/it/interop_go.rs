@@ -1,4 +1,5 @@
-//! Whole peers of ours beside the scripted Go peer of `tests/interop`; skipped where that cannot be built.
+//! Tests CRDT replication between Rust peers and the scripted Go peer in `tests/interop`. Skipped if that cannot be
+//! built.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,10 +13,10 @@ use wire::{key, pin_pb};
 
 use crate::scripted::Scripted;
 
-/// How soon a write of one side is to be on the other, once their meshes stand.
+/// Maximum time for a write to reach the other peer, once both are in each other's gossip mesh.
 const PROMPT: Duration = Duration::from_secs(2);
 
-/// A stored pin with a name, as any peer may write it.
+/// Returns the hex-encoded CRDT value of a pin with the given name.
 fn pin_value(cid: Cid, name: &str) -> String {
     let mut pin = pin_pb::decode_as(cid, b"").unwrap();
     pin.pin_type = cluster_compat::types::PinType::Data;
@@ -29,12 +30,12 @@ fn element(cid: Cid, name: &str) -> Value {
     json!({ "key": key::of_cid(&cid), "value": pin_value(cid, name) })
 }
 
-/// A pin in the set of the Go peer.
+/// Decodes a hex-encoded pin from the Go peer's set.
 fn read_pin(value: &Value) -> Pin {
     pin_pb::decode(&hex::decode(value.as_str().unwrap()).unwrap()).unwrap()
 }
 
-/// One of ours and a Go peer that has dialled it, in each other's mesh; nothing where there is no Go.
+/// A Rust peer and a scripted Go peer that are in each other's gossip mesh.
 struct Pair {
     _daemon: FakeKubo,
     ours: Peer,
@@ -47,7 +48,7 @@ impl Pair {
         let daemon = FakeKubo::start().await.unwrap();
         let go = Scripted::start(flags).await?;
         let mut ours = Peer::init_member(&daemon, SECRET, |config| {
-            // ours dials, so that it finds the other again after a restart on another port
+            // The Rust peer dials, so that the two reconnect after it restarts on a different port.
             config["cluster"]["peer_addresses"] = json!([go.addr.to_string()]);
             change(config);
         });
@@ -57,12 +58,12 @@ impl Pair {
         Some(Self { _daemon: daemon, ours, go, our_id })
     }
 
-    /// Waits until ours lists a set of pins, names by CID.
+    /// Waits until the Rust peer's pinset equals `expected`, a map from CID to pin name.
     async fn ours_lists(&self, expected: &BTreeMap<String, String>) {
         lists(&self.ours, expected).await.unwrap_or_else(|missing| panic!("{missing}\n{}", self.state()));
     }
 
-    /// Waits until the Go peer holds a set of pins, names by CID.
+    /// Waits until the Go peer's pinset equals `expected`, a map from CID to pin name.
     async fn go_holds(&mut self, expected: &BTreeMap<String, String>) {
         let has_all = holds(&mut self.go, expected).await;
         has_all.unwrap_or_else(|missing| panic!("{missing}\n{}", self.state()));
@@ -121,7 +122,7 @@ async fn pins_and_unpins_of_each_side_are_promptly_on_the_other() {
         pair.ours_lists(&expected).await;
         assert!(started.elapsed() < PROMPT, "pin {n} of Go took {:?}", started.elapsed());
     }
-    // each removes what the other has written
+    // Each peer removes a pin that the other peer wrote.
     let started = Instant::now();
     let reply = pair.ours.rest("DELETE", &format!("/pins/{}", cid(100))).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
@@ -132,7 +133,7 @@ async fn pins_and_unpins_of_each_side_are_promptly_on_the_other() {
     pair.ours_lists(&expected).await;
     assert!(started.elapsed() < PROMPT * 2, "unpins took {:?}", started.elapsed());
 
-    // what ours writes next stands over the other's head, and becomes the only one
+    // The Rust peer's next write links to the Go peer's head and becomes the only head.
     expected.extend([pin(&pair.ours, 5).await]);
     pair.go_holds(&expected).await;
     assert_eq!(pair.go.heads().await.len(), 1, "{}", pair.state());
@@ -186,12 +187,12 @@ async fn odd_contents_of_a_node_do_no_harm() {
     let made = pair.go.run(&format!("node {node}")).await;
     let first = made["cid"].as_str().unwrap().to_owned();
     pair.go.run(&format!("announce {first}")).await;
-    // an empty value is a pin without a name, as in the reference
+    // An empty value decodes to a pin without a name, as in the Go implementation.
     let mut expected =
         BTreeMap::from([(good.to_string(), "good".to_owned()), (empty.to_string(), String::new())]);
     pair.ours_lists(&expected).await;
 
-    // a block that is no node, heights that make no sense, a parent twice: each is sent alone
+    // Send a block that is not a DAG node, then a node with an invalid height and a duplicate parent.
     let junk = pair.go.run("block ffffffff").await["cid"].as_str().unwrap().to_owned();
     pair.go.run(&format!("announce {junk}")).await;
     let node = json!({ "parents": [first, first], "priority": 0, "elements": [element(beside, "height 0")] });
@@ -200,7 +201,7 @@ async fn odd_contents_of_a_node_do_no_harm() {
     expected.insert(beside.to_string(), "height 0".to_owned());
     pair.ours_lists(&expected).await;
 
-    // gossip that is no message of the topic
+    // Send gossip messages that are invalid for their topic.
     for bytes in ["", "ff", "0a00", "0a020a00", "0a03666f6f", &"00".repeat(2000)] {
         pair.go.run(&format!("gossip heads {bytes}")).await;
         pair.go.run(&format!("gossip metrics {bytes}")).await;
@@ -222,7 +223,7 @@ async fn a_head_that_no_peer_serves_holds_up_no_other() {
         let made = pair.go.run(&format!("node {node}")).await;
         withheld.push(made);
     }
-    // the set is empty: even the first head is not waited for
+    // The Rust peer's set is empty, and even then it must not wait for an unavailable first head.
     let cids: Vec<_> = withheld.iter().map(|made| made["cid"].as_str().unwrap()).collect();
     pair.go.run(&format!("announce {}", cids.join(" "))).await;
     let started = Instant::now();
@@ -232,7 +233,8 @@ async fn a_head_that_no_peer_serves_holds_up_no_other() {
     pair.go_holds(&expected).await;
     assert!(started.elapsed() < PROMPT, "other heads took {:?}", started.elapsed());
 
-    // a node of ours does not name it; served at last and announced again, it counts
+    // The Rust peer's own node does not link to the withheld head. That head is merged once it is served and announced
+    // again.
     pair.go.run(&format!("block {}", withheld[0]["block"].as_str().unwrap())).await;
     pair.go.run(&format!("announce {}", cids[0])).await;
     expected.insert(cid(0).to_string(), "never".to_owned());
@@ -252,14 +254,16 @@ async fn a_writer_that_is_not_trusted_has_no_effect_and_one_line() {
     for n in 0..5 {
         put(&mut pair.go, n).await;
     }
-    // what the other wrote counts, though it went out later; the Go peer trusts ours
+    // Only the trusted peer's write is applied, although it was sent later. The untrusted Go peer accepts the Rust
+    // peer's write.
     let mut expected = BTreeMap::from([put(&mut trusted, 10).await]);
     pair.ours_lists(&expected).await;
     expected.extend([pin(&pair.ours, 11).await]);
     let theirs = (0..5).map(|n| (cid(n).to_string(), format!("go {n}")));
     pair.go_holds(&expected.clone().into_iter().chain(theirs).collect()).await;
     pair.ours_lists(&expected).await;
-    // A writer is named only once its update has not come from a trusted peer for a minute. Followers announce updates too.
+    // An untrusted writer is logged only if no trusted peer announces its update within a minute, because followers
+    // also announce the updates that they relay.
     let line = format!("ignoring the pinset updates of {}", pair.go.id);
     eventually("the writer is named", async || !pair.ours.logged(&line).is_empty()).await.unwrap();
     pair.ours_lists(&expected).await;
@@ -281,7 +285,7 @@ async fn a_fresh_peer_of_either_kind_syncs_from_the_other() {
     lists(&ours, &expected).await.unwrap_or_else(|missing| panic!("{missing}\n{}", ours.log()));
     drop(go);
 
-    // the first writer is gone: ours has it all, also for those who come later
+    // The Go writer is offline, so peers that join later must get the whole set from the Rust peer.
     let addr = ours.id_and_addr().await.1;
     let mut fresh = Scripted::start(&["--bootstrap", &addr]).await.unwrap();
     let has_all = holds(&mut fresh, &expected).await;
@@ -310,7 +314,7 @@ async fn a_peer_of_ours_that_was_killed_comes_back_to_what_it_missed() {
     expected.extend([pin(&pair.ours, 30).await]);
     pair.go_holds(&expected).await;
 
-    // and a Go peer that lost everything gets it back from ours
+    // A Go peer with an empty datastore recovers the whole set from the Rust peer.
     let addr = pair.ours.id_and_addr().await.1;
     let dead = std::mem::replace(&mut pair.go, Scripted::start(&["--bootstrap", &addr]).await.unwrap());
     dead.kill();

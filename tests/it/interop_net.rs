@@ -1,5 +1,5 @@
-//! Our swarm beside the scripted Go peer of `tests/interop`, over every transport both have; skipped where that
-//! cannot be built.
+//! Tests the Rust swarm against the scripted Go peer in `tests/interop` on every shared transport. Skipped if the Go
+//! peer cannot be built.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::scripted::Scripted;
 
 const TOPIC: &str = "monitor.metrics";
 
-/// Longest wait for anything below; far more than a busy machine needs.
+/// Timeout for every wait in this module; generous even for a busy machine.
 const LIMIT: Duration = Duration::from_secs(30);
 
 struct Ours {
@@ -51,7 +51,8 @@ async fn start(listen: &str, has_secret: bool) -> Ours {
     Ours { network, messages, tasks }
 }
 
-/// They connect over the given transport and security, learn of each other, and gossip both ways.
+/// Checks that a Rust and a Go peer connect with the given transport and security protocol, identify each other, and
+/// gossip in both directions. Returns `None` if the Go peer is unavailable.
 async fn meet(transport: &str, security: &str, has_secret: bool, we_dial: bool) -> Option<()> {
     let what = format!("{transport:?} {security} secret {has_secret} we dial {we_dial}");
     let listen = format!("/ip4/127.0.0.1/tcp/0{transport}");
@@ -75,10 +76,11 @@ async fn meet(transport: &str, security: &str, has_secret: bool, we_dial: bool) 
     let identified = go.event(&what, identify).await;
     assert!(identified["agent"].as_str().unwrap().starts_with("ipfs-cluster-rs/"), "{identified}");
 
-    // both are in each other's mesh after a heartbeat
+    // After a heartbeat, each peer is in the other's gossip mesh.
     let grafted = |event: &serde_json::Value| event["event"] == "graft" && event["topic"] == TOPIC;
     go.event(&format!("{what}: graft"), grafted).await;
-    // The Go peer can graft us before we have read its subscription. A message that is published until then is dropped.
+    // Publish repeatedly: the Go peer can graft the Rust peer before its subscription has been read, and messages
+    // published until then are dropped.
     let publish = async {
         loop {
             ours.network.publish(TOPIC, b"from ours".to_vec());
@@ -138,7 +140,7 @@ impl Blocks for Served {
     }
 }
 
-/// The bytes of a block that no peer can decode.
+/// Returns `length` bytes of deterministic block data that is not a valid DAG node.
 fn block(n: usize, length: usize) -> Vec<u8> {
     (0..length).map(|i| (i * 31 + n) as u8).collect()
 }
@@ -147,7 +149,7 @@ fn block(n: usize, length: usize) -> Vec<u8> {
 async fn blocks_of_every_size_go_both_ways_and_late_ones_too() {
     let ours = start("/ip4/127.0.0.1/tcp/0", true).await;
     let Some(mut go) = Scripted::start(&[]).await else { return };
-    // around the size up to which a wanted block is sent unrequested, and large ones
+    // The sizes straddle the 1024-byte limit up to which Bitswap responds to a want-have with the block itself.
     let blocks: Vec<_> = [0, 1, 100, 1023, 1024, 1025, 70_000, 1 << 20, 2 << 20]
         .into_iter()
         .enumerate()
@@ -171,11 +173,11 @@ async fn blocks_of_every_size_go_both_ways_and_late_ones_too() {
         assert_eq!(fetched.unwrap(), block, "block of {length} bytes");
     }
 
-    // one that is not there when it is requested
+    // Fetch a block that the Go peer receives only after the request.
     let (late, cid) = (block(200, 300), node_cid(&block(200, 300)));
     let fetch = ours.network.fetch_block(cid, &[]);
     let serve = async {
-        // what is requested later is answered later: it knows by now what we wait for
+        // The Go peer handles requests in order, so after this fetch it has seen the want for the late block.
         ours.network.fetch_block(node_cid(&block(100, 1)), &[go.id]).await.unwrap();
         go.run(&format!("block {}", hex::encode(&late))).await;
     };

@@ -1,12 +1,12 @@
-//! Clusters of original peers and ours, where `IPFS_CLUSTER_GO` names the reference's `ipfs-cluster-service`; skipped
-//! elsewhere. Each test prints what it measured.
+//! Tests mixed clusters of Go and Rust peers. Skipped unless `IPFS_CLUSTER_GO` names the Go `ipfs-cluster-service`.
+//! Each test prints its measurements.
 //!
 //! ```text
-//! IPFS_CLUSTER_GO=/path/to/ipfs-cluster-service cargo test --test it lab -- --test-threads=1 --nocapture
+//! IPFS_CLUSTER_GO=/path/to/ipfs-cluster-service cargo test --test it go_cluster:: -- --test-threads=1 --nocapture
 //! ```
 //!
-//! `LAB_KINDS` takes other letters for the peers (`o` ours, `g` Go) of the tests that have some of each, so that `g`
-//! alone shows what the reference does among its own.
+//! `LAB_KINDS` overrides the peers of each test, with one letter per peer (`o` for Rust, `g` for Go). Use only `g` to
+//! see how Go peers behave among themselves.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -19,16 +19,16 @@ use serde_json::{Value, json};
 use test_support::{Peer, SECRET, cid, eventually_within, free_port, send, set_member};
 use tokio::time::{Instant, sleep};
 
-/// How soon a write is to be everywhere.
+/// Maximum time for a write to reach all peers.
 const PROMPT: Duration = Duration::from_secs(2);
 
-/// Of gossip, in every peer: small, so that a cluster is soon ready.
+/// Gossip heartbeat interval of every peer; short, so that a cluster becomes ready quickly.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// Connections that pin at the same time in a burst.
+/// Number of concurrent connections in a burst of pins.
 const N_WRITERS: usize = 16;
 
-/// When a peer that has not got what it should have is given up.
+/// Timeout for a peer to reach the expected state.
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,9 +48,10 @@ pub(crate) fn kinds(letters: &str) -> Vec<Kind> {
 
 pub(crate) struct Lab {
     go: OsString,
-    /// How often originals announce their heads again, if not every minute; a new peer learns of them in no other way.
+    /// Overrides the Go peers' one-minute rebroadcast interval. A new peer learns a Go peer's heads only by
+    /// rebroadcast.
     pub(crate) rebroadcast_every: Option<Duration>,
-    /// How often each peer pings; a ping is good for two of these.
+    /// Interval between the pings of each peer; a ping is valid for two intervals.
     pub(crate) ping_every: Duration,
     pub(crate) daemons: Vec<FakeKubo>,
     pub(crate) peers: Vec<(Kind, Peer)>,
@@ -69,14 +70,14 @@ impl Lab {
         }
     }
 
-    /// Starts peers one after the other; each dials all before it, for the DHT finds no peer on loopback.
+    /// Starts a cluster. Each peer dials all earlier peers, because the DHT does not discover peers on loopback.
     pub(crate) async fn start(go: OsString, kinds: &[Kind]) -> Self {
         let mut lab = Self::new(go);
         lab.join_all(kinds).await;
         lab
     }
 
-    /// Starts peers one after the other, until all know all.
+    /// Starts peers in order and waits until all of them know each other.
     pub(crate) async fn join_all(&mut self, kinds: &[Kind]) {
         for kind in kinds {
             self.join(*kind).await;
@@ -102,7 +103,7 @@ impl Lab {
             for (_, informer) in config["informer"].as_object_mut().unwrap() {
                 informer["metric_ttl"] = "8s".into();
             }
-            // a peer that comes back is found at its old address
+            // The port is fixed so that a restarted peer keeps its address.
             let port = free_port();
             config["cluster"]["listen_multiaddress"] = json!([format!("/ip4/127.0.0.1/tcp/{port}")]);
         };
@@ -116,7 +117,7 @@ impl Lab {
         self.peers.push((kind, peer));
     }
 
-    /// Waits until all have a ping of all, then for two heartbeats: before that an original has no peers to publish to.
+    /// Waits until every peer has every peer's ping, then two more heartbeats, which a Go peer needs to build its mesh.
     pub(crate) async fn connected(&self) {
         for (i, (kind, peer)) in self.peers.iter().enumerate() {
             let what = format!("peer {i} ({kind:?}) has a ping of all");
@@ -129,7 +130,7 @@ impl Lab {
         sleep(HEARTBEAT * 2).await;
     }
 
-    /// How long it takes until every peer lists just these pins, by peer.
+    /// Waits until every peer's pinset equals `expected`, and returns how long each peer took.
     pub(crate) async fn all_list(&self, expected: &BTreeMap<String, String>) -> Vec<Duration> {
         let started = Instant::now();
         let each = self.peers.iter().enumerate().map(|(i, (kind, peer))| async move {
@@ -141,7 +142,7 @@ impl Lab {
         futures::future::join_all(each).await
     }
 
-    /// One pin by one peer.
+    /// Pins CID number `n` through peer `at`, and returns the CID and the pin name.
     pub(crate) async fn pin(&self, at: usize, n: usize) -> (String, String) {
         let (cid, name) = (cid(n).to_string(), format!("n{n}"));
         let reply = self.peers[at].1.rest("POST", &format!("/pins/{cid}?name={name}")).await;
@@ -149,7 +150,7 @@ impl Lab {
         (cid, name)
     }
 
-    /// Pins by several connections at a time, all to one peer.
+    /// Sends `n_pins` pins to peer `at` over concurrent connections.
     async fn burst(&self, at: usize, from: usize, n_pins: usize) -> BTreeMap<String, String> {
         let client = self.peers[at].1.client("rest");
         let pins = stream::iter(from..from + n_pins).map(|n| {
@@ -165,7 +166,7 @@ impl Lab {
     }
 }
 
-/// The end of a log.
+/// Returns the last 60 lines of a log.
 pub(crate) fn tail(log: &str) -> String {
     let lines: Vec<_> = log.lines().collect();
     lines[lines.len().saturating_sub(60)..].join("\n")
@@ -176,7 +177,7 @@ fn check(what: &str, took: &[Duration], limit: Duration) {
     assert!(took.iter().all(|took| *took < limit), "{what} took longer than {limit:?}: {took:.2?}");
 }
 
-/// Each peer pins, then each unpins what the one after it has pinned.
+/// Each peer pins a CID, then each peer unpins the CID of the next peer.
 async fn pins_and_unpins(letters: &str) {
     let Some(go) = original() else { return };
     let kinds = kinds(letters);
@@ -193,7 +194,7 @@ async fn pins_and_unpins(letters: &str) {
         expected.remove(&cid);
         check(&format!("{letters}: unpin by {at} ({kind:?})"), &lab.all_list(&expected).await, PROMPT);
     }
-    // the daemons follow
+    // A pin must also reach the IPFS daemon of every peer.
     expected.extend([lab.pin(0, 100).await]);
     let pin = cid(100).to_string();
     let is_pinned = async || lab.daemons.iter().all(|daemon| daemon.pins().contains_key(&pin));
@@ -227,7 +228,7 @@ async fn a_burst_of_ours_is_soon_on_originals() {
     let lab = Lab::start(go, &kinds("ogg")).await;
     let mut expected = lab.burst(0, 0, 200).await;
     check("burst of 200", &lab.all_list(&expected).await, Duration::from_secs(5));
-    // and once more, over a DAG that is there
+    // The second burst extends an existing DAG.
     expected.extend(lab.burst(0, 1000, 200).await);
     check("second burst of 200", &lab.all_list(&expected).await, Duration::from_secs(5));
 }
@@ -247,7 +248,7 @@ async fn a_burst_among_ours_is_everywhere_at_once() {
     check("bursts of 200 by two at once", &lab.all_list(&expected).await, PROMPT);
 }
 
-/// An original drops announcements, those of its own kind too: what it writes is bounded by its own rebroadcast.
+/// A Go peer drops some announcements, even from Go peers, so convergence can take until the next rebroadcast.
 #[tokio::test(flavor = "multi_thread")]
 async fn bursts_of_both_kinds_at_once_come_together() {
     let Some(go) = original() else { return };

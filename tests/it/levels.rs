@@ -1,5 +1,5 @@
-//! A cluster whose IPFS daemon is another cluster: a request above takes effect below, a failure below shows above.
-//! Where `IPFS_CLUSTER_GO` names the reference's `ipfs-cluster-service`, originals stand on either level too.
+//! Tests a cluster that uses another cluster's IPFS proxy as its daemon: requests propagate to the inner cluster, and
+//! failures to the outer one. If `IPFS_CLUSTER_GO` is set, Go peers are tested in both positions.
 
 use std::ffi::OsString;
 
@@ -9,7 +9,7 @@ use test_support::{Peer, cid, eventually, free_port, with_file};
 
 use crate::lab::original;
 
-/// One peer above another.
+/// An outer peer whose IPFS daemon is the proxy of an inner peer.
 struct Levels {
     daemon: FakeKubo,
     below: Peer,
@@ -17,7 +17,7 @@ struct Levels {
 }
 
 impl Levels {
-    /// `None` is a peer of ours.
+    /// Starts both peers with the given binaries; `None` selects the Rust peer.
     async fn start(above: Option<OsString>, below: Option<OsString>) -> Self {
         let daemon = FakeKubo::start().await.unwrap();
         let proxy = format!("/ip4/127.0.0.1/tcp/{}", free_port());
@@ -37,7 +37,7 @@ impl Levels {
         Self { daemon, below, above }
     }
 
-    /// Where a pin stands above, on its only peer.
+    /// Returns the status of a pin on the outer peer.
     async fn status(&self, cid: &str) -> String {
         let info = self.above.rest("GET", &format!("/pins/{cid}")).await.documents().remove(0);
         let rows = info["peer_map"].as_object().unwrap();
@@ -49,7 +49,7 @@ impl Levels {
         seen.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", self.above.log(), self.below.log()));
     }
 
-    /// What every pair of programs can do.
+    /// Checks add, pin, garbage collection and unpin, which must work for every combination of implementations.
     async fn works(&self) {
         let client = self.above.client("rest");
         let request = with_file(client.post("http://peer/add?stream-channels=false"), b"hello\n");

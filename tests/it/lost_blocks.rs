@@ -1,4 +1,4 @@
-//! Blocks that a disk has lost or damaged under a pin, with a real Kubo (`KUBO_BIN`).
+//! Tests the detection of lost and corrupt blocks of pinned content, with a real Kubo daemon (`KUBO_BIN`).
 
 use std::path::{Path, PathBuf};
 
@@ -6,10 +6,10 @@ use cluster_compat::testing::kubo::FakeKubo;
 use test_support::kubo::{self, Kubo};
 use test_support::{Peer, eventually};
 
-/// Files of blocks with this many bytes at least are those of chunks.
+/// Minimum size of a block file that holds a data chunk rather than an inner DAG node.
 const CHUNK_BYTES: u64 = 200_000;
 
-/// The files of all chunks that a daemon has.
+/// Returns the paths of all data chunks in a Kubo blockstore.
 fn chunks(blocks: &Path) -> Vec<PathBuf> {
     let folders = std::fs::read_dir(blocks).unwrap().map(|folder| folder.unwrap().path());
     let files = folders.filter(|path| path.is_dir()).flat_map(|folder| std::fs::read_dir(folder).unwrap());
@@ -48,7 +48,7 @@ async fn lost_blocks_are_fetched_again_and_damaged_ones_are_reported() {
     let back = here.rpc.ask("cat", &[("arg", root), ("offline", "true")]).await.unwrap();
     assert!(back == content);
 
-    // what is there and broken the daemon does not fetch; a disk that lost its power leaves such files
+    // Truncate a block file, as a power failure can. Kubo does not refetch a block that exists but is corrupt.
     let whole = std::fs::read(&all[0]).unwrap();
     let broken = PathBuf::from(format!("{}.broken", all[0].display()));
     std::fs::write(&broken, &whole[..whole.len() / 2]).unwrap();

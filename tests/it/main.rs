@@ -1,4 +1,4 @@
-//! Rooms working together, peers beside peers, and whole peers as an operator runs them.
+//! Integration tests: subsystems working together, and peer processes run as an operator would run them.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 mod access;

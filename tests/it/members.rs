@@ -1,10 +1,10 @@
-//! Several of our peers: what each reports of all of them, and what happens to one that stops answering.
+//! Tests cluster-wide responses of several Rust peers, also when a member stops responding.
 
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
 use test_support::{Members, Peer, SECRET, cid, eventually, send, with_file};
 
-/// Two members, the second joined by the first.
+/// Starts two members; the second bootstraps to the first.
 async fn two(args: &[&str], change: impl Fn(usize, &mut Value)) -> Members {
     let make = |n, daemon: &_| Peer::init_member(daemon, SECRET, |config| change(n, config));
     let mut two = Members::init(2, make).await;
@@ -16,7 +16,7 @@ async fn two(args: &[&str], change: impl Fn(usize, &mut Value)) -> Members {
 }
 
 
-/// The answers of both to one request; the same, times and the order of lines aside.
+/// Sends a request to both members, asserts that the responses match apart from times and row order, and returns one.
 async fn both(members: &Members, method: &str, target: &str) -> Vec<Value> {
     let mut answers = Vec::new();
     for peer in &members.peers {
@@ -67,7 +67,7 @@ async fn whichever_member_is_asked_the_answer_is_the_clusters() {
     let reply = two.peers[0].rest("POST", "/peers").await;
     assert_eq!(reply.status, 400);
 
-    // blocks go to every member's daemon, whichever of them takes the upload
+    // Blocks are sent to every member's daemon, whichever member receives the upload.
     for peer in &two.peers {
         let request = peer.client("rest").post("http://peer/add?raw-leaves=true");
         let response = with_file(request, b"hello").send().await.unwrap();
@@ -85,7 +85,7 @@ async fn whichever_member_is_asked_the_answer_is_the_clusters() {
 async fn a_member_that_is_frozen_or_gone_costs_its_own_row() {
     let mut two = two(&[], |_, _| {}).await;
     let pin = format!("/pins/{}?name=n&replication=1&user-allocations={}", cid(1), two.ids[1]);
-    // until the first metrics of the other are known it cannot be allocated to
+    // The pin is retried because a peer cannot be allocated to until its first metrics have arrived.
     eventually("the pin is for the other member", async || {
         two.peers[0].rest("POST", &pin).await.text().contains(&format!(r#""allocations":["{}"]"#, two.ids[1]))
     })

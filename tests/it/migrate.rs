@@ -1,5 +1,5 @@
-//! From the original program to this one and back, as `docs/migration.md` describes it; where `IPFS_CLUSTER_GO` names
-//! the reference's `ipfs-cluster-service`, skipped elsewhere.
+//! Tests migration from the Go implementation and back, as described in `docs/migration.md`. Skipped unless
+//! `IPFS_CLUSTER_GO` is set.
 
 use std::collections::BTreeMap;
 
@@ -9,27 +9,27 @@ use test_support::{Peer, SECRET, cid, eventually, free_port, set_member};
 
 use crate::lab::original;
 
-/// Runs a command that must succeed; its standard output.
+/// Runs a subcommand, asserts that it succeeds, and returns its standard output.
 fn done(peer: &Peer, args: &[&str]) -> String {
     let output = peer.service(args);
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// The error of a command that must fail.
+/// Runs a subcommand, asserts that it exits with code 1, and returns its standard error.
 fn refused(peer: &Peer, args: &[&str]) -> String {
     let output = peer.service(args);
     assert_eq!(output.status.code(), Some(1), "{args:?}");
     String::from_utf8(output.stderr).unwrap()
 }
 
-/// Pins of an export by their CIDs.
+/// Parses an export into a map from CID to pin.
 fn pins(export: &str) -> BTreeMap<String, Value> {
     let pin = |line| serde_json::from_str::<Value>(line).unwrap();
     export.lines().map(pin).map(|pin| (pin["cid"].as_str().unwrap().to_owned(), pin)).collect()
 }
 
-/// Exports of the same instance with the same pins, whatever wrote the file.
+/// Exports the peer's pinset to the file `name` and parses it.
 fn export(peer: &Peer, name: &str) -> BTreeMap<String, Value> {
     let path = peer.path(name);
     done(peer, &["state", "export", "-f", path.to_str().unwrap()]);
@@ -50,7 +50,7 @@ async fn the_original_starts_on_a_folder_that_ours_made() {
     }
 }
 
-/// The original's `state` commands can crash when they end before its own repair does; the next one is whole.
+/// Runs a Go `state` command, with retries: such a command can crash if it finishes before its background repair.
 fn original_state(peer: &Peer, args: &[&str]) {
     let is_done = (0..3).any(|_| peer.service(args).status.success());
     assert!(is_done, "{args:?}");
@@ -84,7 +84,7 @@ async fn pins_go_from_the_original_to_ours_and_back_as_files() {
         let theirs = pins(&std::fs::read_to_string(peer.path("go.json")).unwrap());
         assert_eq!(theirs.len(), 300);
 
-        // ours on that folder: logs what it does not read, and starts nothing beside it
+        // The Rust peer refuses to start on the Go datastore and explains how to migrate.
         peer.becomes_ours();
         let message = refused(&peer, &["daemon"]);
         assert!(
@@ -105,7 +105,7 @@ async fn pins_go_from_the_original_to_ours_and_back_as_files() {
         let ours = export(&peer, "ours.json");
         assert_eq!(ours.len(), 301);
 
-        // and back, onto the old datastore
+        // Migrate back by importing into the old Go datastore.
         peer.becomes(go.clone());
         original_state(&peer, &["state", "import", "-f", peer.path("ours.json").to_str().unwrap()]);
         original_state(&peer, &["state", "export", "-f", peer.path("go.json").to_str().unwrap()]);
@@ -145,7 +145,7 @@ async fn a_member_becomes_ours_on_its_folder_and_the_original_again() {
     lists(&moves, 20).await;
     assert!(moves.stop().await.success());
 
-    // its peerstore knows the other, so it starts and logs where the pins come from
+    // The peerstore lists the other peer, so the Rust peer starts, logs that it ignores the Go datastore, and syncs.
     moves.becomes_ours();
     moves.start().await;
     lists(&moves, 20).await;
@@ -154,7 +154,7 @@ async fn a_member_becomes_ours_on_its_folder_and_the_original_again() {
     lists(&stays, 21).await;
     assert!(moves.stop().await.success(), "{}", moves.log());
 
-    // the original finds its own datastore as it left it, and gets the rest from the other
+    // The Go peer finds its datastore unchanged and gets the newer pins from the other peer.
     moves.becomes(go);
     moves.start().await;
     lists(&moves, 21).await;
@@ -184,7 +184,7 @@ async fn a_raft_cluster_becomes_ours_and_the_original_again() {
     lists(&second, 20).await;
     let before = first.pins().await;
 
-    // the old program exports, both stop, one imports, the other joins it
+    // Stop both peers and export with the Go binary. One Rust peer imports the file, and the other joins that peer.
     assert!(second.stop().await.success());
     assert!(first.stop().await.success());
     let file = first.path("pins.json").display().to_string();
@@ -201,7 +201,7 @@ async fn a_raft_cluster_becomes_ours_and_the_original_again() {
     assert_eq!(second.rest("POST", &format!("/pins/{}?name=ours", cid(100))).await.status, 200);
     lists(&first, 21).await;
 
-    // and back in the same way
+    // Migrate back to Go with the same procedure.
     assert!(second.stop().await.success(), "{}", second.log());
     assert!(first.stop().await.success(), "{}", first.log());
     done(&first, &["state", "export", "-f", &file]);

@@ -1,7 +1,7 @@
-//! The same questions to every peer of a cluster of originals and ours: who is queried makes no difference, while all
-//! are well and while one is frozen, gone or without its daemon. Skipped where `IPFS_CLUSTER_GO` is not set.
+//! Sends the same requests to every peer of a mixed Go and Rust cluster and checks that the responses match, both in a
+//! healthy cluster and while a peer is frozen, killed or without its daemon. Skipped unless `IPFS_CLUSTER_GO` is set.
 //!
-//! Each test prints a row for each question: `same`, or the answers that differ.
+//! Each test prints one row per request: `same`, or the differing responses.
 
 use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
@@ -11,10 +11,10 @@ use tokio::time::{Duration, Instant, timeout};
 
 use crate::lab::{Kind, LIMIT, Lab, kinds, original};
 
-/// Longer than any answer may take: a peer that hangs is reported.
+/// Timeout after which a peer is reported as hanging; longer than any legitimate response takes.
 const ANSWER_LIMIT: Duration = Duration::from_secs(25);
 
-/// All requests about the cluster itself.
+/// Returns all requests that report on the cluster as a whole.
 fn everything() -> Vec<(&'static str, String)> {
     let (everywhere, one, none) = (cid(1), cid(2), cid(3));
     let ask = [
@@ -40,7 +40,7 @@ fn everything() -> Vec<(&'static str, String)> {
     ask.into()
 }
 
-/// What the reference answers in bounded time while a member that pinged just now is silent.
+/// Returns the requests that a Go peer completes in bounded time while a member with a valid ping is unresponsive.
 fn bounded() -> Vec<(&'static str, String)> {
     let queried = everything().into_iter();
     queried
@@ -48,7 +48,7 @@ fn bounded() -> Vec<(&'static str, String)> {
         .collect()
 }
 
-/// A cluster with two pins: one everywhere, one for the last peer alone.
+/// Starts a cluster with two pins: one allocated to all peers and one allocated only to the last peer.
 async fn start(mut lab: Lab, kinds: &[Kind]) -> Lab {
     lab.join_all(kinds).await;
     let (cid, name) = lab.pin(0, 1).await;
@@ -84,7 +84,7 @@ async fn start(mut lab: Lab, kinds: &[Kind]) -> Lab {
     lab
 }
 
-/// Peers that get the requests, and the differences of their answers.
+/// Sends requests to a set of peers and counts the requests whose responses differ.
 struct Survey<'a> {
     lab: &'a Lab,
     queried: Vec<usize>,
@@ -96,7 +96,7 @@ impl<'a> Survey<'a> {
         Self { lab, queried: queried.into_iter().collect(), n_different: 0 }
     }
 
-    /// Asks each question of all at the same time.
+    /// Sends each request to all selected peers concurrently and compares the responses.
     async fn ask(&mut self, situation: &str, questions: &[(&'static str, String)]) {
         let (lab, queried) = (self.lab, &self.queried);
         let rows = questions.iter().map(|(method, target)| async move {
@@ -104,7 +104,7 @@ impl<'a> Survey<'a> {
             let answers = queried.iter().map(|at| answer(&lab.peers[*at].1, method, target));
             (method, target, join_all(answers).await, started.elapsed())
         });
-        // a request that changes something is sent to one peer at a time
+        // If any request modifies state, the requests are sent one after another.
         let mut rows: Vec<_> = match questions.iter().any(|(method, _)| *method == "POST") {
             false => join_all(rows).await,
             true => {
@@ -128,7 +128,8 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Asks until all answer the same, for what spreads with the next metric.
+    /// Like `compare`, but first waits up to 20 s per request for the responses to agree, since metrics take time to
+    /// spread.
     async fn settles(&mut self, situation: &str, questions: &[(&'static str, String)]) {
         for (method, target) in questions {
             let _ = eventually_within(Duration::from_secs(20), "the same answers", async || {
@@ -145,7 +146,7 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// The code and the documents of an answer, without what differs from moment to moment.
+/// Sends a request and returns the status code and the normalised JSON values of the response.
 async fn answer(peer: &Peer, method: &str, target: &str) -> Value {
     let client = peer.client("rest");
     let reply = match timeout(ANSWER_LIMIT, send(&client, method, target)).await {
@@ -158,7 +159,7 @@ async fn answer(peer: &Peer, method: &str, target: &str) -> Value {
     json!([reply.status, documents])
 }
 
-/// Times, and the order of what has none.
+/// Removes timestamps, sorts arrays and unifies connection errors, so that responses can be compared.
 fn normalise(value: &mut Value) {
     match value {
         Value::Object(map) => {
@@ -168,8 +169,8 @@ fn normalise(value: &mut Value) {
                 if is_of_the_moment.contains(&key.as_str()) {
                     *value = Value::Null;
                 }
-                // the message depends on when and how often each peer has dialled, and whether the connection was still
-                // there when it asked; among originals too
+                // The error text depends on when and how often each peer has dialled, and on whether a connection still
+                // existed. It varies among Go peers too.
                 let is_unreachable = |error: &str| {
                     error.starts_with("failed to dial: ")
                         || error == "context deadline exceeded"
@@ -195,7 +196,7 @@ fn signal(peer: &Peer, signal: Signal) {
     kill_process(pid, signal).unwrap();
 }
 
-/// Stops a process, and waits until it has: it may answer until then.
+/// Sends SIGSTOP and waits until all threads have stopped, because the process can still respond until then.
 async fn freeze(peer: &Peer) {
     signal(peer, Signal::STOP);
     let threads = format!("/proc/{}/task", peer.pid());
@@ -224,7 +225,7 @@ async fn two_three_and_five_peers_give_the_same_answers() {
     }
 }
 
-/// The last one freezes, comes back and is killed; the others are queried.
+/// Freezes, resumes and then kills the last peer, comparing the responses of the others at each step.
 async fn the_last_one_freezes_and_dies(letters: &str) {
     let Some(go) = original() else { return };
     let kinds = kinds(letters);
@@ -234,7 +235,7 @@ async fn the_last_one_freezes_and_dies(letters: &str) {
 
     freeze(&lab.peers[last].1).await;
     let mut survey = Survey::of(&lab, 0..last);
-    // all at once: its ping is good for two seconds
+    // Only `GET` requests are used, so that all run concurrently within the two seconds for which the ping is valid.
     let questions: Vec<_> = bounded().into_iter().filter(|(method, _)| *method == "GET").collect();
     survey.ask(&format!("{letters}: last frozen"), &questions).await;
     survey.settles(&format!("{letters}: last frozen, ping over"), &everything()).await;
@@ -251,7 +252,7 @@ async fn the_last_one_freezes_and_dies(letters: &str) {
     survey.ask(&format!("{letters}: last killed"), &questions).await;
     survey.settles(&format!("{letters}: last killed, ping over"), &everything()).await;
     let gone = &lab.ids[last];
-    // an original reports no more alerts after its first alert of a ping
+    // A Go peer reports no further alerts after its first ping alert.
     for (kind, peer) in &lab.peers[..last] {
         let names: &[&str] = if *kind == Kind::Ours { &["ping", "freespace", "pinqueue"] } else { &["ping"] };
         let mut alerts = Vec::new();
@@ -278,12 +279,12 @@ async fn one_of_ours_that_freezes_and_dies_is_the_same_to_all() {
     the_last_one_freezes_and_dies("goo").await;
 }
 
-/// The daemon of the last one ends.
+/// Stops the last peer's IPFS daemon and compares the responses of all peers.
 async fn the_last_daemon_ends(letters: &str) {
     let Some(go) = original() else { return };
     let kinds = kinds(letters);
     let mut lab = Lab::new(go);
-    // a ping of an original waits a second for a daemon that is down
+    // The ping interval is longer because a Go peer's ping waits a second for a daemon that is down.
     lab.ping_every = Duration::from_secs(4);
     let mut lab = start(lab, &kinds).await;
     lab.daemons.pop().unwrap().stop().await;

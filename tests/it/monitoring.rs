@@ -1,4 +1,4 @@
-//! The board and the alert rules in `packaging/monitoring/` ask for metrics that peers have.
+//! Checks that the dashboard and the alert rules in `packaging/monitoring/` use only metrics that peers export.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,13 +13,13 @@ fn file(name: &str) -> String {
     std::fs::read_to_string(path).unwrap()
 }
 
-/// Names of metrics in queries to Prometheus.
+/// Extracts the metric names from Prometheus queries.
 fn names(text: &str) -> BTreeSet<String> {
     let name = Regex::new(r"\b(?:ipfscluster|cluster|process|libp2p)_[a-z0-9_]+").unwrap();
     name.find_iter(text).map(|found| found.as_str().to_owned()).collect()
 }
 
-/// Names of the metrics of a peer.
+/// Returns the names of the metrics that a peer exports.
 async fn metric_names(peer: &Peer) -> BTreeSet<String> {
     let page = peer.client("metrics").get("http://peer/metrics").send().await.unwrap().text().await.unwrap();
     page.lines()

@@ -1,5 +1,5 @@
-//! Pins that operators move: every copy is there before another one goes, whichever peer gets the command and whichever
-//! stops meanwhile.
+//! Tests drain, move and rebalance. A replica must exist on its new peer before it leaves the old one, whichever peer
+//! receives the command and whichever peer stops in the meantime.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::lab::{Kind, Lab, original};
 use crate::raft::three;
 use crate::repair::start_connected;
 
-/// Ids of the peers that a pin is allocated to. It waits for a pin that was made through another peer.
+/// Returns the sorted allocations of pin `n`, first waiting for the pin to replicate to `peer`.
 pub(crate) async fn allocations(peer: &Peer, n: usize) -> Vec<String> {
     let target = format!("/allocations/{}", cid(n));
     eventually("the peer has the pin", async || peer.rest("GET", &target).await.status == 200).await.unwrap();
@@ -28,7 +28,7 @@ pub(crate) async fn pin(peer: &Peer, n: usize, options: &str) {
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
-/// What the first drained peer that a peer knows has left.
+/// Returns the first entry of the peer's `/peers/drained` list.
 async fn drained(peer: &Peer) -> Value {
     peer.rest("GET", "/peers/drained").await.documents()[0][0].clone()
 }
@@ -39,14 +39,14 @@ pub(crate) async fn post(peer: &Peer, target: &str) -> Value {
     reply.documents().remove(0)
 }
 
-/// The number of copies of each pin.
+/// Returns the number of allocations of each pin, by CID.
 async fn copies(members: &Members, at: usize) -> BTreeMap<String, usize> {
     let pins = members.pins(at).await;
     let count = |pin: &Value| (pin["cid"].to_string(), pin["allocations"].as_array().unwrap().len());
     pins.iter().map(count).collect()
 }
 
-/// Waits until no pin is on a peer any more, and none has fewer copies than before.
+/// Waits until no pin is allocated to the drained peer, then asserts that no pin has fewer replicas than before.
 async fn left(members: &Members, at: usize, gone: usize, before: &BTreeMap<String, usize>) {
     eventually("every pin has left the peer", async || {
         let pins = members.pins(at).await;
@@ -69,11 +69,11 @@ async fn a_drained_peer_gives_its_pins_away_and_gets_no_new_ones() {
         eventually("every member has all pins", async || members.pins(at).await.len() == 61).await.unwrap();
     }
     let before = copies(&members, 0).await;
-    // by its name, through another peer
+    // Drain the peer by its name, through another peer.
     let answer = post(&members.peers[0], "/peers/n4/drain").await;
     assert_eq!((&answer["id"], &answer["moved_by"]), (&members.ids[4].as_str().into(), &answer["id"]));
     assert_eq!((&answer["everywhere"], answer["left"].as_u64().unwrap() > 0), (&1.into(), true), "{answer}");
-    // killed in the middle it goes on
+    // The drain resumes after the drained peer is killed and restarted.
     members.peers[4].kill();
     let addr = members.peers[0].addr();
     members.peers[4].start_with(&["--bootstrap", &addr]).await;
@@ -85,7 +85,7 @@ async fn a_drained_peer_gives_its_pins_away_and_gets_no_new_ones() {
         })
         .await
         .unwrap();
-        // this is what original members choose by
+        // Go peers choose allocations by the `freespace` metric, so the drained peer must stop publishing it.
         eventually("no member could choose it", async || {
             let metrics = members.peers[at].rest("GET", "/monitor/metrics/freespace").await.text();
             !metrics.contains(&members.ids[4])
@@ -219,8 +219,8 @@ async fn a_pin_that_is_renamed_while_it_moves_loses_no_copy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_peers_give_to_empty_ones_until_all_are_equal() {
-    // with the default intervals no metric expires on a busy machine, and the last member is newer than the last regular
-    // look at the pings
+    // With the default ping interval, no metric expires on a busy machine, and the last member joins after the most
+    // recent periodic check of the pings.
     let seldom = |config: &mut Value| config["cluster"]["monitor_ping_interval"] = "15s".into();
     let mut members = Members::init(3, |_, daemon| Peer::init_member(daemon, SECRET, seldom)).await;
     members.introduce();
@@ -239,7 +239,8 @@ async fn full_peers_give_to_empty_ones_until_all_are_equal() {
         r#"{"CumulativeSize":1000}"#,
     )]);
     let planned = members.peers[0].rest("POST", "/peers/rebalance?dry-run=true").await.documents();
-    // 20,000 each; the last thousand of each is within the tolerance
+    // The target is 20,000 bytes per peer. Each full peer gives up 9,000 bytes; its last 1,000 are within the
+    // tolerance.
     assert_eq!(planned.len(), 18, "{planned:?}");
     assert!(planned.iter().all(|found| found["to"] == members.ids[2].as_str() && found["bytes"] == 1000));
     let few = members.peers[0].rest("POST", "/peers/rebalance?dry-run=true&max-bytes=3500").await.documents();
@@ -304,7 +305,7 @@ async fn fewer_copies_are_those_with_the_content() {
         let rule = Rule::reply("/api/v0/pin/add", "500 Internal Server Error", refusal);
         members.daemons[at].set_rules(vec![rule]);
     }
-    // whichever peer a CID would choose, one alone has the content
+    // Only one peer gets the content, regardless of which peer the allocator would prefer for a CID.
     for n in 0..12 {
         pin(&members.peers[0], n, "replication=3").await;
     }
@@ -340,7 +341,7 @@ async fn a_peer_that_was_away_learns_that_it_is_drained_no_more() {
         let options = format!("replication=1&user-allocations={}", members.ids[2]);
         pin(&members.peers[0], n, &options).await;
     }
-    // what is under way when it ends has a copy too many
+    // The targets never finish pinning, so moves in progress leave an extra allocation when the drain is cancelled.
     let busy = vec![Part::Pause(Duration::from_secs(600))];
     for daemon in &members.daemons[..2] {
         daemon.set_rules(vec![Rule::new("/api/v0/pin/add", busy.clone())]);
@@ -356,7 +357,7 @@ async fn a_peer_that_was_away_learns_that_it_is_drained_no_more() {
     .await
     .unwrap();
     assert_eq!(members.peers[1].rest("DELETE", "/peers/n2/drain").await.status, 204);
-    // the one that was queried remembers it
+    // The peer that received the cancellation must remember it across a restart.
     members.peers[1].kill();
     let addr = members.peers[0].addr();
     members.peers[1].start_with(&["--bootstrap", &addr]).await;
@@ -372,13 +373,13 @@ async fn a_peer_that_was_away_learns_that_it_is_drained_no_more() {
     .unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", members.peers[1].log(), members.peers[2].log()));
 }
 
-/// How many pins are allocated to a peer, as another one knows them.
+/// Returns the number of pins that are allocated to `id`, according to `peer`.
 async fn on(peer: &Peer, id: &str) -> usize {
     let pins = peer.rest("GET", "/allocations").await.documents();
     pins.iter().filter(|pin| pin["allocations"].to_string().contains(id)).count()
 }
 
-/// Skipped where `IPFS_CLUSTER_GO` is not set.
+/// Skipped unless `IPFS_CLUSTER_GO` is set.
 #[tokio::test(flavor = "multi_thread")]
 async fn originals_choose_no_drained_peer_and_are_drained_like_others() {
     let Some(go) = original() else { return };
@@ -421,7 +422,7 @@ async fn originals_choose_no_drained_peer_and_are_drained_like_others() {
             eventually("the old replica is released", async || n_holders() == 1).await.unwrap();
         }
     }
-    // an original chooses by metrics, which a peer of ours withdraws
+    // Go peers allocate by metrics, and a drained Rust peer withdraws its metric.
     eventually("originals have no metric of the drained peer", async || {
         !metrics_of(2).await.contains(&lab.ids[1]) && !metrics_of(3).await.contains(&lab.ids[1])
     })

@@ -1,4 +1,4 @@
-//! Networks of our own beside each other.
+//! Tests several Rust swarms against each other in one process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 const SECRET: [u8; 32] = [7; 32];
 const TOPIC: &str = "monitor.metrics";
 
-/// Longest wait for anything below; far more than a busy machine needs.
+/// Timeout for every wait in this module; generous even for a busy machine.
 const LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Peer {
@@ -95,7 +95,7 @@ async fn gossip_goes_both_ways_between_holders_of_the_secret() {
     b.network.publish(TOPIC, b"from b".to_vec());
     assert_eq!(next(&mut to_a).await.data, b"from b");
 
-    // the other side learns our address by identify, and both would save it
+    // The dialled peer learns the dialler's address through identify, so both can save the other's address.
     assert_eq!(a.network.addrs_of(&[b.network.local_peer(), a.network.local_peer()]), [full_addr(&b)]);
     assert_eq!(a.network.peerstore_lines(), [full_addr(&b).to_string()]);
     let knows = async || b.network.addrs_of(&[a.network.local_peer()]).contains(&full_addr(&a));
@@ -113,7 +113,7 @@ async fn gossip_goes_both_ways_between_holders_of_the_secret() {
 
 #[tokio::test]
 async fn a_message_is_relayed_and_one_of_an_untrusted_signer_is_not_delivered() {
-    // a and c are connected through b alone; c does not trust a
+    // Peers `a` and `c` are connected only through `b`, and `c` does not trust `a`.
     let (a, b, c) = (start().await, start().await, start().await);
     let _to_a = a.network.subscribe(TOPIC, anyone()).unwrap();
     let mut to_b = b.network.subscribe(TOPIC, anyone()).unwrap();
@@ -224,7 +224,7 @@ async fn announced_addresses_replace_the_detected_ones() {
 
 #[tokio::test]
 async fn a_peer_without_known_addresses_is_found_through_a_third() {
-    // loopback addresses never get into a routing table
+    // Listen on all interfaces, because loopback addresses are never added to the DHT routing table.
     let listen = ["/ip4/0.0.0.0/tcp/0", "/ip6/::/tcp/0"].map(|text| text.parse().unwrap());
     let config = Cluster { listen_multiaddress: listen.to_vec(), ..config() };
     let start = async || try_start(&config, Some(SECRET), vec![]).await.unwrap();
@@ -245,7 +245,7 @@ async fn a_peer_without_known_addresses_is_found_through_a_third() {
         peer.network.add_addr(&hub_addr).unwrap();
         peer.network.dial(hub.network.local_peer()).await.unwrap();
     }
-    // until the hub has identified both
+    // The dial is retried until the hub has identified both peers.
     let is_dialled = async || leaf.network.dial(other.network.local_peer()).await.is_ok();
     eventually("the hub gives one the address of the other", is_dialled).await.unwrap();
     let error = leaf.network.dial(PeerId::random()).await.unwrap_err().to_string();

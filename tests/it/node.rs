@@ -1,4 +1,4 @@
-//! The embedded node: alone, killed at any moment, and as the daemon of its own peer.
+//! Tests the embedded IPFS node: standalone, killed at arbitrary moments, and as the daemon of a cluster peer.
 
 use std::process::{Child, Stdio};
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use tempfile::TempDir;
 use test_support::{ON_LOOPBACK, Peer, eventually, service, spawn_quiet, with_file};
 use tokio::sync::{Mutex, Notify};
 
-/// Rounds of the test that kills, unless [`ROUNDS`] has another number.
+/// Default number of rounds in the crash test.
 const DEFAULT_ROUNDS: usize = 3;
-/// How many rounds the test that kills runs.
+/// Environment variable that overrides the number of rounds in the crash test.
 const ROUNDS: &str = "NODE_KILL_ROUNDS";
 
-/// A node alone, in a process of its own.
+/// A standalone embedded node in its own process.
 struct Alone {
     folder: TempDir,
     child: Option<Child>,
@@ -57,7 +57,7 @@ impl Drop for Alone {
     }
 }
 
-/// The documents of an answer; `None` where there was no answer, or a failure.
+/// Calls the node's RPC API and returns the JSON values of the response, or `None` on any failure.
 async fn call(client: &reqwest::Client, path: &str, file: Option<Vec<u8>>) -> Option<Vec<Value>> {
     let mut request = client.post(format!("http://node/api/v0/{path}"));
     if let Some(file) = file {
@@ -71,7 +71,7 @@ async fn call(client: &reqwest::Client, path: &str, file: Option<Vec<u8>>) -> Op
     text.lines().map(|line| serde_json::from_str(line).ok()).collect()
 }
 
-/// Content that no other number has, of a size that varies: below and above one chunk.
+/// Returns content that is unique to `n`. The size varies with `n`, from below one chunk to several chunks.
 fn content(n: usize) -> Vec<u8> {
     let size = [40, 5_000, 70_000, 600_000][n % 4];
     let seed = n.to_be_bytes();
@@ -87,7 +87,7 @@ async fn a_node_that_is_killed_loses_nothing_it_has_answered() {
     for round in 0..rounds {
         let client = node.start().await;
         let before = acknowledged.lock().await.len();
-        // another moment in each round
+        // Vary the number of writes before the kill from round to round.
         let wanted = before + 1 + round * 7 % 23;
         let news = Arc::new(Notify::new());
         let mut work = tokio::task::JoinSet::new();
@@ -148,7 +148,7 @@ async fn the_mutable_files_and_the_keys_outlive_a_kill_and_a_collection() {
     call(&client, "pin/rm?arg=QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o", None).await.unwrap();
     ask(&client, "files/cp?arg=/a/b&arg=/copy").await;
     ask(&client, "files/mv?arg=/a/b/file&arg=/a/moved").await;
-    // what no path leads to goes
+    // Content that is no longer reachable in MFS must be garbage-collected.
     write("/gone", b"nobody wants this").await;
     let gone = ask(&client, "files/stat?arg=/gone").await.remove(0);
     ask(&client, "files/rm?arg=/gone").await;
@@ -181,7 +181,7 @@ async fn a_directory_of_the_mutable_files_is_spread_and_gathered_again() {
     let mut node = Alone::new();
     let client = node.start().await;
     let ask = async |path: &str| call(&client, path, None).await.unwrap_or_else(|| panic!("{path} failed"));
-    // 4,000 names of 100 bytes: far above what one node holds
+    // 4,000 names of 100 bytes each are far more than an unsharded directory node holds.
     let name = |n: usize| format!("{n:0>100}");
     let form: String = (0..4000)
         .map(|n| {
@@ -199,7 +199,7 @@ async fn a_directory_of_the_mutable_files_is_spread_and_gathered_again() {
     let reply = request.send().await.unwrap().text().await.unwrap();
     let root = reply.lines().last().map(|line| serde_json::from_str::<Value>(line).unwrap()).unwrap();
     assert_eq!(ask("files/stat?arg=/dir").await[0]["Hash"], root["Hash"]);
-    // one more and gone again: the same directory
+    // Adding an entry and removing it again must restore the directory's CID.
     ask(&format!("files/cp?arg=/dir/{}&arg=/dir/more", name(7))).await;
     assert_ne!(ask("files/stat?arg=/dir").await[0]["Hash"], root["Hash"]);
     assert_eq!(ask("files/ls?arg=/dir").await[0]["Entries"].as_array().unwrap().len(), 4001);
@@ -208,9 +208,9 @@ async fn a_directory_of_the_mutable_files_is_spread_and_gathered_again() {
     node.kill();
 }
 
-/// A peer that is its own daemon.
+/// Starts a cluster peer that uses its embedded node as its IPFS daemon.
 async fn embedded() -> Peer {
-    // it gets no requests: the node is the daemon
+    // The fake daemon must receive no requests, because the embedded node replaces it.
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["ipfs_connector"]["embedded"] =

@@ -1,16 +1,16 @@
-//! A whole cluster without another program: every member has its own node, and content moves between them by bitswap.
+//! Tests a cluster in which every member uses its embedded node, so that content moves between members by Bitswap.
 
 use serde_json::{Value, json};
 use test_support::{Members, Peer, SECRET, eventually, with_file};
 
 const N_MEMBERS: usize = 3;
 
-/// Members with nodes that know each other by the cluster alone: no mDNS, no bootstrap nodes.
+/// Starts members whose embedded nodes use neither mDNS nor bootstrap nodes.
 async fn start() -> Members {
     start_with(|_, _| ()).await
 }
 
-/// As [`start`], with another configuration, by their number.
+/// Like [`start`], but `change` edits each member's configuration, given the member's index.
 pub(crate) async fn start_with(change: impl Fn(usize, &mut Value)) -> Members {
     let mut members = Members::init(N_MEMBERS, |at, daemon| {
         Peer::init_member(daemon, SECRET, |config| {
@@ -25,7 +25,7 @@ pub(crate) async fn start_with(change: impl Fn(usize, &mut Value)) -> Members {
     .await;
     members.introduce();
     members.start().await;
-    // addresses of this machine alone are not passed on
+    // The nodes are connected explicitly, because members do not share loopback addresses.
     for at in 1..N_MEMBERS {
         for known in 0..at {
             connect_node(&members, at, known).await;
@@ -36,21 +36,21 @@ pub(crate) async fn start_with(change: impl Fn(usize, &mut Value)) -> Members {
 }
 
 
-/// The answer of a member's node.
+/// Calls the RPC API of a member's node and returns the status code and body.
 async fn ask(members: &Members, at: usize, path: &str) -> (u16, Vec<u8>) {
     let request = members.peers[at].client("node-socket").post(format!("http://node/api/v0/{path}"));
     let reply = request.send().await.unwrap();
     (reply.status().as_u16(), reply.bytes().await.unwrap().to_vec())
 }
 
-/// The states of a pin, of all members.
+/// Returns the status of a pin on every member.
 async fn states(members: &Members, cid: &str) -> Vec<String> {
     let status = members.peers[0].rest("GET", &format!("/pins/{cid}")).await.documents().remove(0);
     let states = status["peer_map"].as_object().unwrap().values();
     states.map(|state| state["status"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Connects the node of a member with that of another.
+/// Connects the node of member `at` to the node of member `other`.
 async fn connect_node(members: &Members, at: usize, other: usize) {
     let (_, id) = ask(members, other, "id").await;
     let id: Value = serde_json::from_slice(&id).unwrap();
@@ -60,7 +60,7 @@ async fn connect_node(members: &Members, at: usize, other: usize) {
 }
 
 
-/// Bytes that do not repeat, of several chunks.
+/// Returns `n_bytes` of pseudo-random content.
 fn content(n_bytes: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_u32;
     let next = |_| {
@@ -83,12 +83,12 @@ async fn add(peer: &Peer, query: &str, bytes: &[u8]) -> String {
 async fn content_that_one_member_has_comes_to_the_others_by_bitswap_and_goes_everywhere() {
     let members = start().await;
     let bytes = content(3 << 20);
-    // its blocks go to the first node alone
+    // With `local=true`, the upload's blocks are stored only on the first node.
     let cid = add(&members.peers[0], "local=true", &bytes).await;
     let is_pinned = async || states(&members, &cid).await == ["pinned"; N_MEMBERS];
     eventually("every member pins it", is_pinned).await.unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
     for at in 0..N_MEMBERS {
-        // no other peer gets a request
+        // With `offline=true`, the node cannot fetch the content from another node.
         let (status, content) = ask(&members, at, &format!("cat?arg={cid}&offline=true")).await;
         assert!(status == 200 && content == bytes, "member {at}: {status}");
     }

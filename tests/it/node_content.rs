@@ -1,4 +1,5 @@
-//! What is not a plain file: documents, records, archives, parts, and blocks that are not what they should be.
+//! Tests the gateway with content other than plain files: IPLD documents, IPNS records, archives, ranges and corrupt
+//! blocks.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -11,16 +12,16 @@ fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers().get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()
 }
 
-/// Stores a document in a codec; its CID.
+/// Stores a document with the given codec and returns its CID.
 async fn put(node: &Local, codec: &str, document: &Value) -> String {
     let args = [("store-codec", codec), ("input-codec", "dag-json")];
     let rows = node.rpc.send("dag/put", &args, vec![document.to_string().into_bytes()]).await;
     rows[0]["Cid"]["/"].as_str().unwrap().to_owned()
 }
 
-/// A directory whose one entry has any name.
+/// Stores a directory with a single entry, whose name is not validated, and returns its CID.
 async fn directory(node: &Local, name: &str, entry: &str) -> String {
-    // the UnixFS message of a directory
+    // These bytes are the UnixFS message of a directory.
     let data = STANDARD_NO_PAD.encode([8, 1]);
     let link = serde_json::json!({"Hash": {"/": entry}, "Name": name, "Tsize": 4});
     put(node, "dag-pb", &serde_json::json!({"Data": {"/": {"bytes": data}}, "Links": [link]})).await
@@ -78,7 +79,7 @@ async fn a_record_of_a_name_can_be_taken_to_another_node() {
         assert!(matches!(age.as_str(), "public, max-age=90" | "public, max-age=89"), "{age}");
         answer.bytes().await.unwrap().to_vec()
     };
-    // both hold their content themselves: "hello", and nothing
+    // Both values are identity CIDs, with the inline content "hello" and the empty string.
     let name = publish("/ipfs/bafkqabtimvwgy3yk").await;
     let first = record(&name).await;
     publish("/ipfs/bafkqaaa").await;
@@ -182,7 +183,7 @@ async fn a_damaged_block_is_an_error_and_nothing_more() {
             let cid = rows[0]["Key"].as_str().unwrap();
             for query in ["/", "/a", "?format=car", "?format=tar", "/a?format=car"] {
                 let path = format!("/ipfs/{cid}{query}");
-                // an answer may have begun: then it breaks off
+                // The response may already have started, in which case it is aborted.
                 let answer = within(&path, node.get(&path, &[("accept", "text/html")])).await;
                 let _ = answer.bytes().await;
             }

@@ -1,4 +1,4 @@
-//! The embedded node on a small disk that others fill: it starts, makes room, and goes on.
+//! Tests that the embedded node starts, frees space and keeps working on a small disk that another program fills.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -8,19 +8,19 @@ use cluster_compat::testing::skip;
 use serde_json::Value;
 use test_support::{ON_LOOPBACK, eventually, with_file};
 
-/// Bytes of the disk; the node leaves 64 MiB of it free.
+/// Size of the disk in bytes; the node keeps 64 MiB of it free.
 const DISK: u64 = 256 << 20;
-/// Bytes of each file.
+/// Size of each added file in bytes.
 const FILE: usize = 8 << 20;
 
-/// A disk in memory, and a node on it that is started again whenever it stops. Both go with the process that holds them.
+/// A tmpfs in a private mount namespace, with a node on it that a shell loop restarts whenever it exits.
 struct Disk {
     holder: Child,
     folder: tempfile::TempDir,
 }
 
 impl Disk {
-    /// `None` where this machine does not allow mounts.
+    /// Mounts the disk and starts the node. Returns `None` if this machine does not allow mounts.
     async fn start() -> Option<Self> {
         let folder = tempfile::tempdir().unwrap();
         let script = format!(
@@ -46,7 +46,7 @@ impl Disk {
         Some(disk)
     }
 
-    /// The folder as the node sees it.
+    /// Returns a path through which the test can reach the node's directory inside the mount namespace.
     fn path(&self) -> PathBuf {
         let folder = self.folder.path().strip_prefix("/").unwrap();
         Path::new("/proc").join(self.holder.id().to_string()).join("root").join(folder)
@@ -70,18 +70,18 @@ impl Disk {
     }
 
     async fn add(&self, n: u8) -> Result<String, String> {
-        // numbered, so that no two chunks are alike
+        // The content is a sequence of distinct numbers, so all chunks differ.
         let file: Vec<u8> =
             (0..FILE as u64 / 8).flat_map(|at| (at << 8 | u64::from(n)).to_be_bytes()).collect();
         let reported = self.ask("add?quieter=true", Some(&file)).await?;
         let row: Value =
             serde_json::from_str(reported.lines().last().unwrap()).map_err(|cause| cause.to_string())?;
         let cid = row["Hash"].as_str().unwrap_or_default().to_owned();
-        // an error that comes late stands in a trailer, which this client does not read
+        // Check the pin, because a late error is sent in a trailer, which this client does not read.
         self.ask(&format!("pin/ls?arg={cid}"), None).await.map(|_| cid)
     }
 
-    /// Free bytes of the repository, as the peer reports them to its cluster.
+    /// Returns the repository's free space according to `repo/stat`, which is what a peer reports to its cluster.
     async fn reported_free(&self) -> u64 {
         let stat: Value = serde_json::from_str(&self.ask("repo/stat", None).await.unwrap()).unwrap();
         stat["StorageMax"].as_u64().unwrap().saturating_sub(stat["RepoSize"].as_u64().unwrap())
@@ -115,7 +115,7 @@ async fn a_node_on_a_full_disk_starts_and_makes_room_for_itself_and_others() {
     assert!(pinned.len() >= 12, "{} files only", pinned.len());
     assert!(disk.reported_free().await < FILE as u64 * 3, "there is no room, and that is reported");
 
-    // another program takes the rest
+    // Another program fills the rest of the disk.
     let mut ballast = std::fs::File::create(disk.path().join("ballast")).unwrap();
     while ballast.write_all(&[7; 4096]).is_ok() {}
     assert_eq!(disk.free_bytes(), 0);

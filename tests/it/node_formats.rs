@@ -1,4 +1,4 @@
-//! Blocks and files of other programs that an embedded node has to take.
+//! Tests that the embedded node accepts blocks and CAR files produced by other programs.
 
 use cid::Cid;
 use multihash_codetable::{Code, MultihashDigest as _};
@@ -11,7 +11,7 @@ fn section(cid: &[u8], data: &[u8]) -> Vec<u8> {
     [unsigned_varint::encode::usize(cid.len() + data.len(), &mut buffer), cid, data].concat()
 }
 
-/// A CAR of version 1 with one root.
+/// Encodes a CARv1 file with one root.
 fn car(root: &Cid, blocks: &[(Cid, Vec<u8>)]) -> Vec<u8> {
     let cid = root.to_bytes();
     let roots =
@@ -43,12 +43,12 @@ async fn a_car_of_version_2_is_read_without_its_index() {
     }
     whole.extend([0; 9]);
     whole.extend(&inner);
-    // a sorted index: its codec, then what would be read as a section of 4 KiB
+    // Append a sorted index: its codec, then bytes that would be misread as a 4 KiB section.
     whole.extend([0x80, 0x08, 0xff, 0x1f, 7, 7, 7]);
     pins(&node, whole.clone(), &file.0).await;
     let got = node.rpc.ask("cat", &[("arg", &file.0.to_string())]).await.unwrap();
     assert_eq!(got, file.1);
-    // one that ends in the middle of a block is refused
+    // A file that ends in the middle of a block is rejected.
     let cut = whole[..begin as usize + inner.len() - 3].to_vec();
     let refused = node.rpc.try_send("dag/import", &[], vec![cut]).await.unwrap_err();
     assert!(refused.contains("unexpected EOF"), "{refused}");
@@ -61,7 +61,7 @@ async fn git_objects_and_cbor_with_other_tags_can_be_pinned() {
     let body = b"hello";
     let blob = [format!("blob {}\0", body.len()).as_bytes(), body].concat();
     let blob = (Cid::new_v1(0x78, Code::Sha2_256.digest(&blob)), blob);
-    // [1(0), 55799({"a": link})]
+    // In CBOR diagnostic notation, the block is `[1(0), 55799({"a": link})]`.
     let link = blob.0.to_bytes();
     let tagged =
         [b"\x82\xc1\x00\xd9\xd9\xf7\xa1\x61a\xd8\x2a\x58", &[link.len() as u8 + 1, 0][..], &link].concat();
@@ -100,7 +100,7 @@ async fn a_folder_whose_links_hold_its_files_can_be_pinned_and_read() {
             assert_eq!(got, content, "{path}");
         }
     }
-    // a client that lists them reads their own CIDs
+    // Listings must show the identity CIDs of the inlined files unchanged.
     let listed = node.rpc.call("ls", &[("arg", &root)]).await;
     let hashes = listed["Objects"][0]["Links"].as_array().unwrap().iter().map(|link| &link["Hash"]);
     assert!(hashes.eq(&cids), "{listed}");

@@ -1,4 +1,4 @@
-//! What browsers and download tools get from the gateway of an embedded node.
+//! Tests the embedded node's HTTP gateway as browsers and download tools use it.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers().get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()
 }
 
-/// Bytes that no two places of have in common.
+/// Returns `n` bytes of non-repeating content.
 fn content(n: usize) -> Vec<u8> {
     (0..n as u32).flat_map(|at| at.wrapping_mul(2_654_435_761).to_be_bytes()).take(n).collect()
 }
@@ -69,7 +69,7 @@ async fn a_resumed_download_never_joins_two_versions() {
     node.stop().await;
 }
 
-/// The CIDs of a CAR: its root, then its blocks.
+/// Returns the root CID of a CAR file and the CIDs of its blocks.
 fn cids(mut car: &[u8]) -> (String, Vec<String>) {
     let mut section = || {
         let (len, rest) = unsigned_varint::decode::u64(car).ok()?;
@@ -78,7 +78,7 @@ fn cids(mut car: &[u8]) -> (String, Vec<String>) {
         Some(section.to_vec())
     };
     let head = section().unwrap();
-    // tag 42, the length in one or two bytes, a zero
+    // The root CID follows CBOR tag 42, a byte string head of one or two bytes, and a zero byte.
     let at = head.windows(2).position(|bytes| bytes == [0xd8, 0x2a]).unwrap() + 2;
     let at = at + if head[at] == 0x58 { 3 } else { 2 };
     let root = cid::Cid::read_bytes(&head[at..]).unwrap().to_string();
@@ -133,7 +133,7 @@ async fn a_car_repeats_blocks_where_that_is_asked_for() {
     };
     let kind = |dups: &str| format!("application/vnd.ipld.car; version=1; order=dfs; dups={dups}");
     assert_eq!(get("?format=car", "*/*").await, (kind("n"), String::new(), 3));
-    // the folder, then the node of each file and its bytes
+    // The five blocks are the directory, and for each of the two files its node and its data.
     assert_eq!(get("?format=car&car-dups=y", "*/*").await, (kind("y"), String::new(), 5));
     let named = format!("/ipfs/{root}?car-dups=y&format=car");
     assert_eq!(get("", "application/vnd.ipld.car; dups=y").await, (kind("y"), named, 5));

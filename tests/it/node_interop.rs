@@ -1,8 +1,8 @@
-//! The embedded node beside real Kubo daemons (`KUBO_BIN`): content both ways, peers that lie or stall, providers of a
-//! DHT; skipped elsewhere.
+//! Tests the embedded node against real Kubo daemons (`KUBO_BIN`): transfers in both directions, IPNS and DHT
+//! providers. Also tests peers that send wrong blocks or stall.
 //!
-//! `NODE_DAGS` is the number of random DAGs each way, `NODE_FILE_MIB` the size of the large file. The DHTs of Kubo keep
-//! no loopback addresses: `PRIVATE_IP` names an address of this machine in a private network for that test.
+//! `NODE_DAGS` sets the number of random DAGs per direction and `NODE_FILE_MIB` the size of the large file. Kubo's DHT
+//! ignores loopback addresses, so the DHT tests need `PRIVATE_IP`: this machine's address in a private network.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -31,7 +31,7 @@ fn number(name: &str, default: usize) -> usize {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 
-/// A node of ours.
+/// An embedded node that runs in the test process.
 struct Ours {
     node: Node,
     rpc: Rpc,
@@ -67,7 +67,7 @@ impl Ours {
     }
 }
 
-/// Random DAGs in `to`, and their roots: files of every layout, nodes of other codecs above them.
+/// Adds random DAGs to a node and returns their roots. They are files in all layouts, some linked from DAG-CBOR nodes.
 async fn plant(to: &Rpc, n_dags: usize, random: &mut StdRng) -> Vec<String> {
     let mut roots = Vec::new();
     while roots.len() < n_dags {
@@ -108,7 +108,7 @@ async fn plant(to: &Rpc, n_dags: usize, random: &mut StdRng) -> Vec<String> {
     roots
 }
 
-/// Every DAG got by `to` is the one that `from` has.
+/// Pins each root on `to` and asserts that its exported DAG equals the one on `from`.
 async fn compare(from: &Rpc, to: &Rpc, roots: &[String]) {
     let mut done = futures::stream::iter(roots)
         .map(|root| async move {
@@ -201,7 +201,7 @@ async fn a_block_that_no_peer_has_is_given_up_cleanly() {
     ours.stop().await;
 }
 
-/// Blocks of a peer that misbehaves.
+/// A blockstore that can be made to return wrong data or to stall.
 #[derive(Default)]
 struct Bad {
     blocks: Mutex<HashMap<Vec<u8>, Vec<u8>>>,
@@ -256,7 +256,7 @@ async fn a_peer_that_lies_is_dropped_and_one_that_stalls_is_passed_over() {
     lies.lies.store(true, Ordering::Relaxed);
     let block = b"asked for".to_vec();
     let cid = Cid::new_v1(0x55, Code::Sha2_256.digest(&block));
-    // the liar is the only one that reports to have it
+    // The lying peer is the only one that claims to have the block.
     ours.rpc.call("swarm/connect", &[("arg", &full_addr(&liar).to_string())]).await;
     assert!(is_connected(&ours.rpc, &liar.local_peer()).await);
     let cid_text = cid.to_string();
@@ -267,7 +267,7 @@ async fn a_peer_that_lies_is_dropped_and_one_that_stalls_is_passed_over() {
     let stored = ours.rpc.ask("block/stat", &[("arg", &cid_text), ("offline", "true")]).await;
     assert!(stored.is_err(), "{stored:?}");
 
-    // a silent one does not keep us from another
+    // A stalled peer must not prevent fetching the block from another peer.
     stalls.stalls.store(true, Ordering::Relaxed);
     ours.rpc.call("swarm/connect", &[("arg", &full_addr(&slow).to_string())]).await;
     let args = [("arg", cid_text.as_str()), ("timeout", "60s")];
@@ -275,7 +275,7 @@ async fn a_peer_that_lies_is_dropped_and_one_that_stalls_is_passed_over() {
     let others = async {
         let is_asked = async || stalls.n_asked.load(Ordering::Relaxed) > 0;
         eventually("the silent peer gets the request", is_asked).await.unwrap();
-        // a third one appears that has it
+        // A third peer that has the block connects while the request is pending.
         let (network, has) = bad_peer(&tasks).await;
         has.blocks.lock().unwrap().insert(cid.hash().to_bytes(), block.clone());
         ours.rpc.call("swarm/connect", &[("arg", &full_addr(&network).to_string())]).await;
@@ -289,7 +289,7 @@ async fn a_peer_that_lies_is_dropped_and_one_that_stalls_is_passed_over() {
     ours.stop().await;
 }
 
-/// Four daemons of Kubo that are a DHT, and a node of ours that knows one of them; skipped where they cannot be.
+/// Starts a DHT of four Kubo daemons and an embedded node connected to one of them. Returns `None` if skipped.
 async fn dht() -> Option<(Vec<Kubo>, Ours, String)> {
     let program = kubo::program()?;
     let Ok(ip) = std::env::var("PRIVATE_IP") else {
@@ -305,7 +305,7 @@ async fn dht() -> Option<(Vec<Kubo>, Ours, String)> {
         kubos.push(Kubo::start(&program, &ip, with_dht).await);
     }
     let ours = Ours::start(&ip).await;
-    // a hub that every node knows
+    // The first daemon is a hub to which every node connects.
     for other in &kubos[1..] {
         other.rpc.call("swarm/connect", &[("arg", &kubos[0].addr("/tcp/").to_string())]).await;
     }
@@ -337,7 +337,7 @@ async fn names_lead_the_same_way_on_both_sides() {
 async fn providers_are_found_in_the_dht_of_others_both_ways() {
     let Some((kubos, ours, ip)) = dht().await else { return };
 
-    // theirs: from one that we are not connected to
+    // The embedded node fetches a block from a Kubo provider to which it is not connected.
     let put = kubos[3].rpc.send("block/put", &[], vec![b"somewhere in the DHT".to_vec()]).await;
     let cid = put[0]["Key"].as_str().unwrap();
     within("provide", kubos[3].rpc.ask("routing/provide", &[("arg", cid)])).await.unwrap();
@@ -348,7 +348,7 @@ async fn providers_are_found_in_the_dht_of_others_both_ways() {
     let got = within("their block", ours.rpc.ask("block/get", &[("arg", cid)])).await.unwrap();
     assert_eq!(got, b"somewhere in the DHT");
 
-    // ours: found by one that is not connected to us
+    // A Kubo daemon that is not connected to the embedded node finds it as a provider.
     let put = ours.rpc.send("block/put", &[], vec![b"at our place".to_vec()]).await;
     let cid = put[0]["Key"].as_str().unwrap();
     within("provide", ours.rpc.ask("routing/provide", &[("arg", cid)])).await.unwrap();

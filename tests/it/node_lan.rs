@@ -1,4 +1,4 @@
-//! Embedded nodes among themselves: names, providers, and networks that keep others out.
+//! Tests embedded nodes with each other: IPNS, providers and private networks.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ async fn a_name_resolves_among_our_own_nodes_and_moves_with_its_key() {
             .unwrap();
     }
 
-    // the key moves, and its first record there beats those that others keep
+    // The key moves to another node, whose first record must supersede the records that other nodes store.
     let folder = one.folder.path().join("ipfs/keystore");
     let file = std::fs::read_dir(folder).unwrap().next().unwrap().unwrap().path();
     let key = std::fs::read(file).unwrap();
@@ -132,7 +132,7 @@ async fn where_private_networks_are_forced_nothing_starts_without_a_key() {
     let refused = run(&["node"]);
     let printed = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(!refused.status.success() && printed.contains(expected), "{printed}");
-    // a cluster without a secret is open too
+    // A cluster without a secret is not a private network either.
     assert!(run(&["init"]).status.success());
     let path = folder.path().join("service.json");
     let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();

@@ -1,4 +1,5 @@
-//! Crafted content: one request takes bounded memory, limits are named, and archives stay inside their root.
+//! Tests crafted content: a request uses bounded memory, errors state the exceeded limit, and archives cannot escape
+//! their root.
 
 use std::process::{Child, Command, Stdio};
 
@@ -25,7 +26,7 @@ fn bytes_field(field: u8, bytes: &[u8]) -> Vec<u8> {
     [&[field << 3 | 2], &varint(bytes.len())[..], bytes].concat()
 }
 
-/// Blocks that no importer would write.
+/// A builder for crafted DAGs that no importer would produce.
 #[derive(Default)]
 struct Dag {
     blocks: Vec<(Cid, Vec<u8>)>,
@@ -52,17 +53,17 @@ impl Dag {
         self.node(&[number_field(1, 1)], links)
     }
 
-    /// A directory that has one node under many names.
+    /// Adds a directory that links to the same node under `n_names` names.
     fn repeating(&mut self, cid: Cid, n_names: usize) -> Cid {
         self.directory(&(0..n_names).map(|n| (format!("{n:05}"), cid)).collect::<Vec<_>>())
     }
 
-    /// A node of a sharded directory.
+    /// Adds a node of a HAMT-sharded directory.
     fn shard(&mut self, links: &[(impl AsRef<str>, Cid)]) -> Cid {
         self.node(&[number_field(1, 5), number_field(5, 0x22), number_field(6, 256)], links)
     }
 
-    /// A node of a file, which claims that each of its parts has one byte.
+    /// Adds a file node that claims a size of one byte for each of its parts.
     fn file(&mut self, content: &[u8], size: usize, parts: &[Cid]) -> Cid {
         let mut message = vec![number_field(1, 2), bytes_field(2, content), number_field(3, size)];
         message.extend(parts.iter().map(|_| number_field(4, 1)));
@@ -88,7 +89,7 @@ impl Dag {
     }
 }
 
-/// A node in a process of its own, whose memory can be measured.
+/// An embedded node in its own process, so that its memory can be measured.
 struct Measured {
     process: Child,
     client: reqwest::Client,
@@ -129,7 +130,8 @@ impl Measured {
         line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() >> 10
     }
 
-    /// Reads the beginning of a response. A target that begins with a slash is for the gateway.
+    /// Reads the first 100 kB of a response. A target with a leading slash goes to the gateway, any other to the RPC
+    /// API.
     async fn begin(&self, target: &str) {
         let request = match target.starts_with('/') {
             true => reqwest::Client::new().get(format!("{}{target}", self.gateway)),
@@ -282,7 +284,7 @@ async fn no_archive_writes_outside_of_its_root() {
     let (payload, outside) = (dag.text("PAYLOAD"), dag.symlink("/tmp"));
     let inner = dag.directory(&[("x", payload)]);
     let with_link = dag.directory(&[("x", outside)]);
-    // Its bytes beyond the stated size would be read as the next header.
+    // The bytes beyond this file's declared size would be read as the next tar header.
     let overlong = dag.text(&format!("{}PAYLOAD", "x".repeat(512)));
     let overlong = dag.file(b"", 1, &[overlong]);
     let trees: [&[(&str, Cid)]; 8] = [
@@ -299,7 +301,7 @@ async fn no_archive_writes_outside_of_its_root() {
     let harmless = dag.directory(&[("a", outside), ("b", inner)]);
     dag.store(&node.rpc).await;
     let has_payload = async |root: Cid| {
-        // The RPC ends a failed response cleanly, so all that was written before the failure arrives.
+        // The RPC API ends a failed response cleanly, so everything written before the failure arrives.
         let archive = node.rpc.ask("get", &[("arg", &root.to_string())]).await.unwrap_or_default();
         archive.windows(7).any(|bytes| bytes == b"PAYLOAD")
     };

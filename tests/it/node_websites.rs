@@ -1,4 +1,4 @@
-//! Content in origins of its own: subdomains and domains, with the rules of their websites. No DNS is queried.
+//! Tests websites on subdomain and DNSLink gateways, including `_redirects` rules. The tests make no DNS queries.
 
 use cluster_compat::config::PublicGateway;
 use reqwest::Method;
@@ -10,7 +10,7 @@ fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers().get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()
 }
 
-/// A node that knows its gateway by `example.com`, and asks DNS for no other.
+/// Starts a node with a subdomain gateway at `example.com` and with DNSLink lookups disabled.
 async fn start(change: impl FnOnce(&mut cluster_compat::config::Embedded)) -> Local {
     let known = PublicGateway { use_subdomains: true, ..PublicGateway::default() };
     Local::start_with(|config| {
@@ -21,7 +21,7 @@ async fn start(change: impl FnOnce(&mut cluster_compat::config::Embedded)) -> Lo
     .await
 }
 
-/// The CID of a folder as its subdomain has it.
+/// Returns the CID of a directory in the form used in a subdomain (CIDv1, base32).
 async fn subdomain(node: &Local, root: &str) -> String {
     let formatted = node.rpc.call("dag/resolve", &[("arg", root), ("cid-base", "base32")]).await;
     let cid: cid::Cid = formatted["Cid"]["/"].as_str().unwrap().parse().unwrap();
@@ -52,7 +52,7 @@ async fn a_website_answers_by_its_own_rules() {
     assert_eq!(known.status(), 304);
     let lost = get("/nowhere").await;
     assert_eq!((lost.status().as_u16(), lost.text().await.unwrap()), (404, "<p>lost</p>".into()));
-    // the same content beside others has no rules
+    // On a path gateway, where sites share an origin, `_redirects` is not applied.
     let shared = node.get(&format!("/ipfs/{root}/nowhere"), &[]).await;
     assert_eq!(shared.status(), 404);
     assert!(shared.text().await.unwrap().contains("no link named"));

@@ -1,4 +1,4 @@
-//! Embedded nodes in this process, which reach each other alone.
+//! Runs embedded IPFS nodes inside the test process, isolated from the public network.
 
 use cluster_compat::config::Embedded;
 pub(crate) use cluster_compat::testing::wait::within;
@@ -6,7 +6,7 @@ use cluster_compat::types::Multiaddr;
 use node::{Node, NodeArgs};
 use test_support::kubo::Rpc;
 
-/// A node that listens on this machine alone.
+/// An embedded node that listens on loopback only.
 pub(crate) struct Local {
     pub(crate) node: Node,
     pub(crate) rpc: Rpc,
@@ -18,12 +18,12 @@ impl Local {
         Self::start_in(tempfile::tempdir().unwrap()).await.unwrap()
     }
 
-    /// One whose data lies in `folder`.
+    /// Starts a node that keeps its data in `dir`.
     pub(crate) async fn start_in(folder: tempfile::TempDir) -> Result<Self, String> {
         Self::start_as(folder, |_| ()).await
     }
 
-    /// One that is configured otherwise.
+    /// Starts a node after `change` has edited its configuration.
     pub(crate) async fn start_with(change: impl FnOnce(&mut Embedded)) -> Self {
         Self::start_as(tempfile::tempdir().unwrap(), change).await.unwrap()
     }
@@ -48,29 +48,29 @@ impl Local {
         Ok(Self { node, rpc, folder })
     }
 
-    /// Its address on TCP.
+    /// Returns the node's TCP swarm address, including its peer id.
     pub(crate) fn addr(&self) -> String {
         let addrs = self.node.addrs();
         let addr = addrs.iter().find(|addr| addr.to_string().contains("/tcp/")).unwrap();
         format!("{addr}/p2p/{}", self.node.peer())
     }
 
-    /// Connects it to another.
+    /// Connects this node to `other`.
     pub(crate) async fn meet(&self, other: &Self) {
         self.rpc.call("swarm/connect", &[("arg", &other.addr())]).await;
     }
 
-    /// A request to its gateway.
+    /// Sends a `GET` request to the node's gateway.
     pub(crate) async fn get(&self, path: &str, headers: &[(&str, &str)]) -> reqwest::Response {
         self.ask(reqwest::Method::GET, path, headers).await
     }
 
-    /// The port of its gateway.
+    /// Returns the port of the node's gateway.
     pub(crate) fn gateway_port(&self) -> String {
         self.node.gateways()[0].to_string().rsplit('/').next().unwrap().to_owned()
     }
 
-    /// The same with any method.
+    /// Sends a request with any method to the node's gateway, without following redirects.
     pub(crate) async fn ask(
         &self,
         method: reqwest::Method,
@@ -85,7 +85,7 @@ impl Local {
         within(path, request.send()).await.unwrap()
     }
 
-    /// Adds files of one directory, each with its name; gives the directory's CID.
+    /// Adds a directory of files, given as paths with their content, and returns the directory's CID.
     pub(crate) async fn add_folder(&self, files: &[(&str, &[u8])]) -> String {
         for (name, bytes) in files {
             let path = format!("/made/{name}");

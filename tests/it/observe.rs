@@ -1,4 +1,4 @@
-//! What an operator sees of a whole peer: metrics beside the original's, traces in a collector, logs.
+//! Tests a peer's metrics (compared with those of a Go peer), its exported traces and its logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
@@ -11,7 +11,7 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
 use test_support::{Peer, SECRET, cid, eventually, service};
 
-/// Families of the original that we do not have, and why.
+/// Prefixes of the metric families that a Go peer exports and a Rust peer does not, each with the reason.
 const NOT_SERVED: &[(&str, &str)] = &[
     ("libp2p_autonat_", "how Go's library looks for its own addresses"),
     ("libp2p_autorelay_", "how Go's library looks for relays"),
@@ -29,10 +29,10 @@ const NOT_SERVED: &[(&str, &str)] = &[
     ("libp2p_swarm_dial_ranking_delay_seconds", "how Go's library ranks dials"),
 ];
 
-/// Families by name: what they are, and the names of their labels.
+/// Maps the name of each metric family to its type and its label names.
 type Families = BTreeMap<String, (String, BTreeSet<String>)>;
 
-/// Reads a page, and that it is one.
+/// Parses a response in the Prometheus text format and asserts that it is well-formed.
 fn families(page: &str) -> Families {
     let mut families = Families::new();
     let mut current = String::new();
@@ -74,7 +74,8 @@ fn is_served(name: &str) -> bool {
     !NOT_SERVED.iter().any(|(start, _)| name.starts_with(start))
 }
 
-/// Takes what is sent over HTTP, and answers 200, or not at all. The first batch finds it busy, and comes again.
+/// A fake OTLP/HTTP trace collector. It either never responds, or rejects the first batch with 503 and accepts the
+/// rest.
 struct Collector {
     port: u16,
     bodies: Arc<Mutex<Vec<Vec<u8>>>>,
@@ -105,7 +106,7 @@ impl Collector {
         format!("/ip4/127.0.0.1/tcp/{}", self.port)
     }
 
-    /// Whether any span has these bytes.
+    /// Returns whether any received batch of spans contains `bytes`.
     fn has(&self, bytes: &[u8]) -> bool {
         let bodies = self.bodies.lock().unwrap();
         bodies.iter().any(|body| body.windows(bytes.len()).any(|window| window == bytes))
@@ -151,14 +152,14 @@ fn observe(config: &mut Value, socket: &str, collector: Option<&Collector>) {
     }
 }
 
-/// What the metrics listener answers.
+/// Requests a path from the metrics listener and returns the status code, content type and body.
 async fn page(peer: &Peer, path: &str) -> (u16, String, String) {
     let response = peer.client("metrics").get(format!("http://peer{path}")).send().await.unwrap();
     let kind = response.headers()["content-type"].to_str().unwrap().to_owned();
     (response.status().as_u16(), kind, response.text().await.unwrap())
 }
 
-/// The value of a sample without labels.
+/// Returns the value of a sample that has no labels.
 fn value(page: &str, name: &str) -> Option<f64> {
     page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
@@ -178,7 +179,7 @@ async fn metrics_and_traces_of_a_peer_are_those_of_the_original() {
     let mut second = Peer::init_member(&daemons[1], SECRET, |_| ());
     second.start_with(&["--bootstrap", &addr]).await;
 
-    // a request that is part of a client's trace, down to the daemon
+    // Send a request that belongs to a client's trace; the trace id must propagate to the IPFS daemon.
     let trace = "0af7651916cd43dd8448eb211c80319c";
     let client = first.client("rest");
     let pinned = client
@@ -197,7 +198,7 @@ async fn metrics_and_traces_of_a_peer_are_those_of_the_original() {
 
     let pinned = async || value(&page(&first, "/metrics").await.2, "ipfscluster_pins_ipfs_pins") == Some(1.0);
     eventually("the pin is counted", pinned).await.unwrap();
-    // now it has to be requested from the daemon
+    // Now that the CID is pinned, a status request has to query the daemon.
     let request = client
         .get(format!("http://peer/pins/{}", cid(1)))
         .header("traceparent", format!("00-{trace}-b7ad6b7169203331-01"))
@@ -228,7 +229,7 @@ async fn metrics_and_traces_of_a_peer_are_those_of_the_original() {
     for line in lines {
         assert!(text.contains(line), "{line} is not in\n{text}");
     }
-    // Go's profiler is not here, and the answer has the reason
+    // Go's profiler endpoints are not implemented and return 501.
     assert_eq!(page(&first, "/debug/pprof/heap").await.0, 501);
     assert_eq!(page(&first, "/nothing").await.0, 404);
     let (_, _, vars) = page(&first, "/debug/vars").await;
@@ -293,7 +294,8 @@ async fn without_tracing_nothing_of_it_is_counted() {
     }
 }
 
-/// Runs a command that logs one line, `state successfully exported`; what came out, and what is in the file.
+/// Runs `state export`, which logs exactly one line. Returns standard output, standard error and the log file's
+/// content.
 fn logged(vars: &[(&str, &str)], args: &[&str]) -> (String, String, String) {
     let folder = tempfile::tempdir().unwrap();
     let run = |args: &[&str], vars: &[(&str, &str)]| {
@@ -332,7 +334,7 @@ fn logs_go_where_and_how_the_environment_specifies() {
     assert!(out.is_empty() && err.is_empty() && file.contains(message));
     let (out, err, file) = logged(&[("GOLOG_FILE", "FILE"), ("GOLOG_OUTPUT", "stdout+stderr+file")], &[]);
     assert!([out, err, file].iter().all(|text| text.contains(message)));
-    // levels: flags and variables, of all or of one facility
+    // Levels can be set by flag or environment variable, globally or per facility.
     for levels in ["warn", "service:error", "info,service:fatal", "service:critical"] {
         assert_eq!(logged(&[], &["--loglevel", levels]).1, "", "{levels}");
         assert_eq!(logged(&[("IPFS_CLUSTER_LOG_LEVEL", levels)], &[]).1, "", "{levels}");
@@ -340,7 +342,7 @@ fn logs_go_where_and_how_the_environment_specifies() {
     for levels in ["debug", "error,service:INFO", "crdt:error"] {
         assert!(logged(&[], &["--loglevel", levels]).1.contains(message), "{levels}");
     }
-    // the environment moves what the program has no level for
+    // The `GOLOG` variables affect only the facilities for which the program sets no level.
     for key in ["GOLOG_LOG_LEVEL", "IPFS_LOGGING"] {
         assert!(logged(&[(key, "error,service=debug")], &[]).1.contains(message));
     }

@@ -1,6 +1,6 @@
-//! Members that harm: clocks that are off, answers that never come, never end or make no sense, callers without trust.
-//! Each costs its own row, in bounded time. Beside the scripted Go peer of `tests/interop`; skipped where that cannot
-//! be built.
+//! Tests faulty members: skewed clocks, responses that hang, never end or are malformed, and untrusted callers. A
+//! faulty member may affect only its own row of a response, and only for a bounded time. Uses the scripted Go peer in
+//! `tests/interop`; skipped if that cannot be built.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -14,12 +14,12 @@ use wire::{id, metric};
 
 use crate::scripted::Scripted;
 
-/// What one silent member may cost, and what a busy machine adds.
+/// Maximum response time: 15 s for an unresponsive member, plus 5 s of slack for a busy machine.
 const ANSWER_LIMIT: Duration = Duration::from_secs(15 + 5);
 
 const HOUR: i64 = 3_600_000_000_000;
 
-/// One of ours among scripted members.
+/// A Rust peer that is connected to scripted members.
 struct Odd {
     _daemon: FakeKubo,
     ours: Peer,
@@ -42,7 +42,7 @@ impl Odd {
         Self { _daemon: daemon, ours, our_id }
     }
 
-    /// Waits until a member's ping is known.
+    /// Waits until the Rust peer has received a ping from `member`.
     async fn knows(&self, member: &Scripted) {
         let id = member.id.to_string();
         let known = async || self.ours.rest("GET", "/monitor/metrics/ping").await.text().contains(&id);
@@ -50,7 +50,7 @@ impl Odd {
     }
 }
 
-/// A ping good for so many nanoseconds.
+/// Makes `member` publish a ping that expires in `lifetime` nanoseconds.
 async fn ping(member: &mut Scripted, lifetime: i64) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let ping = Metric {
@@ -66,7 +66,7 @@ async fn ping(member: &mut Scripted, lifetime: i64) {
     member.run(&format!("gossip metrics {}", hex::encode(metric::encode(&ping)))).await;
 }
 
-/// The head of an answer.
+/// Encodes the header of an RPC response.
 fn head(service: &str, method: &str, error: &str, error_type: i64) -> Vec<u8> {
     let service = ServiceId { service: service.into(), method: method.into() };
     Response { service, error: error.into(), error_type }.encode()
@@ -79,7 +79,7 @@ async fn a_clock_that_is_off_by_an_hour_is_named_once_and_does_no_harm() {
     let Some(right) = Scripted::start(&[]).await else { return };
     let mut members = [ahead, behind, right];
     let odd = Odd::start(&members, |_| {}).await;
-    // good for twice its interval, by a clock of its own
+    // Each ping is valid for twice the ping interval, according to its sender's skewed clock.
     let interval = Duration::from_millis(250);
     let mut ticks = tokio::time::interval(interval);
     for _ in 0..16 {
@@ -101,7 +101,7 @@ async fn a_clock_that_is_off_by_an_hour_is_named_once_and_does_no_harm() {
         assert!(line.contains("about 1h0m") || line.contains("about 59m"), "{line}");
     }
     assert!(odd.ours.logged(&format!("the clock of {}", right.id)).is_empty());
-    // who is behind is no member, as in the reference; who is ahead is one
+    // As in the Go implementation, a peer whose clock is behind is not a member, but a peer whose clock is ahead is.
     let pings = odd.ours.rest("GET", "/monitor/metrics/ping").await.text();
     assert!(pings.contains(&ahead.id.to_string()) && !pings.contains(&behind.id.to_string()), "{pings}");
     let reply = odd.ours.rest("POST", &format!("/pins/{}?name=n", cid(1))).await;
@@ -128,10 +128,10 @@ async fn members_that_hang_flood_or_talk_nonsense_cost_their_own_rows_in_time() 
             let refused = hex::encode(head(service, method, "client does not have permissions", 3));
             let rule = match kind {
                 "hangs" => "hang".to_owned(),
-                // a text of 4 GiB
+                // The response announces a msgpack string of 4 GiB.
                 "floods" => format!("endless {good}dbffffffff 41414141"),
                 "nonsense" => format!("send {good}c1c1c1"),
-                // a map of five, of which nothing comes
+                // The response announces a msgpack map of five entries and then ends.
                 "cut" => format!("send {good}85"),
                 _ => format!("send {refused}80"),
             };
@@ -211,7 +211,7 @@ async fn members_that_hang_flood_or_talk_nonsense_cost_their_own_rows_in_time() 
         ("GET /pins", all.1),
         ("POST /pins/{cid}/recover", recovered.1),
         ("POST /pins/recover", recovered_all.1),
-        // one after another, and two of them never answer, as the reference has it
+        // Garbage collection visits members sequentially, as in Go, and two of them never respond.
         ("POST /ipfs/gc", collected.1 / 2),
     ] {
         eprintln!("{what}: {took:.1?}");
@@ -221,7 +221,7 @@ async fn members_that_hang_flood_or_talk_nonsense_cost_their_own_rows_in_time() 
     }
     eprintln!("GET /health/graph: {:.1?}", graph.1);
     assert!(wrong.is_empty(), "{}\n{}", wrong.join("\n"), odd.ours.log());
-    // and the log names the member whose rows failed
+    // The log must name each member whose row failed.
     for (id, kind) in ids.iter().zip(kinds).take(expected.len()) {
         let logged = odd.ours.logged(id);
         assert!(logged.iter().any(|line| line.contains("error in broadcast response")), "{kind}: {logged:?}");
@@ -239,7 +239,7 @@ async fn a_caller_that_is_not_trusted_is_refused_but_for_what_is_open() {
         ("Cluster", "RecoverAllLocal", "", 3),
         ("Cluster", "RepoGCLocal", "80", 3),
         ("Consensus", "LogPin", "80", 3),
-        // what no peer may call
+        // No remote peer may call `Cluster.Pin`.
         ("Cluster", "Pin", "80", 3),
         ("Cluster", "ID", "80", 0),
         ("Cluster", "Version", "80", 0),

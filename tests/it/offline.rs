@@ -1,4 +1,4 @@
-//! `state export`, `import` and `cleanup` as an operator runs them, and what is left when one does not come to its end.
+//! Tests `state export`, `state import` and `state cleanup`, including interrupted and failing runs.
 
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use test_support::{cid, service, spawn_quiet};
 
-/// How long a command may take on a busy machine.
+/// Timeout for a command; generous because the machine may be busy.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A folder with a configuration, and no peer running on it.
+/// An initialised configuration directory with no running peer.
 struct Folder(tempfile::TempDir);
 
 impl Folder {
@@ -29,12 +29,12 @@ impl Folder {
         self.command(args).output().unwrap()
     }
 
-    /// The first word runs with standard input from a pipe.
+    /// Spawns a command whose standard input is a pipe.
     fn piped(&self, args: &[&str]) -> Child {
         spawn_quiet(self.command(args).stdin(Stdio::piped()))
     }
 
-    /// What would be exported.
+    /// Returns the output of `state export`.
     fn state(&self) -> String {
         succeeded(self.run(&["state", "export"]))
     }
@@ -60,14 +60,14 @@ fn succeeded(output: Output) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Lines of pins, some of them of CIDs that `lines` of another name has too.
+/// Returns `n_pins` pins in the export format. The CIDs do not depend on `name`.
 fn lines(name: &str, n_pins: usize) -> String {
     let line =
         |n| format!("{{\"cid\":\"{}\",\"name\":\"{name} {n}\",\"max_depth\":-1,\"type\":\"pin\"}}\n", cid(n));
     (0..n_pins).map(line).collect()
 }
 
-/// The names in an export, sorted.
+/// Returns the sorted pin names in an export.
 fn names(export: &str) -> Vec<String> {
     let name =
         |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["name"].as_str().unwrap().to_owned();
@@ -90,13 +90,13 @@ fn an_import_that_is_killed_leaves_the_old_state_or_the_new_one() {
     let folder = Folder::new();
     folder.import(&old);
     let before = folder.state();
-    // while it reads
+    // Kill the import while it reads its input.
     let mut importing = folder.piped(&["state", "import", "-f"]);
     importing.stdin.as_mut().unwrap().write_all(&new.as_bytes()[..new.len() / 2]).unwrap();
     importing.kill().unwrap();
     importing.wait().unwrap();
     assert_eq!(folder.state(), before);
-    // while it writes, which begins when all has been read; a little later each time
+    // Kill the import while it writes the new database, a little later in each round.
     let file = folder.file(&new);
     let mut n_new = 0;
     for n in 0..12u64 {
@@ -141,7 +141,7 @@ fn a_cleanup_that_is_killed_leaves_the_old_state_or_none() {
     assert_eq!(folder.state(), "");
 }
 
-/// The command where files cannot grow beyond a MiB, as on a disk that fills up.
+/// Runs a command with a file size limit of 1 MiB, which simulates a full disk.
 fn on_a_small_disk(folder: &Folder, args: &[&str]) -> Output {
     let mut shell = Command::new("sh");
     shell.arg0("sh").args(["-c", "trap '' XFSZ; ulimit -f 2048; exec \"$0\" \"$@\""]);
@@ -189,7 +189,7 @@ fn a_damaged_file_or_stream_changes_nothing() {
         assert_eq!(importing.wait().unwrap().code(), Some(1), "{bad}");
         assert_eq!(folder.state(), before, "{bad}");
     }
-    // a whole stream counts, the last of two lines of a pin
+    // A valid stream is imported. If a CID occurs twice, its last line wins.
     let mut importing = folder.piped(&["state", "import", "-f"]);
     let text = format!("{good}{}", lines("newer", 2));
     importing.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();

@@ -1,4 +1,4 @@
-//! The embedded node's swarm beside real Kubo daemons (`KUBO_BIN`): connections, blocks, providers; skipped elsewhere.
+//! Tests connections and block exchange between the embedded node's swarm and real Kubo daemons. Needs `KUBO_BIN`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -13,7 +13,7 @@ use multihash_codetable::{Code, MultihashDigest as _};
 use net::{Blocks, Network, OpenArgs};
 use test_support::kubo::{self, Kubo};
 
-/// Blocks in memory, found by their hashes.
+/// An in-memory blockstore keyed by multihash.
 #[derive(Default)]
 pub(crate) struct Shelf(Mutex<HashMap<Vec<u8>, Vec<u8>>>);
 
@@ -33,7 +33,7 @@ impl Blocks for Shelf {
     }
 }
 
-/// A swarm that any peer may join, with these blocks.
+/// Starts a swarm without a secret that serves `blocks`.
 pub(crate) async fn start_open(listen: Vec<Multiaddr>, blocks: Arc<dyn Blocks>, tasks: &Tasks) -> Network {
     let network = Network::start_open(OpenArgs {
         keypair: Keypair::generate_ed25519(),
@@ -49,7 +49,7 @@ pub(crate) async fn start_open(listen: Vec<Multiaddr>, blocks: Arc<dyn Blocks>, 
     network.await.unwrap()
 }
 
-/// A swarm of ours.
+/// A swarm as the embedded node runs it, with an in-memory blockstore.
 pub(crate) struct Ours {
     pub(crate) network: Network,
     pub(crate) shelf: Arc<Shelf>,
@@ -133,7 +133,7 @@ async fn blocks_go_both_ways_over_tcp_and_quic_whichever_side_dials() {
     }
 }
 
-/// `NODE_BLOCKS` small blocks, requested by thousands at a time.
+/// Fetches `NODE_BLOCKS` (default 2000) small blocks, with 1024 requests in flight.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_small_blocks_come_over_one_connection() {
     let Some(program) = kubo::program() else { return };

@@ -1,4 +1,4 @@
-//! What operators ask for by hand: edits of pins, what the daemons are doing, and what they hold without the pinset.
+//! Tests operator endpoints: editing pins, daemon activity, and orphans (daemon pins that are not in the pinset).
 
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ async fn an_edit_keeps_what_it_does_not_name_and_what_others_write() {
     assert_eq!((&edited["name"], &edited["metadata"]), (&json!("manual"), &json!({"b": "2", "c": "3"})));
     assert_eq!(edited["allocations"].as_array().unwrap().len(), 1);
 
-    // each of many edits at once is there in the end
+    // All of many concurrent edits must be applied.
     let keys: Vec<String> = (0..12).map(|n| format!("k{n}")).collect();
     let edits = keys.iter().enumerate().map(|(n, key)| {
         let peer = &three.peers[n % 3];
@@ -72,7 +72,7 @@ async fn pins_that_a_cleanup_left_behind_are_removed_and_those_of_others_stay() 
     let expected = [(&other, &json!(""), &no), (&one, &json!("n1"), &yes), (&two, &json!("n2"), &yes)];
     assert_eq!(rows, expected);
 
-    // one that others have pinned is refused by name, and left alone by all
+    // A pin that the cluster did not create is neither removed by CID nor by the bulk removal.
     let refused = document(&peer, "DELETE", &format!("/ipfs/orphans/{}", cid(9))).await;
     assert!(refused["error"].as_str().unwrap().contains("the cluster did not pin it"), "{refused}");
     assert_eq!(peer.rest("DELETE", "/ipfs/orphans").await.documents().len(), 2);

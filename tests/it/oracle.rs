@@ -1,9 +1,9 @@
-//! Histories made by chance, and what go-ds-crdt 0.6.8 makes of them: `fixtures/crdt/by-chance.jsonl`. The core is
-//! compared with that file wherever `cargo test` runs; here the file is compared with the Go peer of `tests/interop`.
+//! Generates `fixtures/crdt/by-chance.jsonl`: random CRDT histories with the state that go-ds-crdt 0.6.8 derives from
+//! them. The CRDT core's own tests replay that file; this module checks it against the Go peer in `tests/interop`.
 //!
-//! `ORACLE=1` asks the Go peer; it is no test for every run, since the original merges branches side by side: where a
-//! node has a key twice, what is left after a delete depends there on which branch came first, and a busy machine
-//! changes that. `BLESS=1` writes the file anew; `ORACLE_HISTORIES=n` makes as many instead of those that are kept.
+//! The Go peer is used only with `ORACLE=1`, because go-ds-crdt merges branches concurrently: if a node contains a key
+//! twice, the state after a delete depends on the merge order, which varies on a busy machine. `BLESS=1` regenerates
+//! the file, and `ORACLE_HISTORIES=n` sets the number of histories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use wire::{crdt_pb, key};
 
 use crate::scripted::Scripted;
 
-/// Histories that are kept: with those of the reference itself there are 39.
+/// Number of random histories in the fixture. Together with the Go implementation's own histories there are 39.
 const N_HISTORIES: u64 = 11;
 
 struct Made {
@@ -27,8 +27,8 @@ struct Made {
     keys: Vec<String>,
 }
 
-/// Nodes over earlier ones, with conflicts and deletes, and announcements of some of them; the last node is a root of
-/// its own under `/END`, so that its merge is the end of all others.
+/// Generates a random DAG with conflicting adds and deletes, and announcements of some of its nodes. The last node is a
+/// separate root with the key `/END`; once it is merged, all earlier nodes have been processed.
 fn history(seed: u64) -> Value {
     let mut chance = Chance::new(seed);
     let keys: Vec<String> = (0..5).map(|n| key::of_cid(&cid(n))).chain(["/odd".to_owned()]).collect();
@@ -38,12 +38,12 @@ fn history(seed: u64) -> Value {
         let n_parents = [0, 1, 1, 1, 1, 2, 2, 3][chance.below(8)].min(made.len());
         let mut parents = BTreeSet::new();
         while parents.len() < n_parents {
-            // mostly the latest: long branches, some of them forked far below
+            // Parents are mostly recent nodes, which gives long branches; some branches fork from much older nodes.
             let back = if chance.below(3) == 0 { chance.below(made.len()) } else { chance.below(3) };
             parents.insert(made.len() - 1 - back.min(made.len() - 1));
         }
         let height = parents.iter().map(|at| made[*at].height).max().unwrap_or(0) + 1;
-        // heights are those that their writers set
+        // A node's height is whatever its writer claims, so some heights are arbitrary.
         let height = if chance.below(12) == 0 { chance.below(20) as u64 } else { height };
         let mut free: Vec<&String> = keys.iter().collect();
         let mut elements = Vec::new();
@@ -92,7 +92,7 @@ fn history(seed: u64) -> Value {
     json!({ "name": format!("by-chance-{seed}"), "steps": steps })
 }
 
-/// The datastore of a Go peer that took a history; its blocks are those of the history.
+/// Feeds a history to a Go peer and returns the rows of its datastore, excluding the blocks.
 async fn go_rows(history: &Value) -> Option<BTreeMap<String, String>> {
     let mut go = Scripted::start(&[]).await?;
     let steps = history["steps"].as_array().unwrap();

@@ -1,4 +1,5 @@
-//! The image's entry script and the Debian package, with stand-ins for what they call.
+//! Tests the container image's entrypoint script, the systemd unit and the Debian package, with stubs for the programs
+//! that they call.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -6,8 +7,8 @@ use std::process::{Command, Output, Stdio};
 
 use cluster_compat::testing::skip;
 
-/// Writes a script that can be called. Another process does it: what this one has open for writing while a test beside it
-/// forks is busy for a moment and cannot be called.
+/// Writes an executable script through a child process. If this process wrote it, a concurrent test could fork while
+/// the file is open for writing, and executing the script would fail with `ETXTBSY`.
 fn write_program(path: &Path, script: &str) {
     let mut child = Command::new("sh")
         .args(["-c", "cat > \"$1\" && chmod 755 \"$1\"", "sh"])
@@ -19,13 +20,13 @@ fn write_program(path: &Path, script: &str) {
     assert!(child.wait().unwrap().success());
 }
 
-/// A folder of stand-ins that write down how they were called, and a folder for a peer.
+/// A simulated container: a directory of stub programs that record their calls, and a data directory for a peer.
 struct Image {
     folder: tempfile::TempDir,
 }
 
 impl Image {
-    /// As seen by a user of this id.
+    /// Creates the stubs. The `id` stub reports `user_id`.
     fn new(user_id: u32) -> Self {
         let image = Self { folder: tempfile::tempdir().unwrap() };
         std::fs::create_dir(image.bin()).unwrap();
@@ -33,7 +34,7 @@ impl Image {
         image.stand_in("id", &format!("echo {user_id}"));
         image.stand_in("ipfs-cluster-service", "[ -z \"$FAIL\" ] || [ \"$1\" != \"$FAIL\" ] || exit 7");
         image.stand_in("chown", "");
-        // the program that it calls runs as the user
+        // The `su-exec` stub runs nothing; `UNWRITABLE` sets the result of its writability check.
         image.stand_in("su-exec", "if [ \"$2\" = test ]; then exit \"${UNWRITABLE:-0}\"; fi");
         image
     }
@@ -71,7 +72,7 @@ impl Image {
         (output, self.calls())
     }
 
-    /// How the stand-ins were called since the last time.
+    /// Returns and clears the recorded calls of the stubs.
     fn calls(&self) -> Vec<String> {
         let calls = self.folder.path().join("calls");
         let lines = std::fs::read_to_string(&calls).unwrap_or_default().lines().map(str::to_owned).collect();
@@ -100,11 +101,11 @@ fn the_entry_script_makes_a_configuration_where_there_is_none_and_becomes_the_se
     assert!(output.status.success());
     let init = service("[init] [--consensus] [crdt]");
     assert_eq!(calls, [service("[--version]"), init, service("[daemon] [--stats] [--leave]")]);
-    // an empty consensus is passed on, and refused by the service
+    // An empty consensus name is passed on to the service, which rejects it.
     let (output, calls) = image.run(&["daemon"], &[("IPFS_CLUSTER_CONSENSUS", ""), ("FAIL", "init")]);
     assert_eq!(output.status.code(), Some(7));
     assert_eq!(calls[1..], [service("[init] [--consensus] []")]);
-    // a service that cannot print its version starts nothing
+    // If the service cannot print its version, the script starts nothing.
     let (output, calls) = image.run(&["daemon"], &[("FAIL", "--version")]);
     assert_eq!((output.status.code(), calls.len()), (Some(7), 1));
     std::fs::write(image.data().join("service.json"), "{}").unwrap();
@@ -217,7 +218,7 @@ fn a_link_of_another_programs_name_is_that_program() {
     }
 }
 
-/// A value of the unit, as systemd hands it to the shell.
+/// Returns the value of a key in the systemd unit, with `$$` unescaped as systemd does.
 fn of_unit(key: &str) -> String {
     let unit = std::fs::read_to_string(top().join("packaging/systemd/ipfs-cluster.service")).unwrap();
     let line = unit.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).unwrap();

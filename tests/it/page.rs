@@ -1,5 +1,5 @@
-//! The page for browsers, used in one: against three peers with their own nodes, and against a cluster in memory for what
-//! those do not show. `BLESS=1` takes the pictures of the manual anew.
+//! Tests the web UI in Chromium, against three peers with embedded nodes and against an in-memory fake cluster.
+//! `BLESS=1` regenerates the screenshots in the manual.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,14 +22,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::browser::Browser;
 
-/// A name that would be an image if it were taken for markup.
+/// A pin name that would create an image element if the UI failed to escape it.
 const MARKUP: &str = "<img src=x onerror=\"document.title='taken'\">\n&amp;";
 
 pub(crate) fn url(addr: &Multiaddr) -> String {
     format!("http://127.0.0.1:{}", addr.to_string().rsplit('/').next().unwrap())
 }
 
-/// Files as people have them, in a folder.
+/// Creates sample files with realistic names in `dir`.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let file = |(name, n_bytes): (&str, usize)| {
         let path = folder.join(name);
@@ -49,22 +49,22 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     .to_vec()
 }
 
-/// Takes a picture of the manual where that is requested.
+/// Saves a screenshot for the manual if `BLESS` is set.
 fn picture(browser: &mut Browser, name: &str) {
     if std::env::var_os("BLESS").is_some() {
-        // pointers and messages are no part of it
+        // Notifications and the focus ring are removed from the screenshot.
         browser.eval("document.getElementById('notes').replaceChildren(); document.activeElement?.blur()");
         browser.screenshot(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/pictures").join(name));
     }
 }
 
-/// Whether nothing stands out at the right: then a small screen needs no second direction.
+/// Asserts that the page needs no horizontal scrolling.
 pub(crate) fn check_width(browser: &mut Browser, page: &str) {
     let is_within = "document.documentElement.scrollWidth <= innerWidth";
     assert_eq!(browser.eval(is_within), true, "{page} is wider than the screen");
 }
 
-/// Every control has a name that a screen reader can read.
+/// Asserts that every control has an accessible name for screen readers.
 pub(crate) fn check_names(browser: &mut Browser, page: &str) {
     let tree = browser.call("Accessibility.getFullAXTree", json!({}));
     let wanted = [
@@ -107,7 +107,7 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
     browser.wait("[...document.querySelectorAll('tbody tr')].filter((row) => row.innerText.includes('up')).length === 3");
     browser.wait("document.getElementById('live').textContent === 'Live'");
 
-    // files from the disk
+    // Upload files from disk.
     browser.go("#/add");
     browser.wait_for("Drop files or folders here");
     check_names(&mut browser, "add");
@@ -116,7 +116,7 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
     let first = client.allocation(cid_of(&mut browser, "annual report.pdf")).await.unwrap();
     assert_eq!(first.allocations.as_deref(), Some(&[][..]), "it is everywhere");
 
-    // two copies of one of them are enough
+    // Limit one of the pins to two replicas.
     let lecture = cid_of(&mut browser, "lecture 1.webm");
     let options = PinOptions {
         name: "lecture 1.webm".into(),
@@ -126,7 +126,7 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
     };
     assert_eq!(client.pin(lecture, &options).await.unwrap().allocations.map(|peers| peers.len()), Some(2));
 
-    // a pin of what is there, with a name that is no markup
+    // A pin name that looks like markup must be shown as text.
     let options = PinOptions { name: MARKUP.into(), ..PinOptions::default() };
     let raw = cid(1);
     client.pin(raw, &options).await.unwrap();
@@ -148,7 +148,7 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
     );
     browser.wait("document.querySelector('tbody th').innerText === 'lecture 1.webm'");
 
-    // one of them, with its file
+    // Open the details of one pin and download its file.
     browser.eval("document.querySelector('tbody a').click()");
     browser.wait("document.querySelector('h1').innerText === 'lecture 1.webm' && document.querySelectorAll('tbody tr').length === 3");
     check_names(&mut browser, "pin");
@@ -158,7 +158,7 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
     let served = reqwest::get(file.as_str().unwrap()).await.unwrap();
     assert_eq!(served.bytes().await.unwrap().len(), 300_000);
 
-    // unpinning asks first
+    // Unpinning asks for confirmation first.
     browser.press("Unpin");
     browser.wait("document.getElementById('question').open");
     browser.press("Cancel");
@@ -166,7 +166,7 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
     browser.press("Unpin");
     browser.wait("document.getElementById('question').open");
     browser.eval("document.getElementById('question-yes').click()");
-    // the list is as it was left, without the other lecture
+    // The list keeps its search filter and no longer shows the unpinned lecture.
     browser.wait("location.hash === '#/pins' && document.querySelectorAll('tbody tr').length === 1");
     assert_eq!(client.allocations("all").count().await, 5);
 
@@ -193,7 +193,7 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
     demo.stop().await;
 }
 
-/// The CID that the page shows beside a name.
+/// Returns the CID that the UI shows next to a file name.
 fn cid_of(browser: &mut Browser, name: &str) -> cluster_compat::types::Cid {
     let find = format!(
         "[...document.querySelectorAll('li')].find((row) => row.innerText.includes({}))",
@@ -203,12 +203,12 @@ fn cid_of(browser: &mut Browser, name: &str) -> cluster_compat::types::Cid {
     text.as_str().unwrap().parse().unwrap()
 }
 
-/// A fake cluster behind a REST API.
+/// Serves a fake cluster's REST API. Returns its URL and the server task.
 pub(crate) async fn served(fake: &FakeCluster, config: HttpApi) -> (String, JoinSet<()>) {
     served_behind(fake, config, |handler| handler).await
 }
 
-/// The same, with something before the API that answers in its place.
+/// Like [`served`], with a middleware layer that can replace the API's responses.
 pub(crate) async fn served_behind(
     fake: &FakeCluster,
     config: HttpApi,
@@ -261,7 +261,7 @@ async fn errors_are_grouped_and_tried_again_after_the_user_has_signed_in() {
     assert_eq!(fake.calls().iter().filter(|call| *call == "recover").count(), 4);
     assert_eq!(browser.eval("Object.values(sessionStorage).join().includes('Bearer ')"), true);
 
-    // an upload is signed in as well
+    // Uploads must be authenticated too.
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("letter.txt");
     std::fs::write(&file, "Dear all").unwrap();

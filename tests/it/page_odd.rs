@@ -1,5 +1,5 @@
-//! The page for browsers with what a good day does not bring: thousands of errors, names of every kind, answers that make
-//! no sense; and used by the keyboard alone. The cluster is one in memory.
+//! Tests the web UI against an in-memory cluster with thousands of errors, unusual names and malformed responses, and
+//! tests keyboard-only use.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,7 +17,7 @@ use crate::page::{check_names, check_width, served, served_behind};
 
 const N_ERRORS: usize = 10_000;
 
-/// Names that people and programs give.
+/// Pin names that are hard to display: markup, right-to-left text, control characters and combining characters.
 const NAMES: [&str; 7] = [
     "<script>document.title = 'taken'</script>",
     "قائمة الملفات 2026.pdf",
@@ -28,7 +28,7 @@ const NAMES: [&str; 7] = [
     "👩‍👩‍👧 e\u{301}\u{301}\u{301}",
 ];
 
-/// A pin of a fake cluster that stands so on its peer.
+/// Builds a pin and its status for the fake cluster's only peer.
 fn info(n: usize, name: &str, status: TrackerStatus, error: String) -> (Pin, GlobalPinInfo) {
     let mut pin = Pin::new(cid(n));
     pin.options.name = name.into();
@@ -54,7 +54,7 @@ async fn ten_thousand_errors_are_counted_grouped_and_tried_again() {
     let fake = FakeCluster::new();
     for n in 0..N_ERRORS {
         let error = match n % 100 {
-            // a cause of its own for each hundredth
+            // Every hundredth pin has a distinct error cause.
             0 => format!("block {n} is damaged"),
             _ => format!("{} was not found, attempt {n}, next at 14:05", cid(n)),
         };
@@ -125,7 +125,7 @@ async fn names_and_errors_of_every_kind_are_shown_as_they_are_on_a_small_screen(
     assert_eq!(browser.complaints, Vec::<String>::new());
 }
 
-/// Answers everything but the page itself with what no peer would send.
+/// Middleware that replaces every API response with malformed data, but still serves the UI's own files.
 fn garble(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
         let text = match request.uri().path() {
@@ -198,7 +198,7 @@ async fn the_keyboard_alone_finds_and_unpins() {
     assert_eq!(browser.complaints, Vec::<String>::new());
 }
 
-/// A CID as the page shortens it.
+/// Returns a CID in the abbreviated form that the UI displays.
 fn browser_cid(n: usize) -> String {
     let text = cid(n).to_string();
     format!("{}…{}", &text[..8], &text[text.len() - 6..])

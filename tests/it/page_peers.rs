@@ -1,5 +1,5 @@
-//! The page for browsers at peers that run as operators run them: three with their own nodes of which one is killed, a
-//! follower, and one with a large pinset.
+//! Tests the web UI against peer processes: a three-peer cluster in which a peer is killed, a follower, and a peer with
+//! a large pinset.
 
 use std::io::Write as _;
 use std::time::Instant;
@@ -13,16 +13,16 @@ use test_support::{Peer, cid, eventually, free_port};
 use crate::browser::Browser;
 use crate::node_cluster;
 
-/// Pins of the large pinset.
+/// Number of pins in the large pinset.
 const N_PINS: usize = 50_000;
 
-/// Most bytes that the scripts of the page may hold.
+/// Maximum size of the page's JavaScript heap, in bytes.
 const MAX_HEAP: f64 = 100e6;
 
-/// A peer that no cluster here has: its pins are no work for the peer under test.
+/// The id of a peer outside the cluster. Pins allocated to this id cause no work for the peer under test.
 const ELSEWHERE: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 
-/// Lets a browser reach the REST API beside the socket that it has.
+/// Adds a TCP listener for the browser to the REST API, alongside its Unix socket.
 fn listen_on(config: &mut Value, port: u16) {
     let listener = &mut config["api"]["restapi"]["http_listen_multiaddress"];
     *listener = json!([listener.take(), format!("/ip4/127.0.0.1/tcp/{port}")]);
@@ -32,7 +32,7 @@ fn address(port: u16) -> String {
     format!("http://127.0.0.1:{port}/ui/")
 }
 
-/// Writes pins as `state import` reads them, each named by its number.
+/// Imports `n_pins` numbered pins with `state import`.
 fn import(peer: &Peer, n_pins: usize) {
     let path = peer.path("pins.json");
     let mut file = std::io::BufWriter::new(std::fs::File::create(&path).unwrap());
@@ -69,7 +69,7 @@ async fn a_peer_is_killed_while_files_are_dropped_pinned_and_unpinned() {
     browser.wait(&format!("{states} === '! away,✓ up,✓ up'"));
     browser.wait("[...document.querySelectorAll('tbody tr')].some((row) => /garden[^]*! away[^]*last heard/.test(row.innerText))");
 
-    // a file and a folder of the disk; the page may be left meanwhile
+    // Drop a file and a directory. The upload must continue while the user visits another page.
     let folder = tempfile::tempdir().unwrap();
     let photos = folder.path().join("photos");
     std::fs::create_dir_all(photos.join("café")).unwrap();
@@ -90,7 +90,7 @@ async fn a_peer_is_killed_while_files_are_dropped_pinned_and_unpinned() {
     let root = pins.iter().find(|(_, name)| *name == "photos").expect("the folder has its name").0;
     assert!(pins.values().any(|name| name == "alone.bin") && pins.len() == 2, "{pins:?}");
 
-    // its files are where they were, at the gateway that the page links to
+    // The gateway that the UI links to serves the directory's files under their original paths.
     browser.go(&format!("#/pin/{root}"));
     browser.wait("document.querySelector('h1').innerText === 'photos'");
     let file = browser
@@ -98,7 +98,7 @@ async fn a_peer_is_killed_while_files_are_dropped_pinned_and_unpinned() {
     let menu = reqwest::get(format!("{}/caf%C3%A9/menu%20%231.txt", file.as_str().unwrap())).await.unwrap();
     assert_eq!(menu.text().await.unwrap(), "soup");
 
-    // what is no CID is called that, and what is one is pinned
+    // The UI rejects input that is not a CID or a path, and pins valid input.
     browser.go("#/add");
     browser.fill("input[name=path]", "photo.jpg");
     browser.press("Pin");
@@ -115,7 +115,7 @@ async fn a_peer_is_killed_while_files_are_dropped_pinned_and_unpinned() {
     browser.eval("document.getElementById('question-yes').click()");
     browser.wait("location.hash === '#/pins' && document.querySelectorAll('tbody tr').length === 2");
 
-    // it comes back by itself, and so does the peer of the page
+    // The UI recovers without a reload when a peer returns, including the peer that serves the UI.
     members.peers[2].start().await;
     browser.go("#/peers");
     browser.wait(&format!("{states} === '✓ up,✓ up,✓ up'"));
@@ -158,7 +158,7 @@ async fn a_large_pinset_is_paged_searched_and_sorted_without_being_read() {
     import(&peer, N_PINS);
     let imported = began.elapsed();
     peer.start().await;
-    // the browser itself is there
+    // Load another page first, so that the timings exclude the browser's start-up.
     browser.open(&format!("{}#/add", address(port)));
     browser.wait_for("Drop files or folders here");
 

@@ -1,4 +1,4 @@
-//! The placement controller in whole peers: add, wait, remove, and the commands around it.
+//! Tests the placement controller in peer processes (add a replica, wait for it, remove the old one) and its commands.
 
 use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use crate::raft::three;
 use crate::repair::{init, start, start_connected};
 
 
-/// Pins a CID on some members through the first, and waits until their daemons have it.
+/// Pins CID `n` on the given members through the first peer, and waits until their daemons have it.
 async fn store(members: &Members, n: usize, which: &[usize]) {
     pin(members: &Members.peers[0], n, &on(members, which)).await;
     eventually("the daemons have the pin", async || which.iter().all(|at| holds(members: &Members.daemons[*at], n)))
@@ -18,7 +18,7 @@ async fn store(members: &Members, n: usize, which: &[usize]) {
         .unwrap();
 }
 
-/// Waits until the first member allocates a pin to exactly these.
+/// Waits until the first member shows pin `n` as allocated to exactly the given members.
 async fn is_allocated(members: &Members, n: usize, which: &[usize]) {
     let mut expected: Vec<String> = which.iter().map(|at| members.ids[*at].clone()).collect();
     expected.sort();
@@ -34,7 +34,7 @@ async fn misses(members: &Members, at: usize) {
     eventually("the peer is missed", is_missed).await.unwrap();
 }
 
-/// Lets every new pin of a daemon wait forever.
+/// Makes every new `pin/add` on a member's daemon hang forever.
 fn stall(members: &Members, at: usize) {
     members.daemons[at].set_rules(vec![Rule::new("/api/v0/pin/add", vec![Part::Hang])]);
 }
@@ -95,7 +95,7 @@ async fn a_drain_continues_when_the_drained_peer_dies() {
     for n in 0..20 {
         store(&members, n, &[0, 2]).await;
     }
-    // The peer that got the command is the one that dies.
+    // Kill the peer that received the drain command.
     post(&members.peers[2], "/peers/n2/drain").await;
     members.peers[2].kill();
     for n in 0..20 {
@@ -112,7 +112,7 @@ async fn nothing_moves_because_of_a_peer_in_maintenance() {
     assert_eq!(members.peers[0].rest("GET", "/peers/maintenance").await.documents()[0][0]["peername"], "n3");
     members.peers[3].kill();
     misses(&members, 3).await;
-    // A peer that fails later is replaced, so the first one would have been too.
+    // A peer that fails later is replaced, which shows that the peer in maintenance would have been replaced by now.
     members.peers[4].kill();
     eventually("the other peer is replaced", async || {
         !allocations(&members.peers[0], 1).await.contains(&members.ids[4])

@@ -1,4 +1,4 @@
-//! Peers in raft mode as processes: killed, joined, removed, left alone.
+//! Tests Raft peer processes: crashes, elections, membership changes and loss of quorum.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -10,13 +10,13 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
 use test_support::{Members, Peer, SECRET, cid, eventually, program, send};
 
-/// Connections that pin at the same time.
+/// Number of concurrent writers in the load test.
 const N_WRITERS: usize = 12;
 
-/// How long members are killed under load; `RAFT_KILL_SECONDS` changes it.
+/// Default duration of the crash test under load; `RAFT_KILL_SECONDS` overrides it.
 const KILL_FOR: Duration = Duration::from_secs(15);
 
-/// Leaders killed to see how soon there is another.
+/// Number of leaders that are killed to measure the failover time.
 const N_ELECTIONS: usize = 4;
 
 /// The default `election_timeout`.
@@ -26,12 +26,12 @@ pub(crate) async fn health(peer: &Peer) -> Value {
     peer.rest("GET", "/health/raft").await.documents().remove(0)
 }
 
-/// Three members that began as one cluster.
+/// Starts three Raft members that form one cluster through `init_peerset`.
 pub(crate) async fn three() -> Members {
     three_of(&program()).await
 }
 
-/// As [`three`], with any program that has the reference's command line.
+/// Like [`start_three`], but runs `program`, which must accept the command line of `ipfs-cluster-service`.
 pub(crate) async fn three_of(program: &OsStr) -> Members {
     let init = |_, daemon: &_| Peer::init_raft_program(program.to_owned(), daemon, SECRET, |_| {});
     let mut three = Members::init(3, init).await;
@@ -74,7 +74,7 @@ pub(crate) async fn listed(peer: &Peer) -> BTreeSet<String> {
     pins.iter().map(|pin| pin["cid"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Pins through every member in turn until the stop; what was acknowledged is in the set.
+/// Background writers that pin through all members and record the acknowledged CIDs.
 struct Load {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<Mutex<BTreeSet<String>>>,
@@ -96,7 +96,7 @@ impl Load {
                         Ok(reply) if reply.status == 200 => {
                             acknowledged.lock().unwrap().insert(cid.to_string());
                         }
-                        // refused, or the member is down: never acknowledged
+                        // The write was rejected or the member is down, so the pin is not acknowledged.
                         Ok(_) | Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
                     }
                 }
@@ -129,7 +129,7 @@ async fn nothing_acknowledged_is_lost_while_members_are_killed_under_load() {
     while began.elapsed() < kill_for {
         let before = load.n();
         eventually("writes go on", async || load.n() > before + 20).await.unwrap();
-        // the leader every other time, which one else is as good as chance
+        // Kill the leader in every other round, and otherwise rotate through the members.
         let victim = if n_kills.is_multiple_of(2) { three.settled().await } else { n_kills / 2 % 3 };
         three.peers[victim].kill();
         let before = load.n();
@@ -171,7 +171,7 @@ async fn writes_go_on_within_two_election_timeouts_of_the_leaders_death() {
         let n_elections = peer.logged("stands for election").len();
         assert!(n_elections <= 3 * N_ELECTIONS, "{n_elections} elections");
     }
-    // the best of three: a busy machine is no fault of the election
+    // Only the fastest failover counts, because a busy machine can delay any single election.
     assert!(waits.iter().min().unwrap() < &(2 * ELECTION_TIMEOUT), "{waits:?}");
 }
 
@@ -187,7 +187,7 @@ async fn without_a_majority_a_write_fails_in_time_and_is_logged_once() {
     let reply = three.peers[leader].rest("POST", &format!("/pins/{}", cid(2))).await;
     assert_eq!(reply.status, 500, "{}", reply.text());
     assert!(started.elapsed() < Duration::from_secs(45), "{:?}", started.elapsed());
-    // what was agreed on can still be read
+    // Committed pins can still be read without a quorum.
     assert_eq!(listed(&three.peers[leader]).await.len(), 1);
     let logged = three.peers[leader].logged("members answer");
     assert_eq!(logged.len(), 1, "{}", three.peers[leader].log());
@@ -223,14 +223,14 @@ async fn members_join_are_removed_and_leave_and_the_last_one_stays() {
     let n_members = async || health(&first).await["members"].as_array().unwrap().len();
     eventually("all three are members", async || n_members().await == 3).await.unwrap();
 
-    // the one that leaves; before it is ready it would go without a word
+    // Stop the member that has `leave_on_shutdown`. It must be ready first, or it would exit without leaving.
     eventually("it is ready", async || !joiners[1].logged("IPFS Cluster is READY").is_empty()).await.unwrap();
     assert!(joiners[1].stop().await.success());
     let is_gone = eventually("it is no member any more", async || n_members().await == 2).await;
     is_gone.unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", joiners[1].log(), first.log()));
     assert!(joiners[1].path("raft.old.0").exists() && !joiners[1].path("raft").exists());
 
-    // the one that is removed, by itself: it stops, and what it had is a backup
+    // A removed member stops by itself and keeps its Raft directory as a backup.
     let removed = first.rest("DELETE", &format!("/peers/{}", joiners[0].id())).await;
     assert_eq!(removed.status, 204, "{}", removed.text());
     assert!(joiners[0].ended().await.success(), "{}", joiners[0].log());

@@ -1,11 +1,11 @@
-//! Members that join by `--bootstrap`: at the same moment, again with the same line, and after they were removed.
+//! Tests joining a Raft cluster with `--bootstrap`: concurrently, again after a restart, and after removal.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use test_support::{Members, Peer, SECRET, cid, eventually, send};
 
 use crate::raft::{health, listed, three};
 
-/// One peer that leads, and two that join it at the same moment.
+/// Starts a leader and two peers that join it concurrently, and waits until all three are voters.
 async fn joined() -> Members {
     let init = |_, daemon: &FakeKubo| Peer::init_raft(daemon, SECRET, |_| {});
     let mut three = Members::init(3, init).await;

@@ -15,15 +15,15 @@ use test_support::{Members, Peer, SECRET, cid, eventually, send};
 /// How the members find each other at their first start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Style {
-    /// The first peer has no flags, and the others have `--bootstrap` with its address.
+    /// The first peer has no flags, and the others have `--bootstrap` with the first peer's address.
     Bootstrap,
-    /// All have the same `init_peerset`.
+    /// All peers have the same `init_peerset`.
     InitPeerset,
 }
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Three peers and their command lines.
+/// Three Raft peers and the command lines with which they are always started.
 struct Deployment {
     members: Members,
     lines: Vec<Vec<String>>,
@@ -57,7 +57,7 @@ impl Deployment {
         Self { members, lines, acknowledged: BTreeSet::new(), n_pins: 0 }
     }
 
-    /// A running cluster with some pins.
+    /// Starts a cluster and pins a CID through each peer.
     async fn start(style: Style) -> Self {
         let mut deployment = Self::init(style).await;
         deployment.heal(&ALL).await;
@@ -68,7 +68,7 @@ impl Deployment {
         &mut self.members.peers[n]
     }
 
-    /// Starts a peer with its usual command line, unless it runs.
+    /// Starts a peer with its usual command line, unless it is already running.
     fn spawn(&mut self, n: usize) {
         if !self.members.peers[n].is_running() {
             let line: Vec<&str> = self.lines[n].iter().map(String::as_str).collect();
@@ -98,7 +98,7 @@ impl Deployment {
         assert!(output.status.success(), "state {args:?}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Pins a new CID through a peer, and returns whether that was acknowledged.
+    /// Pins a new CID through a peer and returns whether the pin was acknowledged.
     async fn pin(&mut self, n: usize) -> bool {
         self.n_pins += 1;
         let (client, cid) = (self.peer(n).client("rest"), cid(self.n_pins));
@@ -108,7 +108,7 @@ impl Deployment {
         is_done
     }
 
-    /// Whether a peer is ready, has a leader and counts exactly these peers as voters.
+    /// Returns whether peer `n` is ready, has a leader and has exactly the given peers as voters.
     async fn has_voters(&self, n: usize, voters: &[usize]) -> bool {
         let peer = &self.members.peers[n];
         let log = peer.log();
@@ -129,12 +129,12 @@ impl Deployment {
                 .all(|id| is_voter(id) && is_remembered(id))
     }
 
-    /// Restarts these peers whenever they exit, until they are one cluster in which each of them takes a write. Then
-    /// checks that each has every acknowledged pin.
+    /// Restarts the given peers whenever they exit, until they form one cluster and each accepts a write. Then checks
+    /// that each has every acknowledged pin.
     async fn heal(&mut self, which: &[usize]) {
         let is_whole = async || {
             which.iter().for_each(|n| self.spawn(*n));
-            // Checking more often would take the processor from the peers.
+            // Polling more often would take CPU time from the peers.
             tokio::time::sleep(Duration::from_millis(200)).await;
             for n in which {
                 if !self.has_voters(*n, which).await {
@@ -161,7 +161,7 @@ impl Deployment {
         }
     }
 
-    /// Removes a member through another one, and waits until a removed peer that was running has stopped.
+    /// Removes member `n` through another member. If `n` is running, waits until it has stopped.
     async fn remove(&mut self, n: usize, through: usize) {
         let target = format!("/peers/{}", self.members.ids[n]);
         let is_removed = async || self.members.peers[through].rest("DELETE", &target).await.status == 204;
@@ -187,7 +187,7 @@ fn remove_directory(path: &Path) {
     }
 }
 
-/// The address in the `--bootstrap` command that a message suggests.
+/// Extracts the address from the `--bootstrap` command that an error message suggests.
 fn suggested_address(message: &str) -> Option<&str> {
     let (_, command) = message.rsplit_once("daemon --bootstrap /ip4/")?;
     let start = message.len() - command.len() - "/ip4/".len();

@@ -1,4 +1,5 @@
-//! What raft members are given by mistake: folders of others, damaged ones, the wrong secret, one identity twice.
+//! Tests Raft members after operator mistakes: foreign, lost or damaged directories, a wrong secret, a duplicate
+//! identity.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
@@ -18,7 +19,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
     }
 }
 
-/// Errors in its log, without their times.
+/// Returns the error lines of the peer's log.
 fn errors(peer: &Peer) -> Vec<String> {
     peer.logged("ERROR")
 }
@@ -94,7 +95,7 @@ async fn a_newcomer_that_lost_its_folder_on_the_way_can_try_again() {
     };
     let member = format!("{{\"peer\":\"{id}\",\"peername\"");
     for _ in 0..3 {
-        // without a vote yet, or with one
+        // The newcomer is killed as soon as it is a member, whether it is a learner or already a voter.
         eventually("it knows that it is a member", async || knows(&member).await)
             .await
             .unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", first.log(), newcomer.log()));
@@ -136,7 +137,8 @@ async fn a_damaged_database_is_reported_in_one_line() {
     let path = peer.path("raft/data.mdb");
     let mut file = std::fs::read(&path).unwrap();
     let pages = file.chunks_mut(4096).filter(|page| {
-        // the head of a page names where its rows begin; before that LMDB leaves bytes of other pages
+        // Search only the rows, whose offset is in the page header. LMDB leaves stale bytes in the free space before
+        // them.
         let rows = page.get(usize::from(u16::from_ne_bytes([page[14], page[15]]))..).unwrap_or_default();
         memchr::memmem::find(rows, b"marked").is_some()
     });
@@ -174,7 +176,7 @@ async fn a_member_that_waits_in_vain_ends_with_advice() {
 #[tokio::test(flavor = "multi_thread")]
 async fn where_a_dead_member_was_is_forgotten_with_its_removal() {
     let mut three = three().await;
-    // or another one would get the pin
+    // Wait for the third member's metrics, or the pin would be allocated to another member.
     three.know_each_other().await;
     eventually("its metrics are known", async || {
         three.peers[0].rest("GET", "/monitor/metrics/freespace").await.text().contains(&three.ids[2])
@@ -185,7 +187,7 @@ async fn where_a_dead_member_was_is_forgotten_with_its_removal() {
     let target = format!("/pins/{}?replication=1&user-allocations={dead}", cid(1));
     assert_eq!(three.peers[0].rest("POST", &target).await.status, 200);
     three.peers[2].kill();
-    // without the others there is no majority for a moment
+    // The removal is retried because the cluster can briefly be without a leader after the kill.
     let rm = format!("/peers/{dead}");
     eventually("it is removed", async || three.peers[0].rest("DELETE", &rm).await.status == 204)
         .await
@@ -199,7 +201,7 @@ async fn where_a_dead_member_was_is_forgotten_with_its_removal() {
     }
 }
 
-/// The peer's files cannot grow beyond `n_bytes`, as on a disk that has no more.
+/// Limits the size of the peer's files to `n_bytes`, which simulates a full disk. `None` removes the limit.
 fn limit_files(peer: &Peer, n_bytes: Option<u64>) {
     let pid = rustix::process::Pid::from_raw(i32::try_from(peer.pid()).unwrap());
     let limit = rustix::process::Rlimit { current: n_bytes, maximum: None };
@@ -211,7 +213,7 @@ async fn a_leader_on_a_full_disk_is_replaced_and_takes_part_again_once_there_is_
     let folder = tempfile::tempdir().unwrap();
     let program = folder.path().join("service");
     let service = env!("CARGO_BIN_EXE_ipfs-cluster-service");
-    // a full disk sends no signal
+    // The wrapper script ignores SIGXFSZ, because a real full disk sends no signal.
     std::fs::write(&program, format!("#!/bin/sh\ntrap '' XFSZ\nexec '{service}' \"$@\"\n")).unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o700)).unwrap();
     let three = three_of(program.as_os_str()).await;

@@ -1,4 +1,4 @@
-//! What the APIs of a Raft member answer after it has lost its quorum.
+//! Tests the API responses of a Raft member that has lost its quorum.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use crate::raft::listed;
 
 const WAIT_FOR_LEADER: Duration = Duration::from_secs(6);
 
-/// A leader that has acknowledged the pin `cid(1)` with the name `a`, and whose followers have just been killed.
+/// Starts three members, pins `cid(1)` with the name `a`, and kills both followers. Also returns the leader's index.
 async fn leader_alone() -> (Members, usize) {
     let mut three = Members::init(3, |_, daemon| Peer::init_raft(daemon, SECRET, |_| {})).await;
     three.introduce();
@@ -74,11 +74,11 @@ async fn a_failed_add_keeps_its_content_exactly_if_its_pin_takes_effect() {
     let (mut three, leader) = leader_alone().await;
     let add = three.peers[leader].client("rest").post("http://peer/add?local=true&stream-channels=false");
     let text = with_file(add, b"only here").send().await.unwrap().text().await.unwrap();
-    // On a slow machine the leader notices its loss before the add gets to its pin.
+    // On a slow machine, the leader notices the loss of quorum before the add tries to commit its pin.
     let is_in_doubt = text.contains("the write may still take effect");
     assert!(is_in_doubt || text.contains("the write was not applied"), "{text}");
 
-    // The leader has the longest log, so it leads again and commits what is in it.
+    // The old leader has the longest log, so it is elected again and commits its uncommitted entries.
     let follower = &mut three.peers[(leader + 1) % 3];
     std::fs::remove_file(follower.path("pinsvc")).unwrap();
     follower.start().await;

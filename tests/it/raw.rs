@@ -1,4 +1,4 @@
-//! Requests to a peer's sockets byte by byte, and answers with their trailers.
+//! A raw HTTP/1.1 client for a peer's Unix sockets. It can send malformed requests and reads response trailers.
 
 use std::path::Path;
 use std::time::Duration;
@@ -6,19 +6,19 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-/// How long one exchange may take before a test fails and names it.
+/// Timeout for one request and its response.
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 
-/// What came back until the connection ended.
+/// Everything that the server sent before closing the connection.
 #[derive(Debug, Default)]
 pub(crate) struct Answer {
-    /// 0 if nothing came.
+    /// The status code, or 0 if there was no response.
     pub(crate) status: u16,
     pub(crate) head: String,
     pub(crate) body: String,
-    /// `X-Stream-Error` behind a body of chunks.
+    /// Value of the `X-Stream-Error` trailer of a chunked response.
     pub(crate) late: Option<String>,
-    /// Whether a body of chunks has its end.
+    /// False if a chunked body ended without its terminating chunk.
     pub(crate) is_whole: bool,
 }
 
@@ -54,7 +54,7 @@ impl Answer {
         answer
     }
 
-    /// Its error; `None` if it has none.
+    /// Returns the error from the body of a failed response or from the trailer, or `None` on success.
     pub(crate) fn failure(&self) -> Option<&str> {
         match (self.status, &self.late) {
             (400.., _) => Some(&self.body),
@@ -67,19 +67,19 @@ fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
     bytes.windows(wanted.len()).position(|window| window == wanted)
 }
 
-/// A body of known length, or one that is made while it is sent.
+/// A request body and its framing.
 pub(crate) enum Body {
-    /// With its length in the head.
+    /// Bytes sent with a `Content-Length` header.
     Whole(Vec<u8>),
-    /// In chunks of so many bytes.
+    /// Bytes sent in chunks of the given size.
     Chunks(Vec<u8>, usize),
-    /// In chunks: first a start, then a piece so often, then an end.
+    /// A chunked body generated while it is sent: `start`, then `piece(n)` for each `n` below `times`, then `end`.
     Repeated { start: Vec<u8>, piece: fn(usize) -> Vec<u8>, times: usize, end: Vec<u8> },
-    /// Bytes after the head, which has these lines for its length.
+    /// Bytes sent verbatim, with `lines` as the framing headers.
     Framed { lines: &'static str, bytes: Vec<u8> },
 }
 
-/// Sends a request while it reads the answer, to the end of the connection.
+/// Sends a `POST` request while concurrently reading the response, until the connection closes.
 pub(crate) async fn exchange(socket: &Path, target: &str, kind: &str, body: &Body) -> Answer {
     let stream = UnixStream::connect(socket).await.unwrap();
     let (mut read, mut write) = stream.into_split();
@@ -110,7 +110,7 @@ pub(crate) async fn exchange(socket: &Path, target: &str, kind: &str, body: &Bod
             }
         }
         if let Body::Framed { .. } = body {
-            // what is missing does not come
+            // Close the write side, so that the server does not wait for the rest of a truncated body.
             write.shutdown().await?;
         }
         std::io::Result::Ok(())
@@ -120,7 +120,7 @@ pub(crate) async fn exchange(socket: &Path, target: &str, kind: &str, body: &Bod
         let _ = read.read_to_end(&mut bytes).await;
         bytes
     };
-    // a server may answer before it has read everything
+    // Sending and receiving run concurrently, because a server may respond before it has read the whole request.
     let both = async {
         let (_, bytes) = tokio::join!(send, receive);
         bytes

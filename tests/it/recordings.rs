@@ -1,5 +1,5 @@
-//! What the original programs printed and wrote, compared with ours: the recordings in `fixtures/cli` that need no
-//! daemon, replayed step by step. `fixtures/README.md` describes their format.
+//! Replays the recordings of the Go programs in `fixtures/cli` against the Rust programs, and compares their output and
+//! files step by step. No IPFS daemon is needed. `fixtures/README.md` describes the format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -13,7 +13,7 @@ use regex::{Captures, Regex};
 use serde_json::{Value, json};
 use test_support::{SECRET, free_port};
 
-/// The peers that recordings name by their number; the first is the one that is run.
+/// The peer ids that recordings refer to by number. The first belongs to the peer under test.
 const IDS: [&str; 5] = [
     "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt",
     "12D3KooWMkHC3xeDUkNkT3bWSM7XAshpRqt6pYw1VRxCufeXQNhU",
@@ -24,7 +24,7 @@ const IDS: [&str; 5] = [
 const KEY: &str =
     "CAESQCir5YnWrLIplhuoC5fAOK1ZvBUYRcJqgv66s3aw8Cj8W4xZF3tcN/MAO5FnnymGO2iZagbZMD4HcB3K9TWbuGE=";
 
-/// Steps that a row of `compat/DEVIATIONS.md` answers otherwise.
+/// Steps, by recording and number, that differ on purpose as documented in `compat/DEVIATIONS.md`.
 const DEPARTURES: [(&str, usize); 9] = [
     ("state-crdt-tools", 4),
     ("config-init-environment", 9),
@@ -50,12 +50,12 @@ static LOG_LINE: LazyLock<Regex> = LazyLock::new(|| regex(r"^\d{4}-\d\d-\d\dT\S+
 static TITLE: LazyLock<Regex> = LazyLock::new(|| regex(r"^([A-Z][A-Z ]+):"));
 static FLAG: LazyLock<Regex> = LazyLock::new(|| regex(r"(?:^|, )(--?[A-Za-z0-9-]+)"));
 
-/// One recording's folder, ports and file server.
+/// The state of one replay: its temporary directory, ports and file server.
 struct Run {
     root: tempfile::TempDir,
-    /// By name and number, as they are first requested.
+    /// Ports by placeholder name, allocated on first use.
     ports: Mutex<BTreeMap<String, u16>>,
-    /// JSON files as they were before their first edit.
+    /// Content of each edited JSON file before its first edit.
     originals: BTreeMap<PathBuf, Value>,
     served: Arc<Mutex<Vec<String>>>,
 }
@@ -75,7 +75,7 @@ impl Run {
         *self.ports.lock().unwrap().entry(name.to_owned()).or_insert_with(free_port)
     }
 
-    /// A text of the recording with the names of this run's folder and ports filled in.
+    /// Replaces the placeholders in recorded text with this replay's directory, ports and peer ids.
     fn fill(&self, text: &str) -> String {
         let name = |found: &Captures<'_>| match &found[1] {
             "root" => self.root.path().display().to_string(),
@@ -85,7 +85,7 @@ impl Run {
         NAMES.replace_all(text, name).into_owned()
     }
 
-    /// What came out of this run as a recording has it.
+    /// Replaces this replay's directory, host name and ports in output with the recording's placeholders.
     fn unfill(&self, text: &str) -> String {
         let text = text.replace(&self.root.path().display().to_string(), "{root}");
         let host = format!("\"peername\": \"{}\"", gethostname::gethostname().to_string_lossy());
@@ -98,7 +98,7 @@ impl Run {
         PORTS.replace_all(&text, name).into_owned()
     }
 
-    /// The folder of a step: the peer's, or one of the run's.
+    /// Returns the directory that a step works in; by default, the peer's configuration directory.
     fn folder(&self, step: &Value) -> PathBuf {
         self.path(step["in"].as_str().unwrap_or("cluster0"))
     }
@@ -107,7 +107,7 @@ impl Run {
         self.folder(step).join(step["path"].as_str().unwrap())
     }
 
-    /// Does a step; what it answers.
+    /// Executes a step and returns its result, if the step has one.
     fn take(&mut self, step: &Value) -> Option<Value> {
         match step["do"].as_str().unwrap() {
             "cli" => return Some(self.cli(step)),
@@ -157,7 +157,7 @@ impl Run {
             "ipfs-cluster-ctl" => env!("CARGO_BIN_EXE_ipfs-cluster-ctl"),
             _ => env!("CARGO_BIN_EXE_ipfs-cluster-follow"),
         };
-        // file modes are recorded
+        // The umask is fixed because the recordings include file modes.
         let mut command = Command::new("sh");
         command.args(["-c", "umask 022; exec \"$0\" \"$@\"", binary]).args(args);
         command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
@@ -167,7 +167,7 @@ impl Run {
         }
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        // who does not read it is free not to
+        // A write error is ignored, because the program may exit without reading its input.
         let _ =
             child.stdin.take().unwrap().write_all(step["stdin"]["text"].as_str().unwrap_or("").as_bytes());
         let output = child.wait_with_output().unwrap();
@@ -186,7 +186,7 @@ impl Run {
         answer
     }
 
-    /// A peer as the recordings begin with.
+    /// Creates the peer configuration with which the recordings start.
     fn init(&self) {
         let folder = self.path("cluster0");
         let done = self.cli(&json!({ "program": "ipfs-cluster-service", "args": ["init"] }));
@@ -211,7 +211,7 @@ impl Run {
         std::fs::write(&path, config.to_string()).unwrap();
     }
 
-    /// Changes keys of a JSON file, always from what it first held.
+    /// Edits keys of a JSON file. Each edit starts from the file's initial content, so edits do not accumulate.
     fn edit(&mut self, step: &Value) {
         let path = self.file(step);
         let read = || serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
@@ -245,7 +245,7 @@ impl Run {
         }
     }
 
-    /// Files below a folder, with their modes where these are recorded.
+    /// Lists the files below the step's directory, with their modes if the step records them.
     fn tree(&self, step: &Value) -> Vec<String> {
         fn walk(top: &Path, at: &Path, with_folders: bool, found: &mut Vec<String>) {
             for entry in std::fs::read_dir(at).into_iter().flatten() {
@@ -276,7 +276,7 @@ impl Run {
         found
     }
 
-    /// Serves documents over HTTP until the test ends.
+    /// Serves the step's documents over HTTP until the test ends.
     fn serve(&self, step: &Value) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         self.ports.lock().unwrap().insert("web0".to_owned(), listener.local_addr().unwrap().port());
@@ -317,7 +317,7 @@ fn mode(path: &Path) -> u32 {
     std::fs::symlink_metadata(path).unwrap().permissions().mode() & 0o777
 }
 
-/// The text less the lines of the program's log and those that go on from them.
+/// Removes log lines and their continuation lines from a program's output.
 fn without_log(text: &str) -> String {
     let mut is_log = false;
     let lines = text.split('\n').filter(|line| {
@@ -327,7 +327,7 @@ fn without_log(text: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// The commands and flags that a help page offers.
+/// Returns the commands and flags that a help page lists.
 fn offers(page: &str) -> BTreeSet<String> {
     let (mut names, mut section) = (BTreeSet::new(), String::new());
     for line in page.lines() {
@@ -344,7 +344,7 @@ fn offers(page: &str) -> BTreeSet<String> {
     names
 }
 
-/// An answer as lines of text, with what no two runs share masked.
+/// Formats a step's result as lines of text, masking the values that vary between runs.
 fn comparable(answer: &Value, step: &Value) -> Vec<String> {
     let masks: Vec<(Regex, String)> = step["mask"]
         .as_array()
@@ -376,7 +376,7 @@ fn comparable(answer: &Value, step: &Value) -> Vec<String> {
     lines
 }
 
-/// Help pages may offer more than was recorded.
+/// Drops commands and flags that are not in the recording, because the Rust programs' help pages may list more.
 fn without_more(mut answer: Value, expected: &Value) -> Value {
     let offers = answer.get_mut("offers").and_then(Value::as_array_mut);
     if let (Some(offers), Some(recorded)) = (offers, expected["offers"].as_array()) {

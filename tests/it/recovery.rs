@@ -1,4 +1,5 @@
-//! The procedures for a damaged database in `docs/storage.md`, and what the offline commands leave alone.
+//! Tests the recovery procedures for a corrupt database in `docs/storage.md`, and what the offline commands must not
+//! touch.
 
 mod faults;
 
@@ -13,7 +14,7 @@ use crate::raft::three;
 
 type Damage = fn(&mut Vec<u8>);
 
-/// The size of a page, as the first one records it.
+/// Returns the page size that the first meta page of an LMDB file records.
 fn page_bytes(file: &[u8]) -> usize {
     u32::from_ne_bytes(file[40..44].try_into().unwrap()) as usize
 }
@@ -23,7 +24,7 @@ fn zero_meta_pages(file: &mut [u8]) {
     file[..end].fill(0);
 }
 
-/// Writes bytes at the same place of both meta pages.
+/// Writes `bytes` at the same offset in both meta pages.
 fn patch_meta_pages(file: &mut [u8], at: usize, bytes: &[u8]) {
     for at in [at, at + page_bytes(file)] {
         file[at..at + bytes.len()].copy_from_slice(bytes);
@@ -46,7 +47,7 @@ const DAMAGES: [(&str, Damage); 10] = [
     ("an empty file", Vec::clear),
 ];
 
-/// Changes `data.mdb` in a directory of the peer, and returns its new content.
+/// Applies `change` to `data.mdb` in one of the peer's directories and returns the new content.
 fn damage(peer: &Peer, directory: &str, change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let path = peer.path(directory).join("data.mdb");
     let mut file = fs::read(&path).unwrap();
@@ -63,7 +64,7 @@ fn put(peer: &Peer, directory: &str, table: Table, key: &[u8], value: &[u8]) {
     kv::write(&open(peer, directory), |t| t.put(table, key, value)).unwrap();
 }
 
-/// Starts a peer that must end with one line that names the damage and the remedy.
+/// Starts a peer and asserts that it exits with one log line that names the damage and the remedy.
 async fn start_is_refused(peer: &mut Peer, names: &str) {
     let _ = fs::remove_file(peer.path("log"));
     peer.spawn(&[]);
@@ -107,7 +108,7 @@ async fn a_failure_that_is_no_damage_sets_nothing_aside() {
     let failures: [fn(&Peer, &str); 4] = [
         |peer, mode| put(peer, mode, Table::Meta, b"format", b"2"),
         |peer, mode| drop(damage(peer, mode, |file| patch_meta_pages(file, 20, &2u32.to_ne_bytes()))),
-        // Unlike a missing permission, a directory in the place of a file stops root too.
+        // A directory in place of a file also fails for root, unlike a missing permission.
         |peer, mode| {
             fs::remove_file(peer.path(mode).join("data.mdb")).unwrap();
             fs::create_dir(peer.path(mode).join("data.mdb")).unwrap();
@@ -135,7 +136,7 @@ async fn a_failure_that_is_no_damage_sets_nothing_aside() {
     }
 }
 
-/// Leaves the database as a kill during a burst of writes does: `data.mdb` needs `wal`.
+/// Leaves the database as a crash during a burst of writes would: `data.mdb` is incomplete without `wal`.
 fn interrupt_burst(peer: &Peer, directory: &str) {
     let (db, path) = (open(peer, directory), peer.path(directory).join("data.mdb"));
     let epoch = || {
@@ -174,7 +175,7 @@ async fn a_single_peer_rescues_its_pins_if_the_damage_is_elsewhere() {
     }
 }
 
-/// Zeroes the meta pages of the last member, and gets its pins back from the first.
+/// Zeroes the meta pages of the last member, which then recovers its pins from the first member.
 async fn recover_from_others(mut members: Members, mode: &str, cleans_up: bool) {
     let first = members.peers[0].addr();
     assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);

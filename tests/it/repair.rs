@@ -1,4 +1,5 @@
-//! Lost copies are replaced also where no peer saw the loss, and what was unpinned meanwhile stays so.
+//! Tests that lost replicas are replaced even if no peer saw the loss, and that repair never resurrects an unpinned
+//! CID.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,7 @@ use cluster_compat::testing::kubo::Rule;
 use serde_json::Value;
 use test_support::{Members, Peer, SECRET, cid, eventually};
 
-/// Members with two to three copies of each pin, which notice soon who is away.
+/// Initialises members with a replication factor of 2 to 3 and short intervals, so that they detect failures quickly.
 pub(crate) async fn init(n: usize, disable_repinning: bool) -> Members {
     let make = |n, daemon: &_| {
         Peer::init_member(daemon, SECRET, |config| {
@@ -30,7 +31,7 @@ pub(crate) async fn start(n: usize, disable_repinning: bool) -> Members {
     members
 }
 
-/// Members that know each other's addresses, and repair nothing by themselves.
+/// Starts members that know each other's addresses and have automatic repinning disabled.
 pub(crate) async fn start_connected(n: usize) -> Members {
     let mut members = init(n, true).await;
     members.introduce();
@@ -39,7 +40,7 @@ pub(crate) async fn start_connected(n: usize) -> Members {
 }
 
 
-/// Waits until each pin is on three of these.
+/// Waits until each of the given members has `n_pins` pins, each allocated to three of those members.
 async fn hold_three_each(members: &Members, which: &[usize], n_pins: usize) {
     let ids: BTreeSet<&str> = which.iter().map(|n| members.ids[*n].as_str()).collect();
     for at in which {
@@ -80,7 +81,7 @@ async fn a_member_that_stays_away_after_a_restart_of_all_is_missed_and_replaced(
     for n in 0..3 {
         eventually("every member misses it", async || row_of_absent(n).await.is_some()).await.unwrap();
     }
-    // who is gone for good is removed everywhere
+    // Removing a permanently lost member removes it on every peer.
     let target = format!("/peers/{}", members.ids[3]);
     assert_eq!(members.peers[0].rest("DELETE", &target).await.status, 204);
     for n in 0..3 {
@@ -121,7 +122,7 @@ async fn copies_leave_a_peer_whose_daemon_is_dead_or_cannot_take_them() {
         assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
     }
     hold_three_each(&members, &[0, 1, 2, 3], 20).await;
-    // it pings on
+    // Stop only the daemon; its cluster peer continues to ping.
     members.daemons.remove(3).stop().await;
     hold_three_each(&members, &[0, 1, 2], 20).await;
 }
@@ -177,7 +178,7 @@ async fn an_audit_names_the_members_that_lack_copies() {
     .await
     .unwrap();
 
-    // where no daemon answers, every pin is listed all the same
+    // Every pin must still be listed when no daemon responds.
     members.daemons.clear();
     eventually("no copy is known", async || {
         let rows = members.peers[0].rest("GET", "/health/audit").await.documents();

@@ -1,6 +1,5 @@
-//! Five peers, many pins of two to three copies, and one peer dies: how long until all pins have three again, and what it
-//! costs. Runs with `REPAIR_PINS`, skipped without; where `IPFS_CLUSTER_GO` names the reference's `ipfs-cluster-service`,
-//! five of them follow.
+//! Measures the time and cost of repair: five peers hold many pins with three replicas each, and one peer dies. Skipped
+//! unless `REPAIR_PINS` is set. If `IPFS_CLUSTER_GO` is set, the measurement is repeated with Go peers.
 //!
 //! ```text
 //! REPAIR_PINS=100000 cargo test --test it repair_scale -- --nocapture
@@ -18,10 +17,10 @@ use tokio::time::{Instant, sleep};
 
 const N_PEERS: usize = 5;
 
-/// How long the rate of repairs may be nothing before the rest is taken for left.
+/// The measurement ends if the repair makes no progress for this long.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Processor time of a process, in seconds; a tick is a hundredth.
+/// Returns the CPU time of the peer process in seconds, assuming clock ticks of 10 ms.
 fn cpu(peer: &Peer) -> f64 {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", peer.pid())).unwrap();
     let after_name = stat.rsplit_once(')').unwrap().1;
@@ -29,7 +28,7 @@ fn cpu(peer: &Peer) -> f64 {
     (fields[11] + fields[12]) / 100.0
 }
 
-/// How many pins have so many copies on peers other than the last.
+/// Returns a histogram of pins by their number of replicas, not counting replicas on the peer `lost`.
 async fn copies(peer: &Peer, lost: &str) -> BTreeMap<usize, usize> {
     let mut n_pins = BTreeMap::new();
     for pin in peer.rest("GET", "/allocations").await.documents() {
@@ -79,7 +78,7 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
         sleep(Duration::from_secs(2)).await;
     }
     let requests = |text: &str| daemons.iter().map(|daemon| daemon.n_requests(text)).sum::<usize>();
-    // until the trackers have looked at all of them
+    // Wait until the trackers have checked all pins and the daemons are nearly idle.
     loop {
         let n_before = requests("");
         sleep(Duration::from_secs(5)).await;

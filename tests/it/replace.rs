@@ -1,12 +1,12 @@
-//! Three original peers become ours one after the other, on their folders as they are, while pins and unpins go on;
-//! where `IPFS_CLUSTER_GO` names the reference's `ipfs-cluster-service`, skipped elsewhere.
+//! Replaces three Go peers with Rust peers one by one, in their existing directories, while clients pin and unpin.
+//! Skipped unless `IPFS_CLUSTER_GO` is set.
 //!
 //! ```text
-//! IPFS_CLUSTER_GO=/path/to/ipfs-cluster-service cargo test --test it replace -- --nocapture
+//! IPFS_CLUSTER_GO=/path/to/ipfs-cluster-service cargo test --test it rolling_migration -- --nocapture
 //! ```
 //!
-//! This is what an operator does by hand: take the peer out of the load, wait until the others have what it wrote,
-//! stop it, start ours in its place, wait until that has caught up, go on with the next.
+//! The test follows the operator's procedure for each peer: stop sending requests to it, wait until the others have its
+//! writes, stop it, start the Rust peer in its place, and wait until that has caught up.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ffi::OsString;
@@ -23,39 +23,39 @@ use crate::lab::{original, tail};
 
 const N_PEERS: usize = 3;
 
-/// Clients that pin and unpin at the same time, each one request after the other.
+/// Number of concurrent clients; each sends its requests sequentially.
 const N_CLIENTS: usize = 3;
 
-/// Pause of a client between two requests: about 25 requests a second in all, which originals keep up with.
+/// Pause between a client's requests. This gives about 25 requests per second in total, which Go peers can sustain.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Pins that each peer acknowledges before the next is replaced.
+/// Number of requests that each peer must acknowledge before the next peer is replaced.
 const N_BETWEEN: usize = 60;
 
-/// How often originals announce their heads again; a new peer learns of them in no other way.
+/// Rebroadcast interval of the Go peers. A new peer learns a Go peer's heads only by rebroadcast.
 const REBROADCAST_EVERY: Duration = Duration::from_secs(5);
 
-/// When something that has to come is given up.
+/// Timeout for every wait in this module.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// What was acknowledged.
+/// The record of which requests were acknowledged.
 #[derive(Default)]
 struct Book {
-    /// Names by CID of pins that stay.
+    /// Pins that are never unpinned, as a map from CID to name.
     kept: BTreeMap<String, String>,
-    /// Names by CID of pins that will be unpinned, the oldest first.
+    /// CIDs and names of the pins that will be unpinned, oldest first.
     passing: VecDeque<(String, String)>,
     unpinned: BTreeSet<String>,
-    /// Acknowledged requests by the peer that was queried.
+    /// Number of acknowledged requests per peer.
     n_by_peer: [usize; N_PEERS],
-    /// What was not acknowledged, and why: it may have happened or not.
+    /// The error of each unacknowledged request, by CID. Such a request may or may not have taken effect.
     refused: BTreeMap<String, String>,
 }
 
-/// The clients' side.
+/// The clients that generate the load, and their shared state.
 struct Load {
     clients: Vec<reqwest::Client>,
-    /// Whether a peer is queried; held shared while it is, so that taking it waits for the last answer.
+    /// Whether each peer receives requests. Requests hold the read lock, so a writer waits for those in flight.
     is_asked: [RwLock<bool>; N_PEERS],
     book: Mutex<Book>,
     next: AtomicUsize,
@@ -77,7 +77,7 @@ impl Load {
         keep_requesting(N_CLIENTS, PAUSE, &self.is_over, async || self.request().await).await;
     }
 
-    /// A pin, everywhere or on two peers by turns; every fourth time the unpin of an older one, at whichever peer.
+    /// Sends one request: a pin (alternately on all peers or on two) or, every fourth time, the unpin of an older pin.
     async fn request(&self) {
         let n = self.next.fetch_add(1, Ordering::Relaxed);
         if n % 4 == 3 {
@@ -86,7 +86,7 @@ impl Load {
             if self.ask(n / 4, "DELETE", &cid, "").await {
                 self.book.lock().await.unpinned.insert(cid);
             } else {
-                // a peer that has not received it yet refuses
+                // A peer that has not yet received the pin rejects the unpin, so it is retried later.
                 self.book.lock().await.passing.push_back((cid, name));
             }
             return;
@@ -103,10 +103,10 @@ impl Load {
         }
     }
 
-    /// Whether a peer, the n-th if that is up, acknowledges a request.
+    /// Sends a request to peer `n`, or to the next peer that is in rotation. Returns whether it was acknowledged.
     async fn ask(&self, n: usize, method: &str, cid: &str, query: &str) -> bool {
         for at in (n..n + N_PEERS).map(|n| n % N_PEERS) {
-            // while it is being replaced the writer holds this, or has set it
+            // While a peer is being replaced, its flag is write-locked or false.
             let Ok(is_asked) = self.is_asked[at].try_read() else { continue };
             if !*is_asked {
                 continue;
@@ -132,7 +132,7 @@ impl Load {
     }
 }
 
-/// Originals that know each other's addresses.
+/// Starts Go peers that know each other's addresses.
 async fn start_originals(go: &OsString) -> Members {
     let make = |_, daemon: &_| {
         Peer::init_program(go.clone(), daemon, |config| {
@@ -147,7 +147,7 @@ async fn start_originals(go: &OsString) -> Members {
     originals
 }
 
-/// Waits until something holds, or reports what did not, with the end of a peer's log.
+/// Waits until `holds` succeeds and returns the time taken. On timeout, panics with the last error and the peer's log.
 async fn wait(what: &str, peer: &Peer, mut holds: impl AsyncFnMut() -> Result<(), String>) -> Duration {
     let (started, mut missing) = (Instant::now(), String::new());
     let outcome = eventually_within(LIMIT, what, async || match holds().await {
@@ -163,7 +163,7 @@ async fn wait(what: &str, peer: &Peer, mut holds: impl AsyncFnMut() -> Result<()
     started.elapsed()
 }
 
-/// Whether a peer's set has all of what stays, and none of what was unpinned.
+/// Checks that the peer's pinset contains all permanent pins and none of the unpinned CIDs.
 async fn has_all(
     peer: &Peer,
     kept: &BTreeMap<String, String>,
@@ -176,7 +176,7 @@ async fn has_all(
     if n_missing + n_stale == 0 { Ok(()) } else { Err(counts) }
 }
 
-/// Waits until a peer knows that each of the others is there, and has room: before that it has no peer to allocate to.
+/// Waits until a peer has the `ping` and `freespace` metrics of every peer, which it needs to allocate pins.
 async fn sees_all(peer: &Peer, ids: &[String]) {
     for metric in ["ping", "freespace"] {
         wait(&format!("it has a {metric} of each"), peer, async || {
@@ -188,9 +188,9 @@ async fn sees_all(peer: &Peer, ids: &[String]) {
     }
 }
 
-/// Takes a peer out of the load, and puts ours in its place.
+/// Takes a Go peer out of rotation and starts a Rust peer in its place.
 async fn replace(load: &Load, peers: &mut [Peer], ids: &[String], at: usize) {
-    // waits for the answers to its requests
+    // Taking the write lock waits for the requests in flight to this peer.
     *load.is_asked[at].write().await = false;
     let (kept, unpinned) = {
         let book = load.book.lock().await;
@@ -223,7 +223,7 @@ async fn replace(load: &Load, peers: &mut [Peer], ids: &[String], at: usize) {
     *load.is_asked[at].write().await = true;
 }
 
-/// Lets the load go on until a peer has acknowledged some more.
+/// Waits until peer `at` has acknowledged [`N_BETWEEN`] more requests.
 async fn use_peer(load: &Load, peer: &Peer, at: usize) {
     let before = load.book.lock().await.n_by_peer[at];
     wait(&format!("{at} acknowledges {N_BETWEEN} requests"), peer, async || {
@@ -233,14 +233,14 @@ async fn use_peer(load: &Load, peer: &Peer, at: usize) {
     .await;
 }
 
-/// Whole pins by CID.
+/// Returns the peer's pins with all their fields, by CID.
 async fn whole_set(peer: &Peer) -> BTreeMap<String, Value> {
     let pins = peer.rest("GET", "/allocations").await.documents();
     pins.into_iter().map(|pin| (pin["cid"].as_str().unwrap().to_owned(), pin)).collect()
 }
 
-/// The sets are equal to each other and to what was acknowledged, the daemons hold what they are to hold, and every
-/// peer reports it.
+/// Checks that all pinsets equal each other and the acknowledged writes, that each daemon has its allocated pins, and
+/// that every peer reports them as pinned.
 async fn check_all(book: &Book, daemons: &[FakeKubo], peers: &[Peer], ids: &[String]) {
     let mut expected = book.kept.clone();
     expected.extend(book.passing.iter().cloned());
@@ -278,7 +278,7 @@ async fn check_all(book: &Book, daemons: &[FakeKubo], peers: &[Peer], ids: &[Str
         let took = wait(&what, &peers[at], async || {
             let pinned = daemon.pins();
             let n_missing = due.iter().filter(|cid| !pinned.contains_key(**cid)).count();
-            // what was unpinned while ours was not there yet must go too
+            // A CID that was unpinned while the peer was being replaced must also be removed from its daemon.
             let n_stale = pinned.keys().filter(|cid| !first.contains_key(*cid)).count();
             let counts = format!("{n_missing} of {} missing, {n_stale} unpinned ones there", due.len());
             if n_missing + n_stale == 0 { Ok(()) } else { Err(counts) }
@@ -335,7 +335,7 @@ async fn originals_are_replaced_one_by_one_under_load_and_nothing_acknowledged_i
     for peer in &mut peers {
         assert!(peer.stop().await.success(), "{}", peer.log());
     }
-    // on a starved machine metrics expire, and then no peer can be chosen; nothing else may be refused
+    // On an overloaded machine, metrics expire and allocation fails. No other failure is acceptable.
     let odd = book.refused.values().find(|why| !why.contains("not enough peers to allocate CID"));
     assert_eq!(odd, None);
 }

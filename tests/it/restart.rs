@@ -1,4 +1,4 @@
-//! What was acknowledged is still there: after kill -9, after a stop, with batching and without.
+//! Tests that acknowledged pins survive SIGKILL and a clean stop, with and without batching.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,16 +9,16 @@ use serde_json::Value;
 use test_support::{Peer, cid, eventually, send};
 use tokio::sync::Mutex;
 
-/// Pins sent over all rounds of a test.
+/// Total number of pins sent in a test.
 const N_PINS: usize = 10_000;
 
-/// Connections that pin at the same time.
+/// Number of concurrent writers.
 const N_WRITERS: usize = 16;
 
-/// Times the peer is killed while pins stream in.
+/// Number of times the peer is killed while pins are being written.
 const N_KILLS: usize = 4;
 
-/// Streams pins into a peer that is killed again and again; returns the CIDs it acknowledged.
+/// Writes pins to a peer that is killed repeatedly, and returns the acknowledged CIDs.
 async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
     let acknowledged = Arc::new(Mutex::new(BTreeSet::new()));
     let next = Arc::new(AtomicUsize::new(0));
@@ -41,7 +41,7 @@ async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
                                 assert_eq!(reply.status, 200, "{}", reply.text());
                                 acknowledged.lock().await.insert(cid.to_string());
                             }
-                            // the peer is gone: this pin was never acknowledged
+                            // The peer was killed, so this pin was not acknowledged.
                             Err(_) => return,
                         }
                     }

@@ -1,4 +1,4 @@
-//! The Go peer of `tests/interop`, driven by lines: built when first requested, without a network.
+//! Drives the Go peer in `tests/interop` through line commands. The peer is built on first use, without network access.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use test_support::{SECRET, eventually};
 
-/// The program, or why there is none.
+/// Returns the path of the Go peer's binary, or the reason why it is unavailable.
 fn program() -> Result<&'static Path, &'static str> {
     static PROGRAM: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     PROGRAM.get_or_init(find_program).as_deref().map_err(String::as_str)
@@ -27,7 +27,7 @@ fn find_program() -> Result<PathBuf, String> {
         .arg(&path)
         .arg(".")
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop"))
-        // what is not in the module cache fails at once, and no file of the module is touched
+        // These settings make a missing module fail at once and keep `go.mod` unchanged.
         .envs([("GOPROXY", "off"), ("GOFLAGS", "-mod=readonly"), ("GOTOOLCHAIN", "local"), ("GOWORK", "off")])
         .stdin(Stdio::null())
         .output()
@@ -39,7 +39,7 @@ fn find_program() -> Result<PathBuf, String> {
     Err(format!("go build fails: {}", stderr.lines().last().unwrap_or_default()))
 }
 
-/// A Go peer; gone when dropped.
+/// A scripted Go peer process. Dropping it kills the process.
 pub(crate) struct Scripted {
     child: Child,
     input: ChildStdin,
@@ -57,12 +57,12 @@ impl Drop for Scripted {
 }
 
 impl Scripted {
-    /// Starts one with further flags; prints why not, and gives `None`, where it cannot be built here.
+    /// Starts a peer with extra flags. If it cannot be built, records the test as skipped and returns `None`.
     pub(crate) async fn start(flags: &[&str]) -> Option<Self> {
         Self::start_on("/ip4/127.0.0.1/tcp/0", SECRET, flags).await
     }
 
-    /// As [`Scripted::start`], with another address or secret.
+    /// Like [`Scripted::start`], with a given listen address and secret.
     pub(crate) async fn start_on(listen: &str, secret: &str, flags: &[&str]) -> Option<Self> {
         let program = program().map_err(skip).ok()?;
         let mut child = Command::new(program)
@@ -75,7 +75,7 @@ impl Scripted {
         let (input, output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
         let events = Arc::new(Mutex::new(Vec::new()));
         let sink = Arc::clone(&events);
-        // ends with the child's output
+        // The thread ends when the child closes its standard output.
         std::thread::spawn(move || {
             for line in BufReader::new(output).lines().map_while(Result::ok) {
                 let event = serde_json::from_str(&line).unwrap_or_else(|e| panic!("{line}: {e}"));
@@ -92,7 +92,7 @@ impl Scripted {
         Some(peer)
     }
 
-    /// How much it has reported so far.
+    /// Returns the number of events that the peer has reported so far.
     pub(crate) fn n_events(&self) -> usize {
         self.events.lock().len()
     }
@@ -102,12 +102,12 @@ impl Scripted {
         events.get(from..)?.iter().find(|event| is_it(event)).cloned()
     }
 
-    /// The first event of a kind, already there or to come.
+    /// Returns the first event that matches the predicate, waiting for it if necessary.
     pub(crate) async fn event(&self, what: &str, is_it: impl Fn(&Value) -> bool) -> Value {
         self.event_after(0, what, is_it).await
     }
 
-    /// The first event of a kind after the first `n_events`.
+    /// Like [`Scripted::event`], but ignores the first `n_events` events.
     pub(crate) async fn event_after(
         &self,
         n_events: usize,
@@ -124,14 +124,15 @@ impl Scripted {
         found.unwrap()
     }
 
-    /// For messages of tests that fail.
+    /// Returns the last 40 events, for failure messages.
     pub(crate) fn last_events(&self) -> String {
         let events = self.events.lock();
         let last = events.iter().skip(events.len().saturating_sub(40));
         last.map(|event| format!("{event}\n")).collect()
     }
 
-    /// Waits until its mesh of the CRDT topic holds a peer: what either publishes now reaches the other.
+    /// Waits until `peer` is in the Go peer's gossip mesh for the CRDT topic, so that their announcements reach each
+    /// other.
     pub(crate) async fn grafted(&self, peer: &str) {
         self.event(&format!("its mesh holds {peer}"), |event| {
             event["event"] == "graft" && event["topic"] == self.topic.as_str() && event["peer"] == peer
@@ -139,26 +140,26 @@ impl Scripted {
         .await;
     }
 
-    /// Runs a line that may fail.
+    /// Runs a command and returns its `done` event, which may report an error.
     pub(crate) async fn try_run(&mut self, line: &str) -> Value {
         let n_events = self.n_events();
         writeln!(self.input, "{line}").unwrap();
         self.event_after(n_events, line, |event| event["event"] == "done").await
     }
 
-    /// Runs a line and gives its answer.
+    /// Runs a command, asserts that it succeeds, and returns its `done` event.
     pub(crate) async fn run(&mut self, line: &str) -> Value {
         let answer = self.try_run(line).await;
         assert_eq!(answer["error"], "", "{line}");
         answer
     }
 
-    /// Its set: values by key.
+    /// Returns the peer's CRDT set as a map from key to value.
     pub(crate) async fn set(&mut self) -> serde_json::Map<String, Value> {
         self.run("set").await["set"].as_object().unwrap().clone()
     }
 
-    /// Its heads as texts, sorted.
+    /// Returns the CIDs of the peer's DAG heads, sorted.
     pub(crate) async fn heads(&mut self) -> Vec<String> {
         let answer = self.run("heads").await;
         let heads = answer["heads"].as_array().unwrap().iter();
@@ -167,7 +168,7 @@ impl Scripted {
         heads
     }
 
-    /// Ends it at once.
+    /// Kills the process.
     pub(crate) fn kill(mut self) {
         self.child.kill().unwrap();
     }

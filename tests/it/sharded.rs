@@ -1,4 +1,4 @@
-//! Sharded adds through a whole peer: what is pinned, and what is left when it is unpinned.
+//! Tests sharded adds through a peer process: which pins are created, and which remain after an unpin.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
 use test_support::{Peer, eventually};
 
-/// Adds a file of `len` bytes; gives the events.
+/// Adds a file of `len` bytes with sharding and returns the output events.
 pub(crate) async fn add(peer: &Peer, query: &str, name: &str, len: usize) -> Vec<Value> {
     let content = (0..len / 4).map(|n| format!("{:03x}\n", n % 4096)).collect::<String>();
     let body = format!(
@@ -26,13 +26,13 @@ pub(crate) async fn add(peer: &Peer, query: &str, name: &str, len: usize) -> Vec
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// CID of the event of this name.
+/// Returns the CID of the event with the given name.
 fn cid(events: &[Value], name: &str) -> String {
     let event = events.iter().find(|event| event["name"] == name);
     event.unwrap_or_else(|| panic!("no {name} in {events:?}"))["cid"].as_str().unwrap().to_owned()
 }
 
-/// The pinset: type of each CID.
+/// Returns the type of every pin in the pinset, by CID.
 pub(crate) async fn types(peer: &Peer) -> BTreeMap<String, String> {
     let reply = peer.rest("GET", "/allocations?filter=all").await;
     let text = |pin: &Value, key: &str| pin[key].as_str().unwrap().to_owned();
@@ -69,7 +69,7 @@ async fn shards_of_two_roots_stay_until_both_are_unpinned() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
-    // they begin alike
+    // The two files have a common prefix, so they share their first shard.
     let long = add(&peer, "shard-size=4000&name=long", "f", 12_000).await;
     let short = add(&peer, "shard-size=4000&name=short", "f", 8_000).await;
     let shared = cid(&long, "shard-0");

@@ -1,4 +1,4 @@
-//! The shell over a cluster of three with their own IPFS nodes, and as the programs that operators run.
+//! Tests the interactive shell against a three-peer cluster with embedded nodes, as a library and through the binaries.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -16,7 +16,7 @@ use test_support::{Peer, eventually};
 
 use crate::terminal::Terminal;
 
-/// Runs one of the programs; standard input is `input`.
+/// Runs a program with `input` as its standard input.
 fn run(program: &str, args: &[&str], input: &str) -> Output {
     let mut child = Command::new(program)
         .args(args)
@@ -57,8 +57,8 @@ async fn three_peers_answer_the_shell_and_explain_a_pin() {
         assert!(answered == expected, "{}{}", path.display(), difference(&expected, &answered));
     }
 
-    // what only peers of this program report: by which metrics its peers were chosen, whose daemon holds it, when it is
-    // tried again
+    // Check the details that only Rust peers report: the metrics behind the allocation, which daemons hold the content,
+    // and the time of the next recovery.
     let cid = parse_cid("QmbrCtydGyPeHiLURSPMqrvE5mCgMCwFYq3UD4XLCeAYw6").unwrap();
     let why = client.why(cid).await.unwrap();
     let choice = why.choice.unwrap();
@@ -75,7 +75,7 @@ async fn three_peers_answer_the_shell_and_explain_a_pin() {
     demo.stop().await;
 }
 
-/// Every way in but the one with a terminal, and the exit codes.
+/// Checks every non-interactive way to run the shell, and its exit codes.
 fn programs(host: &str) {
     let repl = env!("CARGO_BIN_EXE_ipfs-cluster-repl");
     let ctl = env!("CARGO_BIN_EXE_ipfs-cluster-ctl");
@@ -124,7 +124,7 @@ async fn a_daemon_has_a_shell_on_its_terminal_and_stops_with_it() {
     service.shows("cluster> ").await;
     service.types("version\r");
     service.shows("1.1.6\r\n").await;
-    // no socket is between the shell and its peer, and Ctrl-C is the shell's
+    // The shell calls its peer in-process, and Ctrl-C must interrupt only the shell's command, not the peer.
     service.types("watch version\r");
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;
     service.types("\x03");

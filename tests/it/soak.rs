@@ -1,5 +1,5 @@
-//! Three of our peers under pins and unpins for a long time, one of them restarting every minute, killed and stopped
-//! by turns: the other two must not grow. Runs for `SOAK_MINUTES`, skipped without; prints what it measured.
+//! Soak test: three peers handle pins and unpins while one restarts every minute, alternately killed and stopped. The
+//! resource usage of the other two must not grow. Skipped unless `SOAK_MINUTES` is set; prints its measurements.
 //!
 //! ```text
 //! SOAK_MINUTES=20 IPFS_CLUSTER_SERVICE=target/release/ipfs-cluster-service cargo test --test it soak -- --nocapture
@@ -14,25 +14,25 @@ use test_support::{Members, Peer, SECRET, cid, eventually, keep_requesting, send
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// The one that restarts is the last.
+/// Number of peers; the last one is restarted.
 const N_PEERS: usize = 3;
 
-/// Clients that pin and unpin at the same time.
+/// Number of concurrent clients.
 const N_CLIENTS: usize = 4;
 
-/// Pause of a client between two requests.
+/// Pause between a client's requests.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Pins at any time; what is older is unpinned.
+/// Target size of the pinset; above it, the oldest pin is unpinned.
 const N_PINS: usize = 300;
 
-/// Pause between two restarts.
+/// Interval between restarts.
 const RESTART_EVERY: Duration = Duration::from_secs(60);
 
-/// Pause between two samples of a peer, that of its own log line too.
+/// Interval between resource samples; equal to the interval of the peer's `usage` log line.
 const SAMPLE_EVERY: Duration = Duration::from_secs(10);
 
-/// What a peer uses.
+/// One sample of a peer's resource usage.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
     anon_kib: usize,
@@ -44,7 +44,7 @@ struct Sample {
     outbound: usize,
 }
 
-/// The last number that follows a text.
+/// Returns the number that follows the last occurrence of `name` in `text`.
 fn number_after(text: &str, name: &str) -> Option<usize> {
     let (_, rest) = text.rsplit_once(name)?;
     let rest = rest.trim_start();
@@ -68,7 +68,7 @@ fn sample(peer: &Peer) -> Option<Sample> {
     })
 }
 
-/// Pins and unpins at the peers that stay, and at the third while it is up, until the end.
+/// Clients that pin and unpin through all three peers until the test ends.
 struct Load {
     clients: Vec<reqwest::Client>,
     pins: Mutex<VecDeque<String>>,
@@ -100,7 +100,7 @@ impl Load {
         match send(&self.clients[at], method, &target).await {
             Ok(reply) if reply.status == 200 && oldest.is_none() => self.pins.lock().await.push_back(cid),
             Ok(reply) if reply.status == 200 => {}
-            // the third is away, or has not received it yet
+            // The restarting peer may be offline, or may not have received the pin yet.
             reply if at + 1 == N_PEERS => {
                 drop(reply);
                 self.n_lost.fetch_add(1, Ordering::Relaxed);
@@ -114,7 +114,7 @@ impl Load {
             }
             Err(failure) => panic!("peer {at}: {method} {target}: {failure:?}"),
         }
-        // what operators' tools ask all the time
+        // Also send the requests with which monitoring tools poll a peer.
         if n.is_multiple_of(25) {
             for target in ["/pins", "/peers", "/health/graph", "/id"] {
                 let _ = send(&self.clients[n / 25 % 2], "GET", target).await;
@@ -123,17 +123,17 @@ impl Load {
     }
 }
 
-/// The median of a sequence of samples.
+/// Returns the median of one field of the samples.
 fn median(samples: &[Sample], read: fn(&Sample) -> usize) -> usize {
     let mut values: Vec<usize> = samples.iter().map(read).collect();
     values.sort_unstable();
     values[values.len() / 2]
 }
 
-/// Compares the time after the warm-up with the end.
+/// Compares a peer's resource usage after warm-up with that at the end, and describes each resource that grew.
 fn check(at: usize, samples: &[Sample]) -> Vec<String> {
     let n = samples.len();
-    // a fifth is warm-up; then the first and the last quarter of what is left
+    // The first fifth of the samples is warm-up. The first and last quarters of the rest are compared.
     let measured = &samples[n / 5..];
     let quarter = measured.len() / 4;
     let (early, late) = (&measured[..quarter], &measured[measured.len() - quarter..]);
@@ -219,7 +219,7 @@ async fn peers_do_not_grow_while_one_restarts_again_and_again() {
     let (n_requests, n_lost) = (load.next.load(Ordering::Relaxed), load.n_lost.load(Ordering::Relaxed));
     eprintln!("{n_requests} requests, {n_lost} not acknowledged, {n_restarts} restarts");
     peers.push(restarting);
-    // and they agree
+    // Finally, all peers must converge on the same pinset.
     eventually("all peers have the same pins", async || {
         let first = peers[0].pins().await;
         peers[1].pins().await == first && peers[2].pins().await == first

@@ -1,4 +1,4 @@
-//! Programs on a terminal: what they draw, and the keys they receive.
+//! Runs programs on a pseudo-terminal, to send them keys and read their output.
 
 use std::io::{Read as _, Write};
 use std::sync::{Arc, Mutex};
@@ -6,18 +6,18 @@ use std::sync::{Arc, Mutex};
 use portable_pty::{Child, CommandBuilder, ExitStatus, MasterPty, PtySize, native_pty_system};
 use test_support::eventually;
 
-/// A program and its terminal; it is killed when this is dropped.
+/// A program running on a pseudo-terminal. Dropping it kills the program.
 pub(crate) struct Terminal {
     child: Box<dyn Child + Send + Sync>,
     keys: Box<dyn Write + Send>,
-    /// All that was written to the terminal; the reading thread appends to it.
+    /// All output of the program so far, appended by a reader thread.
     seen: Arc<Mutex<Vec<u8>>>,
-    /// Without it the terminal is gone.
+    /// The master side of the pseudo-terminal; dropping it closes the terminal.
     _master: Box<dyn MasterPty + Send>,
 }
 
 impl Terminal {
-    /// Starts a program on a terminal of 30 lines with 400 characters each.
+    /// Starts a program on a terminal of 30 rows and 400 columns.
     pub(crate) fn run(command: CommandBuilder) -> Self {
         let size = PtySize { rows: 30, cols: 400, pixel_width: 0, pixel_height: 0 };
         let terminal = native_pty_system().openpty(size).unwrap();
@@ -36,23 +36,23 @@ impl Terminal {
         Self { child, keys, seen, _master: terminal.master }
     }
 
-    /// Types on the keyboard.
+    /// Sends keystrokes to the program.
     pub(crate) fn types(&mut self, keys: &str) {
         self.keys.write_all(keys.as_bytes()).unwrap();
     }
 
-    /// All that was written to it so far.
+    /// Returns all output of the program so far.
     pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&self.seen.lock().unwrap()).into_owned()
     }
 
-    /// Waits until a text was written to it.
+    /// Waits until the program's output contains `text`.
     pub(crate) async fn shows(&self, text: &str) {
         let shown = eventually(text, async || self.text().contains(text)).await;
         shown.unwrap_or_else(|missing| panic!("{missing}\n{}", self.text()));
     }
 
-    /// Waits until the program ends by itself.
+    /// Waits for the program to exit by itself.
     pub(crate) async fn ended(&mut self) -> ExitStatus {
         let mut status = None;
         let ends = async || {

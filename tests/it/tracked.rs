@@ -1,4 +1,4 @@
-//! What a peer still has to do with its IPFS daemon, and what it reports about it.
+//! Tests the pin tracker in peer processes: pending daemon operations, and the statuses reported for them.
 
 use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use test_support::{Peer, cid, eventually};
@@ -7,7 +7,7 @@ const N_PINS: usize = 40;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unpins_that_a_kill_interrupted_are_done_after_the_next_start() {
-    // what comes between the kill and the start
+    // Each of these commands runs between the kill and the restart; neither may lose the pending unpins.
     let commands: [&[&str]; 2] = [&["version"], &["state", "cleanup", "--force"]];
     for command in commands {
         let daemon = FakeKubo::start().await.unwrap();

@@ -6,7 +6,7 @@ use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::{Value, json};
 use test_support::{Members, Peer, SECRET, cid, eventually};
 
-/// Three peers that trust the first two. `change` configures the third.
+/// Initialises three peers that all trust only the first two. `change` edits the configuration of the third.
 async fn cluster(change: impl FnOnce(&mut Value)) -> Members {
     let members = Members::init(3, |n, daemon| {
         Peer::init_member(daemon, SECRET, |config| config["cluster"]["peername"] = format!("peer{n}").into())
@@ -34,7 +34,7 @@ async fn an_untrusted_member_with_a_frozen_daemon_costs_only_its_own_rows() {
     let (peer, frozen) = (&members.peers[0], members.ids[2].as_str());
     assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
     eventually("the pin arrives", async || !members.daemons[2].pins().is_empty()).await.unwrap();
-    // The daemon still tells its id, so the member continues to ping.
+    // The daemon still responds to `id`, so the member continues to ping.
     let rules = ["pin/ls", "repo/gc"].map(|path| Rule::new(path, vec![Part::Hang]));
     members.daemons[2].set_rules(rules.into());
     let requests = async {
@@ -90,7 +90,7 @@ async fn a_follower_does_not_reveal_the_pins_of_its_owner() {
             .clone()
     };
     assert_eq!(held(operator).await, Value::Null);
-    // The owner still sees them.
+    // The follower's own API still shows its private pins.
     assert_eq!(held(follower).await, true);
     assert!(follower.rest("GET", "/ipfs/orphans").await.text().contains(&private));
 }

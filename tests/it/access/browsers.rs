@@ -1,17 +1,17 @@
-//! Web pages of other origins and DNS rebinding, in Chromium. The browser resolves every name below `.test` to loopback.
+//! Tests cross-origin requests and DNS rebinding in Chromium, which resolves every `.test` name to loopback here.
 
 use test_support::{cid, free_port};
 
 use super::*;
 use crate::browser::Browser;
 
-/// Opens a document of an origin, so that scripts run on its behalf. The APIs' own error pages serve for that.
+/// Opens a page so that scripts run with the given origin. The page is an error page of one of the peer's APIs.
 fn visit(browser: &mut Browser, origin: &str) {
     browser.open(&format!("{origin}/no-such-page"));
     browser.wait(&format!("location.origin === {} && document.readyState === 'complete'", json!(origin)));
 }
 
-/// The status that the page sees: 0 for an opaque response, and -1 if the browser reports a failure.
+/// Sends a POST from the page. Returns the status that the page sees: 0 if opaque, -1 if the browser reports a failure.
 fn post(browser: &mut Browser, url: &str, mode: &str, body: &str) -> i64 {
     let options = json!({ "method": "POST", "mode": mode, "body": body });
     browser.eval(&format!("fetch({}, {options}).then(r => r.status, () => -1)", json!(url))).as_i64().unwrap()
@@ -39,7 +39,7 @@ async fn only_pages_of_the_same_or_an_allowed_origin_can_write() {
     let by_rest = |host: &str, n| format!("http://{host}:{rest}/pins/{}", cid(n));
     let by_proxy = |n| format!("http://127.0.0.1:{proxy}/api/v0/pin/add?arg={}", cid(n));
 
-    // Another site, and another port of the same host.
+    // The origins are another site, and another port on the same host.
     for origin in [format!("http://other.test:{pinsvc}"), format!("http://127.0.0.1:{pinsvc}")] {
         visit(&mut browser, &origin);
         assert_eq!(post(&mut browser, &by_rest("127.0.0.1", 1), "no-cors", ""), 0);
@@ -50,7 +50,7 @@ async fn only_pages_of_the_same_or_an_allowed_origin_can_write() {
         );
         browser.eval(&image);
     }
-    // A page whose domain has been pointed at the peer is same-origin with it.
+    // After DNS rebinding, the attacker's page has the same origin as the peer's API.
     visit(&mut browser, &format!("http://rebound.test:{rest}"));
     assert_eq!(post(&mut browser, &by_rest("rebound.test", 4), "cors", ""), 403);
     let body = json!({ "cid": cid(5).to_string() }).to_string();

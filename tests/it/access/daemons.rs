@@ -1,4 +1,4 @@
-//! The proxy in front of daemons that have access rules: the embedded node, and Kubo if `KUBO_BIN` names it.
+//! Tests the IPFS proxy in front of daemons with their own access rules: the embedded node, and Kubo (`KUBO_BIN`).
 
 use std::path::Path;
 
@@ -31,7 +31,7 @@ async fn the_api_token_of_the_embedded_node_applies_at_the_proxy() {
     }
 }
 
-/// Kubo with a secret for the peer, and one that may only list pins, and a peer in front of it.
+/// Starts Kubo with two API secrets, one for the peer and one limited to `pin/ls`, and a peer that proxies to it.
 async fn behind_kubo(program: &Path, change: impl FnOnce(&mut Value)) -> (Kubo, Peer) {
     let api = format!("/ip4/127.0.0.1/tcp/{}", free_port());
     let mut kubo =

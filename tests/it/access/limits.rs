@@ -1,4 +1,4 @@
-//! The limit on the size of a pin, and clients that never read.
+//! Tests the pin size limit, and clients that never read their responses.
 
 use test_support::cid;
 use tokio::io::AsyncWriteExt as _;
@@ -14,7 +14,7 @@ async fn a_pin_above_the_size_limit_is_refused_on_every_way_in() {
     let mut peer =
         closed_peer(&daemon, |config| config["api"]["restapi"]["max_header_bytes"] = 100_000.into());
     start(&mut peer).await;
-    // Each byte that is not UTF-8 becomes three.
+    // Each invalid UTF-8 byte is decoded to a three-byte replacement character.
     let body =
         [format!(r#"{{"cid":"{}","meta":{{"k":""#, cid(1)).as_bytes(), &[0xe9; 1_000_000], b"\"}}"].concat();
     let refused = reply(request(&peer, "pinsvc", "POST /pins", ADMIN).body(body)).await;

@@ -1,10 +1,10 @@
-//! How tokens and revocations travel between peers.
+//! Tests the replication of API tokens and their revocations between peers.
 
 use test_support::Members;
 
 use super::*;
 
-/// A request of each API that a `read` token may send.
+/// One request per API that a token with scope `read` may send.
 const READS: [(&str, &str); 3] =
     [("rest", "GET /version"), ("proxy", "POST /api/v0/pin/ls"), ("pinsvc", "GET /pins")];
 
@@ -73,7 +73,7 @@ async fn an_untrusted_member_issues_no_token_for_others_and_a_follower_grants_on
     becomes(untrusted, &admin, 200).await;
     let revocation = call(untrusted, "rest", "DELETE /tokens/admin", ADMIN).await.text();
     assert!(revocation.contains("no other peer has stored this change"), "{revocation}");
-    // Another token reaches the untrusted peer only by a further exchange.
+    // Once the untrusted peer knows a later token, another token exchange has taken place.
     becomes(untrusted, &bearer(trusted, "name=later&scope=read").await, 200).await;
     assert_eq!(call(trusted, "rest", "GET /version", &forged).await.status, 401);
     assert_eq!(call(trusted, "rest", "GET /tokens", &admin).await.status, 200);

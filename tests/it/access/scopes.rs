@@ -1,4 +1,4 @@
-//! What each scope allows on each route.
+//! Tests which token scopes may use each API route.
 
 use cluster_compat::access::{Permission, rpc_commands};
 use cluster_compat::pinsvc::PinSvc;
@@ -8,7 +8,7 @@ use test_support::cid;
 
 use super::*;
 
-/// The socket, a request and the declared permission of every route. Parameters are placeholders that name nothing.
+/// Returns the socket, a request line and the declared permission of every route. Path parameters get dummy values.
 fn all_routes() -> Vec<(&'static str, String, Permission)> {
     let line = |method: &str, pattern: &str| {
         let fill = |segment| match segment {
@@ -50,13 +50,13 @@ async fn every_route_admits_exactly_the_scopes_that_it_declares() {
     }
     for (socket, line, permission) in all_routes() {
         for (scope, authorization) in &callers {
-            // The body is not read, because that of `/events` has no end.
+            // The body is not read, because the response to `/events` never ends.
             let status = request(&peer, socket, &line, authorization).send().await.unwrap().status().as_u16();
             let expected = match (permission, scope) {
                 (Permission::Public, _) => None,
                 (_, None) => Some(401),
                 (Permission::Needs(needed), Some(scope)) if *scope < needed => Some(403),
-                // A JWT stands for a password, so no token can be exchanged for one.
+                // A JWT is equivalent to a password, so an API token cannot be exchanged for one.
                 _ if line == "POST /token" => Some(401),
                 _ => None,
             };

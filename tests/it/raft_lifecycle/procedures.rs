@@ -1,10 +1,10 @@
-//! The backup and recovery procedures of `docs/raft.md`, step by step.
+//! Tests the backup and recovery procedures of `docs/raft.md`, step by step.
 
 use test_support::{Peer, SECRET, eventually, service};
 
 use super::{ALL, Deployment, Style, copy_directory, remove_directory, suggested_address};
 
-/// Takes a backup through the first peer, pins something that the backup lacks, and stops the cluster. Returns the file.
+/// Takes a backup through the first peer, pins one more CID, and stops the cluster. Returns the backup's path.
 async fn back_up_and_stop(cluster: &mut Deployment) -> String {
     let file = cluster.peer(0).path("pins.backup").display().to_string();
     let host = format!("/unix{}", cluster.peer(0).path("rest").display());
@@ -33,7 +33,7 @@ async fn restore(style: Style, importer: usize) {
     let n_in_backup = cluster.n_pins;
     let file = back_up_and_stop(&mut cluster).await;
     cluster.state(importer, &["import", "--force", &file]);
-    // The others start first, and must not begin an empty cluster meanwhile.
+    // The other peers start before the importer, and must not form an empty cluster while they wait for it.
     for n in ALL.into_iter().filter(|n| *n != importer) {
         cluster.state(n, &["cleanup", "--force"]);
     }
@@ -213,7 +213,7 @@ async fn a_second_peer_with_a_members_identity_and_no_bootstrap_stops() {
     cluster.heal(&ALL).await;
     assert!(!cluster.peer(member).path("raft.old.0").exists());
 
-    // The remedy in its log makes it a fourth member.
+    // Following the advice in its log turns the duplicate peer into a fourth member.
     let fresh = Peer::init_raft(&cluster.members.daemons[0], SECRET, |_| {});
     std::fs::copy(fresh.path("identity.json"), twin.path("identity.json")).unwrap();
     assert!(twin.service(&["state", "cleanup", "--force"]).status.success());

@@ -1,7 +1,8 @@
-//! Restarts, wipes, restores and removes members in an order that a seed chooses, while a client pins through every peer.
+//! Restarts, wipes, restores and removes Raft members in a seeded random order, while clients pin through every peer.
 //!
-//! One member at a time loses its disk, so a majority always keeps theirs. A pin that a second cluster acknowledged would
-//! be missing in the end. `LIFECYCLE_SEED` sets the seed and `LIFECYCLE_STEPS` the length. The seed does not fix the timing.
+//! Only one member at a time loses its disk, so a quorum always keeps its data. If a second cluster ever formed, the
+//! pins that it acknowledged would be missing at the end. `LIFECYCLE_SEED` sets the seed and `LIFECYCLE_STEPS` the
+//! number of faults. The seed does not determine the timing.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -14,15 +15,15 @@ use tokio::time::sleep;
 use super::{ALL, Deployment, Style, copy_directory, remove_directory, suggested_address};
 use crate::chaos::number;
 
-/// What happens to one member.
+/// A fault that is injected into one member.
 #[derive(Debug, Clone, Copy)]
 enum Fault {
     Restart,
     LoseDirectory,
     Cleanup,
-    /// Only the configuration and the identity are left.
+    /// The member loses all files except its configuration and identity.
     ReplaceMachine,
-    /// The Raft directory goes back to its last copy.
+    /// The member's Raft directory is restored from its last copy.
     Restore,
     Remove,
     RemoveWhileOffline,
@@ -51,7 +52,8 @@ async fn halt(deployment: &mut Deployment, n: usize, chance: &mut Chance) {
     }
 }
 
-/// Brings a removed member back. Without `--bootstrap` it exits and names the command, which the operator then runs.
+/// Brings a removed member back. Without `--bootstrap`, the member exits with a suggested command, which this function
+/// runs.
 async fn readmit(deployment: &mut Deployment, n: usize) {
     if !deployment.lines[n].is_empty() {
         return;
@@ -80,7 +82,8 @@ async fn inject(deployment: &mut Deployment, fault: Fault, chance: &mut Chance) 
             for file in ["peerstore", "raft-member.json"] {
                 std::fs::remove_file(deployment.peer(victim).path(file)).unwrap();
             }
-            // Such a peer cannot tell this start from its first one unless a member answers.
+            // The other members stay up, because a wiped peer cannot tell this start from its first unless a member
+            // responds.
             return;
         }
         Fault::Remove | Fault::RemoveWhileOffline => {
@@ -88,7 +91,7 @@ async fn inject(deployment: &mut Deployment, fault: Fault, chance: &mut Chance) 
             return readmit(deployment, victim).await;
         }
     }
-    // The hardest order: the damaged member starts while one or both of the others are offline.
+    // The hardest case is that the damaged member starts while one or both of the others are offline.
     for other in [second, third].into_iter().take(chance.below(3)) {
         halt(deployment, other, chance).await;
     }

@@ -1,4 +1,4 @@
-//! Starts that could wipe or split a cluster.
+//! Tests start-up sequences that could wipe or split a Raft cluster.
 
 use cluster_compat::testing::program_of;
 use test_support::eventually;

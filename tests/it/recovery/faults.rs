@@ -1,4 +1,4 @@
-//! Kills at every step of an import or a cleanup, unusual data directories, and a database that cannot write any more.
+//! Tests crashes at every step of an import or a cleanup, unusual data directories, and a database that fails to write.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -14,7 +14,7 @@ use crate::backup::{MODES, exported, import, names, peer_of, pins_file, run, suc
 
 const SERVICE: &str = env!("CARGO_BIN_EXE_ipfs-cluster-service");
 
-/// Compiles `faults.c` into a directory.
+/// Compiles the fault injection library `faults.c` into `directory` and returns the library's path.
 fn fault_library(directory: &Path) -> PathBuf {
     let (source, library) = (directory.join("faults.c"), directory.join("faults.so"));
     fs::write(&source, include_str!("faults.c")).unwrap();
@@ -23,7 +23,7 @@ fn fault_library(directory: &Path) -> PathBuf {
     library
 }
 
-/// The names of the pins in a backup directory of a Raft peer.
+/// Returns the names of the pins in a backup directory of a Raft peer.
 fn kept_in(peer: &Peer, backup: &str) -> Vec<String> {
     let mut export = service(&peer.path(""), &["state", "export"]);
     names(&succeeded(export.env("CLUSTER_RAFT_DATAFOLDER", peer.path(backup)).output().unwrap()))
@@ -158,7 +158,7 @@ async fn a_database_that_cannot_write_any_more_stops_the_process() {
         assert_eq!(before.len(), 1);
 
         fs::write(&trigger, "").unwrap();
-        // The process may end before it responds.
+        // The result is ignored, because the process may exit before it responds.
         match database {
             "blocks" => drop(add(&peer, b"lost").await),
             _ => drop(send(&peer.client("rest"), "POST", &format!("/pins/{}", cid(1))).await),
