@@ -2,7 +2,7 @@
 //!
 //! The last lines of the output report the peak memory per entry of a large directory.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
 
 use std::alloc::System;
 use std::sync::Arc;
@@ -34,15 +34,15 @@ const SMALL_BYTES: usize = 4096;
 fn main() {
     divan::main();
     if std::env::args().any(|argument| argument == "--bench") && std::env::args().count() <= 2 {
-        memory();
+        print_peak_memory();
     }
 }
 
 /// An importer host that discards all blocks and pins.
-struct Nowhere(PeerId);
+struct NullHost(PeerId);
 
 #[async_trait]
-impl Host for Nowhere {
+impl Host for NullHost {
     fn local_peer(&self) -> PeerId {
         self.0
     }
@@ -123,14 +123,14 @@ impl Upload for Files {
 /// Runs an import and returns the number of output events.
 fn add(params: AddParams, files: Files) -> usize {
     let runtime = tokio::runtime::Builder::new_multi_thread().build().unwrap();
-    let peer = libp2p_peer();
+    let peer = sample_peer_id();
     runtime.block_on(async {
-        let outputs = import(params, Box::new(files), Arc::new(Nowhere(peer)));
+        let outputs = import(params, Box::new(files), Arc::new(NullHost(peer)));
         outputs.map(|output| output.unwrap()).count().await
     })
 }
 
-fn libp2p_peer() -> PeerId {
+fn sample_peer_id() -> PeerId {
     cluster_compat::types::parse_peer_id("12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt").unwrap()
 }
 
@@ -158,20 +158,20 @@ fn small_files_in_a_folder(bencher: Bencher<'_, '_>) {
 }
 
 /// Prints the peak memory per entry while a directory is imported.
-fn memory() {
+fn print_peak_memory() {
     for n in [10_000, 1_000_000] {
         let region = Region::new(ALLOCATOR);
         let watch = std::thread::scope(|scope| {
             let (done, is_done) = std::sync::mpsc::channel::<()>();
             let watcher = scope.spawn(move || {
-                let mut most = 0;
+                let mut peak = 0;
                 while is_done.recv_timeout(std::time::Duration::from_millis(1))
                     == Err(std::sync::mpsc::RecvTimeoutError::Timeout)
                 {
                     let now = region.change();
-                    most = most.max(now.bytes_allocated.saturating_sub(now.bytes_deallocated));
+                    peak = peak.max(now.bytes_allocated.saturating_sub(now.bytes_deallocated));
                 }
-                most
+                peak
             });
             assert_eq!(add(AddParams::default(), Files::new(n, 16)), n + 1);
             drop(done);

@@ -8,7 +8,7 @@
 //! that read `GET /events`. The results are the CPU time of the peer process in percent of one core; the clients run in
 //! the benchmark process. Set `IPFS_CLUSTER_SERVICE` to measure another build.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +29,7 @@ const PINS_PER_SECOND: u32 = 100;
 const MIN_PIN_BYTES: u64 = 500;
 
 /// Time allowed for warming up before a measurement and for draining events after it.
-const SETTLE: Duration = Duration::from_secs(2);
+const WARM_UP: Duration = Duration::from_secs(2);
 
 fn main() {
     let arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
@@ -86,7 +86,7 @@ async fn measure(n_listeners: u64, span: Duration) {
     });
     peer.start().await;
     let mut next = 0;
-    load(&peer, &mut next, SETTLE).await;
+    load(&peer, &mut next, WARM_UP).await;
     let alone = load(&peer, &mut next, span).await;
 
     let (n_bytes, n_reads) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
@@ -94,16 +94,16 @@ async fn measure(n_listeners: u64, span: Duration) {
     for _ in 0..n_listeners {
         listeners.spawn(listen(port, Arc::clone(&n_bytes), Arc::clone(&n_reads)));
     }
-    load(&peer, &mut next, SETTLE).await;
+    load(&peer, &mut next, WARM_UP).await;
     let before = [&n_bytes, &n_reads].map(|count| count.load(Ordering::Relaxed));
     let first = next;
     let listened = load(&peer, &mut next, span).await;
     // Wait for the events that are still in flight.
-    sleep(SETTLE).await;
+    sleep(WARM_UP).await;
     let n_bytes = n_bytes.load(Ordering::Relaxed) - before[0];
     let n_reads = n_reads.load(Ordering::Relaxed) - before[1];
     let n_pins = (next - first) as u64;
-    assert_eq!(listeners.len() as u64, n_listeners, "all are still there");
+    assert_eq!(listeners.len() as u64, n_listeners, "all listeners are still connected");
     assert!(n_bytes >= n_listeners * n_pins * MIN_PIN_BYTES, "{n_bytes} bytes for {n_pins} pins");
 
     let per_second = |n: u64| n as f64 / span.as_secs_f64();

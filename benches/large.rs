@@ -8,7 +8,7 @@
 //! million pins take two minutes and 2 GB in the temporary directory; ten million take 15 minutes and 20 GB. On a busy
 //! machine, the expiry benchmark can fail because pins expire before all of them are written.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -20,7 +20,7 @@ use cluster_compat::go::time::{self, Time};
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::types::Cid;
 use test_support::bench::daemon::{Daemon, REFUSED_CODEC};
-use test_support::bench::measure::{Client, anonymous, cpu, is_ready, until_idle};
+use test_support::bench::measure::{Client, anonymous_mib, cpu, wait_until_ready, until_idle};
 use test_support::{Peer, SECRET, cid};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
@@ -41,7 +41,7 @@ const PINS_PER_NAME: usize = 100;
 const N_REQUESTS: usize = 21;
 
 /// Interval for polling a condition that produces no event.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Named results, in the order in which they were measured.
 type Measurements = Vec<(&'static str, f64)>;
@@ -54,9 +54,9 @@ fn main() {
     let large = runtime.block_on(measure(n_pins));
     println!("{:<44} {:>12} {n_pins:>12}", "pins", 0);
     for (name, value) in large {
-        let beside = empty.iter().find(|(known, _)| *known == name);
-        let beside = beside.map_or_else(String::new, |(_, value)| format!("{value:.2}"));
-        println!("{name:<44} {beside:>12} {value:>12.2}");
+        let baseline = empty.iter().find(|(known, _)| *known == name);
+        let baseline = baseline.map_or_else(String::new, |(_, value)| format!("{value:.2}"));
+        println!("{name:<44} {baseline:>12} {value:>12.2}");
     }
 }
 
@@ -80,7 +80,7 @@ async fn measure(n_pins: usize) -> Measurements {
         let began = Instant::now();
         peer.spawn(&[]);
         while peer.logged("pins built in").is_empty() {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         figures.push(("first start: index built, s", began.elapsed().as_secs_f64()));
         figures.push(("disk a pin with its index, bytes", disk_bytes(&peer) / n_pins as f64));
@@ -88,9 +88,9 @@ async fn measure(n_pins: usize) -> Measurements {
     }
     eprintln!("{n_pins} pins are imported");
     peer.spawn(&[]);
-    is_ready(&peer).await;
+    wait_until_ready(&peer).await;
     figures.push(("start: CPU until idle, s", until_idle(&peer).await.as_secs_f64()));
-    figures.push(("anonymous memory when idle, MiB", anonymous(&peer)));
+    figures.push(("anonymous memory when idle, MiB", anonymous_mib(&peer)));
     if n_pins > 0 {
         lists(&peer, n_pins, &mut figures).await;
         pages(&peer, n_pins, &mut figures).await;
@@ -140,7 +140,7 @@ fn disk_bytes(peer: &Peer) -> f64 {
 }
 
 /// Measurements of one list response.
-struct List {
+struct ListStats {
     n_lines: usize,
     first_byte: Duration,
     took: Duration,
@@ -150,10 +150,10 @@ struct List {
 }
 
 /// Streams a list response and measures it, doing minimal work on the client side.
-async fn read_list(peer: &Peer, path: &str) -> List {
+async fn read_list(peer: &Peer, path: &str) -> ListStats {
     let mut socket = UnixStream::connect(peer.path("rest")).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: peer\r\nConnection: close\r\n\r\n");
-    let (began, mut looked_at) = (Instant::now(), Instant::now());
+    let (began, mut sampled_at) = (Instant::now(), Instant::now());
     socket.write_all(request.as_bytes()).await.unwrap();
     let mut buffer = vec![0; 1 << 18];
     let (mut first_byte, mut head, mut last, mut n_lines, mut memory) = (None, Vec::new(), 0, 0, 0.0_f64);
@@ -168,9 +168,9 @@ async fn read_list(peer: &Peer, path: &str) -> List {
         let ends_line = |at: &usize| if *at == 0 { last == b'}' } else { buffer[at - 1] == b'}' };
         n_lines += memchr::memchr_iter(b'\n', &buffer[..n_read]).filter(ends_line).count();
         last = buffer[end];
-        if looked_at.elapsed() > LOOK_EVERY {
-            looked_at = Instant::now();
-            memory = memory.max(anonymous(peer));
+        if sampled_at.elapsed() > POLL_INTERVAL {
+            sampled_at = Instant::now();
+            memory = memory.max(anonymous_mib(peer));
         }
     }
     let took = began.elapsed();
@@ -180,7 +180,7 @@ async fn read_list(peer: &Peer, path: &str) -> List {
         let (name, value) = line.split_once(": ")?;
         name.eq_ignore_ascii_case("x-next-cursor").then(|| value.to_owned())
     });
-    List { n_lines, first_byte: first_byte.unwrap(), took, memory, cursor: cursor.unwrap_or_default() }
+    ListStats { n_lines, first_byte: first_byte.unwrap(), took, memory, cursor: cursor.unwrap_or_default() }
 }
 
 /// Measures the full `/pins` and `/allocations` lists: pins per second, time to first byte and peak memory.
@@ -198,18 +198,18 @@ async fn lists(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
         let values = [
             n_pins as f64 / list.took.as_secs_f64(),
             list.first_byte.as_secs_f64() * 1e3,
-            list.memory.max(anonymous(peer)),
+            list.memory.max(anonymous_mib(peer)),
         ];
         figures.extend(names.into_iter().zip(values));
     }
 }
 
 /// Returns the median time of a query in ms. `path_of` builds each path from the request number and the last cursor.
-async fn median(peer: &Peer, n_answers: usize, path_of: impl Fn(usize, &str) -> String) -> f64 {
+async fn median(peer: &Peer, n_rows: usize, path_of: impl Fn(usize, &str) -> String) -> f64 {
     let (mut cursor, mut times) = (String::new(), Vec::new());
     for n in 0..N_REQUESTS {
         let list = read_list(peer, &path_of(n, &cursor)).await;
-        assert_eq!(list.n_lines, n_answers);
+        assert_eq!(list.n_lines, n_rows);
         times.push(list.took.as_secs_f64() * 1e3);
         cursor = list.cursor;
     }
@@ -267,7 +267,7 @@ async fn writes(peer: &Peer, n_pins: usize, figures: &mut Measurements) {
         .await;
     let spent_before = cpu(peer);
     while peer.rest("GET", "/allocations?sort=expires&limit=1").await.text().contains("cid") {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     until_idle(peer).await;
     figures.push(("1000 pins expire: CPU, s", (cpu(peer) - spent_before).as_secs_f64()));
@@ -286,7 +286,7 @@ async fn failures(peer: &Peer, figures: &mut Measurements) {
         client.pin(cid, "").await;
     }
     while summary(peer, "errors").await < N_FAILING as u64 {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let listed = median(peer, N_FAILING, |_, _| "/pins?filter=pin_error,pin_queued,pinning".into()).await;
     figures.push(("100 pins in error are listed, ms", listed));
@@ -305,8 +305,8 @@ async fn fresh_member(holder: &Peer, unused: &FakeKubo, figures: &mut Measuremen
     let (began, mut memory) = (Instant::now(), 0.0_f64);
     fresh.start_with(&["--bootstrap", &addr]).await;
     while summary(&fresh, "pins").await < n_pins {
-        tokio::time::sleep(LOOK_EVERY * 4).await;
-        memory = memory.max(anonymous(&fresh));
+        tokio::time::sleep(POLL_INTERVAL * 4).await;
+        memory = memory.max(anonymous_mib(&fresh));
     }
     figures.push(("a fresh member has all pins, s", began.elapsed().as_secs_f64()));
     figures.push(("its anonymous memory meanwhile, MiB", memory));

@@ -2,7 +2,7 @@
 //!
 //! The last lines of the output report CPU time per pin, because disk latency dominates the wall-clock results.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ const N_WRITTEN: u64 = 4096;
 fn main() {
     divan::main();
     if std::env::args().any(|argument| argument == "--bench") && std::env::args().count() <= 2 {
-        processor_time();
+        print_cpu_time();
     }
 }
 
@@ -62,10 +62,10 @@ struct Peer {
 }
 
 impl Peer {
-    fn start(folder: &Path) -> Self {
+    fn start(dir: &Path) -> Self {
         let runtime = Runtime::new().unwrap();
         let tasks = Tasks::new();
-        let db = Db::open(folder, MAP_SIZE_BYTES).unwrap();
+        let db = Db::open(dir, MAP_SIZE_BYTES).unwrap();
         let crdt = {
             let _inside = runtime.enter();
             let (events, mut received) = mpsc::channel(1024);
@@ -110,8 +110,8 @@ impl Peer {
 
 #[divan::bench(args = [1, 64], sample_count = 5, sample_size = 1)]
 fn pins_acknowledged(bencher: Bencher, n_writers: u64) {
-    let folder = tempfile::tempdir().unwrap();
-    let peer = Peer::start(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let peer = Peer::start(dir.path());
     let mut start = 0;
     let n_written = if n_writers == 1 { N_WRITTEN / 8 } else { N_WRITTEN };
     bencher.counter(ItemsCount::new(n_written)).bench_local(|| {
@@ -122,16 +122,16 @@ fn pins_acknowledged(bencher: Bencher, n_writers: u64) {
 }
 
 /// Creates an on-disk pinset of [`N_LISTED`] pins.
-fn listed(folder: &Path) -> Pinset {
-    let db = Db::open(folder, MAP_SIZE_BYTES).unwrap();
+fn create_pinset(dir: &Path) -> Pinset {
+    let db = Db::open(dir, MAP_SIZE_BYTES).unwrap();
     offline::import(&db, samples(0..N_LISTED), &Overrides::default(), &std::env::temp_dir()).unwrap();
     Pinset::new(Arc::new(SetReads(db)))
 }
 
 #[divan::bench(sample_count = 10, sample_size = 1)]
 fn pins_listed(bencher: Bencher) {
-    let folder = tempfile::tempdir().unwrap();
-    let pinset = listed(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pinset = create_pinset(dir.path());
     let runtime = Runtime::new().unwrap();
     bencher.counter(ItemsCount::new(N_LISTED)).bench_local(|| {
         let n_pins = runtime
@@ -142,8 +142,8 @@ fn pins_listed(bencher: Bencher) {
 
 #[divan::bench(sample_count = 10, sample_size = 1)]
 fn pins_exported(bencher: Bencher) {
-    let folder = tempfile::tempdir().unwrap();
-    let pinset = listed(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pinset = create_pinset(dir.path());
     bencher
         .counter(ItemsCount::new(N_LISTED))
         .bench_local(|| state::export(&pinset, std::io::sink()).unwrap());
@@ -151,19 +151,19 @@ fn pins_exported(bencher: Bencher) {
 
 #[divan::bench(sample_count = 5, sample_size = 1)]
 fn pins_imported(bencher: Bencher) {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut lines = Vec::new();
-    state::export(&listed(folder.path()), &mut lines).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), MAP_SIZE_BYTES).unwrap();
+    state::export(&create_pinset(dir.path()), &mut lines).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP_SIZE_BYTES).unwrap();
     bencher.counter(ItemsCount::new(N_LISTED)).bench_local(|| {
         offline::import(&db, state::import(&lines[..]), &Overrides::default(), &std::env::temp_dir()).unwrap()
     });
 }
 
 /// Creates an on-disk pinset of [`N_LISTED`] pins and builds its index.
-fn indexed(folder: &Path) -> Pinset {
-    let db = Db::open(folder, MAP_SIZE_BYTES).unwrap();
+fn create_indexed_pinset(dir: &Path) -> Pinset {
+    let db = Db::open(dir, MAP_SIZE_BYTES).unwrap();
     offline::import(&db, samples(0..N_LISTED), &Overrides::default(), &std::env::temp_dir()).unwrap();
     assert!(build(&db).run().unwrap());
     Pinset::new(Arc::new(SetReads(db)))
@@ -180,8 +180,8 @@ fn build(db: &Db) -> Build {
 
 #[divan::bench(sample_count = 5, sample_size = 1)]
 fn index_built(bencher: Bencher) {
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), MAP_SIZE_BYTES).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP_SIZE_BYTES).unwrap();
     offline::import(&db, samples(0..N_LISTED), &Overrides::default(), &std::env::temp_dir()).unwrap();
     bencher.counter(ItemsCount::new(N_LISTED)).bench_local(|| {
         kv::write(&db, index::clear).unwrap();
@@ -192,8 +192,8 @@ fn index_built(bencher: Bencher) {
 /// Finds one pin among [`N_LISTED`] by its exact name.
 #[divan::bench]
 fn pin_by_name(bencher: Bencher) {
-    let folder = tempfile::tempdir().unwrap();
-    let pinset = indexed(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pinset = create_indexed_pinset(dir.path());
     let query = PinQuery { name: "pin number 17".into(), ..PinQuery::default() };
     bencher.bench_local(|| assert_eq!(pinset.find(&query).unwrap().unwrap().items.len(), 1));
 }
@@ -201,8 +201,8 @@ fn pin_by_name(bencher: Bencher) {
 /// Finds pins by a substring of their name, which no index supports.
 #[divan::bench]
 fn pins_by_part_of_a_name(bencher: Bencher) {
-    let folder = tempfile::tempdir().unwrap();
-    let pinset = indexed(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pinset = create_indexed_pinset(dir.path());
     let query = PinQuery { name: "ER 1234".into(), matching: NameMatch::Ipartial, ..PinQuery::default() };
     bencher.bench_local(|| assert_eq!(pinset.find(&query).unwrap().unwrap().items.len(), 11));
 }
@@ -210,8 +210,8 @@ fn pins_by_part_of_a_name(bencher: Bencher) {
 /// Reads a page of 1,000 pins, starting at a cursor inside the pinset.
 #[divan::bench(args = [PinSort::Cid, PinSort::Name, PinSort::Created])]
 fn page_by_cursor(bencher: Bencher, sort: PinSort) {
-    let folder = tempfile::tempdir().unwrap();
-    let pinset = indexed(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pinset = create_indexed_pinset(dir.path());
     let mut query = PinQuery { sort: Some(sort), limit: Some(10_000), ..PinQuery::default() };
     query.cursor = pinset.find(&query).unwrap().unwrap().next.unwrap();
     query.limit = Some(1000);
@@ -220,8 +220,8 @@ fn page_by_cursor(bencher: Bencher, sort: PinSort) {
 
 #[divan::bench]
 fn point_read(bencher: Bencher) {
-    let folder = tempfile::tempdir().unwrap();
-    let pinset = listed(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pinset = create_pinset(dir.path());
     let cid = sample(17).cid;
     bencher.bench_local(|| pinset.get(&cid).unwrap().unwrap());
 }
@@ -269,7 +269,7 @@ fn pin_of_msgpack(bencher: Bencher) {
 }
 
 /// Returns the user and system CPU time of this process in seconds. Assumes Linux with clock ticks of 10 ms.
-fn processor_seconds() -> f64 {
+fn cpu_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields: Vec<_> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
     let ticks: f64 =
@@ -277,10 +277,10 @@ fn processor_seconds() -> f64 {
     ticks / 100.0
 }
 
-fn processor_time() {
+fn print_cpu_time() {
     for (n_writers, n_pins, is_indexed) in [(1, 10_000, true), (64, 50_000, true), (64, 50_000, false)] {
-        let folder = tempfile::tempdir().unwrap();
-        let peer = Peer::start(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let peer = Peer::start(dir.path());
         let by_name = PinQuery { name: "none".into(), ..PinQuery::default() };
         while peer.crdt.pinset().find(&by_name).unwrap().is_none() {
             std::thread::yield_now();
@@ -288,21 +288,21 @@ fn processor_time() {
         if !is_indexed {
             kv::write(&peer.db, index::clear).unwrap();
         }
-        let (before, started) = (processor_seconds(), Instant::now());
+        let (before, started) = (cpu_seconds(), Instant::now());
         peer.write(0..n_pins, n_writers);
-        let (spent, wall) = (processor_seconds() - before, started.elapsed());
+        let (spent, wall) = (cpu_seconds() - before, started.elapsed());
         peer.stop();
         let (micros, rate) = (spent * 1e6 / n_pins as f64, n_pins as f64 / wall.as_secs_f64());
         let index = if is_indexed { "" } else { ", without index" };
         println!("{n_writers} writers{index}: {micros:.1} µs of processor time per pin, {rate:.0} pins/s");
     }
-    let folder = tempfile::tempdir().unwrap();
-    let pinset = listed(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pinset = create_pinset(dir.path());
     let runtime = Runtime::new().unwrap();
-    let before = processor_seconds();
+    let before = cpu_seconds();
     for _ in 0..10 {
         runtime.block_on(pinset.stream().for_each(|_| std::future::ready(())));
     }
-    let micros = (processor_seconds() - before) * 1e6 / (10 * N_LISTED) as f64;
+    let micros = (cpu_seconds() - before) * 1e6 / (10 * N_LISTED) as f64;
     println!("listing: {micros:.2} µs of processor time per pin");
 }

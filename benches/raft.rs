@@ -8,7 +8,7 @@
 //! member joins a peer that holds `HELD` pins (default 100000), none of which is allocated to either peer. The last
 //! column is the ratio of the Rust result to the Go result.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark stops where something fails")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark should panic on failure")]
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use cluster_compat::testing::kubo::FakeKubo;
 use futures::future::join_all;
 use test_support::bench::daemon::Daemon;
-use test_support::bench::measure::{Client, ELSEWHERE, anonymous, cpu, is_ready, n_listed, until_idle};
+use test_support::bench::measure::{Client, FOREIGN_PEER_ID, anonymous_mib, cpu, wait_until_ready, count_pins, until_idle};
 use test_support::{Peer, SECRET, cid};
 
 /// Pairs of the number of concurrent connections and the number of pins written over them.
@@ -33,7 +33,7 @@ fn main() {
     if held.is_empty() {
         held.push(100_000);
     }
-    let ours = test_support::program();
+    let rust = test_support::program();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let measure = |program: &OsString| {
         runtime.block_on(async {
@@ -44,10 +44,10 @@ fn main() {
             figures
         })
     };
-    let figures = measure(&ours);
-    let original = std::env::var_os("IPFS_CLUSTER_GO").map(|program| measure(&program));
+    let figures = measure(&rust);
+    let go = std::env::var_os("IPFS_CLUSTER_GO").map(|program| measure(&program));
     for (n, (name, value)) in figures.iter().enumerate() {
-        match original.as_ref().and_then(|original| original.get(n)) {
+        match go.as_ref().and_then(|go| go.get(n)) {
             Some((_, other)) => {
                 println!("{name:<44} {value:>10.1} {other:>10.1}   ratio {:.2}", value / other);
             }
@@ -68,7 +68,7 @@ async fn commits(program: &OsString) -> Measurements {
         });
         peer.spawn(&[]);
     }
-    join_all(peers.iter().map(is_ready)).await;
+    join_all(peers.iter().map(wait_until_ready)).await;
     let next = AtomicUsize::new(0);
     let mut figures = Measurements::new();
     for (n_writers, n_pins) in N_PINS {
@@ -113,7 +113,7 @@ fn write_pins(peer: &Peer, n_held: usize) -> String {
         let cid = cid(n);
         writeln!(
             file,
-            r#"{{"replication_factor_min":1,"replication_factor_max":1,"name":"pin {n}","mode":"recursive","shard_size":0,"user_allocations":null,"expire_at":"0001-01-01T00:00:00Z","metadata":null,"pin_update":null,"origins":null,"cid":"{cid}","type":"pin","allocations":["{ELSEWHERE}"],"max_depth":-1,"reference":null,"timestamp":"2026-01-02T03:04:05Z"}}"#
+            r#"{{"replication_factor_min":1,"replication_factor_max":1,"name":"pin {n}","mode":"recursive","shard_size":0,"user_allocations":null,"expire_at":"0001-01-01T00:00:00Z","metadata":null,"pin_update":null,"origins":null,"cid":"{cid}","type":"pin","allocations":["{FOREIGN_PEER_ID}"],"max_depth":-1,"reference":null,"timestamp":"2026-01-02T03:04:05Z"}}"#
         )
         .unwrap();
     }
@@ -129,22 +129,22 @@ async fn fresh_member(program: &OsString, n_held: usize) -> Measurements {
     let imported = holder.service(&["state", "import", "-f", &file]);
     assert!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
     holder.spawn(&[]);
-    is_ready(&holder).await;
-    assert_eq!(n_listed(&holder).await, n_held);
+    wait_until_ready(&holder).await;
+    assert_eq!(count_pins(&holder).await, n_held);
     let began = Instant::now();
     fresh.spawn(&["--bootstrap", &holder.addr()]);
-    is_ready(&fresh).await;
-    let mut n_seen = n_listed(&fresh).await;
+    wait_until_ready(&fresh).await;
+    let mut n_seen = count_pins(&fresh).await;
     while n_seen < n_held {
         tokio::time::sleep(Duration::from_millis(200)).await;
-        n_seen = n_listed(&fresh).await;
+        n_seen = count_pins(&fresh).await;
     }
     let took = began.elapsed().as_secs_f64();
     // Wait for the allocator to release the memory that was used while catching up.
     tokio::time::sleep(Duration::from_secs(10)).await;
     vec![
         (format!("{n_held} pins: a fresh member has them, s"), took),
-        (format!("{n_held} pins: anonymous MiB, old member"), anonymous(&holder)),
-        (format!("{n_held} pins: anonymous MiB, fresh member"), anonymous(&fresh)),
+        (format!("{n_held} pins: anonymous MiB, old member"), anonymous_mib(&holder)),
+        (format!("{n_held} pins: anonymous MiB, fresh member"), anonymous_mib(&fresh)),
     ]
 }

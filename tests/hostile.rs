@@ -33,7 +33,7 @@ impl Mutator {
     }
 
     /// Returns a random offset in `data`, which may be its end.
-    fn place(&mut self, data: &[u8]) -> usize {
+    fn offset(&mut self, data: &[u8]) -> usize {
         self.0.below(data.len() + 1)
     }
 
@@ -41,7 +41,7 @@ impl Mutator {
     fn mutate(&mut self, seeds: &[Vec<u8>]) -> Vec<u8> {
         let mut data = seeds[self.0.below(seeds.len())].clone();
         for _ in 0..1 + self.0.below(4) {
-            let at = self.place(&data);
+            let at = self.offset(&data);
             match self.0.below(10) {
                 0 | 1 if at < data.len() => data[at] ^= 1 << self.0.below(8),
                 2 if at < data.len() => data[at] = [0, 1, 0x7f, 0x80, 0xff, 0xdd, 0xc1][self.0.below(7)],
@@ -72,7 +72,7 @@ impl Mutator {
                 }
                 8 => {
                     let other = &seeds[self.0.below(seeds.len())];
-                    let from = self.place(other);
+                    let from = self.offset(other);
                     data.truncate(at);
                     data.extend_from_slice(&other[from..]);
                 }
@@ -110,36 +110,36 @@ fn setting(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-fn attack(target: &Target, seed: u64, seconds: Option<u64>) {
+fn fuzz(target: &Target, seed: u64, seconds: Option<u64>) {
     let seeds = (target.seeds)();
-    assert!(!seeds.is_empty(), "{} has nothing to begin with", target.name);
-    if let Some(folder) = setting("FUZZ_SEEDS") {
-        let folder = std::path::Path::new(&folder).join(target.name);
-        std::fs::create_dir_all(&folder).unwrap();
+    assert!(!seeds.is_empty(), "{} has no seed inputs", target.name);
+    if let Some(dir) = setting("FUZZ_SEEDS") {
+        let dir = std::path::Path::new(&dir).join(target.name);
+        std::fs::create_dir_all(&dir).unwrap();
         for (i, seed) in seeds.iter().enumerate() {
-            std::fs::write(folder.join(i.to_string()), seed).unwrap();
+            std::fs::write(dir.join(i.to_string()), seed).unwrap();
         }
     }
-    let (started, mut n_inputs, mut most) = (Instant::now(), 0, 0);
+    let (started, mut n_inputs, mut peak) = (Instant::now(), 0, 0);
     let mut mutator = Mutator(Chance::new(seed));
     // Run the seeds once first, so that one-time initialisation such as loading the time zone is not counted.
     for good in &seeds {
         run(target, good);
     }
     for good in &seeds {
-        most = most.max(check(target, good));
+        peak = peak.max(check(target, good));
     }
-    let goes_on = |n_inputs| match seconds {
+    let should_continue = |n_inputs| match seconds {
         Some(seconds) => started.elapsed() < Duration::from_secs(seconds),
         None => n_inputs < N_INPUTS,
     };
-    while goes_on(n_inputs) {
+    while should_continue(n_inputs) {
         let input = mutator.mutate(&seeds);
-        most = most.max(check(target, &input));
+        peak = peak.max(check(target, &input));
         n_inputs += 1;
     }
     eprintln!(
-        "{}: {n_inputs} inputs in {:.1?}, at most {most} bytes allocated for each byte",
+        "{}: {n_inputs} inputs in {:.1?}, at most {peak} bytes allocated for each byte",
         target.name,
         started.elapsed()
     );
@@ -147,7 +147,7 @@ fn attack(target: &Target, seed: u64, seconds: Option<u64>) {
 
 /// All targets run in one test, because allocations by concurrent tests would be counted too.
 #[test]
-fn no_bytes_make_a_decoder_panic_or_hoard() {
+fn decoders_neither_panic_nor_overallocate() {
     let seed = setting("FUZZ_SEED").map_or(1, |seed| seed.parse().expect("FUZZ_SEED is a number"));
     let seconds = setting("FUZZ_SECONDS").map(|seconds| seconds.parse().expect("FUZZ_SECONDS is a number"));
     let wanted = setting("FUZZ_TARGET");
@@ -156,7 +156,7 @@ fn no_bytes_make_a_decoder_panic_or_hoard() {
     for target in TARGETS.iter().filter(|target| wanted.as_deref().is_none_or(|name| name == target.name)) {
         match &input {
             Some(input) => drop(check(target, input)),
-            None => attack(target, seed, seconds),
+            None => fuzz(target, seed, seconds),
         }
         n_targets += 1;
     }

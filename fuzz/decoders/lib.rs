@@ -38,11 +38,11 @@ pub const TARGETS: &[Target] = &[
     Target { name: "crdt-heads", run: crdt_heads, seeds: heads, max_growth: 80 },
     Target { name: "crdt-core", run: crdt_core, seeds: nodes, max_growth: usize::MAX },
     Target { name: "crdt-set", run: crdt_set, seeds: sets, max_growth: 160 },
-    Target { name: "keys", run: all_keys, seeds: texts_of_keys, max_growth: 20 },
-    Target { name: "bitswap", run: a_bitswap_message, seeds: bitswap_messages, max_growth: 20 },
+    Target { name: "keys", run: all_keys, seeds: key_seeds, max_growth: 20 },
+    Target { name: "bitswap", run: bitswap_message, seeds: bitswap_messages, max_growth: 20 },
     Target { name: "pin-protobuf", run: pin_protobuf, seeds: pins_as_protobuf, max_growth: 120 },
     Target { name: "pin-msgpack", run: pin_msgpack, seeds: pins_as_msgpack, max_growth: 120 },
-    Target { name: "metric", run: a_metric, seeds: metrics, max_growth: 20 },
+    Target { name: "metric", run: metric_msgpack, seeds: metrics, max_growth: 20 },
     Target { name: "msgpack", run: any_msgpack, seeds: calls, max_growth: 4 },
     Target { name: "calls", run: all_calls, seeds: calls, max_growth: 300 },
     Target { name: "multipart", run: uploads::form, seeds: uploads::forms, max_growth: usize::MAX },
@@ -58,7 +58,7 @@ fn crdt_node(data: &[u8]) {
         assert_eq!(
             crdt_pb::decode_node(&again).as_ref(),
             Ok(&node),
-            "a node that reads otherwise when written"
+            "the node does not survive a round trip"
         );
         assert!(again.len() <= data.len() + 4 * node.links.len() + 16);
     }
@@ -98,7 +98,7 @@ fn sets() -> Vec<Vec<u8>> {
 }
 
 /// Checks that rebuilding a Bitswap message from its parts preserves the parts of each kind and their order.
-fn a_bitswap_message(data: &[u8]) {
+fn bitswap_message(data: &[u8]) {
     let Ok(message) = Message::decode(data) else { return };
     let built = Builder::from(&message).build();
     let prefix = built.iter().take_while(|byte| **byte >= 0x80).count() + 1;
@@ -133,7 +133,7 @@ fn pin_msgpack(data: &[u8]) {
     }
 }
 
-fn a_metric(data: &[u8]) {
+fn metric_msgpack(data: &[u8]) {
     if let Ok(read) = metric::decode(data) {
         assert_eq!(metric::decode(&metric::encode(&read)), Ok(read));
     }
@@ -142,7 +142,7 @@ fn a_metric(data: &[u8]) {
 /// Checks that the msgpack scanner finds the same end of the first value whether the input arrives at once or in
 /// pieces.
 fn any_msgpack(data: &[u8]) {
-    let whole = Scanner::new().scan(data);
+    let at_once = Scanner::new().scan(data);
     let mut scanner = Scanner::new();
     let mut piecewise = Ok(None);
     for end in (0..=data.len()).step_by(1 + data.len() / 512).chain([data.len()]) {
@@ -151,10 +151,10 @@ fn any_msgpack(data: &[u8]) {
             break;
         }
     }
-    assert_eq!(whole.is_ok(), piecewise.is_ok());
-    if let (Ok(whole), Ok(piecewise)) = (whole, piecewise) {
-        assert_eq!(whole, piecewise);
-        assert!(whole.is_none_or(|end| (1..=data.len()).contains(&end)));
+    assert_eq!(at_once.is_ok(), piecewise.is_ok());
+    if let (Ok(at_once), Ok(piecewise)) = (at_once, piecewise) {
+        assert_eq!(at_once, piecewise);
+        assert!(at_once.is_none_or(|end| (1..=data.len()).contains(&end)));
     }
     let _ = Reader::new(data).skip();
 }
@@ -249,13 +249,13 @@ fn feed(store: &Mem, state: &mut State, event: Event<'_>) -> Vec<Cid> {
             effects.apply(transaction)?;
             Ok::<_, core::Error>(effects)
         })
-        .expect("the core takes whatever peers send");
+        .expect("the core accepts any input from peers");
         wanted.extend(effects.fetch.iter().map(|fetch| fetch.cid));
         if effects.more {
             next = Some(Event::Continue);
         }
     }
-    panic!("no end of a walk over a handful of nodes");
+    panic!("the DAG walk does not terminate");
 }
 
 fn fixture(name: &str) -> String {
@@ -310,7 +310,7 @@ fn bitswap_messages() -> Vec<Vec<u8>> {
     messages
 }
 
-fn texts_of_keys() -> Vec<Vec<u8>> {
+fn key_seeds() -> Vec<Vec<u8>> {
     items("wire/pins.json", |item| vec![item["key"].as_str().unwrap_or_default().into()])
 }
 
@@ -374,7 +374,7 @@ fn wal_record(data: &[u8]) {
     if let Ok(changes) = wal::decode(epoch, &wal::encode_record(epoch, data)) {
         let mut again = Vec::new();
         changes.iter().for_each(|change| change.encode(&mut again));
-        assert_eq!(again, data, "changes that read otherwise when written");
+        assert_eq!(again, data, "the changes do not survive a round trip");
     }
 }
 

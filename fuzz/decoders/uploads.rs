@@ -66,13 +66,13 @@ async fn entries(body: VecDeque<Bytes>) -> (Vec<(Entry, Vec<u8>)>, Option<String
 /// Checks that a form parses identically however its bytes are split. The first input byte sets the piece size.
 pub(super) fn form(data: &[u8]) {
     let Some((step, body)) = data.split_first() else { return };
-    let (whole, cut) = RUNTIME.with(|runtime| {
+    let (at_once, cut) = RUNTIME.with(|runtime| {
         runtime.block_on(async {
             (entries(pieces(body, usize::MAX)).await, entries(pieces(body, usize::from(*step) + 1)).await)
         })
     });
-    assert_eq!(whole, cut, "pieces of {} bytes", usize::from(*step) + 1);
-    assert!(whole.0.iter().map(|(_, content)| content.len()).sum::<usize>() <= body.len());
+    assert_eq!(at_once, cut, "pieces of {} bytes", usize::from(*step) + 1);
+    assert!(at_once.0.iter().map(|(_, content)| content.len()).sum::<usize>() <= body.len());
 }
 
 /// An upload of a single file that arrives in pieces.
@@ -94,12 +94,12 @@ impl Upload for OneFile {
 }
 
 /// An importer host that checks each block against its CID and records the pins.
-struct Keeper {
+struct VerifyingHost {
     pins: Mutex<Vec<Cid>>,
 }
 
 #[async_trait]
-impl Host for Keeper {
+impl Host for VerifyingHost {
     fn local_peer(&self) -> PeerId {
         PeerId::from_bytes(&[0, 1, 0]).expect("an identity multihash of one byte")
     }
@@ -139,8 +139,8 @@ impl Host for Keeper {
 }
 
 /// Imports a CAR file and returns its formatted events, including any error, and the pinned CIDs.
-fn added(file: VecDeque<Bytes>) -> (Vec<String>, Vec<Cid>) {
-    let host = Arc::new(Keeper { pins: Mutex::default() });
+fn import_car(file: VecDeque<Bytes>) -> (Vec<String>, Vec<Cid>) {
+    let host = Arc::new(VerifyingHost { pins: Mutex::default() });
     let params = AddParams { format: Format::Car, ..AddParams::default() };
     let upload = Box::new(OneFile(Some(file), VecDeque::new()));
     let events = adder::import(params, upload, host.clone());
@@ -154,9 +154,9 @@ fn added(file: VecDeque<Bytes>) -> (Vec<String>, Vec<Cid>) {
 /// first input byte sets the piece size.
 pub(super) fn car(data: &[u8]) {
     let Some((step, file)) = data.split_first() else { return };
-    let whole = added(pieces(file, usize::MAX));
-    assert_eq!(whole, added(pieces(file, usize::from(*step) + 1)));
-    let (events, pins) = whole;
+    let at_once = import_car(pieces(file, usize::MAX));
+    assert_eq!(at_once, import_car(pieces(file, usize::from(*step) + 1)));
+    let (events, pins) = at_once;
     assert_eq!(events.iter().any(|event| event.starts_with("Err")), pins.is_empty(), "{events:?}, {pins:?}");
 }
 
@@ -182,7 +182,7 @@ fn car_of(codec: u64, data: &[u8]) -> Vec<u8> {
 pub(super) fn block(data: &[u8]) {
     let Some((codec, block)) = data.split_first() else { return };
     let codec = if codec % 4 == 0 { DAG_CBOR } else { DAG_PB };
-    added(pieces(&car_of(codec, block), usize::MAX));
+    import_car(pieces(&car_of(codec, block), usize::MAX));
 }
 
 /// Returns valid multipart bodies, each prefixed with a byte for the piece size.

@@ -10,17 +10,17 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
 use test_support::{Peer, Reply, SECRET, eventually, with_file};
 
-/// The `Authorization` header for `admin:secret`, the credentials that [`close_all_apis`] configures.
+/// The `Authorization` header for `admin:secret`, the credentials that [`require_credentials`] configures.
 const ADMIN: &str = "Basic YWRtaW46c2VjcmV0";
 
 /// Initialises a peer that requires credentials on all three APIs (sockets `rest`, `proxy` and `pinsvc`).
-fn closed_peer(daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Peer {
+fn protected_peer(daemon: &FakeKubo, change: impl FnOnce(&mut Value)) -> Peer {
     let peer = Peer::init_member(daemon, SECRET, change);
-    close_all_apis(&peer);
+    require_credentials(&peer);
     peer
 }
 
-fn close_all_apis(peer: &Peer) {
+fn require_credentials(peer: &Peer) {
     peer.reconfigure(|config| {
         let api = &mut config["api"];
         api["pinsvcapi"] =

@@ -8,9 +8,9 @@ use test_support::recipes::{self, Data, Recipe};
 use test_support::{Peer, SECRET, eventually};
 
 use crate::attacks::{form, named, part};
-use crate::raw::{Answer, Body, exchange};
+use crate::raw::{RawResponse, Body, exchange};
 
-const KIND: &str = "multipart/form-data; boundary=b";
+const CONTENT_TYPE: &str = "multipart/form-data; boundary=b";
 
 /// Inputs with more entries or bytes than these limits are covered only by the importer's own tests.
 const MAX_ENTRIES: usize = 2500;
@@ -28,13 +28,13 @@ fn form_of(recipe: &Recipe) -> Body {
             }
         }
     });
-    Body::Whole(form(&parts.collect::<Vec<_>>()))
+    Body::Fixed(form(&parts.collect::<Vec<_>>()))
 }
 
 /// Parses a successful response, which is either newline-delimited JSON or one JSON array.
-fn documents(answer: &Answer) -> Vec<Value> {
-    assert!(answer.status == 200 && answer.failure().is_none(), "{answer:?}");
-    let documents = serde_json::Deserializer::from_str(&answer.body).into_iter::<Value>();
+fn documents(response: &RawResponse) -> Vec<Value> {
+    assert!(response.status == 200 && response.failure().is_none(), "{response:?}");
+    let documents = serde_json::Deserializer::from_str(&response.body).into_iter::<Value>();
     let documents: Vec<Value> = documents.map(Result::unwrap).collect();
     match &documents[..] {
         [Value::Array(list)] => list.clone(),
@@ -44,7 +44,7 @@ fn documents(answer: &Answer) -> Vec<Value> {
 
 /// Each input is added through both APIs: one streams its response and the other buffers it, alternating by input.
 #[tokio::test(flavor = "multi_thread")]
-async fn known_inputs_have_their_known_cids_through_both_apis() {
+async fn known_inputs_yield_known_cids_through_both_apis() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
@@ -67,14 +67,14 @@ async fn known_inputs_have_their_known_cids_through_both_apis() {
         params.no_pin = true;
         params.stream_channels = n_added % 2 == 0;
         let options = params.to_query().encode();
-        let answer = exchange(&peer.path("rest"), &format!("/add?{options}"), KIND, &body).await;
-        let root = documents(&answer).last().unwrap()["cid"].clone();
+        let response = exchange(&peer.path("rest"), &format!("/add?{options}"), CONTENT_TYPE, &body).await;
+        let root = documents(&response).last().unwrap()["cid"].clone();
         assert_eq!(root, vector["cid"], "{id} through the REST API");
         params.stream_channels = !params.stream_channels;
         let trickle = if vector["params"]["layout"] == "trickle" { "&trickle=true" } else { "" };
         let options = params.to_query().encode().replace("&layout=trickle", trickle);
-        let answer = exchange(&peer.path("proxy"), &format!("/api/v0/add?{options}"), KIND, &body).await;
-        let last = documents(&answer).last().unwrap().clone();
+        let response = exchange(&peer.path("proxy"), &format!("/api/v0/add?{options}"), CONTENT_TYPE, &body).await;
+        let last = documents(&response).last().unwrap().clone();
         assert_eq!(last["Hash"], vector["cid"], "{id} through the proxy");
         // The proxy omits `Size` for empty content.
         let size = &last["Size"];
@@ -90,7 +90,7 @@ async fn known_inputs_have_their_known_cids_through_both_apis() {
 
 /// Builds an upload of three files. The last is large enough that blocks are sent while it is still being received.
 fn three_files() -> Body {
-    Body::Whole(form(&[
+    Body::Fixed(form(&[
         part(&named("a"), "alpha"),
         part(&named("b"), "beta"),
         part(&named("c"), (0..600_000u32).flat_map(u32::to_le_bytes).collect::<Vec<u8>>()),
@@ -99,7 +99,7 @@ fn three_files() -> Body {
 
 /// The options of the `block/put` request to the daemon are derived from the first block.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_daemon_sees_the_codec_and_hash_of_the_first_block() {
+async fn block_put_uses_codec_and_hash_of_the_first_block() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
@@ -110,8 +110,8 @@ async fn the_daemon_sees_the_codec_and_hash_of_the_first_block() {
         ("?hash=sha3-512", "cid-codec=raw&mhlen=64&mhtype=sha3-512"),
     ] {
         let n_before = daemon.saw("block/put").len();
-        let body = Body::Whole(form(&[part(&named("a"), "alpha")]));
-        documents(&exchange(&peer.path("rest"), &format!("/add{options}"), KIND, &body).await);
+        let body = Body::Fixed(form(&[part(&named("a"), "alpha")]));
+        documents(&exchange(&peer.path("rest"), &format!("/add{options}"), CONTENT_TYPE, &body).await);
         let puts = daemon.saw("block/put");
         assert_eq!(puts.len(), n_before + 1, "one call for one add: {puts:?}");
         let line = puts.last().unwrap();
@@ -122,37 +122,37 @@ async fn the_daemon_sees_the_codec_and_hash_of_the_first_block() {
 
 /// The only destination daemon closes the connection in the middle of its `block/put` response.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_destination_that_fails_fails_the_add_at_its_end() {
+async fn add_fails_if_its_only_destination_fails() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let rest = peer.path("rest");
     let list =
-        documents(&exchange(&rest, "/add?stream-channels=false&no-pin=true", KIND, &three_files()).await);
+        documents(&exchange(&rest, "/add?stream-channels=false&no-pin=true", CONTENT_TYPE, &three_files()).await);
     assert_eq!(list.iter().map(|event| &event["name"]).collect::<Vec<_>>(), ["a", "b", "c"]);
-    let gone =
+    let truncated =
         Rule::new("block/put", vec![Part::Bytes(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{".to_vec())]);
-    daemon.set_rules(vec![gone]);
+    daemon.set_rules(vec![truncated]);
     let failure = "failed to put block on all destinations";
-    let answer = exchange(&rest, "/add", KIND, &three_files()).await;
-    assert_eq!((answer.status, answer.late.as_deref()), (200, Some(failure)));
-    assert!(answer.body.lines().count() == 3, "objects already sent stay sent: {}", answer.body);
+    let response = exchange(&rest, "/add", CONTENT_TYPE, &three_files()).await;
+    assert_eq!((response.status, response.trailer_error.as_deref()), (200, Some(failure)));
+    assert!(response.body.lines().count() == 3, "objects already sent stay sent: {}", response.body);
     for header in
         ["Trailer: X-Stream-Error", "X-Chunked-Output: 1", "Cache-Control: no-cache", "Connection: close"]
     {
-        let is_there = answer.head.lines().any(|line| line.eq_ignore_ascii_case(header));
-        assert!(is_there, "{header} is not in {}", answer.head);
+        let is_there = response.head.lines().any(|line| line.eq_ignore_ascii_case(header));
+        assert!(is_there, "{header} is not in {}", response.head);
     }
-    let answer = exchange(&rest, "/add?stream-channels=false", KIND, &three_files()).await;
-    let body: Value = serde_json::from_str(&answer.body).unwrap();
-    assert_eq!((answer.status, body), (500, json!({"code": 500, "message": failure})));
+    let response = exchange(&rest, "/add?stream-channels=false", CONTENT_TYPE, &three_files()).await;
+    let body: Value = serde_json::from_str(&response.body).unwrap();
+    assert_eq!((response.status, body), (500, json!({"code": 500, "message": failure})));
     assert!(peer.rest("GET", "/allocations").await.body.is_empty());
     assert!(peer.stop().await.success());
 }
 
 /// The pin is allocated to all three peers, and the third pins it after its daemon has recovered.
 #[tokio::test(flavor = "multi_thread")]
-async fn one_destination_of_three_that_fails_is_made_up_for_later() {
+async fn add_survives_one_failed_destination_which_pins_later() {
     let mut peers: Vec<(FakeKubo, Peer)> = Vec::new();
     for _ in 0..3 {
         let mut addrs = Vec::new();
@@ -167,7 +167,7 @@ async fn one_destination_of_three_that_fails_is_made_up_for_later() {
     }
     for metric in ["ping", "freespace"] {
         for (_, peer) in &peers {
-            eventually("all know all", async || {
+            eventually("every peer has the metrics of all peers", async || {
                 let text = peer.rest("GET", &format!("/monitor/metrics/{metric}")).await.text();
                 text.matches("\"peer\"").count() == 3
             })
@@ -180,20 +180,20 @@ async fn one_destination_of_three_that_fails_is_made_up_for_later() {
     peers[2].0.set_rules(vec![broken(), Rule::reply("pin/add", "500 Internal Server Error", refusal)]);
     let options = "/add?replication-min=3&replication-max=3&wrap-with-directory=true";
     // The add is retried because a peer is briefly not a candidate when one of its metrics has just expired.
-    let mut answer = None;
+    let mut response = None;
     eventually("all three are allocated", async || {
-        let add = exchange(&peers[0].1.path("rest"), options, KIND, &three_files()).await;
-        let is_allocated = add.late.is_none();
-        answer = Some(add);
+        let add = exchange(&peers[0].1.path("rest"), options, CONTENT_TYPE, &three_files()).await;
+        let is_allocated = add.trailer_error.is_none();
+        response = Some(add);
         is_allocated
     })
     .await
     .unwrap();
-    let events = documents(&answer.unwrap());
+    let events = documents(&response.unwrap());
     let root = events.last().unwrap()["cid"].as_str().unwrap().to_owned();
     let target = format!("/allocations/{root}");
     for (_, peer) in &peers {
-        eventually("the pin is with every peer", async || peer.rest("GET", &target).await.status == 200)
+        eventually("every peer has the pin", async || peer.rest("GET", &target).await.status == 200)
             .await
             .unwrap();
         let pin = peer.rest("GET", &target).await.documents().remove(0);

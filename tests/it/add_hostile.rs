@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
 use crate::attacks::{self, Attack, Expect, form, named, part};
-use crate::raw::{Answer, Body, exchange};
+use crate::raw::{RawResponse, Body, exchange};
 use crate::{attack_cars, raw};
 
 /// Maximum growth of the peer's memory under attack. Allows for a debug build and several copies of a 32 MiB section.
@@ -19,7 +19,7 @@ const MAX_GROWTH_KIB: u64 = 384 << 10;
 const MAX_TIME: Duration = Duration::from_secs(40);
 
 /// The socket and path of both add endpoints, each with a streamed and a buffered response.
-const WAYS: [(&str, &str); 4] = [
+const ENDPOINTS: [(&str, &str); 4] = [
     ("rest", "/add?stream-channels=true"),
     ("rest", "/add?stream-channels=false"),
     ("proxy", "/api/v0/add?stream-channels=true"),
@@ -44,21 +44,21 @@ async fn started(daemon: &FakeKubo, change: impl FnOnce(&mut serde_json::Value))
 }
 
 /// Checks a response against the expected outcome and describes any mismatch.
-fn judge(expect: Expect, answer: &Answer) -> Result<(), String> {
-    let wrong = |why: &str| Err(format!("{why}: {answer:.2000?}"));
+fn check_response(expect: Expect, response: &RawResponse) -> Result<(), String> {
+    let wrong = |why: &str| Err(format!("{why}: {response:.2000?}"));
     match expect {
-        Expect::Broken if answer.status == 0 || answer.status == 400 => Ok(()),
+        Expect::Broken if response.status == 0 || response.status == 400 => Ok(()),
         Expect::Broken => wrong("no refusal"),
-        Expect::Refused(text) => match answer.failure() {
+        Expect::Refused(text) => match response.failure() {
             Some(failure) if !failure.trim().is_empty() && failure.contains(text) => Ok(()),
             Some(_) => wrong(&format!("refused without {text:?}")),
             None => wrong(&format!("not refused with {text:?}")),
         },
         Expect::Accepted(text) => {
-            if answer.status != 200 || answer.failure().is_some() || !answer.is_whole {
+            if response.status != 200 || response.failure().is_some() || !response.is_complete {
                 return wrong("refused");
             }
-            if answer.body.contains(text) { Ok(()) } else { wrong(&format!("accepted without {text:?}")) }
+            if response.body.contains(text) { Ok(()) } else { wrong(&format!("accepted without {text:?}")) }
         }
     }
 }
@@ -69,19 +69,19 @@ async fn attack(peer: &Peer, daemon: &FakeKubo, attacks: &[Attack]) {
     let mut failures = Vec::new();
     let mut growth = Vec::new();
     for attack in attacks {
-        let most = memory(peer, "VmHWM");
+        let peak = memory(peer, "VmHWM");
         if wanted.as_ref().is_some_and(|wanted| !attack.name.contains(wanted.as_str())) {
             continue;
         }
-        for (api, path) in WAYS {
+        for (api, path) in ENDPOINTS {
             // Valid uploads are sent with `no-pin`, so that any pin indicates a bug.
             let pin = if matches!(attack.expect, Expect::Accepted(_)) { "&no-pin=true" } else { "" };
             let target = format!("{path}{}{pin}", attack.options);
             let since = Instant::now();
-            let answer = exchange(&peer.path(api), &target, &attack.kind, &attack.body).await;
+            let response = exchange(&peer.path(api), &target, &attack.content_type, &attack.body).await;
             let took = since.elapsed();
             let mut fails = |why: String| failures.push(format!("{}, {api} {target}: {why}", attack.name));
-            if let Err(why) = judge(attack.expect, &answer) {
+            if let Err(why) = check_response(attack.expect, &response) {
                 fails(why);
             }
             if took > MAX_TIME {
@@ -98,55 +98,55 @@ async fn attack(peer: &Peer, daemon: &FakeKubo, attacks: &[Attack]) {
                 eventually("the daemon unpins", async || daemon.pins().is_empty()).await.unwrap();
             }
         }
-        growth.push((memory(peer, "VmHWM").saturating_sub(most), &attack.name));
+        growth.push((memory(peer, "VmHWM").saturating_sub(peak), &attack.name));
     }
     growth.sort_unstable();
     growth.reverse();
     growth.truncate(5);
-    let most = memory(peer, "VmHWM");
+    let peak = memory(peer, "VmHWM");
     let n_failures = failures.len();
     assert!(failures.is_empty(), "{n_failures} failures\n{}", failures.join("\n"));
-    assert!(most < before + MAX_GROWTH_KIB, "from {before} to {most} KiB, most by {growth:?}");
+    assert!(peak < before + MAX_GROWTH_KIB, "from {before} to {peak} KiB, most by {growth:?}");
     assert_eq!(peer.logged("panicked"), Vec::<String>::new());
-    eprintln!("{} attacks in {} ways; from {before} to {most} KiB", attacks.len(), WAYS.len());
+    eprintln!("{} attacks in {} ways; from {before} to {peak} KiB", attacks.len(), ENDPOINTS.len());
 }
 
 /// Asserts that a valid upload still succeeds on every endpoint.
-async fn is_well(peer: &Peer, daemon: &FakeKubo) {
-    for (api, path) in WAYS {
-        let body = Body::Whole(form(&[part(&named("fine"), api)]));
-        let answer = exchange(&peer.path(api), path, "multipart/form-data; boundary=b", &body).await;
-        assert!(answer.status == 200 && answer.failure().is_none(), "{answer:?}");
+async fn assert_uploads_work(peer: &Peer, daemon: &FakeKubo) {
+    for (api, path) in ENDPOINTS {
+        let body = Body::Fixed(form(&[part(&named("fine"), api)]));
+        let response = exchange(&peer.path(api), path, "multipart/form-data; boundary=b", &body).await;
+        assert!(response.status == 200 && response.failure().is_none(), "{response:?}");
     }
     eventually("the daemon pins", async || daemon.pins().len() == 2).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hostile_forms_are_refused_with_a_message_and_do_no_harm() {
+async fn malicious_forms_are_rejected_with_a_message() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
     attack(&peer, &daemon, &attacks::all()).await;
-    is_well(&peer, &daemon).await;
+    assert_uploads_work(&peer, &daemon).await;
     assert!(peer.stop().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hostile_cars_are_refused_with_a_message_and_do_no_harm() {
+async fn malicious_cars_are_rejected_with_a_message() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
     attack(&peer, &daemon, &attack_cars::all()).await;
-    is_well(&peer, &daemon).await;
+    assert_uploads_work(&peer, &daemon).await;
     assert!(peer.stop().await.success());
 }
 
 #[test]
-fn there_are_more_than_a_hundred_kinds_of_hostile_bodies() {
+fn attack_corpus_is_large_and_has_unique_names() {
     let mut names: Vec<_> =
         attacks::all().into_iter().chain(attack_cars::all()).map(|attack| attack.name).collect();
     let n = names.len();
     names.sort();
     names.dedup();
-    assert_eq!(names.len(), n, "two have one name");
+    assert_eq!(names.len(), n, "attack names are unique");
     assert!(n > 200, "{n}");
 }
 
@@ -166,12 +166,12 @@ fn long_form() -> Vec<u8> {
 
 /// The client disconnects at twenty offsets of its upload, both before and during the response.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_leaves_leaves_nothing() {
-    const N_PLACES: usize = 20;
+async fn client_disconnect_leaks_no_pins_or_descriptors() {
+    const N_OFFSETS: usize = 20;
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
     let form = long_form();
-    let leave = async |api: &str, path: &str, at: usize| {
+    let disconnect_at = async |api: &str, path: &str, at: usize| {
         let mut stream = UnixStream::connect(peer.path(api)).await.unwrap();
         let head = format!(
             "POST {path}&progress=true&wrap-with-directory=true HTTP/1.1\r\nHost: x\r\n\
@@ -182,23 +182,23 @@ async fn a_client_that_leaves_leaves_nothing() {
         stream.write_all(&form[..at]).await.unwrap();
         if at > 0 && at.is_multiple_of(2) && path.ends_with("true") {
             // Disconnect in the middle of the response.
-            let _ = tokio::time::timeout(raw::LIMIT, stream.read(&mut [0; 64])).await.unwrap();
+            let _ = tokio::time::timeout(raw::TIMEOUT, stream.read(&mut [0; 64])).await.unwrap();
         }
     };
     // Connections to the daemon are pooled, so a first round establishes the baseline number of open files.
-    for (api, path) in WAYS {
-        leave(api, path, form.len() / 2).await;
+    for (api, path) in ENDPOINTS {
+        disconnect_at(api, path, form.len() / 2).await;
     }
     let base = open_files(&peer) + 4;
-    for n in 0..N_PLACES {
+    for n in 0..N_OFFSETS {
         // The end of the form is never sent.
-        let at = (form.len() - 20) * n / (N_PLACES - 1);
-        for (api, path) in WAYS {
-            leave(api, path, at).await;
+        let at = (form.len() - 20) * n / (N_OFFSETS - 1);
+        for (api, path) in ENDPOINTS {
+            disconnect_at(api, path, at).await;
         }
     }
     let mut n_open = 0;
-    let closed = eventually("what the clients had open is closed", async || {
+    let closed = eventually("the clients' file descriptors are closed", async || {
         n_open = open_files(&peer);
         n_open <= base
     });
@@ -207,17 +207,17 @@ async fn a_client_that_leaves_leaves_nothing() {
     assert!(pins.body.is_empty() && daemon.pins().is_empty(), "{}", pins.text());
     let puts = daemon.saw("block/put").len();
     assert_eq!(peer.logged("panicked"), Vec::<String>::new());
-    is_well(&peer, &daemon).await;
+    assert_uploads_work(&peer, &daemon).await;
     eprintln!(
         "{} clients left, {puts} block/put ended, {n_open} files open, {base} at first",
-        N_PLACES * WAYS.len()
+        N_OFFSETS * ENDPOINTS.len()
     );
     assert!(peer.stop().await.success());
 }
 
 /// A stalled client is cut off by the configured timeout, but a client that is merely slow is not.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_stops_sending_is_left_after_its_time() {
+async fn stalled_upload_times_out_but_slow_upload_succeeds() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = started(&daemon, |config| {
         config["api"]["restapi"]["read_timeout"] = "3s".into();
@@ -241,20 +241,20 @@ async fn a_client_that_stops_sending_is_left_after_its_time() {
             write.write_all(&form[form.len() / 2..]).await.unwrap();
         }
         let mut bytes = Vec::new();
-        let ended = tokio::time::timeout(raw::LIMIT, read.read_to_end(&mut bytes)).await;
-        let _ = ended.unwrap_or_else(|_| panic!("{api} {path} waits for ever"));
-        Answer::parse(&bytes)
+        let ended = tokio::time::timeout(raw::TIMEOUT, read.read_to_end(&mut bytes)).await;
+        let _ = ended.unwrap_or_else(|_| panic!("{api} {path} never times out"));
+        RawResponse::parse(&bytes)
     };
-    for (api, path) in WAYS {
-        let answer = send(api, path, None).await;
-        assert!(answer.failure().is_some() || !answer.is_whole, "{api} {path}: {answer:?}");
+    for (api, path) in ENDPOINTS {
+        let response = send(api, path, None).await;
+        assert!(response.failure().is_some() || !response.is_complete, "{api} {path}: {response:?}");
     }
     let pins = peer.rest("GET", "/allocations").await;
     assert!(pins.body.is_empty() && daemon.pins().is_empty(), "{}", pins.text());
     // This pause is longer than `ipfs_request_timeout` but shorter than `read_timeout`.
-    for (api, path) in WAYS {
-        let answer = send(api, path, Some(Duration::from_millis(1800))).await;
-        assert!(answer.status == 200 && answer.failure().is_none(), "{api} {path}: {answer:?}");
+    for (api, path) in ENDPOINTS {
+        let response = send(api, path, Some(Duration::from_millis(1800))).await;
+        assert!(response.status == 200 && response.failure().is_none(), "{api} {path}: {response:?}");
     }
     assert!(peer.stop().await.success());
 }

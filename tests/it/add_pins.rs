@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use test_support::{Peer, eventually};
 
 use crate::attacks::{form, named, part};
-use crate::raw::{Answer, Body, exchange};
+use crate::raw::{RawResponse, Body, exchange};
 
-const KIND: &str = "multipart/form-data; boundary=b";
+const CONTENT_TYPE: &str = "multipart/form-data; boundary=b";
 
 async fn started(change: impl FnOnce(&mut Value)) -> (FakeKubo, Peer) {
     let daemon = FakeKubo::start().await.unwrap();
@@ -16,16 +16,16 @@ async fn started(change: impl FnOnce(&mut Value)) -> (FakeKubo, Peer) {
     (daemon, peer)
 }
 
-async fn send(peer: &Peer, api: &str, target: &str, head: &str, content: &[u8]) -> Answer {
-    let body = Body::Whole(form(&[part(head, content)]));
-    exchange(&peer.path(api), target, KIND, &body).await
+async fn send(peer: &Peer, api: &str, target: &str, head: &str, content: &[u8]) -> RawResponse {
+    let body = Body::Fixed(form(&[part(head, content)]));
+    exchange(&peer.path(api), target, CONTENT_TYPE, &body).await
 }
 
 /// Adds one file and returns the last output event.
 async fn add(peer: &Peer, options: &str, content: &str) -> Value {
-    let answer = send(peer, "rest", &format!("/add?{options}"), &named("a"), content.as_bytes()).await;
-    assert!(answer.status == 200 && answer.failure().is_none(), "{options}: {answer:?}");
-    serde_json::from_str(answer.body.lines().last().unwrap()).unwrap()
+    let response = send(peer, "rest", &format!("/add?{options}"), &named("a"), content.as_bytes()).await;
+    assert!(response.status == 200 && response.failure().is_none(), "{options}: {response:?}");
+    serde_json::from_str(response.body.lines().last().unwrap()).unwrap()
 }
 
 async fn pin_of(peer: &Peer, event: &Value) -> Option<Value> {
@@ -34,20 +34,20 @@ async fn pin_of(peer: &Peer, event: &Value) -> Option<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_options_of_an_upload_are_those_of_its_pin() {
+async fn upload_options_are_applied_to_the_pin() {
     let (daemon, mut peer) = started(|_| {}).await;
     let event =
         add(&peer, "name=first&meta-k=v&expire-in=1h&replication-min=1&replication-max=1", "one").await;
     let pin = pin_of(&peer, &event).await.unwrap();
-    let kept = |key: &str| pin[key].clone();
-    assert_eq!((kept("name"), kept("metadata")), (json!("first"), json!({"k": "v"})));
-    assert_ne!(kept("expire_at"), json!("0001-01-01T00:00:00Z"));
+    let field = |key: &str| pin[key].clone();
+    assert_eq!((field("name"), field("metadata")), (json!("first"), json!({"k": "v"})));
+    assert_ne!(field("expire_at"), json!("0001-01-01T00:00:00Z"));
     assert_eq!(
-        (kept("type"), kept("max_depth"), kept("mode")),
+        (field("type"), field("max_depth"), field("mode")),
         (json!("pin"), json!(-1), json!("recursive"))
     );
     let (id, _) = peer.id_and_addr().await;
-    assert_eq!((kept("allocations"), event["allocations"].clone()), (json!([id]), json!([id])));
+    assert_eq!((field("allocations"), event["allocations"].clone()), (json!([id]), json!([id])));
     // With replication factor -1, the event lists all peers and the pin has no allocations.
     let event = add(&peer, "replication-min=-1&replication-max=-1", "two").await;
     assert_eq!(event["allocations"], json!([id]));
@@ -65,19 +65,19 @@ async fn the_options_of_an_upload_are_those_of_its_pin() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn attributes_of_files_change_no_cid() {
+async fn file_attributes_do_not_change_the_cid() {
     let (daemon, mut peer) = started(|_| {}).await;
     let plain = add(&peer, "no-pin=true", "alpha").await;
     let attributes = "Content-Disposition: form-data; name=\"file?mode=0644&mtime=1604320482&mtime-nsecs=55555\"; filename=\"a\"";
-    let answer = send(&peer, "rest", "/add?no-pin=true", attributes, b"alpha").await;
-    assert!(answer.body.contains(plain["cid"].as_str().unwrap()), "{answer:?}");
+    let response = send(&peer, "rest", "/add?no-pin=true", attributes, b"alpha").await;
+    assert!(response.body.contains(plain["cid"].as_str().unwrap()), "{response:?}");
     let refused = send(&peer, "rest", "/add?nocopy=true", &named("a"), b"alpha").await;
     assert!(
         refused.failure().unwrap().contains("missing file path or URL, can't create filestore reference")
     );
     let with_path = format!("{}\r\nAbspath-Encoded: %2Fa", named("a"));
-    let taken = send(&peer, "rest", "/add?nocopy=true&no-pin=true", &with_path, b"alpha").await;
-    assert!(taken.body.contains(plain["cid"].as_str().unwrap()), "{taken:?}");
+    let accepted = send(&peer, "rest", "/add?nocopy=true&no-pin=true", &with_path, b"alpha").await;
+    assert!(accepted.body.contains(plain["cid"].as_str().unwrap()), "{accepted:?}");
     let unpinned = send(&peer, "proxy", "/api/v0/add?pin=false&trickle=true", &named("a"), b"alpha").await;
     assert!(unpinned.status == 200 && unpinned.failure().is_none(), "{unpinned:?}");
     let event: Value = serde_json::from_str(unpinned.body.lines().last().unwrap()).unwrap();
@@ -87,23 +87,23 @@ async fn attributes_of_files_change_no_cid() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_that_cannot_be_allocated_is_refused() {
+async fn upload_is_rejected_if_allocation_fails() {
     let (daemon, mut peer) = started(|_| {}).await;
     let target = "/add?replication-min=2&replication-max=3";
-    let answer = send(&peer, "rest", target, &named("a"), b"alpha").await;
-    let failure = answer.failure().unwrap();
+    let response = send(&peer, "rest", target, &named("a"), b"alpha").await;
+    let failure = response.failure().unwrap();
     assert!(failure.contains("not enough peers") && failure.contains('2'), "{failure}");
     assert!(peer.rest("GET", "/allocations").await.body.is_empty() && daemon.blocks().is_empty());
     assert!(peer.stop().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_refuses_uploads() {
+async fn follower_rejects_uploads() {
     let (daemon, mut peer) = started(|config| config["cluster"]["follower_mode"] = true.into()).await;
     for (api, target) in [("rest", "/add"), ("rest", "/add?stream-channels=false"), ("proxy", "/api/v0/add")]
     {
-        let answer = send(&peer, api, target, &named("a"), b"alpha").await;
-        assert!(answer.failure().is_some_and(|text| text.contains("follower mode")), "{answer:?}");
+        let response = send(&peer, api, target, &named("a"), b"alpha").await;
+        assert!(response.failure().is_some_and(|text| text.contains("follower mode")), "{response:?}");
     }
     assert!(daemon.blocks().is_empty());
     assert!(peer.stop().await.success());
@@ -111,14 +111,14 @@ async fn a_follower_refuses_uploads() {
 
 /// Uploads half of a CAR file's blocks with `no-pin`, then the other half with a pin.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_car_in_two_halves_is_pinned_with_the_second() {
+async fn car_uploaded_in_two_parts_is_pinned_by_the_second() {
     let (daemon, mut peer) = started(|_| {}).await;
     let (root, first, second) = crate::attack_cars::two_halves();
-    let answer = send(&peer, "rest", "/add?format=car&no-pin=true", &named("x.car"), &first).await;
-    assert!(answer.failure().is_none() && answer.body.contains(&root), "{answer:?}");
+    let response = send(&peer, "rest", "/add?format=car&no-pin=true", &named("x.car"), &first).await;
+    assert!(response.failure().is_none() && response.body.contains(&root), "{response:?}");
     assert_eq!(pin_of(&peer, &json!({"cid": root})).await, None);
-    let answer = send(&peer, "rest", "/add?format=car", &named("x.car"), &second).await;
-    assert!(answer.failure().is_none() && answer.body.contains(&root), "{answer:?}");
+    let response = send(&peer, "rest", "/add?format=car", &named("x.car"), &second).await;
+    assert!(response.failure().is_none() && response.body.contains(&root), "{response:?}");
     eventually("the daemon pins", async || daemon.pins().contains_key(&root)).await.unwrap();
     assert!(peer.stop().await.success());
 }

@@ -31,7 +31,7 @@ fn text(output: &Output) -> (Option<i32>, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_api_is_reached_by_libp2p_with_its_credentials_and_by_no_other_peer() {
+async fn api_is_reachable_over_libp2p_only_under_its_peer_id() {
     let daemon = FakeKubo::start().await.unwrap();
     let key = Keypair::generate_ed25519();
     let id = key.public().to_peer_id().to_base58();
@@ -68,7 +68,7 @@ async fn an_api_is_reached_by_libp2p_with_its_credentials_and_by_no_other_peer()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_api_with_tls_and_credentials_is_served_on_every_listener() {
+async fn tls_and_credentials_apply_to_every_listener() {
     let daemon = FakeKubo::start().await.unwrap();
     let ports = [free_port(), free_port()];
     let mut peer = Peer::init(&daemon, |config| {
@@ -124,9 +124,9 @@ async fn an_api_with_tls_and_credentials_is_served_on_every_listener() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_of_tls_learns_at_once_that_a_port_is_plain() {
-    let folder = tempfile::tempdir().unwrap();
-    let demo = Demo::start(folder.path().join("demo"), 1).await.unwrap();
+async fn tls_client_fails_fast_on_a_plain_http_port() {
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::start(dir.path().join("demo"), 1).await.unwrap();
     let peer = &demo.peers()[0];
     for listener in [&peer.rest, &peer.proxy, &peer.pinsvc, &peer.gateway] {
         let port = listener.to_string().rsplit('/').next().unwrap().to_owned();

@@ -67,7 +67,7 @@ fn car(root: &[u8], sections: &[Vec<u8>]) -> Vec<u8> {
 }
 
 /// Encodes a CARv2 file with arbitrary values for the data offset, data size and index offset.
-fn second(offset: u64, size: u64, index: u64, data: &[u8]) -> Vec<u8> {
+fn car_v2(offset: u64, size: u64, index: u64, data: &[u8]) -> Vec<u8> {
     let pragma = section(&map(&[("version", item(0, 2))]));
     let numbers = [offset, size, index].map(u64::to_le_bytes).concat();
     [&pragma[..], &[0; 16], &numbers, data].concat()
@@ -77,7 +77,7 @@ fn attack(name: &str, car: Vec<u8>, expect: Expect) -> Attack {
     Attack {
         name: format!("CAR: {name}"),
         options: "&format=car",
-        kind: "multipart/form-data; boundary=b".into(),
+        content_type: "multipart/form-data; boundary=b".into(),
         body: Body::Chunks(form(&[part(&named("x.car"), car)]), 64 << 10),
         expect,
     }
@@ -319,12 +319,12 @@ fn blocks() -> Vec<Attack> {
         [&[0x12, link.len() as u8][..], &link].concat()
     };
     let huge = [&[0x12][..], &varint(1 << 62)].concat();
-    let some = Refused("");
+    let refused = Refused("");
     vec![
-        node("dag-pb of noise", DAG_PB, b"\xff\xfe\xfd\xfc", some),
+        node("dag-pb of noise", DAG_PB, b"\xff\xfe\xfd\xfc", refused),
         node("dag-pb of nothing", DAG_PB, b"", Accepted("x.car")),
         node("dag-pb with a link of 2^62 bytes", DAG_PB, &huge, Refused("unexpected EOF")),
-        node("dag-pb with a tag beyond 64 bits", DAG_PB, &[0xff; 11], some),
+        node("dag-pb with a tag beyond 64 bits", DAG_PB, &[0xff; 11], refused),
         node("dag-pb with an empty link", DAG_PB, &[0x12, 0], Refused("invalid Hash field found in link")),
         node("dag-pb with a link to noise", DAG_PB, &linked(b"noise"), Refused("invalid cid")),
         node("dag-pb with two contents", DAG_PB, &[0x0a, 0, 0x0a, 0], Refused("duplicate Data section")),
@@ -376,14 +376,14 @@ fn others() -> Vec<Attack> {
     let inner = car(&cid_of(RAW, b"hello"), &[block(RAW, b"hello")]);
     let size = inner.len() as u64;
     let v2 = |name: &str, offset, size, index, data: &[u8]| {
-        attack(&format!("version 2, {name}"), second(offset, size, index, data), Refused(""))
+        attack(&format!("version 2, {name}"), car_v2(offset, size, index, data), Refused(""))
     };
     let form_of = |name: &str, options: &'static str, parts: &[Vec<u8>], expect| Attack {
         options,
-        body: Body::Whole(form(parts)),
+        body: Body::Fixed(form(parts)),
         ..attack(name, Vec::new(), expect)
     };
-    let whole = second(51, size, 0, &inner);
+    let valid_v2 = car_v2(51, size, 0, &inner);
     vec![
         v2("data before the header's end", 50, size, 0, &inner),
         v2("data at 0", 0, size, 0, &inner),
@@ -395,8 +395,8 @@ fn others() -> Vec<Attack> {
         v2("data that ends in a section", 51, size - 3, 0, &inner),
         v2("data of no bytes", 51, 0, 0, &inner),
         v2("no data", 51, size, 0, b""),
-        v2("another version 2 inside", 51, whole.len() as u64, 0, &whole),
-        attack("version 2 that ends in its header", whole[..30].to_vec(), Refused("")),
+        v2("another version 2 inside", 51, valid_v2.len() as u64, 0, &valid_v2),
+        attack("version 2 that ends in its header", valid_v2[..30].to_vec(), Refused("")),
         attack("packed", b"\x1f\x8b\x08\0\0\0\0\0\0\0".to_vec(), Refused("")),
         attack("zeros", vec![0; 100_000], Refused("invalid header: EOF")),
         form_of("no part", "&format=car", &[], Refused("no file parts")),
@@ -424,7 +424,7 @@ fn others() -> Vec<Attack> {
             &[part(&named("x"), &inner)],
             Refused("cannot wrap a CAR file upload"),
         ),
-        attack("a part that is cut", Vec::new(), Refused("EOF")).with(Body::Whole(
+        attack("a part that is cut", Vec::new(), Refused("EOF")).with(Body::Fixed(
             [&b"--b\r\n"[..], named("x.car").as_bytes(), b"\r\n\r\n", &inner[..70]].concat(),
         )),
     ]

@@ -20,7 +20,7 @@ pub(crate) struct Attack {
     pub(crate) name: String,
     /// Extra query parameters, each starting with `&`.
     pub(crate) options: &'static str,
-    pub(crate) kind: String,
+    pub(crate) content_type: String,
     pub(crate) body: Body,
     pub(crate) expect: Expect,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Attack {
 const FORM: &str = "multipart/form-data; boundary=b";
 
 fn attack(name: impl Into<String>, body: Body, expect: Expect) -> Attack {
-    Attack { name: name.into(), options: "", kind: FORM.into(), body, expect }
+    Attack { name: name.into(), options: "", content_type: FORM.into(), body, expect }
 }
 
 /// Encodes one multipart part with the given header lines.
@@ -46,8 +46,8 @@ fn file(name: &str, content: &str) -> Vec<u8> {
     part(&named(name), content)
 }
 
-fn typed(name: &str, kind: &str, content: impl AsRef<[u8]>) -> Vec<u8> {
-    part(&format!("{}\r\nContent-Type: {kind}", named(name)), content)
+fn typed(name: &str, content_type: &str, content: impl AsRef<[u8]>) -> Vec<u8> {
+    part(&format!("{}\r\nContent-Type: {content_type}", named(name)), content)
 }
 
 /// Joins parts into a multipart body and appends the closing boundary.
@@ -55,22 +55,22 @@ pub(crate) fn form(parts: &[Vec<u8>]) -> Vec<u8> {
     [&parts.concat()[..], b"--b--\r\n"].concat()
 }
 
-fn whole(parts: &[Vec<u8>]) -> Body {
-    Body::Whole(form(parts))
+fn complete(parts: &[Vec<u8>]) -> Body {
+    Body::Fixed(form(parts))
 }
 
 /// Returns attacks on the multipart boundary and the separators between parts.
 fn boundaries() -> Vec<Attack> {
-    let other = |name: &str, kind: &str, expect| Attack {
-        kind: kind.into(),
-        ..attack(name, whole(&[file("a", "x")]), expect)
+    let other = |name: &str, content_type: &str, expect| Attack {
+        content_type: content_type.into(),
+        ..attack(name, complete(&[file("a", "x")]), expect)
     };
     let long = "0123456789".repeat(1000);
     let dashes = "-".repeat(2000);
     let with = |boundary: &str, content: &str| {
         format!("--{boundary}\r\n{}\r\n\r\n{content}\r\n--{boundary}--\r\n", named("a")).into_bytes()
     };
-    let plain = |name: &str, body: &str, expect| attack(name, Body::Whole(body.as_bytes().to_vec()), expect);
+    let plain = |name: &str, body: &str, expect| attack(name, Body::Fixed(body.as_bytes().to_vec()), expect);
     vec![
         other("no content type", "", Refused("isn't multipart/form-data")),
         other("another content type", "text/plain", Refused("isn't multipart/form-data")),
@@ -80,19 +80,19 @@ fn boundaries() -> Vec<Attack> {
         other("another boundary", "multipart/form-data; boundary=c", Refused("multipart: NextPart: EOF")),
         other("two boundaries", "multipart/form-data; boundary=b; boundary=c", Refused("isn't multipart")),
         Attack {
-            kind: format!("multipart/form-data; boundary={long}"),
-            ..attack("a boundary of 10,000 bytes", Body::Whole(with(&long, "x")), Refused("Too Large"))
+            content_type: format!("multipart/form-data; boundary={long}"),
+            ..attack("a boundary of 10,000 bytes", Body::Fixed(with(&long, "x")), Refused("Too Large"))
         },
         Attack {
-            kind: format!("multipart/form-data; boundary={dashes}"),
+            content_type: format!("multipart/form-data; boundary={dashes}"),
             ..attack(
                 "a boundary of dashes, and data of them",
                 Body::Chunks(with(&dashes, &"-".repeat(400_000)), 1000),
                 Refused("buffer full"),
             )
         },
-        attack("a boundary in the data", whole(&[file("a", "x\r\n--bx\r\n--\r\n--bb--")]), Accepted("\"a\"")),
-        attack("an end in the data", whole(&[file("a", "x\r\n--b--\r\ny")]), Accepted("\"a\"")),
+        attack("a boundary in the data", complete(&[file("a", "x\r\n--bx\r\n--\r\n--bb--")]), Accepted("\"a\"")),
+        attack("an end in the data", complete(&[file("a", "x\r\n--b--\r\ny")]), Accepted("\"a\"")),
         plain("an empty body", "", Refused("NextPart: EOF")),
         plain("an end alone", "--b--\r\n", Refused("no file parts")),
         plain("a beginning alone", "--b\r\n", Refused("first part")),
@@ -111,22 +111,22 @@ fn boundaries() -> Vec<Attack> {
         plain("a boundary with more", "--bcd\r\n\r\n--b--", Refused("no file parts")),
         attack(
             "a megabyte before the first boundary",
-            Body::Whole(vec![b'x'; 1 << 20]),
+            Body::Fixed(vec![b'x'; 1 << 20]),
             Refused("buffer full"),
         ),
         attack(
             "a megabyte of lines before the first boundary",
-            Body::Whole(b"x\r\n".repeat(350_000)),
+            Body::Fixed(b"x\r\n".repeat(350_000)),
             Refused("NextPart: EOF"),
         ),
         attack(
             "a megabyte of blanks behind a boundary",
-            Body::Whole([&b"--b"[..], &[b' '; 1 << 20], b"\r\n"].concat()),
+            Body::Fixed([&b"--b"[..], &[b' '; 1 << 20], b"\r\n"].concat()),
             Refused("buffer full"),
         ),
         attack(
             "a line between parts",
-            Body::Whole([&file("a", "x")[..], b"\r\nhello\r\n--b--\r\n"].concat()),
+            Body::Fixed([&file("a", "x")[..], b"\r\nhello\r\n--b--\r\n"].concat()),
             Accepted("\"a\""),
         ),
         attack(
@@ -138,8 +138,8 @@ fn boundaries() -> Vec<Attack> {
 }
 
 /// Returns attacks on the headers of a part.
-fn heads() -> Vec<Attack> {
-    let head = |name: &str, head: &str, expect| attack(name, whole(&[part(head, "x")]), expect);
+fn part_headers() -> Vec<Attack> {
+    let head = |name: &str, head: &str, expect| attack(name, complete(&[part(head, "x")]), expect);
     let a = named("a");
     let many_params: String = (0..20_000).map(|n| format!("; p{n}=v")).collect();
     vec![
@@ -186,11 +186,11 @@ fn heads() -> Vec<Attack> {
 
 /// Returns attacks with file names and directory trees.
 fn names() -> Vec<Attack> {
-    let one = |what: &str, name: &str, expect| attack(what, whole(&[file(name, "x")]), expect);
+    let one = |what: &str, name: &str, expect| attack(what, complete(&[file(name, "x")]), expect);
     let deep = |n: usize| vec!["d"; n].join("%2F");
     let tree = |name: &str, parts: &[Vec<u8>], expect| Attack {
         options: "&wrap-with-directory=true",
-        ..attack(name, whole(parts), expect)
+        ..attack(name, complete(parts), expect)
     };
     // This path is deep, and each of its directories also has a long name.
     let long_and_deep = vec!["n".repeat(200); 1000].join("/");
@@ -229,7 +229,7 @@ fn names() -> Vec<Attack> {
         tree("a file below a file", &[file("p", "x"), file("p%2Fq", "y")], Accepted("\"p\"")),
         attack(
             "a link of 64 KiB and a byte",
-            whole(&[typed("a", "application/symlink", vec![b'x'; (64 << 10) + 1])]),
+            complete(&[typed("a", "application/symlink", vec![b'x'; (64 << 10) + 1])]),
             Refused("target of link a is too long"),
         ),
         attack(
@@ -247,20 +247,20 @@ fn names() -> Vec<Attack> {
             },
             Refused("target of link a is too long"),
         ),
-        attack("a link to nothing", whole(&[typed("a", "application/symlink", "")]), Accepted("\"a\"")),
+        attack("a link to nothing", complete(&[typed("a", "application/symlink", "")]), Accepted("\"a\"")),
         attack(
             "a link to bytes",
-            whole(&[typed("a", "application/symlink", b"\0\xff\r\n")]),
+            complete(&[typed("a", "application/symlink", b"\0\xff\r\n")]),
             Accepted("\"a\""),
         ),
         attack(
             "a directory with content",
-            whole(&[typed("a", "application/x-directory", "x")]),
+            complete(&[typed("a", "application/x-directory", "x")]),
             Accepted("\"a\""),
         ),
         attack(
             "a form in a form",
-            whole(&[typed("a", "multipart/form-data; boundary=c", "--c\r\n")]),
+            complete(&[typed("a", "multipart/form-data; boundary=c", "--c\r\n")]),
             Accepted("\"a\""),
         ),
         attack(
@@ -287,7 +287,7 @@ fn names() -> Vec<Attack> {
 }
 
 /// Returns attacks on HTTP framing: `Content-Length` and chunked encoding.
-fn frames() -> Vec<Attack> {
+fn framing() -> Vec<Attack> {
     let good = || form(&[file("a", "some content")]);
     let framed = |name: &str, lines: &'static str, bytes: Vec<u8>, expect| {
         attack(name, Body::Framed { lines, bytes }, expect)
@@ -370,7 +370,7 @@ fn frames() -> Vec<Attack> {
 fn options() -> Vec<Attack> {
     let option = |options: &'static str, expect| Attack {
         options,
-        ..attack(format!("option {options}"), whole(&[file("a", &"x".repeat(200))]), expect)
+        ..attack(format!("option {options}"), complete(&[file("a", &"x".repeat(200))]), expect)
     };
     vec![
         option("&chunker=size-0", Refused("chunker size must be greater than 0")),
@@ -394,23 +394,23 @@ fn options() -> Vec<Attack> {
 }
 
 /// Returns a valid multipart body truncated at many different offsets.
-fn cuts() -> Vec<Attack> {
-    let whole = form(&[
+fn truncations() -> Vec<Attack> {
+    let complete = form(&[
         file("a", "some content"),
         typed("d", "application/x-directory", ""),
         file("d%2Fb", "more of it"),
         typed("d%2Fl", "application/symlink", "target"),
     ]);
-    let end = whole.len() - "--b--\r\n".len();
+    let end = complete.len() - "--b--\r\n".len();
     (0..20)
         .map(|n| end * n / 20)
         .chain([end - 1, end, end + 1, end + 4])
         .map(|at| {
-            attack(format!("cut after {at} bytes"), Body::Whole(whole[..at].to_vec()), Refused("multipart"))
+            attack(format!("cut after {at} bytes"), Body::Fixed(complete[..at].to_vec()), Refused("multipart"))
         })
         .collect()
 }
 
 pub(crate) fn all() -> Vec<Attack> {
-    [boundaries(), heads(), names(), frames(), options(), cuts()].into_iter().flatten().collect()
+    [boundaries(), part_headers(), names(), framing(), options(), truncations()].into_iter().flatten().collect()
 }

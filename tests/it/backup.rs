@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use test_support::{Members, Peer, SECRET, cid, eventually, free_port, send};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
-use crate::raft::three;
+use crate::raft::start_three;
 
 /// The two consensus modes, identified by the names of their data directories (`lmdb` is CRDT mode).
 pub(crate) const MODES: [&str; 2] = ["lmdb", "raft"];
@@ -90,7 +90,7 @@ async fn pin(peer: &Peer, n: usize, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_is_one_point_in_time_and_restores_a_peer() {
+async fn backup_is_a_consistent_snapshot_and_restores_a_peer() {
     const N_PINS: usize = 3000;
     let daemon = FakeKubo::start().await.unwrap();
     for mode in MODES {
@@ -143,7 +143,7 @@ async fn a_backup_is_one_point_in_time_and_restores_a_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_has_the_writes_that_wait_in_a_batch() {
+async fn backup_includes_writes_in_an_uncommitted_batch() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["consensus"]["crdt"]["batching"] = json!({ "max_batch_size": 1000, "max_batch_age": "1h" });
@@ -158,9 +158,9 @@ async fn a_backup_has_the_writes_that_wait_in_a_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_raft_member_confirms_its_backup_or_warns() {
-    let mut three = three().await;
-    let leader = three.settled().await;
+async fn raft_backup_warns_if_no_quorum_confirms_it() {
+    let mut three = start_three().await;
+    let leader = three.wait_for_leader().await;
     let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
     pin(&three.peers[leader], 1, "acknowledged").await;
     let (_, text, warnings) = backup(&three.peers[follower]).await;
@@ -181,7 +181,7 @@ async fn a_raft_member_confirms_its_backup_or_warns() {
 }
 
 #[tokio::test]
-async fn a_failed_backup_leaves_the_earlier_one() {
+async fn failed_backup_keeps_the_previous_file() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("pins.backup");
     fs::write(&file, "earlier").unwrap();
@@ -209,7 +209,7 @@ async fn a_failed_backup_leaves_the_earlier_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_peer_is_restored_from_an_export_or_a_copy_of_its_directory() {
+async fn stopped_peer_is_restored_from_an_export_or_a_directory_copy() {
     let daemon = FakeKubo::start().await.unwrap();
     for mode in MODES {
         let mut peer = peer_of(mode, &daemon, |_| {});
@@ -235,7 +235,7 @@ async fn a_stopped_peer_is_restored_from_an_export_or_a_copy_of_its_directory() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crdt_cluster_is_restored_through_one_peer() {
+async fn crdt_cluster_is_restored_through_one_peer() {
     let mut members = Members::init(2, |_, daemon| crdt_member(daemon)).await;
     members.join(&[0, 1]).await;
     pin(&members.peers[0], 1, "saved").await;
@@ -249,6 +249,6 @@ async fn a_crdt_cluster_is_restored_through_one_peer() {
     run(&members.peers[1], &["state", "cleanup", "-f"]);
     members.join(&[0, 1]).await;
     for peer in &members.peers {
-        eventually("it has the saved pinset", async || peer.pins().await == saved).await.unwrap();
+        eventually("the peer has the saved pinset", async || peer.pins().await == saved).await.unwrap();
     }
 }

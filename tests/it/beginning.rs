@@ -8,16 +8,16 @@ use serde_json::json;
 use test_support::{Peer, eventually, free_port, service, spawn_quiet};
 
 /// Occupies a TCP port, as another program would. Returns the listener and its multiaddress.
-fn taken() -> (TcpListener, String) {
+fn occupy_port() -> (TcpListener, String) {
     let socket = TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = format!("/ip4/127.0.0.1/tcp/{}", socket.local_addr().unwrap().port());
     (socket, addr)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_embedded_node_finds_its_place_beside_a_daemon_that_has_its_ports() {
+async fn embedded_node_picks_other_ports_if_its_own_are_in_use() {
     let daemon = FakeKubo::start().await.unwrap();
-    let ((_swarm, swarm), (_gateway, gateway)) = (taken(), taken());
+    let ((_swarm, swarm), (_gateway, gateway)) = (occupy_port(), occupy_port());
     let mut peer = Peer::init(&daemon, |config| {
         config["ipfs_connector"]["embedded"] = json!({
             "swarm_listen_multiaddress": [swarm], "gateway_listen_multiaddress": [gateway],
@@ -29,7 +29,7 @@ async fn the_embedded_node_finds_its_place_beside_a_daemon_that_has_its_ports() 
         assert_eq!(peer.logged(&format!("another program listens on {addr}: ")).len(), 1, "{}", peer.log());
     }
     let is_logged = async || !peer.logged("Files in a browser: ").is_empty();
-    eventually("the addresses to open", is_logged).await.unwrap();
+    eventually("the gateway URL is logged", is_logged).await.unwrap();
     let line = peer.logged("Files in a browser: ").remove(0);
     let (_, url) = line.split_once("Files in a browser: ").unwrap();
     let empty = url.replace("<CID>", "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn");
@@ -38,9 +38,9 @@ async fn the_embedded_node_finds_its_place_beside_a_daemon_that_has_its_ports() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_taken_ports_of_a_peer_are_named_with_free_ones_to_start_with() {
+async fn port_conflict_error_lists_all_conflicts_and_suggests_free_ports() {
     let daemon = FakeKubo::start().await.unwrap();
-    let ((_swarm, swarm), (_rest, rest)) = (taken(), taken());
+    let ((_swarm, swarm), (_rest, rest)) = (occupy_port(), occupy_port());
     let peer = Peer::init(&daemon, |config| {
         config["cluster"]["listen_multiaddress"] = json!([swarm, "/ip4/127.0.0.1/udp/9096/quic"]);
         config["api"]["restapi"]["http_listen_multiaddress"] = rest.clone().into();
@@ -59,7 +59,7 @@ async fn all_taken_ports_of_a_peer_are_named_with_free_ones_to_start_with() {
     let mut child = spawn_quiet(service(&peer.path(""), &["daemon"]).envs(variables.clone()));
     let (_, addr) = variables.iter().find(|(name, _)| name.contains("RESTAPI")).expect("one for the API");
     let url = format!("http://127.0.0.1:{}/id", addr.rsplit('/').next().unwrap());
-    let up = eventually("the API answers on the port that was named", async || {
+    let up = eventually("the API responds on the suggested port", async || {
         reqwest::get(&url).await.is_ok_and(|reply| reply.status() == 200)
     });
     let up = up.await;
@@ -69,7 +69,7 @@ async fn all_taken_ports_of_a_peer_are_named_with_free_ones_to_start_with() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn systemd_is_notified_at_once_which_daemon_a_peer_waits_for_and_then_that_it_is_ready() {
+async fn systemd_is_notified_while_waiting_for_ipfs_and_when_ready() {
     let daemon = FakeKubo::start().await.unwrap();
     let missing = format!("/ip4/127.0.0.1/tcp/{}", free_port());
     let peer = Peer::init(&daemon, |config| {

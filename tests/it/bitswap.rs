@@ -20,16 +20,16 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::Notify;
 
 const SECRET: [u8; 32] = [42; 32];
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-struct Shelf {
+struct MemoryBlocks {
     blocks: Mutex<HashMap<Cid, Vec<u8>>>,
     /// Notified when a peer requests a block that is not in the store.
     missed: Notify,
 }
 
-impl Blocks for Shelf {
+impl Blocks for MemoryBlocks {
     fn block(&self, cid: &Cid) -> Option<Vec<u8>> {
         let found = self.blocks.lock().unwrap().get(cid).cloned();
         if found.is_none() {
@@ -39,7 +39,7 @@ impl Blocks for Shelf {
     }
 }
 
-impl Shelf {
+impl MemoryBlocks {
     fn put(&self, data: &[u8]) -> Cid {
         let cid = cid_of(data);
         self.blocks.lock().unwrap().insert(cid, data.to_vec());
@@ -84,7 +84,7 @@ impl Probe {
                 }
             }
         };
-        tokio::time::timeout(LIMIT, found).await.unwrap_or_else(|_| panic!("no {name}"))
+        tokio::time::timeout(TIMEOUT, found).await.unwrap_or_else(|_| panic!("no {name}"))
     }
 
     async fn send_line(&mut self, line: &str) {
@@ -101,13 +101,13 @@ impl Probe {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn blocks_go_both_ways_beside_the_original_bitswap() {
+async fn blocks_are_exchanged_with_go_bitswap_in_both_directions() {
     let Some(binary) = program_of("GOPROBE") else { return };
     let n_blocks: u32 = std::env::var("BITSWAP_CHAIN").ok().and_then(|n| n.parse().ok()).unwrap_or(300);
     let mut probe = Probe::start(&binary);
     let started = probe.event("started").await;
     let addr: Multiaddr = started["addresses"][0].as_str().unwrap().parse().unwrap();
-    let theirs = match addr.iter().last() {
+    let go_peer = match addr.iter().last() {
         Some(Protocol::P2p(peer)) => peer,
         _ => started["id"].as_str().unwrap().parse::<PeerId>().unwrap(),
     };
@@ -126,10 +126,10 @@ async fn blocks_go_both_ways_beside_the_original_bitswap() {
         tasks: tasks.clone(),
     };
     let network = Network::start(args).await.unwrap();
-    let shelf = Arc::new(Shelf::default());
-    network.serve_blocks(Arc::clone(&shelf) as Arc<dyn Blocks>);
-    network.add_addr(&addr.clone().with_p2p(theirs).unwrap_or(addr)).unwrap();
-    network.dial(theirs).await.unwrap();
+    let store = Arc::new(MemoryBlocks::default());
+    network.serve_blocks(Arc::clone(&store) as Arc<dyn Blocks>);
+    network.add_addr(&addr.clone().with_p2p(go_peer).unwrap_or(addr)).unwrap();
+    network.dial(go_peer).await.unwrap();
 
     // Fetch blocks from the probe.
     let blocks: Vec<Vec<u8>> = (0..n_blocks).map(|i| format!("theirs {i:0400}").into_bytes()).collect();
@@ -139,17 +139,17 @@ async fn blocks_go_both_ways_beside_the_original_bitswap() {
     }
     let began = Instant::now();
     for block in &blocks {
-        let fetched = tokio::time::timeout(LIMIT, network.fetch_block(cid_of(block), &[theirs])).await;
+        let fetched = tokio::time::timeout(TIMEOUT, network.fetch_block(cid_of(block), &[go_peer])).await;
         assert_eq!(&fetched.expect("a block").unwrap()[..], block);
     }
     println!("{n_blocks} from the probe one after another: {:?}", began.elapsed());
     let began = Instant::now();
     let all = blocks.iter().map(|block| network.fetch_block(cid_of(block), &[]));
-    let all = tokio::time::timeout(LIMIT, futures::future::join_all(all)).await.unwrap();
+    let all = tokio::time::timeout(TIMEOUT, futures::future::join_all(all)).await.unwrap();
     assert!(all.into_iter().zip(&blocks).all(|(fetched, block)| fetched.unwrap() == block[..]));
     println!("{n_blocks} from the probe at once: {:?}", began.elapsed());
     // Fetch a block that the probe receives only after the request.
-    let (late, likely) = (b"stored late", [theirs]);
+    let (late, likely) = (b"stored late", [go_peer]);
     let (fetched, ()) = tokio::join!(network.fetch_block(cid_of(late), &likely), async {
         // The probe handles requests in order, so after this fetch it has seen the want for the late block.
         network.fetch_block(cid_of(&blocks[0]), &likely).await.unwrap();
@@ -163,7 +163,7 @@ async fn blocks_go_both_ways_beside_the_original_bitswap() {
         .map(|i| format!("ours {i:0400}").into_bytes())
         .chain([vec![7; 1025], vec![8; 400 << 10], vec![9; 1 << 20]])
         .collect();
-    let cids: Vec<Cid> = blocks.iter().map(|block| shelf.put(block)).collect();
+    let cids: Vec<Cid> = blocks.iter().map(|block| store.put(block)).collect();
     let began = Instant::now();
     for (cid, block) in cids.iter().zip(&blocks) {
         assert_eq!(&probe.fetches(cid).await, block);
@@ -173,11 +173,11 @@ async fn blocks_go_both_ways_beside_the_original_bitswap() {
     let late = b"we store it late";
     let cid = cid_of(late);
     let (fetched, ()) = tokio::join!(probe.fetches(&cid), async {
-        shelf.missed.notified().await;
-        shelf.put(late);
+        store.missed.notified().await;
+        store.put(late);
         network.blocks_stored(&[cid]);
     });
     assert_eq!(fetched, late);
     tasks.stop();
-    tasks.join(LIMIT).await;
+    tasks.join(TIMEOUT).await;
 }

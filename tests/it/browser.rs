@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// Timeout for a DevTools command and for a condition on the page.
-const LIMIT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Number of polls, 50 ms apart, after which a drag-and-drop counts as lost and is repeated.
-const LOOKS: u32 = 200;
+const MAX_DROP_POLLS: u32 = 200;
 
 /// Names of the Chromium executable in common distributions.
 const NAMES: [&str; 5] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome"];
@@ -26,9 +26,9 @@ fn program() -> Option<PathBuf> {
     if let Some(path) = std::env::var_os("CHROMIUM_BIN") {
         return Some(path.into());
     }
-    let folders = std::env::var_os("PATH")?;
-    std::env::split_paths(&folders)
-        .flat_map(|folder| NAMES.map(|name| folder.join(name)))
+    let dirs = std::env::var_os("PATH")?;
+    std::env::split_paths(&dirs)
+        .flat_map(|dir| NAMES.map(|name| dir.join(name)))
         .find(|path| path.is_file())
 }
 
@@ -42,8 +42,8 @@ pub(crate) struct Browser {
     /// URLs that the page has requested.
     pub(crate) requests: Vec<String>,
     /// Script errors, and violations of the page's Content Security Policy.
-    pub(crate) complaints: Vec<String>,
-    _folder: TempDir,
+    pub(crate) errors: Vec<String>,
+    _dir: TempDir,
 }
 
 impl Browser {
@@ -53,8 +53,8 @@ impl Browser {
             skip("there is no Chromium; CHROMIUM_BIN names one");
             return None;
         };
-        let folder = tempfile::tempdir().unwrap();
-        let pipes = ["commands", "messages"].map(|name| folder.path().join(name));
+        let dir = tempfile::tempdir().unwrap();
+        let pipes = ["commands", "messages"].map(|name| dir.path().join(name));
         assert!(Command::new("mkfifo").args(&pipes).status().unwrap().success());
         // Chromium reads DevTools commands from descriptor 3 and writes messages to descriptor 4.
         let child = Command::new("sh")
@@ -65,9 +65,9 @@ impl Browser {
             .args(["--disable-component-update", "--disable-sync", "--hide-scrollbars"])
             // These resolver rules keep every request of a page on this machine.
             .arg("--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
-            .arg(format!("--user-data-dir={}", folder.path().join("profile").display()))
-            .current_dir(folder.path())
-            .env("HOME", folder.path())
+            .arg(format!("--user-data-dir={}", dir.path().join("profile").display()))
+            .current_dir(dir.path())
+            .env("HOME", dir.path())
             // Without a UTF-8 locale, Chromium cannot read files with non-ASCII names.
             .env("LC_ALL", "C.UTF-8")
             .stdin(Stdio::null())
@@ -90,7 +90,7 @@ impl Browser {
                 message.clear();
             }
         });
-        let (requests, complaints) = (Vec::new(), Vec::new());
+        let (requests, errors) = (Vec::new(), Vec::new());
         let mut browser = Self {
             child,
             commands,
@@ -98,8 +98,8 @@ impl Browser {
             session: None,
             n_commands: 0,
             requests,
-            complaints,
-            _folder: folder,
+            errors,
+            _dir: dir,
         };
         let target = browser.call("Target.createTarget", json!({ "url": "about:blank" }));
         let attached =
@@ -121,9 +121,9 @@ impl Browser {
         }
         self.commands.write_all(command.to_string().as_bytes()).unwrap();
         self.commands.write_all(&[0]).unwrap();
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            let message = self.message(deadline).unwrap_or_else(|| panic!("{method} has no answer"));
+            let message = self.message(deadline).unwrap_or_else(|| panic!("{method} got no response"));
             if message["id"] == id {
                 assert!(message["error"].is_null(), "{method}: {}", message["error"]);
                 return message["result"].clone();
@@ -143,9 +143,9 @@ impl Browser {
             Some("Network.requestWillBeSent") => {
                 self.requests.push(params["request"]["url"].as_str().unwrap_or_default().to_owned());
             }
-            Some("Runtime.exceptionThrown") => self.complaints.push(params["exceptionDetails"].to_string()),
+            Some("Runtime.exceptionThrown") => self.errors.push(params["exceptionDetails"].to_string()),
             Some("Log.entryAdded") if params["entry"]["source"] != "network" => {
-                self.complaints.push(params["entry"]["text"].to_string());
+                self.errors.push(params["entry"]["text"].to_string());
             }
             _ => {}
         }
@@ -177,16 +177,16 @@ impl Browser {
 
     /// Waits until a JavaScript expression is truthy.
     pub(crate) fn wait(&mut self, expression: &str) {
-        let deadline = Instant::now() + LIMIT;
-        let look = format!(
+        let deadline = Instant::now() + TIMEOUT;
+        let poll = format!(
             "new Promise((found) => {{ const look = () => {{ let is = false; try {{ is = Boolean({expression}); }} catch {{}} \
              if (is || performance.now() > end) found(is); else setTimeout(look, 30); }}; \
              const end = performance.now() + 1000; look(); }})"
         );
-        while self.eval(&look) != true {
+        while self.eval(&poll) != true {
             if Instant::now() > deadline {
-                let (text, complaints) = (self.text(), &self.complaints);
-                panic!("never within {LIMIT:?}: {expression}\n{complaints:?}\n{text}");
+                let (text, errors) = (self.text(), &self.errors);
+                panic!("never within {TIMEOUT:?}: {expression}\n{errors:?}\n{text}");
             }
         }
     }
@@ -223,7 +223,7 @@ impl Browser {
 
     /// Drags files or directories onto the element that matches `selector`, and repeats until the expression
     /// `is_accepted` is true. Chromium loses a drop that arrives before it has learnt that the page accepts the drag.
-    pub(crate) fn drop_on(&mut self, selector: &str, paths: &[PathBuf], is_taken: &str) {
+    pub(crate) fn drop_on(&mut self, selector: &str, paths: &[PathBuf], is_accepted: &str) {
         let place = format!("document.querySelector({})", json!(selector));
         self.wait(&place);
         let middle = self.eval(&format!(
@@ -235,21 +235,21 @@ impl Browser {
             let event = json!({ "type": kind, "x": middle["x"], "y": middle["y"], "data": data });
             browser.call("Input.dispatchDragEvent", event);
         };
-        let looks = format!(
-            "(async () => {{ for (let n = 0; n < {LOOKS} && !({is_taken}); n += 1) \
-             await new Promise((seen) => setTimeout(seen, 50)); return Boolean({is_taken}); }})()"
+        let poll = format!(
+            "(async () => {{ for (let n = 0; n < {MAX_DROP_POLLS} && !({is_accepted}); n += 1) \
+             await new Promise((seen) => setTimeout(seen, 50)); return Boolean({is_accepted}); }})()"
         );
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             drag(self, "dragEnter");
             drag(self, "dragOver");
             self.wait(&format!("{place}.classList.contains('over')"));
             drag(self, "dragOver");
             drag(self, "drop");
-            if self.eval(&looks) == true {
+            if self.eval(&poll) == true {
                 return;
             }
-            assert!(Instant::now() < deadline, "the page does not take what is dropped on {selector}");
+            assert!(Instant::now() < deadline, "the page does not accept the drop on {selector}");
         }
     }
 

@@ -12,14 +12,14 @@ use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 
 use crate::attacks::named;
-use crate::raw::Answer;
+use crate::raw::RawResponse;
 use crate::sharded;
 
 /// Timeout for operations that must not hang.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster peer and its IPFS daemon.
-struct Placed {
+struct Fixture {
     peer: Peer,
     daemon: Rpc,
     /// Number of pins that the daemon has before the test adds any.
@@ -28,15 +28,15 @@ struct Placed {
 }
 
 /// Starts a peer with the embedded node and, if Kubo is available, a second peer with Kubo.
-async fn peers(change: impl Fn(&mut Value)) -> Vec<Placed> {
+async fn peers(change: impl Fn(&mut Value)) -> Vec<Fixture> {
     let unused_daemon = FakeKubo::start().await.unwrap();
     let peer = Peer::init(&unused_daemon, |config| {
         config["ipfs_connector"]["embedded"] =
             json!({ "swarm_listen_multiaddress": [], "bootstrap": [], "mdns": false });
         change(config);
     });
-    let daemon = Rpc::behind(peer.client("node-socket"));
-    let mut placed = vec![Placed { peer, daemon, n_own_pins: 0, _kubo: None }];
+    let daemon = Rpc::with_client(peer.client("node-socket"));
+    let mut fixture = vec![Fixture { peer, daemon, n_own_pins: 0, _kubo: None }];
     if let Some(program) = kubo::program() {
         let kubo = Kubo::start(&program, "127.0.0.1", |_| {}).await;
         let peer = Peer::init(&unused_daemon, |config| {
@@ -45,26 +45,26 @@ async fn peers(change: impl Fn(&mut Value)) -> Vec<Placed> {
             change(config);
         });
         let daemon = Rpc::new(&kubo.rpc.addr().parse().unwrap());
-        placed.push(Placed { peer, daemon, n_own_pins: 0, _kubo: Some(kubo) });
+        fixture.push(Fixture { peer, daemon, n_own_pins: 0, _kubo: Some(kubo) });
     }
-    for placed in &mut placed {
-        placed.peer.start().await;
-        placed.n_own_pins = placed.pins().await.len();
+    for fixture in &mut fixture {
+        fixture.peer.start().await;
+        fixture.n_own_pins = fixture.pins().await.len();
     }
-    placed
+    fixture
 }
 
-impl Placed {
+impl Fixture {
     /// Reads a file from the daemon's local blocks only.
     async fn cat(&self, root: &str) -> Result<Vec<u8>, String> {
         let args = [("arg", root), ("offline", "true")];
-        tokio::time::timeout(LIMIT, self.daemon.ask("cat", &args)).await.expect("the file ends")
+        tokio::time::timeout(TIMEOUT, self.daemon.call_raw("cat", &args)).await.expect("the file ends")
     }
 
     /// Waits until the daemon has more than `n` blocks.
-    async fn has_blocks(&self, n: usize) {
+    async fn wait_for_blocks(&self, n: usize) {
         let has_some = async || {
-            let refs = self.daemon.ask("refs/local", &[]).await.unwrap();
+            let refs = self.daemon.call_raw("refs/local", &[]).await.unwrap();
             refs.iter().filter(|byte| **byte == b'\n').count() > n
         };
         eventually("the daemon has the first blocks", has_some).await.unwrap();
@@ -77,15 +77,15 @@ impl Placed {
     }
 
     /// Waits until the daemon has exactly `n` recursive pins besides its initial ones.
-    async fn has_pins(&self, n: usize) {
-        let has_pins = async || self.pins().await.len() == self.n_own_pins + n;
-        let found = eventually("no more pins than there should be", has_pins).await;
+    async fn wait_for_pins(&self, n: usize) {
+        let wait_for_pins = async || self.pins().await.len() == self.n_own_pins + n;
+        let found = eventually("the daemon has the expected number of pins", wait_for_pins).await;
         assert!(found.is_ok(), "{n} pins expected: {:?}\n{}", self.pins().await, self.peer.log());
     }
 
     /// Runs garbage collection through the cluster's REST API.
     async fn collect(&self) {
-        let collected = tokio::time::timeout(LIMIT, self.peer.rest("POST", "/ipfs/gc")).await;
+        let collected = tokio::time::timeout(TIMEOUT, self.peer.rest("POST", "/ipfs/gc")).await;
         let collected = collected.expect("the collection ends");
         assert_eq!(collected.status, 200, "{}", collected.text());
         let all: Value = serde_json::from_slice(&collected.body).unwrap();
@@ -117,11 +117,11 @@ impl Upload {
     /// Completes the upload and returns the root CID from the response.
     async fn end(mut self, peer: &Peer) -> String {
         self.send(b"\r\n--b--\r\n").await;
-        let mut answer = Vec::new();
-        tokio::time::timeout(LIMIT, self.0.read_to_end(&mut answer)).await.expect("an answer").unwrap();
-        let answer = Answer::parse(&answer);
-        assert!(answer.status == 200 && answer.failure().is_none(), "{answer:?}\n{}", peer.log());
-        let mut added = answer.body.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        let mut response = Vec::new();
+        tokio::time::timeout(TIMEOUT, self.0.read_to_end(&mut response)).await.expect("an answer").unwrap();
+        let response = RawResponse::parse(&response);
+        assert!(response.status == 200 && response.failure().is_none(), "{response:?}\n{}", peer.log());
+        let mut added = response.body.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
         let root = added.rfind(|added| added["name"] == "a").expect("the file");
         root["cid"].as_str().unwrap().to_owned()
     }
@@ -133,75 +133,75 @@ fn content() -> Vec<u8> {
 }
 
 /// The query of an unsharded and of a sharded upload, each with the number of pins that it leaves on the daemon.
-const WAYS: [(&str, usize); 2] = [("", 1), ("&shard=true&shard-size=2500000", 3)];
+const UPLOAD_MODES: [(&str, usize); 2] = [("", 1), ("&shard=true&shard-size=2500000", 3)];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_being_added_is_no_garbage() {
-    for mut placed in peers(|_| {}).await {
+async fn gc_keeps_the_blocks_of_a_running_upload() {
+    for mut fixture in peers(|_| {}).await {
         let content = content();
-        for (query, n_pins) in WAYS {
+        for (query, n_pins) in UPLOAD_MODES {
             let (first, second) = content.split_at(content.len() / 2);
-            let mut upload = Upload::begin(&placed.peer, query, content.len()).await;
+            let mut upload = Upload::begin(&fixture.peer, query, content.len()).await;
             upload.send(first).await;
-            placed.has_blocks(5).await;
-            let client = placed.peer.client("rest");
+            fixture.wait_for_blocks(5).await;
+            let client = fixture.peer.client("rest");
             let mut collection = JoinSet::new();
             collection.spawn(client.post("http://peer/ipfs/gc").send());
             // The garbage collection either finishes now or waits for the upload.
             let ended = tokio::time::timeout(Duration::from_millis(300), collection.join_next()).await;
             upload.send(second).await;
-            let root = upload.end(&placed.peer).await;
+            let root = upload.end(&fixture.peer).await;
             // Collect again before any client has queried the pin.
-            placed.collect().await;
+            fixture.collect().await;
             if ended.is_err() {
-                let ended = tokio::time::timeout(LIMIT, collection.join_next()).await;
+                let ended = tokio::time::timeout(TIMEOUT, collection.join_next()).await;
                 assert_eq!(ended.expect("the collection ends").unwrap().unwrap().unwrap().status(), 200);
             }
-            assert!(placed.cat(&root).await.unwrap() == content, "{query}");
-            placed.has_pins(n_pins).await;
-            placed.collect().await;
-            assert!(placed.cat(&root).await.unwrap() == content, "{query}, pinned");
-            assert_eq!(placed.peer.rest("DELETE", &format!("/pins/{root}")).await.status, 200);
-            placed.has_pins(0).await;
-            placed.collect().await;
+            assert!(fixture.cat(&root).await.unwrap() == content, "{query}");
+            fixture.wait_for_pins(n_pins).await;
+            fixture.collect().await;
+            assert!(fixture.cat(&root).await.unwrap() == content, "{query}, pinned");
+            assert_eq!(fixture.peer.rest("DELETE", &format!("/pins/{root}")).await.status, 200);
+            fixture.wait_for_pins(0).await;
+            fixture.collect().await;
         }
-        assert!(placed.peer.stop().await.success());
+        assert!(fixture.peer.stop().await.success());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_stalls_holds_up_no_collection_and_loses_nothing() {
-    for mut placed in peers(|_| {}).await {
+async fn stalled_upload_does_not_block_gc_or_lose_blocks() {
+    for mut fixture in peers(|_| {}).await {
         let content = content();
-        for (query, n_pins) in WAYS {
+        for (query, n_pins) in UPLOAD_MODES {
             let (first, second) = content.split_at(content.len() / 3);
-            let mut upload = Upload::begin(&placed.peer, query, content.len()).await;
+            let mut upload = Upload::begin(&fixture.peer, query, content.len()).await;
             upload.send(first).await;
-            placed.has_blocks(5).await;
-            placed.collect().await;
-            placed.collect().await;
+            fixture.wait_for_blocks(5).await;
+            fixture.collect().await;
+            fixture.collect().await;
             upload.send(second).await;
-            let root = upload.end(&placed.peer).await;
-            placed.collect().await;
-            assert!(placed.cat(&root).await.unwrap() == content, "{query}");
-            placed.has_pins(n_pins).await;
-            assert_eq!(placed.peer.rest("DELETE", &format!("/pins/{root}")).await.status, 200);
-            placed.has_pins(0).await;
-            placed.collect().await;
+            let root = upload.end(&fixture.peer).await;
+            fixture.collect().await;
+            assert!(fixture.cat(&root).await.unwrap() == content, "{query}");
+            fixture.wait_for_pins(n_pins).await;
+            assert_eq!(fixture.peer.rest("DELETE", &format!("/pins/{root}")).await.status, 200);
+            fixture.wait_for_pins(0).await;
+            fixture.collect().await;
         }
         // This client abandons its upload.
-        let mut upload = Upload::begin(&placed.peer, "", content.len()).await;
+        let mut upload = Upload::begin(&fixture.peer, "", content.len()).await;
         upload.send(&content[..content.len() / 2]).await;
-        placed.has_blocks(5).await;
-        placed.collect().await;
+        fixture.wait_for_blocks(5).await;
+        fixture.collect().await;
         drop(upload);
-        placed.has_pins(0).await;
-        assert!(placed.peer.stop().await.success());
+        fixture.wait_for_pins(0).await;
+        assert!(fixture.peer.stop().await.success());
     }
 }
 
 /// Sends more `pin-update` requests than there are pin workers, all to content that no peer has.
-async fn update_to_what_no_peer_has(peer: &Peer) {
+async fn update_to_unavailable_content(peer: &Peer) {
     let request = with_file(peer.client("rest").post("http://peer/add"), b"old");
     let added: Value = serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap();
     let old = added["cid"].as_str().unwrap();
@@ -212,12 +212,12 @@ async fn update_to_what_no_peer_has(peer: &Peer) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_update_to_what_no_peer_has_ends_and_frees_the_daemon() {
+async fn pin_update_to_unavailable_content_times_out_and_frees_the_daemon() {
     let change = |config: &mut Value| {
         config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1s".into();
     };
-    for Placed { peer, .. } in &mut peers(change).await {
-        update_to_what_no_peer_has(peer).await;
+    for Fixture { peer, .. } in &mut peers(change).await {
+        update_to_unavailable_content(peer).await;
         for n in 0..12 {
             let failed = async || {
                 peer.rest("GET", &format!("/pins/{}", cid(n)))
@@ -227,33 +227,33 @@ async fn an_update_to_what_no_peer_has_ends_and_frees_the_daemon() {
             };
             eventually("the update has failed", failed).await.unwrap();
         }
-        let collected = tokio::time::timeout(LIMIT, peer.rest("POST", "/ipfs/gc")).await;
+        let collected = tokio::time::timeout(TIMEOUT, peer.rest("POST", "/ipfs/gc")).await;
         assert_eq!(collected.expect("the daemon is free").status, 200);
         assert!(peer.stop().await.success());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_daemon_works_while_updates_wait_for_what_no_peer_has() {
+async fn daemon_stays_usable_while_pin_updates_wait_for_content() {
     let change = |config: &mut Value| {
         config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into();
     };
-    for mut placed in peers(change).await {
-        update_to_what_no_peer_has(&placed.peer).await;
-        let waits = async || placed.peer.rest("GET", "/pins?filter=pinning").await.documents().len() > 1;
-        eventually("they are requested from the daemon", waits).await.unwrap();
-        placed.collect().await;
-        let added = placed.daemon.send("add", &[], vec![b"new".to_vec()]);
-        let added = tokio::time::timeout(LIMIT, added).await.expect("the daemon adds");
-        assert_eq!(placed.cat(added[0]["Hash"].as_str().unwrap()).await.unwrap(), b"new");
-        placed.collect().await;
-        assert!(placed.peer.stop().await.success());
+    for mut fixture in peers(change).await {
+        update_to_unavailable_content(&fixture.peer).await;
+        let waits = async || fixture.peer.rest("GET", "/pins?filter=pinning").await.documents().len() > 1;
+        eventually("the updates have reached the daemon", waits).await.unwrap();
+        fixture.collect().await;
+        let added = fixture.daemon.send("add", &[], vec![b"new".to_vec()]);
+        let added = tokio::time::timeout(TIMEOUT, added).await.expect("the daemon adds");
+        assert_eq!(fixture.cat(added[0]["Hash"].as_str().unwrap()).await.unwrap(), b"new");
+        fixture.collect().await;
+        assert!(fixture.peer.stop().await.success());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_that_the_daemon_refuses_unread_has_its_message() {
-    for Placed { peer, .. } in &mut peers(|_| {}).await {
+async fn proxy_relays_the_error_of_an_upload_rejected_before_it_is_read() {
+    for Fixture { peer, .. } in &mut peers(|_| {}).await {
         for _ in 0..10 {
             let body = vec![7; 8 << 20];
             let request =
@@ -261,9 +261,9 @@ async fn an_upload_that_the_daemon_refuses_unread_has_its_message() {
             let request = request.header("content-type", "multipart/form-data; boundary=b");
             let form =
                 [b"--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\n", &body[..]];
-            let answer = request.body(form.concat()).send().await.unwrap();
-            let status = answer.status().as_u16();
-            let text = answer.text().await.unwrap();
+            let response = request.body(form.concat()).send().await.unwrap();
+            let status = response.status().as_u16();
+            let text = response.text().await.unwrap();
             assert!(
                 status == 500 && text.contains("paths must start with a leading slash"),
                 "{status}: {text}"
@@ -292,7 +292,7 @@ async fn pair(here: &FakeKubo, there: &FakeKubo) -> [Peer; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_another_peer_sends_is_kept_though_its_pin_waits() {
+async fn received_blocks_are_temporarily_pinned_until_their_pin_completes() {
     let (here, there) = (FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap());
     let [mut one, mut other] = pair(&here, &there).await;
     // The second daemon never completes a `pin/add`.
@@ -300,9 +300,9 @@ async fn what_another_peer_sends_is_kept_though_its_pin_waits() {
     let request = with_file(one.client("rest").post("http://peer/add"), b"new");
     let added: Value = serde_json::from_str(&request.send().await.unwrap().text().await.unwrap()).unwrap();
     let root = added["cid"].as_str().unwrap();
-    assert_eq!(here.pins().get(root), Some(&"recursive"), "pinned before the answer");
+    assert_eq!(here.pins().get(root), Some(&"recursive"), "pinned before the response");
     let temporary: Vec<String> = there.pins().into_keys().collect();
-    assert!(temporary.len() == 1 && temporary[0] != root, "a temporary pin before the answer: {temporary:?}");
+    assert!(temporary.len() == 1 && temporary[0] != root, "a temporary pin before the response: {temporary:?}");
     there.wait_for(&format!("pin/add?arg={root}"), 1).await;
     assert!(there.pins().contains_key(&temporary[0]));
     there.set_pinned(root, "recursive");
@@ -311,7 +311,7 @@ async fn what_another_peer_sends_is_kept_though_its_pin_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shards_are_kept_until_they_are_pinned_though_peers_are_killed_meanwhile() {
+async fn temporary_pins_of_shards_survive_a_crash() {
     let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
     let mut peers = pair(&daemons[0], &daemons[1]).await;
     for daemon in &daemons {
@@ -323,9 +323,9 @@ async fn shards_are_kept_until_they_are_pinned_though_peers_are_killed_meanwhile
     let knows_all = async || sharded::types(&peers[1]).await.len() == pins.len() + 1;
     eventually("the other peer knows all pins", knows_all).await.unwrap();
     // The cluster DAG's block is not sent to the second peer, so that peer has one temporary pin fewer.
-    for (daemon, n_keepers) in daemons.iter().zip([pins.len(), pins.len() - 1]) {
-        let kept = async || daemon.pins().len() == n_keepers;
-        eventually("the daemon keeps what waits for its pin", kept).await.unwrap();
+    for (daemon, n_temp_pins) in daemons.iter().zip([pins.len(), pins.len() - 1]) {
+        let has_temp_pins = async || daemon.pins().len() == n_temp_pins;
+        eventually("the daemon has a temporary pin for each pending pin", has_temp_pins).await.unwrap();
         assert!(daemon.pins().keys().all(|root| !pins.contains_key(root)));
     }
     for (peer, daemon) in peers.iter_mut().zip(&daemons) {
@@ -333,49 +333,49 @@ async fn shards_are_kept_until_they_are_pinned_though_peers_are_killed_meanwhile
         daemon.set_rules(Vec::new());
         peer.start().await;
         let pinned = async || daemon.pins().keys().eq(pins.keys());
-        let found = eventually("pins have taken the place of their keepers", pinned).await;
+        let found = eventually("the real pins have replaced the temporary pins", pinned).await;
         assert!(found.is_ok(), "{:?}\n{pins:?}\n{}", daemon.pins(), peer.log());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_add_does_not_wait_for_a_stuck_pin_and_a_collection() {
-    for placed in peers(|_| {}).await {
+async fn add_is_not_blocked_by_a_stuck_pin_and_a_waiting_gc() {
+    for fixture in peers(|_| {}).await {
         // The daemon holds its GC lock while it waits for the missing child.
         let node = json!({ "child": { "/": cid(7).to_string() } }).to_string().into_bytes();
         let stuck =
-            placed.daemon.send("dag/put", &[], vec![node]).await[0]["Cid"]["/"].as_str().unwrap().to_owned();
-        assert_eq!(placed.peer.rest("POST", &format!("/pins/{stuck}")).await.status, 200);
+            fixture.daemon.send("dag/put", &[], vec![node]).await[0]["Cid"]["/"].as_str().unwrap().to_owned();
+        assert_eq!(fixture.peer.rest("POST", &format!("/pins/{stuck}")).await.status, 200);
         let is_fetching = async || {
-            placed.peer.rest("GET", &format!("/pins/{stuck}/fetching")).await.text().contains(r#""blocks":1"#)
+            fixture.peer.rest("GET", &format!("/pins/{stuck}/fetching")).await.text().contains(r#""blocks":1"#)
         };
         eventually("the pin is stuck", is_fetching).await.unwrap();
         let add = async {
-            let mut upload = Upload::begin(&placed.peer, "", 5).await;
+            let mut upload = Upload::begin(&fixture.peer, "", 5).await;
             // Sleep, because Kubo does not signal that its garbage collection is waiting.
             tokio::time::sleep(Duration::from_secs(1)).await;
             upload.send(b"hello").await;
-            upload.end(&placed.peer).await
+            upload.end(&fixture.peer).await
         };
-        let (root, ()) = tokio::join!(add, placed.collect());
-        assert_eq!(placed.cat(&root).await.unwrap(), b"hello");
+        let (root, ()) = tokio::join!(add, fixture.collect());
+        assert_eq!(fixture.cat(&root).await.unwrap(), b"hello");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn adding_pinned_content_again_leaves_its_pin_alone() {
-    for placed in peers(|_| {}).await {
-        let added = placed
+async fn re_adding_pinned_content_keeps_its_daemon_pin() {
+    for fixture in peers(|_| {}).await {
+        let added = fixture
             .daemon
             .send("add", &[("raw-leaves", "true"), ("pin", "false")], vec![b"hello".to_vec()])
             .await;
         let root = added[0]["Hash"].as_str().unwrap();
-        placed.daemon.call("pin/add", &[("arg", root), ("name", "mine")]).await;
-        let mut upload = Upload::begin(&placed.peer, "", 5).await;
+        fixture.daemon.call("pin/add", &[("arg", root), ("name", "mine")]).await;
+        let mut upload = Upload::begin(&fixture.peer, "", 5).await;
         upload.send(b"hello").await;
-        assert_eq!(upload.end(&placed.peer).await, root);
-        placed.has_pins(1).await;
-        let pins = placed.daemon.call("pin/ls", &[("type", "recursive"), ("names", "true")]).await;
+        assert_eq!(upload.end(&fixture.peer).await, root);
+        fixture.wait_for_pins(1).await;
+        let pins = fixture.daemon.call("pin/ls", &[("type", "recursive"), ("names", "true")]).await;
         assert_eq!(pins["Keys"][root]["Name"], "mine");
     }
 }

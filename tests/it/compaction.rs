@@ -7,7 +7,7 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
 use test_support::{Peer, SECRET, cid, eventually_within, free_port, set_member};
 
-use crate::lab::{LIMIT, original, tail};
+use crate::go_cluster::{TIMEOUT, go_service, tail};
 
 /// Configures a member to compact its history within seconds. A Go peer ignores the `compaction` section.
 fn member(config: &mut Value) {
@@ -29,11 +29,11 @@ async fn unpin(peer: &Peer, n: usize) {
 }
 
 /// Waits until the peer's pinset is exactly `expected`, given as CID numbers with their pin names.
-async fn lists(peer: &Peer, expected: &[(usize, &str)]) {
+async fn wait_for_pinset(peer: &Peer, expected: &[(usize, &str)]) {
     let expected: BTreeMap<_, _> =
         expected.iter().map(|(n, name)| (cid(*n).to_string(), (*name).to_owned())).collect();
     // The timeout is doubled because a Go peer stalls for two minutes if it requests a compacted DAG node.
-    if eventually_within(LIMIT * 2, "the pins are listed", async || peer.pins().await == expected)
+    if eventually_within(TIMEOUT * 2, "the pins are listed", async || peer.pins().await == expected)
         .await
         .is_err()
     {
@@ -41,8 +41,8 @@ async fn lists(peer: &Peer, expected: &[(usize, &str)]) {
     }
 }
 
-async fn logs(peer: &Peer, text: &str) {
-    let logged = eventually_within(LIMIT, text, async || !peer.logged(text).is_empty()).await;
+async fn wait_for_log(peer: &Peer, text: &str) {
+    let logged = eventually_within(TIMEOUT, text, async || !peer.logged(text).is_empty()).await;
     logged.unwrap_or_else(|missing| panic!("{missing}\n{}", tail(&peer.log())));
 }
 
@@ -68,31 +68,31 @@ async fn migrate_and_compact(go: &OsString, daemons: &[FakeKubo; 2]) -> [Peer; 2
     }
     let old = [0, 1, 2, 3, 4].map(|n| (n, "old"));
     for at in [1, 0] {
-        lists(&peers[at], &old).await;
+        wait_for_pinset(&peers[at], &old).await;
         assert!(peers[at].stop().await.success());
-        peers[at].becomes_ours();
+        peers[at].use_tested_program();
         peers[at].set_loglevel("info,crdt:debug");
         let other = peers[1 - at].addr();
         peers[at].start_with(&["--bootstrap", &other]).await;
-        lists(&peers[at], &old).await;
+        wait_for_pinset(&peers[at], &old).await;
     }
     unpin(&peers[0], 1).await;
     pin(&peers[0], 2, "renamed").await;
     repin(&peers[0], 5).await;
-    logs(&peers[0], "the history of the pinset ends").await;
+    wait_for_log(&peers[0], "the history of the pinset ends").await;
     unpin(&peers[0], 3).await;
     pin(&peers[0], 4, "renamed").await;
     pin(&peers[0], 6, "new").await;
     for peer in &peers {
-        lists(peer, &COMPACTED).await;
-        logs(peer, "removed the blocks of").await;
+        wait_for_pinset(peer, &COMPACTED).await;
+        wait_for_log(peer, "removed the blocks of").await;
     }
     peers
 }
 
 async fn roll_back(peer: &mut Peer, go: &OsString, cleans_up: bool, other: &Peer) {
     assert!(peer.stop().await.success());
-    peer.becomes(go.clone());
+    peer.set_program(go.clone());
     peer.set_loglevel("info");
     std::fs::remove_file(peer.path("log")).unwrap();
     if cleans_up {
@@ -103,34 +103,34 @@ async fn roll_back(peer: &mut Peer, go: &OsString, cleans_up: bool, other: &Peer
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_is_rolled_back_after_a_compaction_as_the_manual_says() {
-    let Some(go) = original() else { return };
+async fn documented_rollback_to_go_works_after_compaction() {
+    let Some(go) = go_service() else { return };
     let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
     let [mut last, mut first] = migrate_and_compact(&go, &daemons).await;
 
     // While a Rust peer remains, a rolled-back Go peer converges from its old datastore.
     roll_back(&mut first, &go, false, &last).await;
-    lists(&first, &COMPACTED).await;
-    logs(&last, "pins that Go peers may hold from before").await;
+    wait_for_pinset(&first, &COMPACTED).await;
+    wait_for_log(&last, "pins that Go peers may hold from before").await;
     let expected: Vec<_> = COMPACTED.iter().map(|(n, _)| cid(*n).to_string()).collect();
-    let is_in_step = async || {
+    let is_in_sync = async || {
         let pinned = daemons[1].pins();
         pinned.len() == expected.len() && expected.iter().all(|cid| pinned.contains_key(cid))
     };
-    eventually_within(LIMIT, "its IPFS daemon has the pins, and no others", is_in_step).await.unwrap();
+    eventually_within(TIMEOUT, "its IPFS daemon has the pins, and no others", is_in_sync).await.unwrap();
 
     // Removing a pin on either peer must not resurrect an old version of that pin.
     unpin(&first, 2).await;
     unpin(&last, 4).await;
     let rest = [(0, "old"), (5, "often"), (6, "new")];
-    lists(&first, &rest).await;
-    lists(&last, &rest).await;
+    wait_for_pinset(&first, &rest).await;
+    wait_for_pinset(&last, &rest).await;
 
     // No Rust peer remains to correct the last peer's old datastore, so the last peer starts with an empty one.
     roll_back(&mut last, &go, true, &first).await;
-    lists(&last, &rest).await;
+    wait_for_pinset(&last, &rest).await;
     pin(&last, 7, "later").await;
-    lists(&first, &[&rest[..], &[(7, "later")]].concat()).await;
+    wait_for_pinset(&first, &[&rest[..], &[(7, "later")]].concat()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,18 +147,18 @@ async fn superseded_versions_are_removed_and_a_new_member_joins() {
     peers[0].set_loglevel("info,crdt:debug");
     peers[0].start().await;
     peers[1].start_with(&["--bootstrap", &addr]).await;
-    logs(&peers[0], "removed 20 superseded versions").await;
+    wait_for_log(&peers[0], "removed 20 superseded versions").await;
     // Stop the second peer, which still has the full history and would serve that instead of a snapshot.
     assert!(peers[1].stop().await.success());
     peers[2].start_with(&["--bootstrap", &addr]).await;
-    lists(&peers[2], &[(0, "often")]).await;
-    logs(&peers[2], "took the pinset").await;
+    wait_for_pinset(&peers[2], &[(0, "often")]).await;
+    wait_for_log(&peers[2], "took the pinset").await;
     unpin(&peers[2], 0).await;
-    lists(&peers[0], &[]).await;
+    wait_for_pinset(&peers[0], &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_response_and_an_export_after_a_crash_have_the_pending_batch() {
+async fn pending_batch_survives_a_crash() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["consensus"]["crdt"]["batching"] = json!({ "max_batch_size": 1000, "max_batch_age": "1h" });

@@ -41,13 +41,13 @@ async fn peer_and_lines() -> (Peer, FakeKubo, Vec<(String, String)>) {
     let is_known = async || peer.rest("GET", "/monitor/metrics/ping").await.text().contains(&peer.id());
     eventually("the peer knows itself", is_known).await.unwrap();
     let id = peer.id();
-    let whole = |line: &str| {
+    let expand = |line: &str| {
         let host = format!("ipfs-cluster-ctl --host /unix{}", peer.path("rest").display());
-        let folder = peer.path("").display().to_string();
-        let line = line.replace("FOLDER", folder.trim_end_matches('/'));
+        let dir = peer.path("").display().to_string();
+        let line = line.replace("FOLDER", dir.trim_end_matches('/'));
         format!("{host} {}", line.replace("PEER", &id).replace("CID", &cid))
     };
-    let lines = LINES.iter().map(|(typed, expected)| (whole(typed), whole(expected))).collect();
+    let lines = LINES.iter().map(|(typed, expected)| (expand(typed), expand(expected))).collect();
     (peer, daemon, lines)
 }
 
@@ -69,16 +69,16 @@ async fn type_lines(shell: &str, args: &[&str], before: &[&str]) {
     }
     let mut terminal = Terminal::run(command);
     for line in before {
-        terminal.types(&format!("{line}\r"));
+        terminal.send_keys(&format!("{line}\r"));
     }
-    terminal.types("echo re''ady\r");
-    terminal.shows("ready").await;
+    terminal.send_keys("echo re''ady\r");
+    terminal.wait_for_text("ready").await;
     for (n, (typed, expected)) in lines.iter().enumerate() {
         // After Tab, Ctrl-A moves to the start of the line, where `echo` is inserted to print the completed line.
-        terminal.types(&format!("{typed}\t"));
-        terminal.types(&format!("\x01echo li''ne-{n} \r"));
-        terminal.shows(&format!("line-{n} ")).await;
-        terminal.shows(&format!("line-{n} {expected}\r\n")).await;
+        terminal.send_keys(&format!("{typed}\t"));
+        terminal.send_keys(&format!("\x01echo li''ne-{n} \r"));
+        terminal.wait_for_text(&format!("line-{n} ")).await;
+        terminal.wait_for_text(&format!("line-{n} {expected}\r\n")).await;
     }
     assert!(peer.stop().await.success());
 }
@@ -96,7 +96,7 @@ async fn zsh_completes_pins_peers_and_filters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn zsh_completes_with_the_first_tab_where_a_package_has_put_the_script() {
+async fn zsh_completes_on_first_tab_with_an_autoloaded_script() {
     let before = [
         "mkdir $FOLDER/functions; ipfs-cluster-ctl completion zsh > $FOLDER/functions/_ipfs-cluster-ctl",
         "fpath=($FOLDER/functions $fpath); autoload -Uz compinit; compinit -u -D",

@@ -24,7 +24,7 @@ const SLOW: Duration = Duration::from_millis(300);
 const QUICK: Duration = Duration::from_secs(1);
 
 /// An empty msgpack map, the argument of calls that take no parameters.
-const NOTHING: &[u8] = b"\x80";
+const NO_ARGUMENT: &[u8] = b"\x80";
 
 /// Starts a separate swarm and returns an RPC client that is connected to `peer`.
 async fn caller(addr: &Multiaddr, peer: PeerId, tasks: &Tasks) -> Client {
@@ -45,19 +45,19 @@ async fn caller(addr: &Multiaddr, peer: PeerId, tasks: &Tasks) -> Client {
 
 async fn timed(client: &Client, peer: PeerId, call: Call) -> Duration {
     let started = Instant::now();
-    client.call(peer, call, NOTHING.to_vec(), Some(Duration::from_secs(60))).await.unwrap();
+    client.call(peer, call, NO_ARGUMENT.to_vec(), Some(Duration::from_secs(60))).await.unwrap();
     started.elapsed()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn five_hundred_calls_of_one_peer_do_not_hold_up_those_of_another() {
+async fn rpc_flood_from_one_peer_does_not_delay_another() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init_member(&daemon, &hex::encode(SECRET), |_| {});
     peer.start().await;
     let (id, addr) = peer.id_and_addr().await;
     let (id, addr): (PeerId, Multiaddr) = (id.parse().unwrap(), addr.parse().unwrap());
     let tasks = Tasks::new();
-    let (crowd, other) = (caller(&addr, id, &tasks).await, caller(&addr, id, &tasks).await);
+    let (flooder, other) = (caller(&addr, id, &tasks).await, caller(&addr, id, &tasks).await);
     let body = r#"{"RepoSize":1,"StorageMax":2}"#;
     let reply = format!(
         "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
@@ -67,7 +67,7 @@ async fn five_hundred_calls_of_one_peer_do_not_hold_up_those_of_another() {
 
     let started = Instant::now();
     let calls = async {
-        let calls = (0..N_CALLS).map(|_| timed(&crowd, id, Call::RepoStat));
+        let calls = (0..N_CALLS).map(|_| timed(&flooder, id, Call::RepoStat));
         futures::future::join_all(calls).await;
         started.elapsed()
     };

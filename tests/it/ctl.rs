@@ -18,7 +18,7 @@ fn host(peer: &Peer) -> [String; 2] {
 
 /// Runs ctl against a peer and returns its exit code, standard output and standard error.
 fn ctl(peer: &Peer, args: &[&str]) -> (Option<i32>, String, String) {
-    shown(&command(peer, args).output().unwrap())
+    decode_output(&command(peer, args).output().unwrap())
 }
 
 fn command(peer: &Peer, args: &[&str]) -> Command {
@@ -30,7 +30,7 @@ fn command(peer: &Peer, args: &[&str]) -> Command {
     command
 }
 
-fn shown(output: &Output) -> (Option<i32>, String, String) {
+fn decode_output(output: &Output) -> (Option<i32>, String, String) {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
@@ -52,7 +52,7 @@ fn large_file(peer: &Peer) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_the_daemon_is_down_ctl_reports_it_and_what_programs_read_stays() {
+async fn ctl_reports_an_offline_daemon_on_stderr_only() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| config["cluster"]["peername"] = "alpha".into());
     peer.start().await;
@@ -80,7 +80,7 @@ async fn where_the_daemon_is_down_ctl_reports_it_and_what_programs_read_stays() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn query_flags_beside_a_cid_are_named_as_ignored() {
+async fn query_flags_with_a_cid_are_ignored_with_a_warning() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
@@ -104,20 +104,20 @@ async fn query_flags_beside_a_cid_are_named_as_ignored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_terminal_shows_how_far_an_add_and_a_pin_are() {
+async fn terminal_shows_progress_of_add_and_pin() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| config["cluster"]["peername"] = "alpha".into());
     peer.start().await;
     let file = large_file(&peer);
     let mut adding = on_terminal(&peer, &["add", &file]);
-    assert!(adding.ended().await.success());
-    adding.shows(" large\r\n").await;
-    adding.shows("of 3.00 MiB").await;
-    adding.shows(" left").await;
+    assert!(adding.wait_for_exit().await.success());
+    adding.wait_for_text(" large\r\n").await;
+    adding.wait_for_text("of 3.00 MiB").await;
+    adding.wait_for_text(" left").await;
     for quiet in ["--quiet", "--quieter", "--progress=false"] {
         let mut adding = on_terminal(&peer, &["add", quiet, &file]);
-        assert!(adding.ended().await.success());
-        adding.shows("Qm").await;
+        assert!(adding.wait_for_exit().await.success());
+        adding.wait_for_text("Qm").await;
         assert!(!adding.text().contains("MiB"), "{quiet}: {}", adding.text());
     }
 
@@ -126,7 +126,7 @@ async fn a_terminal_shows_how_far_an_add_and_a_pin_are() {
     let fetching = vec![Part::Bytes(progress.into()), Part::Hang];
     daemon.set_rules(vec![Rule::new(&format!("pin/add.*{cid}"), fetching)]);
     let waiting = on_terminal(&peer, &["pin", "add", "--wait", &cid]);
-    waiting.shows("pinned on 0 of 1 peers; alpha: 41 blocks").await;
+    waiting.wait_for_text("pinned on 0 of 1 peers; alpha: 41 blocks").await;
     drop(waiting);
     let (code, stdout, stderr) = ctl(&peer, &["pin", "add", "--wait", "--wait-timeout", "2s", &cid]);
     assert_eq!((code, stdout.as_str()), (Some(62), ""), "{stderr}");
@@ -135,7 +135,7 @@ async fn a_terminal_shows_how_far_an_add_and_a_pin_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_level_of_the_log_comes_from_the_environment_too() {
+async fn log_level_is_read_from_the_environment() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
@@ -147,13 +147,13 @@ async fn the_level_of_the_log_comes_from_the_environment_too() {
         [("debug", &["version"][..]), ("error,apiclient=debug", &["version"]), ("debug", &in_shell)]
     {
         let output = command(&peer, args).env("GOLOG_LOG_LEVEL", level).output().unwrap();
-        let (code, stdout, stderr) = shown(&output);
+        let (code, stdout, stderr) = decode_output(&output);
         assert_eq!((code, stdout), (silent.0, silent.1.clone()), "{level}");
         assert!(stderr.contains("apiclient\t") && stderr.contains("/version"), "{level}: {stderr}");
     }
     let log = peer.path("ctl.log");
     let quiet = command(&peer, &["version"]).env("GOLOG_LOG_LEVEL", "debug").env("GOLOG_FILE", &log).output();
-    assert_eq!(shown(&quiet.unwrap()), silent);
+    assert_eq!(decode_output(&quiet.unwrap()), silent);
     assert!(std::fs::read_to_string(Path::new(&log)).unwrap().contains("apiclient"));
     assert!(peer.stop().await.success());
 }

@@ -18,7 +18,7 @@ async fn until_status(peer: &Peer, target: &str, status: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pin_is_accepted_pinned_listed_and_unpinned() {
+async fn pin_is_accepted_pinned_listed_and_unpinned() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
@@ -37,7 +37,7 @@ async fn a_pin_is_accepted_pinned_listed_and_unpinned() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_daemon_refused_is_in_error_until_it_is_recovered() {
+async fn failed_pin_stays_in_error_until_recovered() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
@@ -54,7 +54,7 @@ async fn what_the_daemon_refused_is_in_error_until_it_is_recovered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_ends_as_blocks_in_the_daemon_and_a_pin_of_its_root() {
+async fn upload_stores_blocks_and_pins_the_root() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
@@ -70,7 +70,7 @@ async fn an_upload_ends_as_blocks_in_the_daemon_and_a_pin_of_its_root() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_without_its_daemon_answers_and_becomes_ready_when_the_daemon_comes() {
+async fn peer_serves_its_api_without_ipfs_and_becomes_ready_when_ipfs_returns() {
     let daemon = FakeKubo::start().await.unwrap();
     daemon.set_rules(vec![Rule::reply("/api/v0/", "500 Internal Server Error", "out of order")]);
     let mut peer = Peer::init(&daemon, |_| {});

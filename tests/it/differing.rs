@@ -8,10 +8,10 @@ use test_support::{Members, Peer, cid, eventually};
 const SECRET: &str = "5151515151515151515151515151515151515151515151515151515151515151";
 
 /// Number of pins that have the same status on both peers.
-const N_ALIKE: usize = 30;
+const N_IDENTICAL: usize = 30;
 
 /// Returns, for each CID that differs between the peers `here` and `there`, its status on each of them.
-async fn differing(peer: &Peer, here: &str, there: &str) -> BTreeMap<String, [String; 2]> {
+async fn status_diff(peer: &Peer, here: &str, there: &str) -> BTreeMap<String, [String; 2]> {
     let rows = peer.rest("GET", &format!("/pins?differ={there}")).await.documents();
     let status = |row: &serde_json::Value, peer: &str| {
         row["peer_map"][peer]["status"].as_str().unwrap_or("nothing").to_owned()
@@ -23,7 +23,7 @@ async fn differing(peer: &Peer, here: &str, there: &str) -> BTreeMap<String, [St
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_peers_name_the_pins_that_differ_and_no_others() {
+async fn diff_lists_exactly_the_pins_whose_status_differs() {
     // The first peer trusts no other peer, so it ignores the second peer's writes.
     let mut members = Members::init(2, |n, daemon| {
         Peer::init_member(daemon, SECRET, |config| {
@@ -33,15 +33,15 @@ async fn two_peers_name_the_pins_that_differ_and_no_others() {
         })
     })
     .await;
-    members.introduce();
+    members.exchange_addresses();
     members.start().await;
-    members.know_each_other().await;
+    members.wait_until_connected().await;
     let [one, other] = &members.peers[..] else { panic!("two peers") };
     let [first, second] = &members.ids[..] else { panic!("two peers") };
-    for n in 0..N_ALIKE {
+    for n in 0..N_IDENTICAL {
         assert_eq!(one.rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
     }
-    eventually("all pins are on both", async || differing(one, first, second).await.is_empty())
+    eventually("all pins are on both", async || status_diff(one, first, second).await.is_empty())
         .await
         .unwrap();
 
@@ -53,18 +53,18 @@ async fn two_peers_name_the_pins_that_differ_and_no_others() {
         (cid(100).to_string(), ["pinned".to_owned(), "pin_error".to_owned()]),
         (cid(101).to_string(), ["unpinned".to_owned(), "pin_error".to_owned()]),
     ]);
-    eventually("both differences", async || differing(one, first, second).await == expected).await.unwrap();
+    eventually("both differences", async || status_diff(one, first, second).await == expected).await.unwrap();
 
     // The first peer rejects status requests from peers that it does not trust.
     let refused = other.rest("GET", &format!("/pins?differ={first}")).await;
     assert!(refused.text().contains("does not answer this peer"), "{}", refused.text());
-    let answer = one.rest("GET", "/pins?differ=beta").await;
+    let response = one.rest("GET", "/pins?differ=beta").await;
     assert!(
-        answer.status == 400 && answer.text().contains("invalid differ \\\"beta\\\""),
+        response.status == 400 && response.text().contains("invalid differ \\\"beta\\\""),
         "{}",
-        answer.text()
+        response.text()
     );
     let unknown = "12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3";
-    let answer = one.rest("GET", &format!("/pins?differ={unknown}")).await;
-    assert!(answer.text().contains("is no member of the cluster"), "{} {}", answer.status, answer.text());
+    let response = one.rest("GET", &format!("/pins?differ={unknown}")).await;
+    assert!(response.text().contains("is no member of the cluster"), "{} {}", response.status, response.text());
 }

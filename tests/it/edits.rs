@@ -17,7 +17,7 @@ async fn edit(peer: &Peer, cid: &str, query: &str) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_edits_through_two_peers_both_apply() {
     let members = start_connected(3).await;
-    members.know_each_other().await;
+    members.wait_until_connected().await;
     for n in 0..10 {
         pin(&members.peers[2], n, "").await;
     }
@@ -32,11 +32,11 @@ async fn concurrent_edits_through_two_peers_both_apply() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_is_alone_expires_nothing_and_an_extended_expiry_stands() {
+async fn isolated_peer_expires_no_pins_so_a_removed_expiry_wins() {
     let mut members = init(2, true).await;
-    members.introduce();
+    members.exchange_addresses();
     members.peers[1].reconfigure(|config| config["cluster"]["state_sync_interval"] = "500ms".into());
-    members.bring(&[0, 1]).await;
+    members.start_and_wait_for_metrics(&[0, 1]).await;
     for n in 0..2 {
         pin(&members.peers[0], n, "expire-in=20s").await;
     }
@@ -60,7 +60,7 @@ async fn a_peer_that_is_alone_expires_nothing_and_an_extended_expiry_stands() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sharded_pin_is_edited_and_audited_with_its_shards() {
+async fn sharded_pin_is_edited_and_audited_with_its_shards() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
@@ -81,7 +81,7 @@ async fn a_sharded_pin_is_edited_and_audited_with_its_shards() {
             "{pin}"
         );
     }
-    eventually("it is complete", async || peer.rest("GET", "/health/audit").await.status == 204)
+    eventually("the sharded pin is complete", async || peer.rest("GET", "/health/audit").await.status == 204)
         .await
         .unwrap();
     eventually("a lost shard makes the root incomplete", async || {
@@ -94,7 +94,7 @@ async fn a_sharded_pin_is_edited_and_audited_with_its_shards() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_sharded_add_does_not_weaken_the_shards_that_it_shares() {
+async fn second_sharded_add_does_not_weaken_shared_shards() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;

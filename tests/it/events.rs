@@ -6,7 +6,7 @@ use test_support::{Peer, SECRET, cid};
 use tokio::time::{Duration, timeout};
 
 /// Timeout for the next event to arrive.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An open subscription to a peer's event stream.
 struct Reader {
@@ -32,9 +32,9 @@ impl Reader {
                 let line: Vec<u8> = self.buffer.drain(..=end).collect();
                 return serde_json::from_slice(&line).unwrap();
             }
-            let piece = timeout(LIMIT, self.response.chunk()).await;
+            let piece = timeout(TIMEOUT, self.response.chunk()).await;
             let piece = piece.unwrap_or_else(|_| panic!("nothing more after {:#?}", self.seen)).unwrap();
-            self.buffer.extend_from_slice(&piece.expect("the stream goes on"));
+            self.buffer.extend_from_slice(&piece.expect("the stream stays open"));
         }
     }
 
@@ -53,13 +53,13 @@ impl Reader {
 }
 
 /// Returns the status of each event about a CID, or the event's type if it has no status.
-fn story(seen: &[Value], cid: &str) -> Vec<String> {
+fn history(seen: &[Value], cid: &str) -> Vec<String> {
     let about = seen.iter().filter(|event| event["cid"] == cid);
     about.map(|event| event["status"].as_str().or(event["type"].as_str()).unwrap().to_owned()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_life_of_a_pin_is_reported_in_order_and_a_reader_goes_on_over_a_restart() {
+async fn pin_events_are_ordered_and_resumable_after_a_restart() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| config["cluster"]["peername"] = "alpha".into());
     peer.start().await;
@@ -68,10 +68,10 @@ async fn the_life_of_a_pin_is_reported_in_order_and_a_reader_goes_on_over_a_rest
     assert_eq!(peer.rest("POST", &format!("/pins/{good}?name=a%0Ab")).await.status, 200);
     let pinned = reader.until(&[("cid", &good), ("status", "pinned")]).await;
     assert_eq!((pinned["peername"].as_str(), pinned["name"].as_str()), (Some("alpha"), Some("a\nb")));
-    assert_eq!(story(&reader.seen, &good), ["pinned", "pin_queued", "pinning", "pinned"]);
+    assert_eq!(history(&reader.seen, &good), ["pinned", "pin_queued", "pinning", "pinned"]);
     assert_eq!(peer.rest("DELETE", &format!("/pins/{good}")).await.status, 200);
     reader.until(&[("cid", &good), ("status", "unpinned")]).await;
-    assert_eq!(story(&reader.seen, &good)[4..], ["unpinned", "unpin_queued", "unpinning", "unpinned"]);
+    assert_eq!(history(&reader.seen, &good)[4..], ["unpinned", "unpin_queued", "unpinning", "unpinned"]);
     let ids: Vec<u64> = reader.seen.iter().map(|event| event["id"].as_u64().unwrap()).collect();
     assert!(ids.is_sorted_by(|one, next| one < next), "{ids:?}");
 
@@ -87,17 +87,17 @@ async fn the_life_of_a_pin_is_reported_in_order_and_a_reader_goes_on_over_a_rest
     drop(reader);
     assert!(peer.stop().await.success());
     // A stopping peer ends its event streams cleanly instead of waiting until the connections are aborted.
-    while errors.response.chunk().await.expect("the answer is whole").is_some() {}
+    while errors.response.chunk().await.expect("the response ends cleanly").is_some() {}
     peer.start().await;
     let mut reader = Reader::open(&peer, &format!("/events?after={last}")).await;
     let started = reader.until(&[("type", "started")]).await;
     assert!(started["id"].as_u64().unwrap() > last);
-    let gone = peer.rest("GET", "/events?after=1").await;
-    assert_eq!(gone.status, 410, "{}", gone.text());
+    let expired = peer.rest("GET", "/events?after=1").await;
+    assert_eq!(expired.status, 410, "{}", expired.text());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_that_come_and_go_are_reported_by_name() {
+async fn peer_up_and_peer_down_events_carry_the_peer_name() {
     let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
     let mut first = Peer::init_member(&daemons[0], SECRET, |_| ());
     first.start().await;

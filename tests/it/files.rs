@@ -29,7 +29,7 @@ fn utf16(text: &str) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_edits_the_section_that_init_wrote_and_the_peer_starts() {
+async fn peer_starts_with_an_edited_datastore_section_and_warns_of_unknown_keys() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         let sections: Vec<_> = config["datastore"].as_object().unwrap().keys().cloned().collect();
@@ -49,7 +49,7 @@ async fn a_program_edits_the_section_that_init_wrote_and_the_peer_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_pins_are_in_the_same_place_whichever_datastore_the_file_names() {
+async fn pinset_location_does_not_depend_on_the_datastore_section() {
     let daemon = FakeKubo::start().await.unwrap();
     let peer = Peer::init(&daemon, |_| ());
     let pin = format!("{{\"cid\":\"{}\",\"type\":\"pin\",\"name\":\"n\",\"max_depth\":-1}}", cid(1));
@@ -83,7 +83,7 @@ async fn the_pins_are_in_the_same_place_whichever_datastore_the_file_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn imports_are_read_as_they_were_saved_and_refused_by_pin_and_value() {
+async fn import_accepts_common_encodings_and_names_invalid_values() {
     let daemon = FakeKubo::start().await.unwrap();
     let peer = Peer::init(&daemon, |_| ());
     let pin =
@@ -108,11 +108,11 @@ async fn imports_are_read_as_they_were_saved_and_refused_by_pin_and_value() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_made_is_named_without_a_word_of_locks() {
+fn directory_creation_error_does_not_mention_locks() {
     let temp = tempfile::tempdir().unwrap();
     let file = temp.path().join("file");
     std::fs::write(&file, "").unwrap();
-    let run = |folder: &Path, args: &[&str]| refused(service(folder, args).output().unwrap());
+    let run = |dir: &Path, args: &[&str]| refused(service(dir, args).output().unwrap());
     let commands: [&[&str]; 6] = [
         &["init"],
         &["daemon"],
@@ -122,8 +122,8 @@ fn a_folder_that_cannot_be_made_is_named_without_a_word_of_locks() {
         &["state", "cleanup", "-f"],
     ];
     for args in commands {
-        for folder in [file.clone(), file.join("a/b")] {
-            let line = run(&folder, args);
+        for dir in [file.clone(), file.join("a/b")] {
+            let line = run(&dir, args);
             let end = format!("mkdir {}: a file is in the way", file.display());
             assert!(line.ends_with(&end) && !line.contains("lock"), "{args:?}: {line}");
         }

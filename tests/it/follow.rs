@@ -15,55 +15,55 @@ use tempfile::TempDir;
 use test_support::kubo::{self, Kubo};
 use test_support::{Peer, Reply, SECRET, cid, eventually, free_port, send, service, set_member};
 
-use crate::lab::original;
+use crate::go_cluster::go_service;
 
 /// The error with which a follower rejects every write.
 const REFUSAL: &str = "this peer is configured to be in follower mode. Write operations are disabled";
 
 /// A follower process and its configuration directory, which contains a single cluster named `one`.
 struct Follower {
-    folder: TempDir,
+    dir: TempDir,
     daemon: String,
     child: Option<Child>,
 }
 
 impl Follower {
     fn new(daemon: String) -> Self {
-        Self { folder: tempfile::tempdir().unwrap(), daemon, child: None }
+        Self { dir: tempfile::tempdir().unwrap(), daemon, child: None }
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join("one").join(name)
+        self.dir.path().join("one").join(name)
     }
 
     fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-follow"));
-        command.arg("--config").arg(self.folder.path()).arg("one").args(args).stdin(Stdio::null());
+        command.arg("--config").arg(self.dir.path()).arg("one").args(args).stdin(Stdio::null());
         command.env("CLUSTER_IPFSHTTP_NODEMULTIADDRESS", &self.daemon);
         command.env("CLUSTER_LISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0");
         command
     }
 
-    fn ended(&self, args: &[&str]) -> Output {
+    fn run(&self, args: &[&str]) -> Output {
         self.command(args).output().unwrap()
     }
 
     fn list(&self) -> String {
-        String::from_utf8(self.ended(&["list"]).stdout).unwrap()
+        String::from_utf8(self.run(&["list"]).stdout).unwrap()
     }
 
     fn log(&self) -> String {
-        std::fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
+        std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
     async fn start(&mut self, args: &[&str]) {
         let log =
-            std::fs::File::options().create(true).append(true).open(self.folder.path().join("log")).unwrap();
+            std::fs::File::options().create(true).append(true).open(self.dir.path().join("log")).unwrap();
         let mut command = self.command(&["run"]);
         self.child = Some(command.args(args).stdout(Stdio::null()).stderr(log).spawn().unwrap());
-        let answers =
-            eventually("the follower answers", async || self.try_rest("GET", "/id").await.is_some());
-        answers.await.unwrap_or_else(|missing| panic!("{missing}\n{}", self.log()));
+        let responses =
+            eventually("the follower responds", async || self.try_rest("GET", "/id").await.is_some());
+        responses.await.unwrap_or_else(|missing| panic!("{missing}\n{}", self.log()));
     }
 
     async fn try_rest(&self, method: &str, target: &str) -> Option<Reply> {
@@ -81,11 +81,11 @@ impl Follower {
         rustix::process::kill_process(rustix::process::Pid::from_child(&child), rustix::process::Signal::HUP)
             .unwrap();
         let mut status = None;
-        let ended = eventually("the follower ends", async || {
+        let run = eventually("the follower exits", async || {
             status = child.try_wait().unwrap();
             status.is_some()
         });
-        if let Err(missing) = ended.await {
+        if let Err(missing) = run.await {
             child.kill().unwrap();
             panic!("{missing}\n{}", self.log());
         }
@@ -133,7 +133,7 @@ fn serve_until(document: &str) -> (String, Arc<AtomicBool>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_starts_with_its_last_template_while_the_server_is_away() {
+async fn follower_starts_from_cached_template_while_the_server_is_offline() {
     let daemon = FakeKubo::start().await.unwrap();
     let owner = start_peer(None, &daemon, None, json!([])).await;
     let (url, is_over) = serve_until(&template(&owner).await);
@@ -142,9 +142,9 @@ async fn a_follower_starts_with_its_last_template_while_the_server_is_away() {
     assert_eq!(follower.stop().await, Some(0), "{}", follower.log());
 
     is_over.store(true, Ordering::Relaxed);
-    let place = url.trim_start_matches("http://").trim_end_matches("/template.json");
-    drop(std::net::TcpStream::connect(place));
-    eventually("the server is away", async || std::net::TcpStream::connect(place).is_err()).await.unwrap();
+    let authority = url.trim_start_matches("http://").trim_end_matches("/template.json");
+    drop(std::net::TcpStream::connect(authority));
+    eventually("the server is offline", async || std::net::TcpStream::connect(authority).is_err()).await.unwrap();
     follower.start(&[]).await;
     assert!(follower.log().contains("going on with the configuration that http://"), "{}", follower.log());
     let id = follower.rest("GET", "/id").await.documents().remove(0);
@@ -206,13 +206,13 @@ async fn pin(peer: &Peer, cid: &str, name: &str) {
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
-async fn lists(follower: &Follower, line: &str) {
+async fn wait_until_listed(follower: &Follower, line: &str) {
     let listed = eventually(line, async || follower.list().contains(line));
     listed.await.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", follower.list(), follower.log()));
 }
 
 /// Tests a follower's life cycle. Its daemon must be able to pin `pins`; `holds` checks whether the daemon has a pin.
-async fn follows(
+async fn check_follower_lifecycle(
     program: Option<OsString>,
     daemon: String,
     pins: [String; 3],
@@ -224,12 +224,12 @@ async fn follows(
     let url = serve(&template(&owner).await);
 
     let mut follower = Follower::new(daemon);
-    let untouched = follower.ended(&["list"]);
+    let untouched = follower.run(&["list"]);
     assert_eq!(untouched.status.code(), Some(1));
     follower.start(&["--init", &url]).await;
-    lists(&follower, &format!("{:<20} {} before\n", "pinned", pins[0])).await;
+    wait_until_listed(&follower, &format!("{:<20} {} before\n", "pinned", pins[0])).await;
     assert!(holds(&pins[0]).await, "what is pinned is in the daemon");
-    let info = String::from_utf8(follower.ended(&["info"]).stdout).unwrap();
+    let info = String::from_utf8(follower.run(&["info"]).stdout).unwrap();
     assert!(
         info.contains(&format!(
             "Config source URL: Available ({url})\nCluster Peer online: true\nIPFS peer online: true"
@@ -248,7 +248,7 @@ async fn follows(
     eventually("the follower knows both peers", knows_all).await.unwrap();
     pin(&untrusted, &pins[1], "stranger").await;
     pin(&owner, &pins[2], "owner").await;
-    lists(&follower, &format!("{:<20} {} owner\n", "pinned", pins[2])).await;
+    wait_until_listed(&follower, &format!("{:<20} {} owner\n", "pinned", pins[2])).await;
     assert!(!follower.list().contains(&pins[1]), "{}", follower.list());
 
     // The follower rejects writes, and also garbage collection requested by the trusted peer.
@@ -276,7 +276,7 @@ async fn follows(
 
     // A running follower locks its directory, and a killed follower can restart.
     follower.start(&[]).await;
-    let second = follower.ended(&["run"]);
+    let second = follower.run(&["run"]);
     assert!(second.status.code() == Some(1), "{second:?}");
     let stderr = String::from_utf8(second.stderr).unwrap();
     assert!(stderr.contains("someone else has the lock\ncreating datastore\n"), "{stderr}");
@@ -286,39 +286,39 @@ async fn follows(
     follower.kill();
     assert!(follower.path("api-socket").exists());
     follower.start(&[]).await;
-    lists(&follower, &pins[2]).await;
+    wait_until_listed(&follower, &pins[2]).await;
 
     // After database corruption, the follower refetches the pins once the database is moved away.
     follower.kill();
     std::fs::write(follower.path("lmdb/data.mdb"), "garbage").unwrap();
-    let refused = follower.ended(&["run"]);
+    let refused = follower.run(&["run"]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("data.mdb is damaged"), "{refused:?}");
     std::fs::rename(follower.path("lmdb"), follower.path("lmdb.damaged")).unwrap();
     follower.start(&[]).await;
-    lists(&follower, &pins[2]).await;
+    wait_until_listed(&follower, &pins[2]).await;
 }
 
 /// Runs the follower life cycle test with a fake IPFS daemon.
-async fn follows_on_a_fake(program: Option<OsString>) {
+async fn check_follower_with_fake_daemon(program: Option<OsString>) {
     let daemon = FakeKubo::start().await.unwrap();
     let pins = [1, 2, 3].map(|n| cid(n).to_string());
-    follows(program, daemon.multiaddr().to_owned(), pins, async |cid| daemon.pins().contains_key(cid)).await;
+    check_follower_lifecycle(program, daemon.multiaddr().to_owned(), pins, async |cid| daemon.pins().contains_key(cid)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_takes_what_its_trusted_peer_pins_and_cannot_write() {
-    follows_on_a_fake(None).await;
+async fn follower_replicates_a_trusted_rust_peer_and_rejects_writes() {
+    check_follower_with_fake_daemon(None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_takes_what_a_trusted_original_pins_and_cannot_write() {
-    let Some(go) = original() else { return };
-    follows_on_a_fake(Some(go)).await;
+async fn follower_replicates_a_trusted_go_peer_and_rejects_writes() {
+    let Some(go) = go_service() else { return };
+    check_follower_with_fake_daemon(Some(go)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_keeps_the_pins_of_an_original_cluster() {
-    let (Some(go), Some(program)) = (original(), kubo::program()) else { return };
+async fn follower_pins_the_content_of_a_go_cluster_in_kubo() {
+    let (Some(go), Some(program)) = (go_service(), kubo::program()) else { return };
     let kubo = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     let mut pins = Vec::new();
     for text in ["one", "two", "three"] {
@@ -327,6 +327,6 @@ async fn a_follower_keeps_the_pins_of_an_original_cluster() {
     }
     let api = kubo.rpc.addr();
     let holds =
-        async |cid: &str| kubo.rpc.ask("pin/ls", &[("arg", cid), ("type", "recursive")]).await.is_ok();
-    follows(Some(go), api, pins.try_into().unwrap(), holds).await;
+        async |cid: &str| kubo.rpc.call_raw("pin/ls", &[("arg", cid), ("type", "recursive")]).await.is_ok();
+    check_follower_lifecycle(Some(go), api, pins.try_into().unwrap(), holds).await;
 }

@@ -23,7 +23,7 @@ const TOPIC: &str = "monitor.metrics";
 const SIGNED_PREFIX: &[u8] = b"libp2p-pubsub:";
 
 /// Timeout for every wait in this module; generous even for a busy machine.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Rpc {
@@ -169,7 +169,7 @@ fn hexes(ids: &[Vec<u8>]) -> Value {
 }
 
 #[test]
-fn recorded_frames_are_read_and_written_again() {
+fn recorded_frames_round_trip() {
     for frame in frames() {
         let bytes = hex::decode(frame["frame"].as_str().unwrap()).unwrap();
         let rpc = Rpc::decode(&bytes[..]).unwrap();
@@ -272,7 +272,7 @@ async fn write(stream: &mut Stream, frame: &[u8]) {
 }
 
 async fn next(messages: &mut mpsc::Receiver<Message>) -> Message {
-    tokio::time::timeout(LIMIT, messages.recv()).await.expect("a message arrives").unwrap()
+    tokio::time::timeout(TIMEOUT, messages.recv()).await.expect("a message arrives").unwrap()
 }
 
 #[tokio::test]
@@ -313,7 +313,7 @@ async fn recorded_frames_are_delivered_once_and_forged_ones_never() {
 }
 
 #[tokio::test]
-async fn big_frames_of_original_peers_do_not_end_the_stream() {
+async fn large_frames_from_go_peers_do_not_close_the_stream() {
     let (_listener, _raw, mut messages, mut stream) = listener("/meshsub/1.2.0").await;
     let author = Keypair::generate_ed25519();
     let id = |seqno: u64| Published::new(&author, seqno, Vec::new()).id();
@@ -341,21 +341,21 @@ async fn big_frames_of_original_peers_do_not_end_the_stream() {
 }
 
 #[tokio::test]
-async fn we_identify_ourselves_as_original_peers_do() {
+async fn identify_advertises_the_same_protocols_as_go_peers() {
     let (_listener, _raw, _messages, mut stream) = listener("/ipfs/id/1.0.0").await;
     let mut bytes = Vec::new();
-    tokio::time::timeout(LIMIT, stream.read_to_end(&mut bytes)).await.unwrap().unwrap();
-    let ours = Identify::decode_length_delimited(&bytes[..]).unwrap();
+    tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut bytes)).await.unwrap().unwrap();
+    let identify = Identify::decode_length_delimited(&bytes[..]).unwrap();
     let file: Value = serde_json::from_str(include_str!("../../fixtures/wire/identify.json")).unwrap();
-    let theirs: HashSet<&str> =
+    let go_protocols: HashSet<&str> =
         file["peers"][0]["protocols"].as_array().unwrap().iter().map(|id| id.as_str().unwrap()).collect();
     // Bitswap and the cluster protocols are left out, because a bare `Network` does not serve them.
-    let of_others = |id: &&str| !id.starts_with("/ipfs/bitswap") && !id.starts_with("/ipfscluster/");
-    let spoken: HashSet<&str> = ours.protocols.iter().map(String::as_str).filter(of_others).collect();
-    assert_eq!(spoken, theirs.into_iter().filter(|id| of_others(id)).collect());
-    assert_eq!(ours.protocol_version.as_deref(), Some(""));
-    let envelope = SignedEnvelope::from_protobuf_encoding(&ours.signed_peer_record.unwrap()).unwrap();
+    let is_core_protocol = |id: &&str| !id.starts_with("/ipfs/bitswap") && !id.starts_with("/ipfscluster/");
+    let spoken: HashSet<&str> = identify.protocols.iter().map(String::as_str).filter(is_core_protocol).collect();
+    assert_eq!(spoken, go_protocols.into_iter().filter(|id| is_core_protocol(id)).collect());
+    assert_eq!(identify.protocol_version.as_deref(), Some(""));
+    let envelope = SignedEnvelope::from_protobuf_encoding(&identify.signed_peer_record.unwrap()).unwrap();
     // rust-libp2p signs peer records with its own domain, which Go peers reject; they use the unsigned addresses.
     assert_eq!(PeerRecord::from_signed_envelope(envelope).unwrap().addresses().len(), 1);
-    assert_eq!(ours.listen_addrs.len(), 1);
+    assert_eq!(identify.listen_addrs.len(), 1);
 }

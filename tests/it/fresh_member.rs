@@ -9,16 +9,16 @@ const N_PINS: usize = 25_000;
 
 /// Every `EVERY`th pin is allocated to the new member; the others are allocated to a peer outside the cluster.
 const EVERY: usize = 100;
-const ELSEWHERE: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
+const FOREIGN_PEER_ID: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fresh_member_pins_its_share_of_a_snapshot_and_builds_the_index() {
+async fn new_member_pins_its_share_of_a_snapshot_and_builds_the_index() {
     let (daemon, fresh_daemon) = (FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap());
     let mut holder = Peer::init_raft(&daemon, SECRET, |_| {});
     let mut fresh = Peer::init_raft(&fresh_daemon, SECRET, |_| {});
     let (id, path) = (fresh.id(), holder.path("pins.json"));
     let pin = |n: usize| {
-        let (name, peer) = if n.is_multiple_of(EVERY) { ("own", id.as_str()) } else { ("other", ELSEWHERE) };
+        let (name, peer) = if n.is_multiple_of(EVERY) { ("own", id.as_str()) } else { ("other", FOREIGN_PEER_ID) };
         json!({"cid": cid(n).to_string(), "type": "pin", "name": name, "allocations": [peer], "max_depth": -1,
                "replication_factor_min": 1, "replication_factor_max": 1})
     };

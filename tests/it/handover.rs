@@ -4,7 +4,7 @@ use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::{Value, json};
 use test_support::{Members, Peer, cid, eventually, with_file};
 
-use crate::lab::{Kind, Lab, original};
+use crate::go_cluster::{PeerKind, MixedCluster, go_service};
 use crate::moves::pin;
 use crate::repair::{init, start_connected};
 
@@ -30,7 +30,7 @@ async fn retained(via: &Peer, n: usize, id: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_is_retained_over_a_restart_until_the_allocated_peer_has_it() {
+async fn replica_is_retained_across_restarts_until_the_allocated_peer_has_it() {
     let mut members = start_connected(3).await;
     refuse_pins(&members.daemons[1]);
     for n in 0..2 {
@@ -69,11 +69,11 @@ async fn local_content_is_pinned_before_its_pin_is_acknowledged() {
     let mut members = init(2, true).await;
     members.daemons[0].set_rules(vec![Rule::reply("/api/v0/block/stat", "200 OK", r#"{"Size":1}"#)]);
     refuse_pins(&members.daemons[1]);
-    members.bring(&[0, 1]).await;
+    members.start_and_wait_for_metrics(&[0, 1]).await;
     pin(&members.peers[0], 0, &on(&members, &[1])).await;
     assert!(holds(&members.daemons[0], 0));
     assert!(members.daemons[0].saw("pin/add").iter().all(|request| request.contains("offline=true")));
-    eventually("it is retained", async || !retained(&members.peers[0], 0, &members.ids[0]).await.is_null())
+    eventually("the replica is retained", async || !retained(&members.peers[0], 0, &members.ids[0]).await.is_null())
         .await
         .unwrap();
     // Pinning again must not send a second `pin/add`, because Kubo would drop the pin in order to recreate it.
@@ -82,15 +82,15 @@ async fn local_content_is_pinned_before_its_pin_is_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_on_an_untrusted_peer_counts_only_if_the_operator_allows_it() {
+async fn replica_on_an_untrusted_peer_counts_only_if_configured() {
     let mut members = init(2, true).await;
-    members.introduce();
+    members.exchange_addresses();
     let trusted = json!([members.ids[0]]);
     for peer in &members.peers {
         peer.reconfigure(|config| config["consensus"]["crdt"]["trusted_peers"] = trusted.clone());
     }
     members.start().await;
-    members.has_metrics(0, &[0, 1]).await;
+    members.wait_for_metrics(0, &[0, 1]).await;
     members.daemons[0].set_pinned(&cid(0).to_string(), "recursive");
     pin(&members.peers[0], 0, &on(&members, &[1])).await;
     // The untrusted peer is not allowed to query statuses, but still learns when it can release a replica.
@@ -113,7 +113,7 @@ async fn a_replica_on_an_untrusted_peer_counts_only_if_the_operator_allows_it() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_audit_counts_a_replica_on_a_peer_that_is_not_allocated() {
+async fn audit_counts_a_replica_on_an_unallocated_peer() {
     let members = start_connected(2).await;
     pin(&members.peers[0], 0, &on(&members, &[0])).await;
     members.daemons[1].wait_for(&format!("arg={}&type=direct", cid(0)), 1).await;
@@ -128,31 +128,31 @@ async fn an_audit_counts_a_replica_on_a_peer_that_is_not_allocated() {
 
 /// Skipped unless `IPFS_CLUSTER_GO` is set.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_add_for_go_peers_alone_is_retained_until_they_have_pinned_it() {
-    let Some(go) = original() else { return };
-    let lab = Lab::start(go, &[Kind::Ours, Kind::Go]).await;
-    let ours = &lab.peers[0].1;
+async fn add_allocated_to_go_peers_is_retained_until_they_pin_it() {
+    let Some(go) = go_service() else { return };
+    let cluster = MixedCluster::start(go, &[PeerKind::Rust, PeerKind::Go]).await;
+    let rust = &cluster.peers[0].1;
     for metric in ["freespace", "tag:group"] {
         let is_known = async || {
-            ours.rest("GET", &format!("/monitor/metrics/{metric}")).await.text().contains(&lab.ids[1])
+            rust.rest("GET", &format!("/monitor/metrics/{metric}")).await.text().contains(&cluster.ids[1])
         };
         eventually("the Go peer can be chosen", is_known).await.unwrap();
     }
-    refuse_pins(&lab.daemons[1]);
+    refuse_pins(&cluster.daemons[1]);
     let request =
-        ours.client("rest").post(format!("http://peer/add?replication=1&user-allocations={}", lab.ids[1]));
+        rust.client("rest").post(format!("http://peer/add?replication=1&user-allocations={}", cluster.ids[1]));
     let added: Value =
         serde_json::from_str(&with_file(request, b"new").send().await.unwrap().text().await.unwrap())
             .unwrap();
     let root = added["cid"].as_str().unwrap();
-    let is_retained = async || ours.rest("GET", &format!("/pins/{root}")).await.text().contains("retained");
+    let is_retained = async || rust.rest("GET", &format!("/pins/{root}")).await.text().contains("retained");
     eventually("the replica is retained", is_retained).await.unwrap();
-    lab.daemons[1].set_rules(Vec::new());
-    eventually("it is released", async || {
-        ours.rest("POST", &format!("/pins/{root}/recover")).await;
-        lab.daemons[0].pins().is_empty()
+    cluster.daemons[1].set_rules(Vec::new());
+    eventually("the replica is released", async || {
+        rust.rest("POST", &format!("/pins/{root}/recover")).await;
+        cluster.daemons[0].pins().is_empty()
     })
     .await
     .unwrap();
-    assert!(lab.daemons[1].pins().contains_key(root));
+    assert!(cluster.daemons[1].pins().contains_key(root));
 }

@@ -11,7 +11,7 @@ use test_support::{Peer, SECRET, cid, eventually};
 use tokio::time::Instant;
 use wire::{key, pin_pb};
 
-use crate::scripted::Scripted;
+use crate::scripted::ScriptedPeer;
 
 /// Maximum time for a write to reach the other peer, once both are in each other's gossip mesh.
 const PROMPT: Duration = Duration::from_secs(2);
@@ -38,53 +38,53 @@ fn read_pin(value: &Value) -> Pin {
 /// A Rust peer and a scripted Go peer that are in each other's gossip mesh.
 struct Pair {
     _daemon: FakeKubo,
-    ours: Peer,
-    go: Scripted,
-    our_id: String,
+    rust: Peer,
+    go: ScriptedPeer,
+    rust_id: String,
 }
 
 impl Pair {
     async fn start(flags: &[&str], change: impl FnOnce(&mut Value)) -> Option<Self> {
         let daemon = FakeKubo::start().await.unwrap();
-        let go = Scripted::start(flags).await?;
-        let mut ours = Peer::init_member(&daemon, SECRET, |config| {
+        let go = ScriptedPeer::start(flags).await?;
+        let mut rust = Peer::init_member(&daemon, SECRET, |config| {
             // The Rust peer dials, so that the two reconnect after it restarts on a different port.
             config["cluster"]["peer_addresses"] = json!([go.addr.to_string()]);
             change(config);
         });
-        ours.start().await;
-        let (our_id, _) = ours.id_and_addr().await;
-        go.grafted(&our_id).await;
-        Some(Self { _daemon: daemon, ours, go, our_id })
+        rust.start().await;
+        let (rust_id, _) = rust.id_and_addr().await;
+        go.grafted(&rust_id).await;
+        Some(Self { _daemon: daemon, rust, go, rust_id })
     }
 
     /// Waits until the Rust peer's pinset equals `expected`, a map from CID to pin name.
-    async fn ours_lists(&self, expected: &BTreeMap<String, String>) {
-        lists(&self.ours, expected).await.unwrap_or_else(|missing| panic!("{missing}\n{}", self.state()));
+    async fn wait_for_rust_pinset(&self, expected: &BTreeMap<String, String>) {
+        rust_pinset_becomes(&self.rust, expected).await.unwrap_or_else(|missing| panic!("{missing}\n{}", self.state()));
     }
 
     /// Waits until the Go peer's pinset equals `expected`, a map from CID to pin name.
-    async fn go_holds(&mut self, expected: &BTreeMap<String, String>) {
-        let has_all = holds(&mut self.go, expected).await;
+    async fn wait_for_go_pinset(&mut self, expected: &BTreeMap<String, String>) {
+        let has_all = go_pinset_becomes(&mut self.go, expected).await;
         has_all.unwrap_or_else(|missing| panic!("{missing}\n{}", self.state()));
     }
 
     fn state(&self) -> String {
-        format!("ours:\n{}\nGo:\n{}", self.ours.log(), self.go.last_events())
+        format!("Rust:\n{}\nGo:\n{}", self.rust.log(), self.go.last_events())
     }
 }
 
-async fn lists(ours: &Peer, expected: &BTreeMap<String, String>) -> Result<(), String> {
+async fn rust_pinset_becomes(rust: &Peer, expected: &BTreeMap<String, String>) -> Result<(), String> {
     let mut found = BTreeMap::new();
-    let ended = eventually("ours lists what was pinned", async || {
-        found = ours.pins().await;
+    let ended = eventually("the Rust peer has the expected pins", async || {
+        found = rust.pins().await;
         found == *expected
     })
     .await;
     ended.map_err(|missing| format!("{missing}: {} of {} pins", found.len(), expected.len()))
 }
 
-async fn holds(go: &mut Scripted, expected: &BTreeMap<String, String>) -> Result<(), String> {
+async fn go_pinset_becomes(go: &mut ScriptedPeer, expected: &BTreeMap<String, String>) -> Result<(), String> {
     let mut found = BTreeMap::new();
     let ended = eventually("the Go peer holds what was pinned", async || {
         let set = go.set().await;
@@ -95,52 +95,52 @@ async fn holds(go: &mut Scripted, expected: &BTreeMap<String, String>) -> Result
     ended.map_err(|missing| format!("{missing}: {} of {} pins", found.len(), expected.len()))
 }
 
-async fn pin(ours: &Peer, n: usize) -> (String, String) {
+async fn pin(rust: &Peer, n: usize) -> (String, String) {
     let (cid, name) = (cid(n).to_string(), format!("ours {n}"));
-    let reply = ours.rest("POST", &format!("/pins/{cid}?name=ours%20{n}")).await;
+    let reply = rust.rest("POST", &format!("/pins/{cid}?name=ours%20{n}")).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
     (cid, name)
 }
 
-async fn put(go: &mut Scripted, n: usize) -> (String, String) {
+async fn put(go: &mut ScriptedPeer, n: usize) -> (String, String) {
     let (cid, name) = (cid(n), format!("go {n}"));
     go.run(&format!("put {} {}", key::of_cid(&cid), pin_value(cid, &name))).await;
     (cid.to_string(), name)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pins_and_unpins_of_each_side_are_promptly_on_the_other() {
+async fn pins_and_unpins_replicate_promptly_in_both_directions() {
     let Some(mut pair) = Pair::start(&[], |_| {}).await else { return };
     let mut expected = BTreeMap::new();
     for n in 0..4 {
         let started = Instant::now();
-        expected.extend([pin(&pair.ours, n).await]);
-        pair.go_holds(&expected).await;
-        assert!(started.elapsed() < PROMPT, "pin {n} of ours took {:?}", started.elapsed());
+        expected.extend([pin(&pair.rust, n).await]);
+        pair.wait_for_go_pinset(&expected).await;
+        assert!(started.elapsed() < PROMPT, "pin {n} of Rust took {:?}", started.elapsed());
         let started = Instant::now();
         expected.extend([put(&mut pair.go, 100 + n).await]);
-        pair.ours_lists(&expected).await;
+        pair.wait_for_rust_pinset(&expected).await;
         assert!(started.elapsed() < PROMPT, "pin {n} of Go took {:?}", started.elapsed());
     }
     // Each peer removes a pin that the other peer wrote.
     let started = Instant::now();
-    let reply = pair.ours.rest("DELETE", &format!("/pins/{}", cid(100))).await;
+    let reply = pair.rust.rest("DELETE", &format!("/pins/{}", cid(100))).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
     expected.remove(&cid(100).to_string());
-    pair.go_holds(&expected).await;
+    pair.wait_for_go_pinset(&expected).await;
     pair.go.run(&format!("delete {}", key::of_cid(&cid(0)))).await;
     expected.remove(&cid(0).to_string());
-    pair.ours_lists(&expected).await;
+    pair.wait_for_rust_pinset(&expected).await;
     assert!(started.elapsed() < PROMPT * 2, "unpins took {:?}", started.elapsed());
 
     // The Rust peer's next write links to the Go peer's head and becomes the only head.
-    expected.extend([pin(&pair.ours, 5).await]);
-    pair.go_holds(&expected).await;
+    expected.extend([pin(&pair.rust, 5).await]);
+    pair.wait_for_go_pinset(&expected).await;
     assert_eq!(pair.go.heads().await.len(), 1, "{}", pair.state());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn batches_of_either_side_are_one_node_on_the_other() {
+async fn batches_replicate_in_both_directions() {
     let change = |config: &mut Value| {
         config["consensus"]["crdt"]["batching"] =
             json!({ "max_batch_size": 50, "max_batch_age": "300ms", "max_queue_size": 5000 });
@@ -148,9 +148,9 @@ async fn batches_of_either_side_are_one_node_on_the_other() {
     let Some(mut pair) = Pair::start(&[], change).await else { return };
     let mut expected = BTreeMap::new();
     for n in 0..120 {
-        expected.extend([pin(&pair.ours, n).await]);
+        expected.extend([pin(&pair.rust, n).await]);
     }
-    pair.go_holds(&expected).await;
+    pair.wait_for_go_pinset(&expected).await;
     let height = pair.go.run("heads").await["height"].as_u64().unwrap();
     assert!(height < 60, "120 pins in batches made {height} nodes");
 
@@ -164,14 +164,14 @@ async fn batches_of_either_side_are_one_node_on_the_other() {
     }
     let started = Instant::now();
     pair.go.run("commit").await;
-    pair.ours_lists(&expected).await;
+    pair.wait_for_rust_pinset(&expected).await;
     assert!(started.elapsed() < PROMPT, "the batch took {:?}", started.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn odd_contents_of_a_node_do_no_harm() {
+async fn malformed_nodes_and_gossip_are_tolerated() {
     let Some(mut pair) = Pair::start(&[], |_| {}).await else { return };
-    let (good, empty, unreadable, beside) = (cid(1), cid(2), cid(3), cid(4));
+    let (good, empty, unreadable, height_zero) = (cid(1), cid(2), cid(3), cid(4));
     let node = json!({
         "priority": 1,
         "elements": [
@@ -190,16 +190,16 @@ async fn odd_contents_of_a_node_do_no_harm() {
     // An empty value decodes to a pin without a name, as in the Go implementation.
     let mut expected =
         BTreeMap::from([(good.to_string(), "good".to_owned()), (empty.to_string(), String::new())]);
-    pair.ours_lists(&expected).await;
+    pair.wait_for_rust_pinset(&expected).await;
 
     // Send a block that is not a DAG node, then a node with an invalid height and a duplicate parent.
     let junk = pair.go.run("block ffffffff").await["cid"].as_str().unwrap().to_owned();
     pair.go.run(&format!("announce {junk}")).await;
-    let node = json!({ "parents": [first, first], "priority": 0, "elements": [element(beside, "height 0")] });
+    let node = json!({ "parents": [first, first], "priority": 0, "elements": [element(height_zero, "height 0")] });
     let odd = pair.go.run(&format!("node {node}")).await["cid"].as_str().unwrap().to_owned();
     pair.go.run(&format!("announce {odd} {junk} {first} {odd}")).await;
-    expected.insert(beside.to_string(), "height 0".to_owned());
-    pair.ours_lists(&expected).await;
+    expected.insert(height_zero.to_string(), "height 0".to_owned());
+    pair.wait_for_rust_pinset(&expected).await;
 
     // Send gossip messages that are invalid for their topic.
     for bytes in ["", "ff", "0a00", "0a020a00", "0a03666f6f", &"00".repeat(2000)] {
@@ -207,15 +207,15 @@ async fn odd_contents_of_a_node_do_no_harm() {
         pair.go.run(&format!("gossip metrics {bytes}")).await;
     }
     expected.extend([put(&mut pair.go, 50).await]);
-    expected.extend([pin(&pair.ours, 51).await]);
-    pair.ours_lists(&expected).await;
-    let log = pair.ours.log();
+    expected.extend([pin(&pair.rust, 51).await]);
+    pair.wait_for_rust_pinset(&expected).await;
+    let log = pair.rust.log();
     assert!(!log.contains("panicked"), "{log}");
-    assert!(!pair.ours.logged(&junk).is_empty(), "nothing logged of the block that is no node:\n{log}");
+    assert!(!pair.rust.logged(&junk).is_empty(), "nothing logged of the block that is no node:\n{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_head_that_no_peer_serves_holds_up_no_other() {
+async fn unavailable_head_does_not_block_other_heads() {
     let Some(mut pair) = Pair::start(&[], |_| {}).await else { return };
     let mut withheld = Vec::new();
     for n in 0..3 {
@@ -228,9 +228,9 @@ async fn a_head_that_no_peer_serves_holds_up_no_other() {
     pair.go.run(&format!("announce {}", cids.join(" "))).await;
     let started = Instant::now();
     let mut expected = BTreeMap::from([put(&mut pair.go, 10).await]);
-    pair.ours_lists(&expected).await;
-    expected.extend([pin(&pair.ours, 11).await]);
-    pair.go_holds(&expected).await;
+    pair.wait_for_rust_pinset(&expected).await;
+    expected.extend([pin(&pair.rust, 11).await]);
+    pair.wait_for_go_pinset(&expected).await;
     assert!(started.elapsed() < PROMPT, "other heads took {:?}", started.elapsed());
 
     // The Rust peer's own node does not link to the withheld head. That head is merged once it is served and announced
@@ -238,18 +238,18 @@ async fn a_head_that_no_peer_serves_holds_up_no_other() {
     pair.go.run(&format!("block {}", withheld[0]["block"].as_str().unwrap())).await;
     pair.go.run(&format!("announce {}", cids[0])).await;
     expected.insert(cid(0).to_string(), "never".to_owned());
-    pair.ours_lists(&expected).await;
+    pair.wait_for_rust_pinset(&expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_writer_that_is_not_trusted_has_no_effect_and_one_line() {
-    let Some(trusted) = Scripted::start(&[]).await else { return };
+async fn untrusted_writer_is_ignored_and_logged_once() {
+    let Some(trusted) = ScriptedPeer::start(&[]).await else { return };
     let trusted_id = trusted.id.to_string();
     let change = |config: &mut Value| config["consensus"]["crdt"]["trusted_peers"] = json!([trusted_id]);
     let Some(mut pair) = Pair::start(&["--rebroadcast", "1s"], change).await else { return };
     let mut trusted = trusted;
-    trusted.run(&format!("connect {}", pair.ours.id_and_addr().await.1)).await;
-    trusted.grafted(&pair.our_id).await;
+    trusted.run(&format!("connect {}", pair.rust.id_and_addr().await.1)).await;
+    trusted.grafted(&pair.rust_id).await;
 
     for n in 0..5 {
         put(&mut pair.go, n).await;
@@ -257,78 +257,78 @@ async fn a_writer_that_is_not_trusted_has_no_effect_and_one_line() {
     // Only the trusted peer's write is applied, although it was sent later. The untrusted Go peer accepts the Rust
     // peer's write.
     let mut expected = BTreeMap::from([put(&mut trusted, 10).await]);
-    pair.ours_lists(&expected).await;
-    expected.extend([pin(&pair.ours, 11).await]);
-    let theirs = (0..5).map(|n| (cid(n).to_string(), format!("go {n}")));
-    pair.go_holds(&expected.clone().into_iter().chain(theirs).collect()).await;
-    pair.ours_lists(&expected).await;
+    pair.wait_for_rust_pinset(&expected).await;
+    expected.extend([pin(&pair.rust, 11).await]);
+    let untrusted_pins = (0..5).map(|n| (cid(n).to_string(), format!("go {n}")));
+    pair.wait_for_go_pinset(&expected.clone().into_iter().chain(untrusted_pins).collect()).await;
+    pair.wait_for_rust_pinset(&expected).await;
     // An untrusted writer is logged only if no trusted peer announces its update within a minute, because followers
     // also announce the updates that they relay.
     let line = format!("ignoring the pinset updates of {}", pair.go.id);
-    eventually("the writer is named", async || !pair.ours.logged(&line).is_empty()).await.unwrap();
-    pair.ours_lists(&expected).await;
-    assert_eq!(pair.ours.logged(&line).len(), 1, "lines about the untrusted writer:\n{}", pair.ours.log());
+    eventually("the untrusted writer is logged", async || !pair.rust.logged(&line).is_empty()).await.unwrap();
+    pair.wait_for_rust_pinset(&expected).await;
+    assert_eq!(pair.rust.logged(&line).len(), 1, "lines about the untrusted writer:\n{}", pair.rust.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fresh_peer_of_either_kind_syncs_from_the_other() {
+async fn empty_rust_and_go_peers_sync_from_each_other() {
     let daemon = FakeKubo::start().await.unwrap();
-    let Some(mut go) = Scripted::start(&["--rebroadcast", "1s"]).await else { return };
+    let Some(mut go) = ScriptedPeer::start(&["--rebroadcast", "1s"]).await else { return };
     let mut expected = BTreeMap::new();
     for n in 0..300 {
         expected.extend([put(&mut go, n).await]);
     }
-    let mut ours = Peer::init_member(&daemon, SECRET, |config| {
+    let mut rust = Peer::init_member(&daemon, SECRET, |config| {
         config["cluster"]["peer_addresses"] = json!([go.addr.to_string()]);
     });
-    ours.start().await;
-    lists(&ours, &expected).await.unwrap_or_else(|missing| panic!("{missing}\n{}", ours.log()));
+    rust.start().await;
+    rust_pinset_becomes(&rust, &expected).await.unwrap_or_else(|missing| panic!("{missing}\n{}", rust.log()));
     drop(go);
 
     // The Go writer is offline, so peers that join later must get the whole set from the Rust peer.
-    let addr = ours.id_and_addr().await.1;
-    let mut fresh = Scripted::start(&["--bootstrap", &addr]).await.unwrap();
-    let has_all = holds(&mut fresh, &expected).await;
-    has_all.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", ours.log(), fresh.last_events()));
+    let addr = rust.id_and_addr().await.1;
+    let mut fresh = ScriptedPeer::start(&["--bootstrap", &addr]).await.unwrap();
+    let has_all = go_pinset_becomes(&mut fresh, &expected).await;
+    has_all.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", rust.log(), fresh.last_events()));
     let other_daemon = FakeKubo::start().await.unwrap();
     let mut third = Peer::init_member(&other_daemon, SECRET, |config| {
         config["cluster"]["peer_addresses"] = json!([addr]);
     });
     third.start().await;
-    lists(&third, &expected).await.unwrap_or_else(|missing| panic!("{missing}\n{}", third.log()));
+    rust_pinset_becomes(&third, &expected).await.unwrap_or_else(|missing| panic!("{missing}\n{}", third.log()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_of_ours_that_was_killed_comes_back_to_what_it_missed() {
+async fn killed_rust_peer_catches_up_after_restart() {
     let Some(mut pair) = Pair::start(&["--rebroadcast", "1s"], |_| {}).await else { return };
     let mut expected = BTreeMap::new();
     for n in 0..20 {
-        expected.extend([pin(&pair.ours, n).await]);
+        expected.extend([pin(&pair.rust, n).await]);
     }
-    pair.ours.kill();
+    pair.rust.kill();
     for n in 100..120 {
         expected.extend([put(&mut pair.go, n).await]);
     }
-    pair.ours.start().await;
-    pair.ours_lists(&expected).await;
-    expected.extend([pin(&pair.ours, 30).await]);
-    pair.go_holds(&expected).await;
+    pair.rust.start().await;
+    pair.wait_for_rust_pinset(&expected).await;
+    expected.extend([pin(&pair.rust, 30).await]);
+    pair.wait_for_go_pinset(&expected).await;
 
     // A Go peer with an empty datastore recovers the whole set from the Rust peer.
-    let addr = pair.ours.id_and_addr().await.1;
-    let dead = std::mem::replace(&mut pair.go, Scripted::start(&["--bootstrap", &addr]).await.unwrap());
+    let addr = pair.rust.id_and_addr().await.1;
+    let dead = std::mem::replace(&mut pair.go, ScriptedPeer::start(&["--bootstrap", &addr]).await.unwrap());
     dead.kill();
-    pair.go_holds(&expected).await;
+    pair.wait_for_go_pinset(&expected).await;
     expected.extend([put(&mut pair.go, 130).await]);
-    pair.ours_lists(&expected).await;
+    pair.wait_for_rust_pinset(&expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_with_another_secret_gets_nowhere() {
+async fn peer_with_a_different_secret_is_rejected() {
     let Some(mut pair) = Pair::start(&[], |_| {}).await else { return };
-    let addr = pair.ours.id_and_addr().await.1;
+    let addr = pair.rust.id_and_addr().await.1;
     let outsider =
-        Scripted::start_on("/ip4/127.0.0.1/tcp/0", &"11".repeat(32), &["--bootstrap", &addr]).await;
+        ScriptedPeer::start_on("/ip4/127.0.0.1/tcp/0", &"11".repeat(32), &["--bootstrap", &addr]).await;
     let mut outsider = outsider.expect("it started before");
     let refused = outsider.event("it is refused", |event| event["event"] == "unreachable").await;
     assert!(refused["error"].as_str().unwrap().contains("failed to negotiate"), "{refused}");
@@ -336,9 +336,9 @@ async fn a_peer_with_another_secret_gets_nowhere() {
     assert_ne!(outsider.try_run(&format!("connect {addr}")).await["error"], "");
 
     let mut expected = BTreeMap::from([put(&mut pair.go, 2).await]);
-    expected.extend([pin(&pair.ours, 3).await]);
-    pair.ours_lists(&expected).await;
-    pair.go_holds(&expected).await;
-    let logged = pair.ours.logged("secret");
-    assert_eq!(logged.len(), 1, "lines about the other secret:\n{}", pair.ours.log());
+    expected.extend([pin(&pair.rust, 3).await]);
+    pair.wait_for_rust_pinset(&expected).await;
+    pair.wait_for_go_pinset(&expected).await;
+    let logged = pair.rust.logged("secret");
+    assert_eq!(logged.len(), 1, "lines about the other secret:\n{}", pair.rust.log());
 }

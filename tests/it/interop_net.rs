@@ -13,26 +13,26 @@ use test_support::SECRET;
 use tokio::sync::mpsc;
 use wire::crdt_pb::node_cid;
 
-use crate::scripted::Scripted;
+use crate::scripted::ScriptedPeer;
 
 const TOPIC: &str = "monitor.metrics";
 
 /// Timeout for every wait in this module; generous even for a busy machine.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-struct Ours {
+struct RustSwarm {
     network: Network,
     messages: mpsc::Receiver<Message>,
     tasks: Tasks,
 }
 
-impl Drop for Ours {
+impl Drop for RustSwarm {
     fn drop(&mut self) {
         self.tasks.stop();
     }
 }
 
-async fn start(listen: &str, has_secret: bool) -> Ours {
+async fn start(listen: &str, has_secret: bool) -> RustSwarm {
     let tasks = Tasks::new();
     let mut config = Cluster { listen_multiaddress: vec![listen.parse().unwrap()], ..Cluster::default() };
     config.pubsub.heartbeat_interval = cluster_compat::go::time::Duration::from_millis(500);
@@ -48,31 +48,31 @@ async fn start(listen: &str, has_secret: bool) -> Ours {
     .await
     .unwrap();
     let messages = network.subscribe(TOPIC, Arc::new(|_: &PeerId, _: &[u8]| true)).unwrap();
-    Ours { network, messages, tasks }
+    RustSwarm { network, messages, tasks }
 }
 
 /// Checks that a Rust and a Go peer connect with the given transport and security protocol, identify each other, and
 /// gossip in both directions. Returns `None` if the Go peer is unavailable.
-async fn meet(transport: &str, security: &str, has_secret: bool, we_dial: bool) -> Option<()> {
-    let what = format!("{transport:?} {security} secret {has_secret} we dial {we_dial}");
+async fn check_connection(transport: &str, security: &str, has_secret: bool, rust_dials: bool) -> Option<()> {
+    let what = format!("{transport:?} {security} secret {has_secret} we dial {rust_dials}");
     let listen = format!("/ip4/127.0.0.1/tcp/0{transport}");
     let secret = if has_secret { SECRET } else { "" };
-    let mut ours = start(&listen, has_secret).await;
-    let our_id = ours.network.local_peer().to_string();
-    let mut events = ours.network.peer_events();
-    let mut go = Scripted::start_on(&listen, secret, &["--security", security]).await?;
-    if we_dial {
-        let peer = ours.network.add_addr(&go.addr).unwrap();
-        ours.network.dial(peer).await.unwrap_or_else(|cause| panic!("{what}: {cause}"));
+    let mut rust = start(&listen, has_secret).await;
+    let rust_id = rust.network.local_peer().to_string();
+    let mut events = rust.network.peer_events();
+    let mut go = ScriptedPeer::start_on(&listen, secret, &["--security", security]).await?;
+    if rust_dials {
+        let peer = rust.network.add_addr(&go.addr).unwrap();
+        rust.network.dial(peer).await.unwrap_or_else(|cause| panic!("{what}: {cause}"));
     } else {
-        go.run(&format!("connect {}/p2p/{our_id}", ours.network.listen_addrs()[0])).await;
+        go.run(&format!("connect {}/p2p/{rust_id}", rust.network.listen_addrs()[0])).await;
     }
-    let connected = go.event(&what, |event| event["event"] == "connected" && event["peer"] == our_id).await;
+    let connected = go.event(&what, |event| event["event"] == "connected" && event["peer"] == rust_id).await;
     assert!(connected["security"].as_str().unwrap().contains(security), "{what}: {connected}");
     let identified = async { while events.recv().await.unwrap() != PeerEvent::Identified(go.id) {} };
-    tokio::time::timeout(LIMIT, identified).await.unwrap_or_else(|_| panic!("{what}: identify"));
-    assert!(ours.network.speaks(&go.id, "/ipfs/bitswap/1.2.0"), "{what}");
-    let identify = |event: &serde_json::Value| event["event"] == "identify" && event["peer"] == our_id;
+    tokio::time::timeout(TIMEOUT, identified).await.unwrap_or_else(|_| panic!("{what}: identify"));
+    assert!(rust.network.speaks(&go.id, "/ipfs/bitswap/1.2.0"), "{what}");
+    let identify = |event: &serde_json::Value| event["event"] == "identify" && event["peer"] == rust_id;
     let identified = go.event(&what, identify).await;
     assert!(identified["agent"].as_str().unwrap().starts_with("ipfs-cluster-rs/"), "{identified}");
 
@@ -83,7 +83,7 @@ async fn meet(transport: &str, security: &str, has_secret: bool, we_dial: bool) 
     // published until then are dropped.
     let publish = async {
         loop {
-            ours.network.publish(TOPIC, b"from ours".to_vec());
+            rust.network.publish(TOPIC, b"from ours".to_vec());
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     };
@@ -94,10 +94,10 @@ async fn meet(transport: &str, security: &str, has_secret: bool, we_dial: bool) 
     };
     assert_eq!(
         (message["from"].as_str(), message["data"].as_str()),
-        (Some(&*our_id), Some("66726f6d206f757273"))
+        (Some(&*rust_id), Some("66726f6d206f757273"))
     );
     go.run("gossip metrics 676f").await;
-    let received = tokio::time::timeout(LIMIT, ours.messages.recv()).await;
+    let received = tokio::time::timeout(TIMEOUT, rust.messages.recv()).await;
     let received = received.unwrap_or_else(|_| panic!("{what}: no message arrives")).unwrap();
     assert_eq!((received.source, received.from, &received.data[..]), (go.id, go.id, &b"go"[..]), "{what}");
     Some(())
@@ -108,8 +108,8 @@ async fn every_transport_and_security_connects_and_gossips_both_ways() {
     for transport in ["", "/ws"] {
         for security in ["noise", "tls"] {
             for has_secret in [true, false] {
-                for we_dial in [true, false] {
-                    if meet(transport, security, has_secret, we_dial).await.is_none() {
+                for rust_dials in [true, false] {
+                    if check_connection(transport, security, has_secret, rust_dials).await.is_none() {
                         return;
                     }
                 }
@@ -119,16 +119,16 @@ async fn every_transport_and_security_connects_and_gossips_both_ways() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_of_another_secret_or_of_none_is_refused_both_ways() {
+async fn mismatched_secret_is_rejected_in_both_directions() {
     for (has_secret, secret) in [(true, "11".repeat(32)), (true, String::new()), (false, SECRET.to_owned())] {
-        let ours = start("/ip4/127.0.0.1/tcp/0", has_secret).await;
-        let Some(mut go) = Scripted::start_on("/ip4/127.0.0.1/tcp/0", &secret, &[]).await else { return };
-        let peer = ours.network.add_addr(&go.addr).unwrap();
-        let refused = tokio::time::timeout(LIMIT, ours.network.dial(peer)).await.expect("a dial that ends");
+        let rust = start("/ip4/127.0.0.1/tcp/0", has_secret).await;
+        let Some(mut go) = ScriptedPeer::start_on("/ip4/127.0.0.1/tcp/0", &secret, &[]).await else { return };
+        let peer = rust.network.add_addr(&go.addr).unwrap();
+        let refused = tokio::time::timeout(TIMEOUT, rust.network.dial(peer)).await.expect("a dial that ends");
         assert!(refused.is_err(), "we reached a peer of the secret {secret:?}");
-        let addr = format!("{}/p2p/{}", ours.network.listen_addrs()[0], ours.network.local_peer());
+        let addr = format!("{}/p2p/{}", rust.network.listen_addrs()[0], rust.network.local_peer());
         assert_ne!(go.try_run(&format!("connect {addr}")).await["error"], "");
-        assert!(ours.network.connected_peers().is_empty());
+        assert!(rust.network.connected_peers().is_empty());
     }
 }
 
@@ -146,18 +146,18 @@ fn block(n: usize, length: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn blocks_of_every_size_go_both_ways_and_late_ones_too() {
-    let ours = start("/ip4/127.0.0.1/tcp/0", true).await;
-    let Some(mut go) = Scripted::start(&[]).await else { return };
+async fn blocks_of_all_sizes_and_late_blocks_are_exchanged() {
+    let rust = start("/ip4/127.0.0.1/tcp/0", true).await;
+    let Some(mut go) = ScriptedPeer::start(&[]).await else { return };
     // The sizes straddle the 1024-byte limit up to which Bitswap responds to a want-have with the block itself.
     let blocks: Vec<_> = [0, 1, 100, 1023, 1024, 1025, 70_000, 1 << 20, 2 << 20]
         .into_iter()
         .enumerate()
         .map(|(n, length)| block(n, length))
         .collect();
-    ours.network.serve_blocks(Arc::new(Served(blocks.clone())));
-    let peer = ours.network.add_addr(&go.addr).unwrap();
-    ours.network.dial(peer).await.unwrap();
+    rust.network.serve_blocks(Arc::new(Served(blocks.clone())));
+    let peer = rust.network.add_addr(&go.addr).unwrap();
+    rust.network.dial(peer).await.unwrap();
     for block in &blocks {
         let fetched = go.run(&format!("fetch {}", node_cid(block))).await;
         assert_eq!(fetched["block"].as_str().unwrap().len(), 2 * block.len());
@@ -167,7 +167,7 @@ async fn blocks_of_every_size_go_both_ways_and_late_ones_too() {
     for (n, length) in [(100, 1), (101, 5), (102, 1025), (103, 2 << 20)] {
         let (block, cid) = (block(n, length), node_cid(&block(n, length)));
         go.run(&format!("block {}", hex::encode(&block))).await;
-        let fetched = tokio::time::timeout(LIMIT, ours.network.fetch_block(cid, &[go.id])).await;
+        let fetched = tokio::time::timeout(TIMEOUT, rust.network.fetch_block(cid, &[go.id])).await;
         let fetched =
             fetched.unwrap_or_else(|_| panic!("no block of {length} bytes comes\n{}", go.last_events()));
         assert_eq!(fetched.unwrap(), block, "block of {length} bytes");
@@ -175,12 +175,12 @@ async fn blocks_of_every_size_go_both_ways_and_late_ones_too() {
 
     // Fetch a block that the Go peer receives only after the request.
     let (late, cid) = (block(200, 300), node_cid(&block(200, 300)));
-    let fetch = ours.network.fetch_block(cid, &[]);
+    let fetch = rust.network.fetch_block(cid, &[]);
     let serve = async {
         // The Go peer handles requests in order, so after this fetch it has seen the want for the late block.
-        ours.network.fetch_block(node_cid(&block(100, 1)), &[go.id]).await.unwrap();
+        rust.network.fetch_block(node_cid(&block(100, 1)), &[go.id]).await.unwrap();
         go.run(&format!("block {}", hex::encode(&late))).await;
     };
-    let (fetched, ()) = tokio::join!(tokio::time::timeout(LIMIT, fetch), serve);
+    let (fetched, ()) = tokio::join!(tokio::time::timeout(TIMEOUT, fetch), serve);
     assert_eq!(fetched.expect("the block comes late").unwrap(), late);
 }

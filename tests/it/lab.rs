@@ -29,24 +29,24 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 const N_WRITERS: usize = 16;
 
 /// Timeout for a peer to reach the expected state.
-pub(crate) const LIMIT: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Ours,
+pub(crate) enum PeerKind {
+    Rust,
     Go,
 }
 
-pub(crate) fn original() -> Option<OsString> {
+pub(crate) fn go_service() -> Option<OsString> {
     program_of("IPFS_CLUSTER_GO")
 }
 
-pub(crate) fn kinds(letters: &str) -> Vec<Kind> {
+pub(crate) fn kinds(letters: &str) -> Vec<PeerKind> {
     let letters = std::env::var("LAB_KINDS").unwrap_or_else(|_| letters.to_owned());
-    letters.chars().map(|letter| if letter == 'g' { Kind::Go } else { Kind::Ours }).collect()
+    letters.chars().map(|letter| if letter == 'g' { PeerKind::Go } else { PeerKind::Rust }).collect()
 }
 
-pub(crate) struct Lab {
+pub(crate) struct MixedCluster {
     go: OsString,
     /// Overrides the Go peers' one-minute rebroadcast interval. A new peer learns a Go peer's heads only by
     /// rebroadcast.
@@ -54,11 +54,11 @@ pub(crate) struct Lab {
     /// Interval between the pings of each peer; a ping is valid for two intervals.
     pub(crate) ping_every: Duration,
     pub(crate) daemons: Vec<FakeKubo>,
-    pub(crate) peers: Vec<(Kind, Peer)>,
+    pub(crate) peers: Vec<(PeerKind, Peer)>,
     pub(crate) ids: Vec<String>,
 }
 
-impl Lab {
+impl MixedCluster {
     pub(crate) fn new(go: OsString) -> Self {
         Self {
             go,
@@ -71,21 +71,21 @@ impl Lab {
     }
 
     /// Starts a cluster. Each peer dials all earlier peers, because the DHT does not discover peers on loopback.
-    pub(crate) async fn start(go: OsString, kinds: &[Kind]) -> Self {
-        let mut lab = Self::new(go);
-        lab.join_all(kinds).await;
-        lab
+    pub(crate) async fn start(go: OsString, kinds: &[PeerKind]) -> Self {
+        let mut cluster = Self::new(go);
+        cluster.join_all(kinds).await;
+        cluster
     }
 
     /// Starts peers in order and waits until all of them know each other.
-    pub(crate) async fn join_all(&mut self, kinds: &[Kind]) {
+    pub(crate) async fn join_all(&mut self, kinds: &[PeerKind]) {
         for kind in kinds {
             self.join(*kind).await;
         }
         self.connected().await;
     }
 
-    pub(crate) async fn join(&mut self, kind: Kind) {
+    pub(crate) async fn join(&mut self, kind: PeerKind) {
         let mut earlier = Vec::new();
         for (_, peer) in &self.peers {
             earlier.push(peer.id_and_addr().await.1);
@@ -96,7 +96,7 @@ impl Lab {
             config["cluster"]["pubsub"]["heartbeat_interval"] = format!("{}s", HEARTBEAT.as_secs()).into();
             config["cluster"]["monitor_ping_interval"] = format!("{}s", self.ping_every.as_secs()).into();
             config["cluster"]["peer_addresses"] = json!(earlier);
-            if let (Kind::Go, Some(every)) = (kind, self.rebroadcast_every) {
+            if let (PeerKind::Go, Some(every)) = (kind, self.rebroadcast_every) {
                 config["consensus"]["crdt"]["rebroadcast_interval"] = format!("{}s", every.as_secs()).into();
             }
             config["monitor"]["pubsubmon"]["check_interval"] = "1s".into();
@@ -108,8 +108,8 @@ impl Lab {
             config["cluster"]["listen_multiaddress"] = json!([format!("/ip4/127.0.0.1/tcp/{port}")]);
         };
         let mut peer = match kind {
-            Kind::Ours => Peer::init(&daemon, set),
-            Kind::Go => Peer::init_program(self.go.clone(), &daemon, set),
+            PeerKind::Rust => Peer::init(&daemon, set),
+            PeerKind::Go => Peer::init_program(self.go.clone(), &daemon, set),
         };
         peer.start().await;
         self.ids.push(peer.id_and_addr().await.0);
@@ -121,7 +121,7 @@ impl Lab {
     pub(crate) async fn connected(&self) {
         for (i, (kind, peer)) in self.peers.iter().enumerate() {
             let what = format!("peer {i} ({kind:?}) has a ping of all");
-            let known = eventually_within(LIMIT, &what, async || {
+            let known = eventually_within(TIMEOUT, &what, async || {
                 let pings = peer.rest("GET", "/monitor/metrics/ping").await.text();
                 self.ids.iter().all(|id| pings.contains(id))
             });
@@ -131,11 +131,11 @@ impl Lab {
     }
 
     /// Waits until every peer's pinset equals `expected`, and returns how long each peer took.
-    pub(crate) async fn all_list(&self, expected: &BTreeMap<String, String>) -> Vec<Duration> {
+    pub(crate) async fn wait_for_pinset(&self, expected: &BTreeMap<String, String>) -> Vec<Duration> {
         let started = Instant::now();
         let each = self.peers.iter().enumerate().map(|(i, (kind, peer))| async move {
             let what = format!("peer {i} ({kind:?}) lists the {} pins", expected.len());
-            let listed = eventually_within(LIMIT, &what, async || peer.pins().await == *expected).await;
+            let listed = eventually_within(TIMEOUT, &what, async || peer.pins().await == *expected).await;
             listed.unwrap_or_else(|missing| panic!("{missing}\n{}", tail(&peer.log())));
             started.elapsed()
         });
@@ -172,130 +172,130 @@ pub(crate) fn tail(log: &str) -> String {
     lines[lines.len().saturating_sub(60)..].join("\n")
 }
 
-fn check(what: &str, took: &[Duration], limit: Duration) {
+fn assert_within(what: &str, took: &[Duration], limit: Duration) {
     eprintln!("{what}: {took:.2?}");
     assert!(took.iter().all(|took| *took < limit), "{what} took longer than {limit:?}: {took:.2?}");
 }
 
 /// Each peer pins a CID, then each peer unpins the CID of the next peer.
 async fn pins_and_unpins(letters: &str) {
-    let Some(go) = original() else { return };
+    let Some(go) = go_service() else { return };
     let kinds = kinds(letters);
-    let lab = Lab::start(go, &kinds).await;
+    let cluster = MixedCluster::start(go, &kinds).await;
     let mut expected = BTreeMap::new();
     for (at, kind) in kinds.iter().enumerate() {
-        expected.extend([lab.pin(at, at).await]);
-        check(&format!("{letters}: pin by {at} ({kind:?})"), &lab.all_list(&expected).await, PROMPT);
+        expected.extend([cluster.pin(at, at).await]);
+        assert_within(&format!("{letters}: pin by {at} ({kind:?})"), &cluster.wait_for_pinset(&expected).await, PROMPT);
     }
     for (at, kind) in kinds.iter().enumerate() {
         let cid = cid((at + 1) % kinds.len()).to_string();
-        let reply = lab.peers[at].1.rest("DELETE", &format!("/pins/{cid}")).await;
+        let reply = cluster.peers[at].1.rest("DELETE", &format!("/pins/{cid}")).await;
         assert_eq!(reply.status, 200, "{}", reply.text());
         expected.remove(&cid);
-        check(&format!("{letters}: unpin by {at} ({kind:?})"), &lab.all_list(&expected).await, PROMPT);
+        assert_within(&format!("{letters}: unpin by {at} ({kind:?})"), &cluster.wait_for_pinset(&expected).await, PROMPT);
     }
     // A pin must also reach the IPFS daemon of every peer.
-    expected.extend([lab.pin(0, 100).await]);
+    expected.extend([cluster.pin(0, 100).await]);
     let pin = cid(100).to_string();
-    let is_pinned = async || lab.daemons.iter().all(|daemon| daemon.pins().contains_key(&pin));
+    let is_pinned = async || cluster.daemons.iter().all(|daemon| daemon.pins().contains_key(&pin));
     eventually_within(PROMPT * 2, "every daemon pins", is_pinned).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_peers_in_either_order_of_joining() {
+async fn two_peers_replicate_in_either_join_order() {
     for letters in ["og", "go"] {
         pins_and_unpins(letters).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_peers_in_every_order_of_joining() {
+async fn three_peers_replicate_in_every_join_order() {
     for letters in ["oog", "ogo", "goo", "ggo", "gog", "ogg"] {
         pins_and_unpins(letters).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn five_peers_of_both_kinds() {
+async fn five_mixed_peers_replicate() {
     for letters in ["gogog", "ogogo"] {
         pins_and_unpins(letters).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_burst_of_ours_is_soon_on_originals() {
-    let Some(go) = original() else { return };
-    let lab = Lab::start(go, &kinds("ogg")).await;
-    let mut expected = lab.burst(0, 0, 200).await;
-    check("burst of 200", &lab.all_list(&expected).await, Duration::from_secs(5));
+async fn burst_on_a_rust_peer_reaches_go_peers_promptly() {
+    let Some(go) = go_service() else { return };
+    let cluster = MixedCluster::start(go, &kinds("ogg")).await;
+    let mut expected = cluster.burst(0, 0, 200).await;
+    assert_within("burst of 200", &cluster.wait_for_pinset(&expected).await, Duration::from_secs(5));
     // The second burst extends an existing DAG.
-    expected.extend(lab.burst(0, 1000, 200).await);
-    check("second burst of 200", &lab.all_list(&expected).await, Duration::from_secs(5));
+    expected.extend(cluster.burst(0, 1000, 200).await);
+    assert_within("second burst of 200", &cluster.wait_for_pinset(&expected).await, Duration::from_secs(5));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_burst_among_ours_is_everywhere_at_once() {
-    let Some(go) = original() else { return };
-    let lab = Lab::start(go, &kinds("ooo")).await;
+async fn burst_among_rust_peers_replicates_promptly() {
+    let Some(go) = go_service() else { return };
+    let cluster = MixedCluster::start(go, &kinds("ooo")).await;
     let mut expected = BTreeMap::new();
     for at in 0..3 {
-        expected.extend(lab.burst(at, at * 1000, 200).await);
-        check(&format!("burst of 200 by {at}"), &lab.all_list(&expected).await, Duration::from_secs(1));
+        expected.extend(cluster.burst(at, at * 1000, 200).await);
+        assert_within(&format!("burst of 200 by {at}"), &cluster.wait_for_pinset(&expected).await, Duration::from_secs(1));
     }
-    let (first, second) = futures::join!(lab.burst(0, 5000, 200), lab.burst(1, 6000, 200));
+    let (first, second) = futures::join!(cluster.burst(0, 5000, 200), cluster.burst(1, 6000, 200));
     expected.extend(first);
     expected.extend(second);
-    check("bursts of 200 by two at once", &lab.all_list(&expected).await, PROMPT);
+    assert_within("bursts of 200 by two at once", &cluster.wait_for_pinset(&expected).await, PROMPT);
 }
 
 /// A Go peer drops some announcements, even from Go peers, so convergence can take until the next rebroadcast.
 #[tokio::test(flavor = "multi_thread")]
-async fn bursts_of_both_kinds_at_once_come_together() {
-    let Some(go) = original() else { return };
-    let lab = Lab::start(go, &kinds("og")).await;
-    let (ours, theirs) = futures::join!(lab.burst(0, 0, 100), lab.burst(1, 1000, 100));
-    let expected = ours.into_iter().chain(theirs).collect();
-    check("bursts of 100 by both kinds", &lab.all_list(&expected).await, LIMIT);
+async fn concurrent_bursts_on_rust_and_go_peers_converge() {
+    let Some(go) = go_service() else { return };
+    let cluster = MixedCluster::start(go, &kinds("og")).await;
+    let (rust, go_pins) = futures::join!(cluster.burst(0, 0, 100), cluster.burst(1, 1000, 100));
+    let expected = rust.into_iter().chain(go_pins).collect();
+    assert_within("bursts of 100 by both kinds", &cluster.wait_for_pinset(&expected).await, TIMEOUT);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fresh_peer_of_either_kind_syncs_5000_nodes_from_the_other_alone() {
-    let Some(go) = original() else { return };
+async fn empty_peer_syncs_5000_dag_nodes_from_either_implementation() {
+    let Some(go) = go_service() else { return };
     for letters in ["og", "go", "oo"] {
         let kinds = kinds(letters);
-        let mut lab = Lab::new(go.clone());
-        lab.rebroadcast_every = Some(Duration::from_secs(2));
-        lab.join(kinds[0]).await;
-        let expected = lab.burst(0, 0, 5000).await;
+        let mut cluster = MixedCluster::new(go.clone());
+        cluster.rebroadcast_every = Some(Duration::from_secs(2));
+        cluster.join(kinds[0]).await;
+        let expected = cluster.burst(0, 0, 5000).await;
         let started = Instant::now();
-        lab.join(kinds[1]).await;
-        lab.all_list(&expected).await;
-        check(&format!("{letters}: 5000 nodes since the start of the second"), &[started.elapsed()], LIMIT);
+        cluster.join(kinds[1]).await;
+        cluster.wait_for_pinset(&expected).await;
+        assert_within(&format!("{letters}: 5000 nodes since the start of the second"), &[started.elapsed()], TIMEOUT);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_of_either_kind_that_was_killed_comes_back() {
-    let Some(go) = original() else { return };
+async fn killed_peer_of_either_implementation_catches_up() {
+    let Some(go) = go_service() else { return };
     for letters in ["og", "go"] {
         let kinds = kinds(letters);
-        let mut lab = Lab::new(go.clone());
-        lab.rebroadcast_every = Some(Duration::from_secs(2));
+        let mut cluster = MixedCluster::new(go.clone());
+        cluster.rebroadcast_every = Some(Duration::from_secs(2));
         for kind in &kinds {
-            lab.join(*kind).await;
+            cluster.join(*kind).await;
         }
-        lab.connected().await;
-        let mut expected = lab.burst(0, 0, 20).await;
-        expected.extend(lab.burst(1, 100, 20).await);
-        lab.all_list(&expected).await;
-        lab.peers[1].1.kill();
-        expected.extend(lab.burst(0, 200, 20).await);
+        cluster.connected().await;
+        let mut expected = cluster.burst(0, 0, 20).await;
+        expected.extend(cluster.burst(1, 100, 20).await);
+        cluster.wait_for_pinset(&expected).await;
+        cluster.peers[1].1.kill();
+        expected.extend(cluster.burst(0, 200, 20).await);
         let started = Instant::now();
-        lab.peers[1].1.start().await;
-        lab.all_list(&expected).await;
-        check(&format!("{letters}: {:?} is back", kinds[1]), &[started.elapsed()], LIMIT);
-        lab.connected().await;
-        expected.extend([lab.pin(1, 300).await]);
-        check(&format!("{letters}: its next pin"), &lab.all_list(&expected).await, PROMPT);
+        cluster.peers[1].1.start().await;
+        cluster.wait_for_pinset(&expected).await;
+        assert_within(&format!("{letters}: {:?} is back", kinds[1]), &[started.elapsed()], TIMEOUT);
+        cluster.connected().await;
+        expected.extend([cluster.pin(1, 300).await]);
+        assert_within(&format!("{letters}: its next pin"), &cluster.wait_for_pinset(&expected).await, PROMPT);
     }
 }

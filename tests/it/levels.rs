@@ -7,101 +7,101 @@ use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::{Value, json};
 use test_support::{Peer, cid, eventually, free_port, with_file};
 
-use crate::lab::original;
+use crate::go_cluster::go_service;
 
 /// An outer peer whose IPFS daemon is the proxy of an inner peer.
-struct Levels {
+struct NestedClusters {
     daemon: FakeKubo,
-    below: Peer,
-    above: Peer,
+    inner: Peer,
+    outer: Peer,
 }
 
-impl Levels {
+impl NestedClusters {
     /// Starts both peers with the given binaries; `None` selects the Rust peer.
-    async fn start(above: Option<OsString>, below: Option<OsString>) -> Self {
+    async fn start(outer: Option<OsString>, inner: Option<OsString>) -> Self {
         let daemon = FakeKubo::start().await.unwrap();
         let proxy = format!("/ip4/127.0.0.1/tcp/{}", free_port());
         let init = |program: Option<OsString>, change: &dyn Fn(&mut Value)| match program {
             Some(program) => Peer::init_program(program, &daemon, change),
             None => Peer::init(&daemon, change),
         };
-        let mut below = init(below, &|config| {
+        let mut inner = init(inner, &|config| {
             config["api"]["ipfsproxy"]["listen_multiaddress"] = json!(proxy);
         });
-        below.start().await;
-        let mut above = init(above, &|config| {
+        inner.start().await;
+        let mut outer = init(outer, &|config| {
             config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = json!(proxy);
             config["api"]["ipfsproxy"]["node_multiaddress"] = json!(proxy);
         });
-        above.start().await;
-        Self { daemon, below, above }
+        outer.start().await;
+        Self { daemon, inner, outer }
     }
 
     /// Returns the status of a pin on the outer peer.
     async fn status(&self, cid: &str) -> String {
-        let info = self.above.rest("GET", &format!("/pins/{cid}")).await.documents().remove(0);
+        let info = self.outer.rest("GET", &format!("/pins/{cid}")).await.documents().remove(0);
         let rows = info["peer_map"].as_object().unwrap();
         rows.values().next().map(|row| row["status"].as_str().unwrap().to_owned()).unwrap_or_default()
     }
 
-    async fn reaches(&self, cid: &str, status: &str) {
+    async fn wait_for_status(&self, cid: &str, status: &str) {
         let seen = eventually(status, async || self.status(cid).await == status).await;
-        seen.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", self.above.log(), self.below.log()));
+        seen.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", self.outer.log(), self.inner.log()));
     }
 
     /// Checks add, pin, garbage collection and unpin, which must work for every combination of implementations.
-    async fn works(&self) {
-        let client = self.above.client("rest");
+    async fn check_basic_operations(&self) {
+        let client = self.outer.client("rest");
         let request = with_file(client.post("http://peer/add?stream-channels=false"), b"hello\n");
         let added = request.send().await.unwrap().text().await.unwrap();
         let added: Value = serde_json::from_str(&added).unwrap_or_else(|cause| panic!("{cause}: {added}"));
         let added = added[0]["cid"].as_str().unwrap().to_owned();
         let pinned = cid(1).to_string();
-        assert_eq!(self.above.rest("POST", &format!("/pins/{pinned}?name=n")).await.status, 200);
+        assert_eq!(self.outer.rest("POST", &format!("/pins/{pinned}?name=n")).await.status, 200);
         for cid in [&added, &pinned] {
-            self.reaches(cid, "pinned").await;
-            assert!(self.below.pins().await.contains_key(cid), "{cid}");
+            self.wait_for_status(cid, "pinned").await;
+            assert!(self.inner.pins().await.contains_key(cid), "{cid}");
             let is_pinned =
-                eventually("the daemon holds it", async || self.daemon.pins().contains_key(cid)).await;
-            is_pinned.unwrap_or_else(|missing| panic!("{missing}: {cid}\n{}", self.below.log()));
+                eventually("the daemon has the pin", async || self.daemon.pins().contains_key(cid)).await;
+            is_pinned.unwrap_or_else(|missing| panic!("{missing}: {cid}\n{}", self.inner.log()));
         }
-        let collected = self.above.rest("POST", "/ipfs/gc").await;
+        let collected = self.outer.rest("POST", "/ipfs/gc").await;
         assert_eq!(collected.status, 200, "{}", collected.text());
         assert!(!self.daemon.saw("repo/gc").is_empty());
 
-        assert_eq!(self.above.rest("DELETE", &format!("/pins/{pinned}")).await.status, 200);
-        let gone = async || {
-            !self.below.pins().await.contains_key(&pinned) && !self.daemon.pins().contains_key(&pinned)
+        assert_eq!(self.outer.rest("DELETE", &format!("/pins/{pinned}")).await.status, 200);
+        let is_unpinned = async || {
+            !self.inner.pins().await.contains_key(&pinned) && !self.daemon.pins().contains_key(&pinned)
         };
-        eventually("it is unpinned on both levels", gone).await.unwrap();
-        self.reaches(&pinned, "unpinned").await;
+        eventually("the inner peer and its daemon have unpinned the CID", is_unpinned).await.unwrap();
+        self.wait_for_status(&pinned, "unpinned").await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_clusters_shows_what_fails_below_and_recovers_it() {
-    let levels = Levels::start(None, None).await;
-    levels.works().await;
+async fn outer_cluster_reports_and_recovers_failures_of_the_inner_one() {
+    let nested = NestedClusters::start(None, None).await;
+    nested.check_basic_operations().await;
     let cid = cid(2).to_string();
     let refused = r#"{"Message":"no room","Code":0,"Type":"error"}"#;
-    levels.daemon.set_rules(vec![Rule::reply("pin/add", "500 Internal Server Error", refused)]);
-    assert_eq!(levels.above.rest("POST", &format!("/pins/{cid}")).await.status, 200);
-    levels.reaches(&cid, "pin_error").await;
-    let shown = levels.above.rest("GET", &format!("/pins/{cid}")).await.text();
+    nested.daemon.set_rules(vec![Rule::reply("pin/add", "500 Internal Server Error", refused)]);
+    assert_eq!(nested.outer.rest("POST", &format!("/pins/{cid}")).await.status, 200);
+    nested.wait_for_status(&cid, "pin_error").await;
+    let shown = nested.outer.rest("GET", &format!("/pins/{cid}")).await.text();
     assert!(shown.contains("no room"), "{shown}");
-    levels.daemon.set_rules(Vec::new());
-    eventually("it is recovered from above", async || {
-        levels.above.rest("POST", &format!("/pins/{cid}/recover")).await;
-        levels.daemon.pins().contains_key(&cid)
+    nested.daemon.set_rules(Vec::new());
+    eventually("the outer peer recovers the pin", async || {
+        nested.outer.rest("POST", &format!("/pins/{cid}/recover")).await;
+        nested.daemon.pins().contains_key(&cid)
     })
     .await
     .unwrap();
-    levels.reaches(&cid, "pinned").await;
+    nested.wait_for_status(&cid, "pinned").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn originals_stand_above_and_below() {
-    let Some(go) = original() else { return };
-    Levels::start(Some(go.clone()), None).await.works().await;
-    Levels::start(None, Some(go)).await.works().await;
+async fn go_peer_works_as_outer_or_inner_cluster() {
+    let Some(go) = go_service() else { return };
+    NestedClusters::start(Some(go.clone()), None).await.check_basic_operations().await;
+    NestedClusters::start(None, Some(go)).await.check_basic_operations().await;
 }

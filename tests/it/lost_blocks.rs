@@ -11,8 +11,8 @@ const CHUNK_BYTES: u64 = 200_000;
 
 /// Returns the paths of all data chunks in a Kubo blockstore.
 fn chunks(blocks: &Path) -> Vec<PathBuf> {
-    let folders = std::fs::read_dir(blocks).unwrap().map(|folder| folder.unwrap().path());
-    let files = folders.filter(|path| path.is_dir()).flat_map(|folder| std::fs::read_dir(folder).unwrap());
+    let dirs = std::fs::read_dir(blocks).unwrap().map(|dir| dir.unwrap().path());
+    let files = dirs.filter(|path| path.is_dir()).flat_map(|dir| std::fs::read_dir(dir).unwrap());
     let is_chunk = |path: &PathBuf| std::fs::metadata(path).is_ok_and(|file| file.len() >= CHUNK_BYTES);
     files.map(|file| file.unwrap().path()).filter(is_chunk).collect()
 }
@@ -36,7 +36,7 @@ async fn lost_blocks_are_fetched_again_and_damaged_ones_are_reported() {
     peer.start().await;
     assert_eq!(peer.rest("POST", &format!("/pins/{root}")).await.status, 200);
     let status = async || peer.rest("GET", &format!("/pins/{root}")).await.text();
-    eventually("it is pinned", async || status().await.contains("\"pinned\"")).await.unwrap();
+    eventually("the content is pinned", async || status().await.contains("\"pinned\"")).await.unwrap();
 
     let all = chunks(&here.blocks());
     assert!(all.len() > 5, "{all:?}");
@@ -45,20 +45,20 @@ async fn lost_blocks_are_fetched_again_and_damaged_ones_are_reported() {
     let found = eventually("all blocks are there again", is_back).await;
     found.unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
     assert!(!peer.logged("could not find").is_empty(), "{}", peer.log());
-    let back = here.rpc.ask("cat", &[("arg", root), ("offline", "true")]).await.unwrap();
+    let back = here.rpc.call_raw("cat", &[("arg", root), ("offline", "true")]).await.unwrap();
     assert!(back == content);
 
     // Truncate a block file, as a power failure can. Kubo does not refetch a block that exists but is corrupt.
-    let whole = std::fs::read(&all[0]).unwrap();
+    let intact = std::fs::read(&all[0]).unwrap();
     let broken = PathBuf::from(format!("{}.broken", all[0].display()));
-    std::fs::write(&broken, &whole[..whole.len() / 2]).unwrap();
+    std::fs::write(&broken, &intact[..intact.len() / 2]).unwrap();
     std::fs::rename(&broken, &all[0]).unwrap();
     let is_reported =
         async || !peer.logged("unexpected EOF").is_empty() && status().await.contains("\"pin_error\"");
     let found = eventually("the damage is reported", is_reported).await;
     found.unwrap_or_else(|missing| panic!("{missing}\n{}", peer.log()));
     std::fs::remove_file(&all[0]).unwrap();
-    eventually("it is whole again", async || status().await.contains("\"pinned\"")).await.unwrap();
-    assert!(std::fs::read(&all[0]).unwrap() == whole);
+    eventually("the pin is healthy again", async || status().await.contains("\"pinned\"")).await.unwrap();
+    assert!(std::fs::read(&all[0]).unwrap() == intact);
     assert!(peer.stop().await.success());
 }

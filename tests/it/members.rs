@@ -11,58 +11,58 @@ async fn two(args: &[&str], change: impl Fn(usize, &mut Value)) -> Members {
     two.peers[0].start().await;
     let addr = two.peers[0].addr();
     two.peers[1].start_with(&[&["--bootstrap", &addr], args].concat()).await;
-    two.know_each_other().await;
+    two.wait_until_connected().await;
     two
 }
 
 
 /// Sends a request to both members, asserts that the responses match apart from times and row order, and returns one.
-async fn both(members: &Members, method: &str, target: &str) -> Vec<Value> {
-    let mut answers = Vec::new();
+async fn request_from_both(members: &Members, method: &str, target: &str) -> Vec<Value> {
+    let mut responses = Vec::new();
     for peer in &members.peers {
         let mut documents = peer.rest(method, target).await.documents();
         for document in &mut documents {
-            forget_times(document);
+            clear_timestamps(document);
         }
         documents.sort_by_key(Value::to_string);
-        answers.push(documents);
+        responses.push(documents);
     }
-    assert_eq!(answers[0], answers[1], "{method} {target}");
-    answers.remove(0)
+    assert_eq!(responses[0], responses[1], "{method} {target}");
+    responses.remove(0)
 }
 
 
-fn forget_times(value: &mut Value) {
+fn clear_timestamps(value: &mut Value) {
     match value {
         Value::Object(map) => {
             for (key, value) in map {
                 if ["timestamp", "created", "cluster_id"].contains(&key.as_str()) {
                     *value = Value::Null;
                 }
-                forget_times(value);
+                clear_timestamps(value);
             }
         }
-        Value::Array(list) => list.iter_mut().for_each(forget_times),
+        Value::Array(list) => list.iter_mut().for_each(clear_timestamps),
         _ => {}
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whichever_member_is_asked_the_answer_is_the_clusters() {
+async fn every_member_gives_the_same_cluster_wide_response() {
     let two = two(&[], |_, _| {}).await;
-    let peers = both(&two, "GET", "/peers").await;
+    let peers = request_from_both(&two, "GET", "/peers").await;
     assert_eq!(peers.len(), 2);
-    let unknown = both(&two, "GET", &format!("/pins/{}", cid(1))).await;
+    let unknown = request_from_both(&two, "GET", &format!("/pins/{}", cid(1))).await;
     for id in &two.ids {
         assert_eq!(unknown[0]["peer_map"][id]["status"], "unpinned");
     }
-    let graph = both(&two, "GET", "/health/graph").await.remove(0);
+    let graph = request_from_both(&two, "GET", "/health/graph").await.remove(0);
     for (id, other) in [(&two.ids[0], &two.ids[1]), (&two.ids[1], &two.ids[0])] {
         assert_eq!(graph["cluster_links"][id], serde_json::json!([other]));
         assert_eq!(graph["cluster_trust_links"][id], true);
         assert!(graph["cluster_to_ipfs"][id].is_string());
     }
-    let collected = both(&two, "POST", "/ipfs/gc").await.remove(0);
+    let collected = request_from_both(&two, "POST", "/ipfs/gc").await.remove(0);
     assert_eq!(collected["peer_map"].as_object().unwrap().len(), 2);
     let reply = two.peers[0].rest("POST", "/peers").await;
     assert_eq!(reply.status, 400);
@@ -82,11 +82,11 @@ async fn whichever_member_is_asked_the_answer_is_the_clusters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_is_frozen_or_gone_costs_its_own_row() {
+async fn frozen_or_killed_member_affects_only_its_own_row() {
     let mut two = two(&[], |_, _| {}).await;
     let pin = format!("/pins/{}?name=n&replication=1&user-allocations={}", cid(1), two.ids[1]);
     // The pin is retried because a peer cannot be allocated to until its first metrics have arrived.
-    eventually("the pin is for the other member", async || {
+    eventually("the pin is allocated to the other member", async || {
         two.peers[0].rest("POST", &pin).await.text().contains(&format!(r#""allocations":["{}"]"#, two.ids[1]))
     })
     .await
@@ -100,29 +100,29 @@ async fn a_member_that_is_frozen_or_gone_costs_its_own_row() {
     let (peers, status) = tokio::join!(get("/peers".into()), get(format!("/pins/{}", cid(1))));
     rustix::process::kill_process(frozen, Signal::CONT).unwrap();
     let row = peers.iter().find(|row| row["id"] == two.ids[1].as_str());
-    let is_late = |error: &Value| {
+    let is_timeout = |error: &Value| {
         let error = error.as_str().unwrap();
         error == "context deadline exceeded" || error.starts_with("failed to open stream: ")
     };
-    assert!(row.is_none_or(|row| is_late(&row["error"])), "{peers:?}");
+    assert!(row.is_none_or(|row| is_timeout(&row["error"])), "{peers:?}");
     let rows = &status[0]["peer_map"];
     assert_eq!(rows[&two.ids[0]]["status"], "remote");
     assert_eq!(rows[&two.ids[1]]["status"], "cluster_error");
-    assert!(is_late(&rows[&two.ids[1]]["error"]), "{rows}");
+    assert!(is_timeout(&rows[&two.ids[1]]["error"]), "{rows}");
 
     two.peers[1].kill();
-    let gone = async || {
+    let reports_dial_error = async || {
         let status = two.peers[0].rest("GET", &format!("/pins/{}", cid(1))).await.documents().remove(0);
         let error = status["peer_map"][&two.ids[1]]["error"].as_str().unwrap_or_default().to_owned();
         error.starts_with("failed to dial: failed to dial ") && error.ends_with("connect: connection refused")
     };
-    eventually("the killed member is an error with a reason", gone).await.unwrap();
+    eventually("the killed member is an error with a reason", reports_dial_error).await.unwrap();
     let unlisted = async || two.peers[0].rest("GET", "/peers").await.documents().len() == 1;
     eventually("the killed member is no member any more", unlisted).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_trusts_no_peer_has_no_rows() {
+async fn member_that_trusts_no_peer_is_omitted_from_statuses() {
     let two = two(&["--no-trust"], |n, config| {
         config["consensus"]["crdt"]["trusted_peers"] =
             if n == 0 { serde_json::json!(["*"]) } else { serde_json::json!([]) };

@@ -7,10 +7,10 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::Value;
 use test_support::{Peer, SECRET, cid, eventually, free_port, set_member};
 
-use crate::lab::original;
+use crate::go_cluster::go_service;
 
 /// Runs a subcommand, asserts that it succeeds, and returns its standard output.
-fn done(peer: &Peer, args: &[&str]) -> String {
+fn run_ok(peer: &Peer, args: &[&str]) -> String {
     let output = peer.service(args);
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -32,37 +32,37 @@ fn pins(export: &str) -> BTreeMap<String, Value> {
 /// Exports the peer's pinset to the file `name` and parses it.
 fn export(peer: &Peer, name: &str) -> BTreeMap<String, Value> {
     let path = peer.path(name);
-    done(peer, &["state", "export", "-f", path.to_str().unwrap()]);
+    run_ok(peer, &["state", "export", "-f", path.to_str().unwrap()]);
     pins(&std::fs::read_to_string(path).unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_original_starts_on_a_folder_that_ours_made() {
-    let Some(go) = original() else { return };
+async fn go_peer_starts_on_a_directory_initialised_by_the_rust_peer() {
+    let Some(go) = go_service() else { return };
     for args in [&["init", "-f"][..], &["init", "-f", "--consensus", "raft"]] {
         let daemon = FakeKubo::start().await.unwrap();
         let mut peer = Peer::init(&daemon, |_| ());
-        done(&peer, args);
+        run_ok(&peer, args);
         peer.configure(&daemon, |config| config["datastore"]["lmdb"]["folder"] = "elsewhere".into());
-        peer.becomes(go.clone());
+        peer.set_program(go.clone());
         peer.start().await;
         assert!(peer.stop().await.success(), "{}", peer.log());
     }
 }
 
 /// Runs a Go `state` command, with retries: such a command can crash if it finishes before its background repair.
-fn original_state(peer: &Peer, args: &[&str]) {
+fn run_go_state_command(peer: &Peer, args: &[&str]) {
     let is_done = (0..3).any(|_| peer.service(args).status.success());
     assert!(is_done, "{args:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pins_go_from_the_original_to_ours_and_back_as_files() {
-    let Some(go) = original() else { return };
+async fn pins_migrate_from_go_and_back_through_export_files() {
+    let Some(go) = go_service() else { return };
     for datastore in ["pebble", "badger"] {
         let daemon = FakeKubo::start().await.unwrap();
         let mut peer = Peer::init_program(go.clone(), &daemon, |_| ());
-        done(&peer, &["init", "-f", "--datastore", datastore]);
+        run_ok(&peer, &["init", "-f", "--datastore", datastore]);
         let config: Value =
             serde_json::from_slice(&std::fs::read(peer.path("service.json")).unwrap()).unwrap();
         assert!(config["datastore"][datastore].is_object());
@@ -79,13 +79,13 @@ async fn pins_go_from_the_original_to_ours_and_back_as_files() {
             })
             .collect();
         std::fs::write(peer.path("seed.json"), lines).unwrap();
-        original_state(&peer, &["state", "import", "-f", peer.path("seed.json").to_str().unwrap()]);
-        original_state(&peer, &["state", "export", "-f", peer.path("go.json").to_str().unwrap()]);
-        let theirs = pins(&std::fs::read_to_string(peer.path("go.json")).unwrap());
-        assert_eq!(theirs.len(), 300);
+        run_go_state_command(&peer, &["state", "import", "-f", peer.path("seed.json").to_str().unwrap()]);
+        run_go_state_command(&peer, &["state", "export", "-f", peer.path("go.json").to_str().unwrap()]);
+        let go_export = pins(&std::fs::read_to_string(peer.path("go.json")).unwrap());
+        assert_eq!(go_export.len(), 300);
 
         // The Rust peer refuses to start on the Go datastore and explains how to migrate.
-        peer.becomes_ours();
+        peer.use_tested_program();
         let message = refused(&peer, &["daemon"]);
         assert!(
             message.contains(datastore)
@@ -95,21 +95,21 @@ async fn pins_go_from_the_original_to_ours_and_back_as_files() {
         );
         let message = refused(&peer, &["state", "export"]);
         assert!(message.contains("kept by the original ipfs-cluster-service"), "{message}");
-        done(&peer, &["state", "import", "-f", peer.path("go.json").to_str().unwrap()]);
-        assert_eq!(export(&peer, "ours.json"), theirs);
+        run_ok(&peer, &["state", "import", "-f", peer.path("go.json").to_str().unwrap()]);
+        assert_eq!(export(&peer, "ours.json"), go_export);
         peer.start().await;
         assert_eq!(peer.pins().await.len(), 300);
         let added = peer.rest("POST", &format!("/pins/{}?name=later", cid(1000))).await;
         assert_eq!(added.status, 200, "{}", added.text());
         assert!(peer.stop().await.success(), "{}", peer.log());
-        let ours = export(&peer, "ours.json");
-        assert_eq!(ours.len(), 301);
+        let rust_export = export(&peer, "ours.json");
+        assert_eq!(rust_export.len(), 301);
 
         // Migrate back by importing into the old Go datastore.
-        peer.becomes(go.clone());
-        original_state(&peer, &["state", "import", "-f", peer.path("ours.json").to_str().unwrap()]);
-        original_state(&peer, &["state", "export", "-f", peer.path("go.json").to_str().unwrap()]);
-        assert_eq!(pins(&std::fs::read_to_string(peer.path("go.json")).unwrap()), ours);
+        peer.set_program(go.clone());
+        run_go_state_command(&peer, &["state", "import", "-f", peer.path("ours.json").to_str().unwrap()]);
+        run_go_state_command(&peer, &["state", "export", "-f", peer.path("go.json").to_str().unwrap()]);
+        assert_eq!(pins(&std::fs::read_to_string(peer.path("go.json")).unwrap()), rust_export);
         peer.start().await;
         assert_eq!(peer.pins().await.len(), 301);
         assert!(peer.stop().await.success());
@@ -117,8 +117,8 @@ async fn pins_go_from_the_original_to_ours_and_back_as_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_becomes_ours_on_its_folder_and_the_original_again() {
-    let Some(go) = original() else { return };
+async fn crdt_member_migrates_in_place_and_back() {
+    let Some(go) = go_service() else { return };
     let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
     let member = |port: u16| {
         move |config: &mut Value| {
@@ -132,7 +132,7 @@ async fn a_member_becomes_ours_on_its_folder_and_the_original_again() {
     let (_, addr) = stays.id_and_addr().await;
     let mut moves = Peer::init_program(go.clone(), &daemons[1], member(free_port()));
     moves.start_with(&["--bootstrap", &addr]).await;
-    let lists = async |peer: &Peer, n_pins: usize| {
+    let wait_for_pins = async |peer: &Peer, n_pins: usize| {
         eventually("all pins are listed", async || peer.pins().await.len() == n_pins)
             .await
             .unwrap_or_else(|missing| panic!("{missing}: {n_pins}\n{}", peer.log()));
@@ -141,35 +141,35 @@ async fn a_member_becomes_ours_on_its_folder_and_the_original_again() {
         let peer = if n % 2 == 0 { &stays } else { &moves };
         assert_eq!(peer.rest("POST", &format!("/pins/{}?name=n{n}", cid(n))).await.status, 200);
     }
-    lists(&stays, 20).await;
-    lists(&moves, 20).await;
+    wait_for_pins(&stays, 20).await;
+    wait_for_pins(&moves, 20).await;
     assert!(moves.stop().await.success());
 
     // The peerstore lists the other peer, so the Rust peer starts, logs that it ignores the Go datastore, and syncs.
-    moves.becomes_ours();
+    moves.use_tested_program();
     moves.start().await;
-    lists(&moves, 20).await;
+    wait_for_pins(&moves, 20).await;
     assert!(!moves.logged("holds the pins of an original ipfs-cluster peer, which are not read").is_empty());
     assert_eq!(moves.rest("POST", &format!("/pins/{}?name=ours", cid(100))).await.status, 200);
-    lists(&stays, 21).await;
+    wait_for_pins(&stays, 21).await;
     assert!(moves.stop().await.success(), "{}", moves.log());
 
     // The Go peer finds its datastore unchanged and gets the newer pins from the other peer.
-    moves.becomes(go);
+    moves.set_program(go);
     moves.start().await;
-    lists(&moves, 21).await;
+    wait_for_pins(&moves, 21).await;
     assert_eq!(moves.pins().await, stays.pins().await);
     assert!(moves.stop().await.success());
     assert!(stays.stop().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_raft_cluster_becomes_ours_and_the_original_again() {
-    let Some(go) = original() else { return };
+async fn raft_cluster_migrates_from_go_and_back() {
+    let Some(go) = go_service() else { return };
     let daemon = FakeKubo::start().await.unwrap();
     let init = || Peer::init_raft_program(go.clone(), &daemon, SECRET, |_| {});
     let (mut first, mut second) = (init(), init());
-    let lists = async |peer: &Peer, n_pins: usize| {
+    let wait_for_pins = async |peer: &Peer, n_pins: usize| {
         eventually("all pins are listed", async || peer.pins().await.len() == n_pins)
             .await
             .unwrap_or_else(|missing| panic!("{missing}: {n_pins}\n{}", peer.log()));
@@ -180,36 +180,36 @@ async fn a_raft_cluster_becomes_ours_and_the_original_again() {
         let peer = if n % 2 == 0 { &first } else { &second };
         assert_eq!(peer.rest("POST", &format!("/pins/{}?name=n{n}", cid(n))).await.status, 200);
     }
-    lists(&first, 20).await;
-    lists(&second, 20).await;
+    wait_for_pins(&first, 20).await;
+    wait_for_pins(&second, 20).await;
     let before = first.pins().await;
 
     // Stop both peers and export with the Go binary. One Rust peer imports the file, and the other joins that peer.
     assert!(second.stop().await.success());
     assert!(first.stop().await.success());
     let file = first.path("pins.json").display().to_string();
-    original_state(&first, &["state", "export", "-f", &file]);
-    first.becomes_ours();
-    second.becomes_ours();
+    run_go_state_command(&first, &["state", "export", "-f", &file]);
+    first.use_tested_program();
+    second.use_tested_program();
     let message = refused(&first, &["daemon"]);
     assert!(message.contains("the raft log of the original program"), "{message}");
-    done(&first, &["state", "import", "-f", &file]);
+    run_ok(&first, &["state", "import", "-f", &file]);
     first.start().await;
     second.start_with(&["--bootstrap", &first.addr()]).await;
-    lists(&second, 20).await;
+    wait_for_pins(&second, 20).await;
     assert_eq!(second.pins().await, before);
     assert_eq!(second.rest("POST", &format!("/pins/{}?name=ours", cid(100))).await.status, 200);
-    lists(&first, 21).await;
+    wait_for_pins(&first, 21).await;
 
     // Migrate back to Go with the same procedure.
     assert!(second.stop().await.success(), "{}", second.log());
     assert!(first.stop().await.success(), "{}", first.log());
-    done(&first, &["state", "export", "-f", &file]);
-    first.becomes(go.clone());
-    second.becomes(go);
-    original_state(&first, &["state", "import", "-f", &file]);
+    run_ok(&first, &["state", "export", "-f", &file]);
+    first.set_program(go.clone());
+    second.set_program(go);
+    run_go_state_command(&first, &["state", "import", "-f", &file]);
     first.start().await;
     second.start_with(&["--bootstrap", &first.addr()]).await;
-    lists(&first, 21).await;
-    lists(&second, 21).await;
+    wait_for_pins(&first, 21).await;
+    wait_for_pins(&second, 21).await;
 }

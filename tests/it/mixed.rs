@@ -9,15 +9,15 @@ use serde_json::{Value, json};
 use test_support::{Peer, cid, eventually_within, send};
 use tokio::time::{Duration, Instant, timeout};
 
-use crate::lab::{Kind, LIMIT, Lab, kinds, original};
+use crate::go_cluster::{PeerKind, TIMEOUT, MixedCluster, kinds, go_service};
 
 /// Timeout after which a peer is reported as hanging; longer than any legitimate response takes.
-const ANSWER_LIMIT: Duration = Duration::from_secs(25);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Returns all requests that report on the cluster as a whole.
-fn everything() -> Vec<(&'static str, String)> {
+fn all_requests() -> Vec<(&'static str, String)> {
     let (everywhere, one, none) = (cid(1), cid(2), cid(3));
-    let ask = [
+    let requests = [
         ("GET", "/peers".to_owned()),
         ("GET", format!("/pins/{everywhere}")),
         ("GET", format!("/pins/{one}")),
@@ -37,92 +37,92 @@ fn everything() -> Vec<(&'static str, String)> {
         ("GET", "/monitor/metrics/freespace".to_owned()),
         ("GET", "/monitor/metrics/pinqueue".to_owned()),
     ];
-    ask.into()
+    requests.into()
 }
 
 /// Returns the requests that a Go peer completes in bounded time while a member with a valid ping is unresponsive.
-fn bounded() -> Vec<(&'static str, String)> {
-    let queried = everything().into_iter();
+fn bounded_requests() -> Vec<(&'static str, String)> {
+    let queried = all_requests().into_iter();
     queried
         .filter(|(_, target)| target == "/peers" || target == "/allocations" || target.starts_with("/pins/b"))
         .collect()
 }
 
 /// Starts a cluster with two pins: one allocated to all peers and one allocated only to the last peer.
-async fn start(mut lab: Lab, kinds: &[Kind]) -> Lab {
-    lab.join_all(kinds).await;
-    let (cid, name) = lab.pin(0, 1).await;
+async fn start(mut cluster: MixedCluster, kinds: &[PeerKind]) -> MixedCluster {
+    cluster.join_all(kinds).await;
+    let (cid, name) = cluster.pin(0, 1).await;
     let mut expected = std::collections::BTreeMap::from([(cid, name)]);
-    let (cid, last) = (test_support::cid(2), lab.ids.last().unwrap());
+    let (cid, last) = (test_support::cid(2), cluster.ids.last().unwrap());
     let target = format!("/pins/{cid}?name=n2&replication=1&user-allocations={last}");
-    let is_known = eventually_within(LIMIT, "each peer knows all metrics of all", async || {
+    let is_known = eventually_within(TIMEOUT, "each peer knows all metrics of all", async || {
         let mut is_known = true;
-        for (_, peer) in &lab.peers {
+        for (_, peer) in &cluster.peers {
             for name in ["freespace", "pinqueue", "tag:group"] {
                 let metrics = peer.rest("GET", &format!("/monitor/metrics/{name}")).await.text();
-                is_known &= lab.ids.iter().all(|id| metrics.contains(id));
+                is_known &= cluster.ids.iter().all(|id| metrics.contains(id));
             }
         }
         is_known
     });
     is_known.await.unwrap();
-    let reply = lab.peers[0].1.rest("POST", &target).await.text();
+    let reply = cluster.peers[0].1.rest("POST", &target).await.text();
     assert!(reply.contains(&format!(r#""allocations":["{last}"]"#)), "{reply}");
     expected.insert(cid.to_string(), "n2".to_owned());
-    lab.all_list(&expected).await;
-    let settled = eventually_within(LIMIT, "every peer sees every pin pinned", async || {
-        let mut is_settled = true;
-        for (_, peer) in &lab.peers {
+    cluster.wait_for_pinset(&expected).await;
+    let converged = eventually_within(TIMEOUT, "every peer sees every pin pinned", async || {
+        let mut is_converged = true;
+        for (_, peer) in &cluster.peers {
             let status = peer.rest("GET", "/pins").await.text();
-            is_settled &= status.matches(r#""status":"pinned""#).count() == kinds.len() + 1;
-            is_settled &= status.matches(r#""status":"remote""#).count() == kinds.len() - 1;
-            is_settled &= peer.rest("GET", "/peers").await.documents().len() == kinds.len();
+            is_converged &= status.matches(r#""status":"pinned""#).count() == kinds.len() + 1;
+            is_converged &= status.matches(r#""status":"remote""#).count() == kinds.len() - 1;
+            is_converged &= peer.rest("GET", "/peers").await.documents().len() == kinds.len();
         }
-        is_settled
+        is_converged
     });
-    settled.await.unwrap();
-    lab
+    converged.await.unwrap();
+    cluster
 }
 
 /// Sends requests to a set of peers and counts the requests whose responses differ.
-struct Survey<'a> {
-    lab: &'a Lab,
+struct Comparison<'a> {
+    cluster: &'a MixedCluster,
     queried: Vec<usize>,
     n_different: usize,
 }
 
-impl<'a> Survey<'a> {
-    fn of(lab: &'a Lab, queried: impl IntoIterator<Item = usize>) -> Self {
-        Self { lab, queried: queried.into_iter().collect(), n_different: 0 }
+impl<'a> Comparison<'a> {
+    fn of(cluster: &'a MixedCluster, queried: impl IntoIterator<Item = usize>) -> Self {
+        Self { cluster, queried: queried.into_iter().collect(), n_different: 0 }
     }
 
     /// Sends each request to all selected peers concurrently and compares the responses.
-    async fn ask(&mut self, situation: &str, questions: &[(&'static str, String)]) {
-        let (lab, queried) = (self.lab, &self.queried);
-        let rows = questions.iter().map(|(method, target)| async move {
+    async fn compare(&mut self, situation: &str, requests: &[(&'static str, String)]) {
+        let (cluster, queried) = (self.cluster, &self.queried);
+        let rows = requests.iter().map(|(method, target)| async move {
             let started = Instant::now();
-            let answers = queried.iter().map(|at| answer(&lab.peers[*at].1, method, target));
-            (method, target, join_all(answers).await, started.elapsed())
+            let responses = queried.iter().map(|at| response(&cluster.peers[*at].1, method, target));
+            (method, target, join_all(responses).await, started.elapsed())
         });
         // If any request modifies state, the requests are sent one after another.
-        let mut rows: Vec<_> = match questions.iter().any(|(method, _)| *method == "POST") {
+        let mut rows: Vec<_> = match requests.iter().any(|(method, _)| *method == "POST") {
             false => join_all(rows).await,
             true => {
-                let mut answers = Vec::new();
+                let mut responses = Vec::new();
                 for row in rows {
-                    answers.push(row.await);
+                    responses.push(row.await);
                 }
-                answers
+                responses
             }
         };
-        for (method, target, answers, took) in &mut rows {
-            let is_same = answers.windows(2).all(|pair| pair[0] == pair[1]);
+        for (method, target, responses, took) in &mut rows {
+            let is_same = responses.windows(2).all(|pair| pair[0] == pair[1]);
             let verdict = if is_same { "same" } else { "DIFFERENT" };
             eprintln!("| {situation} | {method} {target} | {verdict} | {took:.1?} |");
             if !is_same {
                 self.n_different += 1;
-                for (at, answer) in self.queried.iter().zip(answers) {
-                    eprintln!("    {at} {:?}: {answer}", self.lab.peers[*at].0);
+                for (at, response) in self.queried.iter().zip(responses) {
+                    eprintln!("    {at} {:?}: {response}", self.cluster.peers[*at].0);
                 }
             }
         }
@@ -130,26 +130,26 @@ impl<'a> Survey<'a> {
 
     /// Like `compare`, but first waits up to 20 s per request for the responses to agree, since metrics take time to
     /// spread.
-    async fn settles(&mut self, situation: &str, questions: &[(&'static str, String)]) {
-        for (method, target) in questions {
-            let _ = eventually_within(Duration::from_secs(20), "the same answers", async || {
-                let answers = self.queried.iter().map(|at| answer(&self.lab.peers[*at].1, method, target));
-                join_all(answers).await.windows(2).all(|pair| pair[0] == pair[1])
+    async fn compare_eventually(&mut self, situation: &str, requests: &[(&'static str, String)]) {
+        for (method, target) in requests {
+            let _ = eventually_within(Duration::from_secs(20), "identical responses", async || {
+                let responses = self.queried.iter().map(|at| response(&self.cluster.peers[*at].1, method, target));
+                join_all(responses).await.windows(2).all(|pair| pair[0] == pair[1])
             })
             .await;
         }
-        self.ask(situation, questions).await;
+        self.compare(situation, requests).await;
     }
 
     fn end(self) {
-        assert_eq!(self.n_different, 0, "questions whose answers differ; see above");
+        assert_eq!(self.n_different, 0, "requests whose responses differ; see above");
     }
 }
 
 /// Sends a request and returns the status code and the normalised JSON values of the response.
-async fn answer(peer: &Peer, method: &str, target: &str) -> Value {
+async fn response(peer: &Peer, method: &str, target: &str) -> Value {
     let client = peer.client("rest");
-    let reply = match timeout(ANSWER_LIMIT, send(&client, method, target)).await {
+    let reply = match timeout(RESPONSE_TIMEOUT, send(&client, method, target)).await {
         Err(_) => return json!("no answer"),
         Ok(Err(cause)) => return json!(format!("cut off: {cause}")),
         Ok(Ok(reply)) => reply,
@@ -164,9 +164,9 @@ fn normalise(value: &mut Value) {
     match value {
         Value::Object(map) => {
             for (key, value) in map {
-                let is_of_the_moment =
+                let volatile_keys =
                     ["timestamp", "created", "cluster_id", "expire", "received_at", "triggered_at"];
-                if is_of_the_moment.contains(&key.as_str()) {
+                if volatile_keys.contains(&key.as_str()) {
                     *value = Value::Null;
                 }
                 // The error text depends on when and how often each peer has dialled, and on whether a connection still
@@ -200,7 +200,7 @@ fn signal(peer: &Peer, signal: Signal) {
 async fn freeze(peer: &Peer) {
     signal(peer, Signal::STOP);
     let threads = format!("/proc/{}/task", peer.pid());
-    let are_stopped = eventually_within(LIMIT, "every thread stops", async || {
+    let are_stopped = eventually_within(TIMEOUT, "every thread stops", async || {
         std::fs::read_dir(&threads).unwrap().all(|thread| {
             let stat = std::fs::read_to_string(thread.unwrap().path().join("stat")).unwrap_or_default();
             stat.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with('T'))
@@ -209,93 +209,93 @@ async fn freeze(peer: &Peer) {
     are_stopped.await.unwrap();
 }
 
-async fn all_are_well(letters: &str) {
-    let Some(go) = original() else { return };
+async fn check_healthy_cluster(letters: &str) {
+    let Some(go) = go_service() else { return };
     let kinds = kinds(letters);
-    let lab = start(Lab::new(go), &kinds).await;
-    let mut survey = Survey::of(&lab, 0..kinds.len());
-    survey.ask(&format!("{letters}: all well"), &everything()).await;
-    survey.end();
+    let cluster = start(MixedCluster::new(go), &kinds).await;
+    let mut comparison = Comparison::of(&cluster, 0..kinds.len());
+    comparison.compare(&format!("{letters}: all well"), &all_requests()).await;
+    comparison.end();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_three_and_five_peers_give_the_same_answers() {
+async fn healthy_mixed_clusters_give_identical_responses() {
     for letters in ["og", "gog", "ogogo"] {
-        all_are_well(letters).await;
+        check_healthy_cluster(letters).await;
     }
 }
 
 /// Freezes, resumes and then kills the last peer, comparing the responses of the others at each step.
-async fn the_last_one_freezes_and_dies(letters: &str) {
-    let Some(go) = original() else { return };
+async fn check_last_peer_frozen_and_killed(letters: &str) {
+    let Some(go) = go_service() else { return };
     let kinds = kinds(letters);
-    let mut lab = start(Lab::new(go), &kinds).await;
+    let mut cluster = start(MixedCluster::new(go), &kinds).await;
     let last = kinds.len() - 1;
     let mut n_different = 0;
 
-    freeze(&lab.peers[last].1).await;
-    let mut survey = Survey::of(&lab, 0..last);
+    freeze(&cluster.peers[last].1).await;
+    let mut comparison = Comparison::of(&cluster, 0..last);
     // Only `GET` requests are used, so that all run concurrently within the two seconds for which the ping is valid.
-    let questions: Vec<_> = bounded().into_iter().filter(|(method, _)| *method == "GET").collect();
-    survey.ask(&format!("{letters}: last frozen"), &questions).await;
-    survey.settles(&format!("{letters}: last frozen, ping over"), &everything()).await;
-    n_different += survey.n_different;
+    let requests: Vec<_> = bounded_requests().into_iter().filter(|(method, _)| *method == "GET").collect();
+    comparison.compare(&format!("{letters}: last frozen"), &requests).await;
+    comparison.compare_eventually(&format!("{letters}: last frozen, ping over"), &all_requests()).await;
+    n_different += comparison.n_different;
 
-    signal(&lab.peers[last].1, Signal::CONT);
-    lab.connected().await;
-    let mut survey = Survey::of(&lab, 0..kinds.len());
-    survey.settles(&format!("{letters}: last back"), &everything()).await;
-    n_different += survey.n_different;
+    signal(&cluster.peers[last].1, Signal::CONT);
+    cluster.connected().await;
+    let mut comparison = Comparison::of(&cluster, 0..kinds.len());
+    comparison.compare_eventually(&format!("{letters}: last back"), &all_requests()).await;
+    n_different += comparison.n_different;
 
-    lab.peers[last].1.kill();
-    let mut survey = Survey::of(&lab, 0..last);
-    survey.ask(&format!("{letters}: last killed"), &questions).await;
-    survey.settles(&format!("{letters}: last killed, ping over"), &everything()).await;
-    let gone = &lab.ids[last];
+    cluster.peers[last].1.kill();
+    let mut comparison = Comparison::of(&cluster, 0..last);
+    comparison.compare(&format!("{letters}: last killed"), &requests).await;
+    comparison.compare_eventually(&format!("{letters}: last killed, ping over"), &all_requests()).await;
+    let killed = &cluster.ids[last];
     // A Go peer reports no further alerts after its first ping alert.
-    for (kind, peer) in &lab.peers[..last] {
-        let names: &[&str] = if *kind == Kind::Ours { &["ping", "freespace", "pinqueue"] } else { &["ping"] };
+    for (kind, peer) in &cluster.peers[..last] {
+        let names: &[&str] = if *kind == PeerKind::Rust { &["ping", "freespace", "pinqueue"] } else { &["ping"] };
         let mut alerts = Vec::new();
         let alerted = eventually_within(Duration::from_secs(40), "alerts", async || {
             alerts = peer.rest("GET", "/health/alerts").await.documents();
             let alerts = alerts[0].as_array().unwrap();
             let has_alert =
-                |name| alerts.iter().any(|alert| alert["name"] == name && alert["peer"] == gone.as_str());
+                |name| alerts.iter().any(|alert| alert["name"] == name && alert["peer"] == killed.as_str());
             names.iter().all(|name| has_alert(*name))
         });
         assert!(alerted.await.is_ok(), "{kind:?} does not report {names:?}: {alerts:?}");
     }
-    n_different += survey.n_different;
-    assert_eq!(n_different, 0, "questions whose answers differ; see above");
+    n_different += comparison.n_different;
+    assert_eq!(n_different, 0, "requests whose responses differ; see above");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_original_that_freezes_and_dies_is_the_same_to_all() {
-    the_last_one_freezes_and_dies("ogg").await;
+async fn responses_match_while_a_go_peer_is_frozen_or_killed() {
+    check_last_peer_frozen_and_killed("ogg").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_ours_that_freezes_and_dies_is_the_same_to_all() {
-    the_last_one_freezes_and_dies("goo").await;
+async fn responses_match_while_a_rust_peer_is_frozen_or_killed() {
+    check_last_peer_frozen_and_killed("goo").await;
 }
 
 /// Stops the last peer's IPFS daemon and compares the responses of all peers.
-async fn the_last_daemon_ends(letters: &str) {
-    let Some(go) = original() else { return };
+async fn check_last_daemon_stopped(letters: &str) {
+    let Some(go) = go_service() else { return };
     let kinds = kinds(letters);
-    let mut lab = Lab::new(go);
+    let mut cluster = MixedCluster::new(go);
     // The ping interval is longer because a Go peer's ping waits a second for a daemon that is down.
-    lab.ping_every = Duration::from_secs(4);
-    let mut lab = start(lab, &kinds).await;
-    lab.daemons.pop().unwrap().stop().await;
-    let mut survey = Survey::of(&lab, 0..kinds.len());
-    survey.settles(&format!("{letters}: last daemon down"), &everything()).await;
-    survey.end();
+    cluster.ping_every = Duration::from_secs(4);
+    let mut cluster = start(cluster, &kinds).await;
+    cluster.daemons.pop().unwrap().stop().await;
+    let mut comparison = Comparison::of(&cluster, 0..kinds.len());
+    comparison.compare_eventually(&format!("{letters}: last daemon down"), &all_requests()).await;
+    comparison.end();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_without_its_daemon_is_the_same_to_all() {
+async fn responses_match_while_a_daemon_is_down() {
     for letters in ["ogg", "goo"] {
-        the_last_daemon_ends(letters).await;
+        check_last_daemon_stopped(letters).await;
     }
 }

@@ -28,7 +28,7 @@ async fn metric_names(peer: &Peer) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_metric_of_the_board_and_the_alerts_exists() {
+async fn every_metric_in_the_dashboard_and_alerts_is_exported() {
     let daemon = FakeKubo::start().await.unwrap();
     let sockets = tempfile::tempdir().unwrap();
     let observe = |config: &mut Value, name: &str| {
@@ -49,8 +49,8 @@ async fn every_metric_of_the_board_and_the_alerts_exists() {
     let known: BTreeSet<String> =
         metric_names(crdt).await.union(&metric_names(raft).await).cloned().collect();
 
-    let board: Value = serde_json::from_str(&file("grafana.json")).unwrap();
-    let panels = board["panels"].as_array().unwrap();
+    let dashboard: Value = serde_json::from_str(&file("grafana.json")).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap();
     let expressions = panels.iter().flat_map(|panel| panel["targets"].as_array().into_iter().flatten());
     let expressions: Vec<&str> = expressions.map(|target| target["expr"].as_str().unwrap()).collect();
     assert!(
@@ -59,7 +59,7 @@ async fn every_metric_of_the_board_and_the_alerts_exists() {
     );
     let rules = file("alerts.yaml");
     assert!(rules.matches("expr: ").count() > 5);
-    for (what, text) in [("the board", expressions.join("\n")), ("the alerts", rules)] {
+    for (what, text) in [("the dashboard", expressions.join("\n")), ("the alerts", rules)] {
         let unknown: Vec<String> = names(&text).difference(&known).cloned().collect();
         assert!(unknown.is_empty(), "{what}: {unknown:?}");
     }

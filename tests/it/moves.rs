@@ -8,8 +8,8 @@ use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::Value;
 use test_support::{Members, Peer, SECRET, cid, eventually};
 
-use crate::lab::{Kind, Lab, original};
-use crate::raft::three;
+use crate::go_cluster::{PeerKind, MixedCluster, go_service};
+use crate::raft::start_three;
 use crate::repair::start_connected;
 
 /// Returns the sorted allocations of pin `n`, first waiting for the pin to replicate to `peer`.
@@ -40,26 +40,26 @@ pub(crate) async fn post(peer: &Peer, target: &str) -> Value {
 }
 
 /// Returns the number of allocations of each pin, by CID.
-async fn copies(members: &Members, at: usize) -> BTreeMap<String, usize> {
+async fn replica_counts(members: &Members, at: usize) -> BTreeMap<String, usize> {
     let pins = members.pins(at).await;
     let count = |pin: &Value| (pin["cid"].to_string(), pin["allocations"].as_array().unwrap().len());
     pins.iter().map(count).collect()
 }
 
 /// Waits until no pin is allocated to the drained peer, then asserts that no pin has fewer replicas than before.
-async fn left(members: &Members, at: usize, gone: usize, before: &BTreeMap<String, usize>) {
+async fn wait_until_drained(members: &Members, at: usize, source: usize, before: &BTreeMap<String, usize>) {
     eventually("every pin has left the peer", async || {
         let pins = members.pins(at).await;
-        pins.iter().all(|pin| !pin["allocations"].to_string().contains(&members.ids[gone]))
+        pins.iter().all(|pin| !pin["allocations"].to_string().contains(&members.ids[source]))
     })
     .await
-    .unwrap_or_else(|missing| panic!("{missing}\n{}", members.peers[gone].log()));
-    let now = copies(members, at).await;
+    .unwrap_or_else(|missing| panic!("{missing}\n{}", members.peers[source].log()));
+    let now = replica_counts(members, at).await;
     assert!(before.iter().all(|(cid, n)| now[cid] >= *n), "{before:?} became {now:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drained_peer_gives_its_pins_away_and_gets_no_new_ones() {
+async fn drained_peer_hands_over_its_pins_and_gets_no_new_ones() {
     let mut members = start_connected(5).await;
     for n in 0..60 {
         pin(&members.peers[n % 5], n, "").await;
@@ -68,16 +68,16 @@ async fn a_drained_peer_gives_its_pins_away_and_gets_no_new_ones() {
     for at in 0..5 {
         eventually("every member has all pins", async || members.pins(at).await.len() == 61).await.unwrap();
     }
-    let before = copies(&members, 0).await;
+    let before = replica_counts(&members, 0).await;
     // Drain the peer by its name, through another peer.
-    let answer = post(&members.peers[0], "/peers/n4/drain").await;
-    assert_eq!((&answer["id"], &answer["moved_by"]), (&members.ids[4].as_str().into(), &answer["id"]));
-    assert_eq!((&answer["everywhere"], answer["left"].as_u64().unwrap() > 0), (&1.into(), true), "{answer}");
+    let response = post(&members.peers[0], "/peers/n4/drain").await;
+    assert_eq!((&response["id"], &response["moved_by"]), (&members.ids[4].as_str().into(), &response["id"]));
+    assert_eq!((&response["everywhere"], response["left"].as_u64().unwrap() > 0), (&1.into(), true), "{response}");
     // The drain resumes after the drained peer is killed and restarted.
     members.peers[4].kill();
     let addr = members.peers[0].addr();
     members.peers[4].start_with(&["--bootstrap", &addr]).await;
-    left(&members, 1, 4, &before).await;
+    wait_until_drained(&members, 1, 4, &before).await;
     for at in [0, 1, 4] {
         eventually("every member knows that nothing is left", async || {
             let drain = drained(&members.peers[at]).await;
@@ -86,7 +86,7 @@ async fn a_drained_peer_gives_its_pins_away_and_gets_no_new_ones() {
         .await
         .unwrap();
         // Go peers choose allocations by the `freespace` metric, so the drained peer must stop publishing it.
-        eventually("no member could choose it", async || {
+        eventually("the drained peer is no allocation candidate", async || {
             let metrics = members.peers[at].rest("GET", "/monitor/metrics/freespace").await.text();
             !metrics.contains(&members.ids[4])
         })
@@ -101,13 +101,13 @@ async fn a_drained_peer_gives_its_pins_away_and_gets_no_new_ones() {
     let refused = members.peers[0].rest("POST", "/peers/n1/drain?to=n4").await;
     assert_eq!(refused.status, 400, "{}", refused.text());
     assert_eq!(members.peers[2].rest("DELETE", "/peers/n4/drain").await.status, 204);
-    eventually("it gets pins again", async || {
+    eventually("the peer is an allocation candidate again", async || {
         let metrics = members.peers[0].rest("GET", "/monitor/metrics/freespace").await.text();
         metrics.contains(&members.ids[4])
     })
     .await
     .unwrap();
-    eventually("no peer takes it for drained", async || {
+    eventually("the peer is no longer listed as drained", async || {
         members.peers[0].rest("GET", "/peers/drained").await.text().trim() == "[]"
     })
     .await
@@ -116,7 +116,7 @@ async fn a_drained_peer_gives_its_pins_away_and_gets_no_new_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_is_gone_is_replaced_by_one_other() {
+async fn offline_peer_is_drained_to_a_named_peer() {
     let mut members = start_connected(4).await;
     let of = |which: &[usize]| which.iter().map(|n| members.ids[*n].as_str()).collect::<Vec<_>>().join(",");
     let options = format!("replication=2&user-allocations={}", of(&[0, 3]));
@@ -124,13 +124,13 @@ async fn a_peer_that_is_gone_is_replaced_by_one_other() {
         pin(&members.peers[0], n, &options).await;
     }
     members.peers[3].kill();
-    eventually("it is missed", async || {
+    eventually("the killed peer is listed as missing", async || {
         members.peers[1].rest("GET", "/peers/missing").await.text().contains(&members.ids[3])
     })
     .await
     .unwrap();
-    let answer = post(&members.peers[1], &format!("/peers/{}/drain?to=n2", members.ids[3])).await;
-    assert_eq!((&answer["moved_by"], &answer["left"]), (&members.ids[1].as_str().into(), &20.into()));
+    let response = post(&members.peers[1], &format!("/peers/{}/drain?to=n2", members.ids[3])).await;
+    assert_eq!((&response["moved_by"], &response["left"]), (&members.ids[1].as_str().into(), &20.into()));
     let mut expected = vec![members.ids[0].clone(), members.ids[2].clone()];
     expected.sort();
     eventually("its pins are on the new peer", async || {
@@ -145,7 +145,7 @@ async fn a_peer_that_is_gone_is_replaced_by_one_other() {
     .unwrap_or_else(|missing| panic!("{missing}\n{}", members.peers[1].log()));
     let target = format!("/peers/{}", members.ids[3]);
     assert_eq!(members.peers[0].rest("DELETE", &target).await.status, 204);
-    eventually("it is forgotten", async || {
+    eventually("the removed peer is no longer listed as drained", async || {
         members.peers[1].rest("GET", "/peers/drained").await.text().trim() == "[]"
     })
     .await
@@ -153,7 +153,7 @@ async fn a_peer_that_is_gone_is_replaced_by_one_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_moves_to_a_named_peer_and_stays_where_that_never_gets_it() {
+async fn replica_moves_to_a_named_peer_and_stays_if_the_target_fails() {
     let members = start_connected(3).await;
     let options = format!("name=kept&meta-team=a&replication=1&user-allocations={}", members.ids[0]);
     pin(&members.peers[2], 0, &options).await;
@@ -197,7 +197,7 @@ async fn a_copy_moves_to_a_named_peer_and_stays_where_that_never_gets_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pin_that_is_renamed_while_it_moves_loses_no_copy() {
+async fn pin_renamed_during_a_move_loses_no_replica() {
     let members = start_connected(3).await;
     pin(&members.peers[2], 0, &format!("replication=1&user-allocations={}", members.ids[0])).await;
     let refusal =
@@ -218,14 +218,14 @@ async fn a_pin_that_is_renamed_while_it_moves_loses_no_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_peers_give_to_empty_ones_until_all_are_equal() {
+async fn rebalance_moves_pins_from_full_to_empty_peers() {
     // With the default ping interval, no metric expires on a busy machine, and the last member joins after the most
     // recent periodic check of the pings.
-    let seldom = |config: &mut Value| config["cluster"]["monitor_ping_interval"] = "15s".into();
-    let mut members = Members::init(3, |_, daemon| Peer::init_member(daemon, SECRET, seldom)).await;
-    members.introduce();
+    let slow_pings = |config: &mut Value| config["cluster"]["monitor_ping_interval"] = "15s".into();
+    let mut members = Members::init(3, |_, daemon| Peer::init_member(daemon, SECRET, slow_pings)).await;
+    members.exchange_addresses();
     members.join(&[0, 1, 2]).await;
-    members.has_metrics(0, &[0, 1, 2]).await;
+    members.wait_for_metrics(0, &[0, 1, 2]).await;
     let holders = format!("replication=2&user-allocations={},{}", members.ids[0], members.ids[1]);
     for n in 0..30 {
         pin(&members.peers[0], n, &holders).await;
@@ -262,9 +262,9 @@ async fn full_peers_give_to_empty_ones_until_all_are_equal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_moves_pins_that_any_raft_member_is_asked_to_move() {
-    let three = three().await;
-    let leader = three.settled().await;
+async fn move_and_drain_work_through_any_raft_member() {
+    let three = start_three().await;
+    let leader = three.wait_for_leader().await;
     let (queried, other) = ((leader + 1) % 3, (leader + 2) % 3);
     for peer in &three.peers {
         eventually("all metrics of all are known", async || {
@@ -298,7 +298,7 @@ async fn the_leader_moves_pins_that_any_raft_member_is_asked_to_move() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fewer_copies_are_those_with_the_content() {
+async fn lowering_replication_keeps_the_peers_that_have_the_content() {
     let members = start_connected(3).await;
     let refusal = r#"{"Message":"no space left on device","Code":0,"Type":"error"}"#;
     for at in [0, 2] {
@@ -317,7 +317,7 @@ async fn fewer_copies_are_those_with_the_content() {
         .unwrap();
     }
     for n in 0..12 {
-        eventually("the peer reports it", async || {
+        eventually("the peer reports the content as pinned", async || {
             let row = members.peers[0].rest("GET", &format!("/pins/{}", cid(n))).await.documents().remove(0);
             row["peer_map"][&members.ids[1]]["status"] == "pinned"
         })
@@ -335,7 +335,7 @@ async fn fewer_copies_are_those_with_the_content() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_was_away_learns_that_it_is_drained_no_more() {
+async fn offline_peer_learns_that_its_drain_was_cancelled() {
     let mut members = start_connected(3).await;
     for n in 0..10 {
         let options = format!("replication=1&user-allocations={}", members.ids[2]);
@@ -347,11 +347,11 @@ async fn a_peer_that_was_away_learns_that_it_is_drained_no_more() {
         daemon.set_rules(vec![Rule::new("/api/v0/pin/add", busy.clone())]);
     }
     post(&members.peers[0], "/peers/n2/drain").await;
-    eventually("copies are being made", async || copies(&members, 0).await.values().any(|n| *n > 1))
+    eventually("copies are being made", async || replica_counts(&members, 0).await.values().any(|n| *n > 1))
         .await
         .unwrap_or_else(|missing| panic!("{missing}\n{}", members.peers[2].log()));
     members.peers[2].kill();
-    eventually("it is missed", async || {
+    eventually("the killed peer is listed as missing", async || {
         members.peers[1].rest("GET", "/peers/missing").await.text().contains(&members.ids[2])
     })
     .await
@@ -362,7 +362,7 @@ async fn a_peer_that_was_away_learns_that_it_is_drained_no_more() {
     let addr = members.peers[0].addr();
     members.peers[1].start_with(&["--bootstrap", &addr]).await;
     members.peers[2].start_with(&["--bootstrap", &addr]).await;
-    eventually("it has learnt of it, and keeps its pins", async || {
+    eventually("the peer learns of the cancellation and keeps its pins", async || {
         let is_drained = members.peers[2].rest("GET", "/peers/drained").await.text().trim() != "[]";
         let pins = members.pins(0).await;
         !is_drained
@@ -374,23 +374,23 @@ async fn a_peer_that_was_away_learns_that_it_is_drained_no_more() {
 }
 
 /// Returns the number of pins that are allocated to `id`, according to `peer`.
-async fn on(peer: &Peer, id: &str) -> usize {
+async fn count_allocated_to(peer: &Peer, id: &str) -> usize {
     let pins = peer.rest("GET", "/allocations").await.documents();
     pins.iter().filter(|pin| pin["allocations"].to_string().contains(id)).count()
 }
 
 /// Skipped unless `IPFS_CLUSTER_GO` is set.
 #[tokio::test(flavor = "multi_thread")]
-async fn originals_choose_no_drained_peer_and_are_drained_like_others() {
-    let Some(go) = original() else { return };
-    let lab = Lab::start(go, &[Kind::Ours, Kind::Ours, Kind::Go, Kind::Go]).await;
-    let metrics_of = async |at: usize| lab.peers[at].1.rest("GET", "/monitor/metrics/freespace").await.text();
+async fn go_peers_can_be_drained_and_do_not_allocate_to_drained_peers() {
+    let Some(go) = go_service() else { return };
+    let cluster = MixedCluster::start(go, &[PeerKind::Rust, PeerKind::Rust, PeerKind::Go, PeerKind::Go]).await;
+    let metrics_of = async |at: usize| cluster.peers[at].1.rest("GET", "/monitor/metrics/freespace").await.text();
     for at in 0..4 {
         eventually("all metrics of all are known", async || {
             let mut is_known = true;
             for name in ["tag:group", "freespace", "pinqueue"] {
-                let metrics = lab.peers[at].1.rest("GET", &format!("/monitor/metrics/{name}")).await.text();
-                is_known &= lab.ids.iter().all(|id| metrics.contains(id));
+                let metrics = cluster.peers[at].1.rest("GET", &format!("/monitor/metrics/{name}")).await.text();
+                is_known &= cluster.ids.iter().all(|id| metrics.contains(id));
             }
             is_known
         })
@@ -398,41 +398,41 @@ async fn originals_choose_no_drained_peer_and_are_drained_like_others() {
         .unwrap();
     }
     for (drained, queried) in [(1, 2), (3, 2)] {
-        let id = &lab.ids[drained];
+        let id = &cluster.ids[drained];
         for n in 0..8 {
-            pin(&lab.peers[queried].1, n + drained * 100, &format!("replication=1&user-allocations={id}"))
+            pin(&cluster.peers[queried].1, n + drained * 100, &format!("replication=1&user-allocations={id}"))
                 .await;
         }
-        eventually("ours knows the pins", async || on(&lab.peers[0].1, id).await >= 8)
+        eventually("the Rust peer has the pins", async || count_allocated_to(&cluster.peers[0].1, id).await >= 8)
             .await
-            .unwrap_or_else(|missing| panic!("{missing}\n{id}\n{}", lab.peers[0].1.log()));
-        let answer = post(&lab.peers[0].1, &format!("/peers/{id}/drain")).await;
-        assert_eq!(answer["moved_by"], lab.ids[if drained == 1 { 1 } else { 0 }].as_str(), "{answer}");
-        eventually("an original sees nothing on the drained peer", async || {
-            on(&lab.peers[2].1, id).await == 0
+            .unwrap_or_else(|missing| panic!("{missing}\n{id}\n{}", cluster.peers[0].1.log()));
+        let response = post(&cluster.peers[0].1, &format!("/peers/{id}/drain")).await;
+        assert_eq!(response["moved_by"], cluster.ids[if drained == 1 { 1 } else { 0 }].as_str(), "{response}");
+        eventually("a Go peer sees no pin on the drained peer", async || {
+            count_allocated_to(&cluster.peers[2].1, id).await == 0
         })
         .await
         .unwrap_or_else(|missing| {
-            panic!("{missing}\n{}", lab.peers[if drained == 1 { 1 } else { 0 }].1.log())
+            panic!("{missing}\n{}", cluster.peers[if drained == 1 { 1 } else { 0 }].1.log())
         });
         for n in 0..8 {
             let cid = cid(n + drained * 100).to_string();
-            let n_holders = || lab.daemons.iter().filter(|daemon| daemon.pins().contains_key(&cid)).count();
+            let n_holders = || cluster.daemons.iter().filter(|daemon| daemon.pins().contains_key(&cid)).count();
             assert!(n_holders() >= 1);
             eventually("the old replica is released", async || n_holders() == 1).await.unwrap();
         }
     }
     // Go peers allocate by metrics, and a drained Rust peer withdraws its metric.
-    eventually("originals have no metric of the drained peer", async || {
-        !metrics_of(2).await.contains(&lab.ids[1]) && !metrics_of(3).await.contains(&lab.ids[1])
+    eventually("the Go peers have no metric of the drained peer", async || {
+        !metrics_of(2).await.contains(&cluster.ids[1]) && !metrics_of(3).await.contains(&cluster.ids[1])
     })
     .await
     .unwrap();
     for n in 1000..1030 {
-        pin(&lab.peers[2 + n % 2].1, n, "replication=1").await;
-        assert_ne!(allocations(&lab.peers[2 + n % 2].1, n).await, [lab.ids[1].clone()]);
+        pin(&cluster.peers[2 + n % 2].1, n, "replication=1").await;
+        assert_ne!(allocations(&cluster.peers[2 + n % 2].1, n).await, [cluster.ids[1].clone()]);
     }
-    for id in [&lab.ids[1], &lab.ids[3]] {
-        assert_eq!(lab.peers[0].1.rest("DELETE", &format!("/peers/{id}/drain")).await.status, 204);
+    for id in [&cluster.ids[1], &cluster.ids[3]] {
+        assert_eq!(cluster.peers[0].1.rest("DELETE", &format!("/peers/{id}/drain")).await.status, 204);
     }
 }

@@ -17,7 +17,7 @@ const SECRET: [u8; 32] = [7; 32];
 const TOPIC: &str = "monitor.metrics";
 
 /// Timeout for every wait in this module; generous even for a busy machine.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Peer {
     pub(crate) network: Network,
@@ -61,33 +61,33 @@ fn full_addr(peer: &Peer) -> Multiaddr {
     peer.network.listen_addrs()[0].clone().with(Protocol::P2p(peer.network.local_peer()))
 }
 
-fn anyone() -> Validator {
+fn accept_all() -> Validator {
     Arc::new(|_: &PeerId, _: &[u8]| true)
 }
 
-async fn subscribed_to_by(peer: &Peer, n_peers: usize) {
+async fn wait_for_subscribers(peer: &Peer, n_peers: usize) {
     let mut subscribers = peer.network.subscribers(TOPIC).unwrap();
     let all_there = subscribers.wait_for(|n| *n == n_peers);
-    tokio::time::timeout(LIMIT, all_there).await.expect("peers subscribe to the topic").unwrap();
+    tokio::time::timeout(TIMEOUT, all_there).await.expect("peers subscribe to the topic").unwrap();
 }
 
 async fn next(messages: &mut mpsc::Receiver<Message>) -> Message {
-    tokio::time::timeout(LIMIT, messages.recv()).await.expect("a message arrives").unwrap()
+    tokio::time::timeout(TIMEOUT, messages.recv()).await.expect("a message arrives").unwrap()
 }
 
 #[tokio::test]
-async fn gossip_goes_both_ways_between_holders_of_the_secret() {
+async fn gossip_flows_both_ways_between_peers_with_the_same_secret() {
     let (a, b) = (start().await, start().await);
-    let mut to_a = a.network.subscribe(TOPIC, anyone()).unwrap();
-    let mut to_b = b.network.subscribe(TOPIC, anyone()).unwrap();
-    assert!(matches!(a.network.subscribe(TOPIC, anyone()), Err(Error::AlreadySubscribed { .. })));
+    let mut to_a = a.network.subscribe(TOPIC, accept_all()).unwrap();
+    let mut to_b = b.network.subscribe(TOPIC, accept_all()).unwrap();
+    assert!(matches!(a.network.subscribe(TOPIC, accept_all()), Err(Error::AlreadySubscribed { .. })));
     a.network.publish(TOPIC, b"nobody hears this".to_vec());
 
     assert_eq!(a.network.add_addr(&full_addr(&b)).unwrap(), b.network.local_peer());
     a.network.dial(b.network.local_peer()).await.unwrap();
     assert_eq!(a.network.connected_peers(), [b.network.local_peer()]);
-    subscribed_to_by(&a, 1).await;
-    subscribed_to_by(&b, 1).await;
+    wait_for_subscribers(&a, 1).await;
+    wait_for_subscribers(&b, 1).await;
 
     a.network.publish(TOPIC, b"from a".to_vec());
     let received = next(&mut to_b).await;
@@ -107,25 +107,25 @@ async fn gossip_goes_both_ways_between_holders_of_the_secret() {
     }
 
     drop(a);
-    subscribed_to_by(&b, 0).await;
+    wait_for_subscribers(&b, 0).await;
     assert!(b.network.connected_peers().is_empty());
 }
 
 #[tokio::test]
-async fn a_message_is_relayed_and_one_of_an_untrusted_signer_is_not_delivered() {
+async fn message_from_an_untrusted_signer_is_not_delivered() {
     // Peers `a` and `c` are connected only through `b`, and `c` does not trust `a`.
     let (a, b, c) = (start().await, start().await, start().await);
-    let _to_a = a.network.subscribe(TOPIC, anyone()).unwrap();
-    let mut to_b = b.network.subscribe(TOPIC, anyone()).unwrap();
+    let _to_a = a.network.subscribe(TOPIC, accept_all()).unwrap();
+    let mut to_b = b.network.subscribe(TOPIC, accept_all()).unwrap();
     let untrusted = a.network.local_peer();
     let mut to_c =
         c.network.subscribe(TOPIC, Arc::new(move |signer: &PeerId, _: &[u8]| *signer != untrusted)).unwrap();
     for peer in [&a, &c] {
         peer.network.add_addr(&full_addr(&b)).unwrap();
         peer.network.dial(b.network.local_peer()).await.unwrap();
-        subscribed_to_by(peer, 1).await;
+        wait_for_subscribers(peer, 1).await;
     }
-    subscribed_to_by(&b, 2).await;
+    wait_for_subscribers(&b, 2).await;
 
     a.network.publish(TOPIC, b"from the untrusted one".to_vec());
     assert_eq!(next(&mut to_b).await.source, untrusted);
@@ -137,30 +137,30 @@ async fn a_message_is_relayed_and_one_of_an_untrusted_signer_is_not_delivered() 
 }
 
 #[tokio::test]
-async fn another_secret_and_no_secret_are_refused() {
-    let ours = start().await;
+async fn wrong_or_missing_secret_is_rejected() {
+    let rust = start().await;
     for secret in [Some([8; 32]), None] {
         let outsider = try_start(&config(), secret, vec![]).await.unwrap();
-        outsider.network.add_addr(&full_addr(&ours)).unwrap();
-        let error = tokio::time::timeout(LIMIT, outsider.network.dial(ours.network.local_peer()))
+        outsider.network.add_addr(&full_addr(&rust)).unwrap();
+        let error = tokio::time::timeout(TIMEOUT, outsider.network.dial(rust.network.local_peer()))
             .await
             .expect("the dial ends")
             .unwrap_err();
         assert!(
-            error.to_string().starts_with(&format!("failed to dial {}: ", ours.network.local_peer())),
+            error.to_string().starts_with(&format!("failed to dial {}: ", rust.network.local_peer())),
             "{error}"
         );
         assert!(error.to_string().contains("secret"), "{error}");
-        assert!(ours.network.connected_peers().is_empty());
+        assert!(rust.network.connected_peers().is_empty());
     }
 }
 
 #[tokio::test]
 async fn known_peers_are_dialled_at_the_start() {
     let (a, b) = (start().await, start().await);
-    let gone = full_addr(&start().await);
+    let offline = full_addr(&start().await);
     let configured = Cluster { peer_addresses: vec![full_addr(&a)], ..config() };
-    let c = try_start(&configured, Some(SECRET), vec![gone, full_addr(&b)]).await.unwrap();
+    let c = try_start(&configured, Some(SECRET), vec![offline, full_addr(&b)]).await.unwrap();
     let mut expected = vec![a.network.local_peer(), b.network.local_peer()];
     expected.sort();
     let has_both = async || c.network.connected_peers() == expected;
@@ -170,12 +170,12 @@ async fn known_peers_are_dialled_at_the_start() {
 }
 
 #[tokio::test]
-async fn an_address_in_use_is_named() {
+async fn listen_error_names_the_address_in_use() {
     let first = start().await;
-    let taken = first.network.listen_addrs()[0].clone();
-    let config = Cluster { listen_multiaddress: vec![taken.clone()], ..config() };
+    let in_use = first.network.listen_addrs()[0].clone();
+    let config = Cluster { listen_multiaddress: vec![in_use.clone()], ..config() };
     let error = try_start(&config, Some(SECRET), vec![]).await.err().unwrap();
-    assert_eq!(error.to_string(), format!("listen address {taken} is already in use"));
+    assert_eq!(error.to_string(), format!("listen address {in_use} is already in use"));
 }
 
 #[tokio::test]
@@ -196,7 +196,7 @@ async fn inert_addresses_are_skipped_and_unusable_ones_refused() {
 }
 
 #[tokio::test]
-async fn web_sockets_carry_the_swarm_with_and_without_a_secret() {
+async fn websocket_transport_works_with_and_without_a_secret() {
     let listen = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/tcp/0/ws"];
     let config = Cluster {
         listen_multiaddress: listen.iter().map(|text| text.parse().unwrap()).collect(),
@@ -223,7 +223,7 @@ async fn announced_addresses_replace_the_detected_ones() {
 }
 
 #[tokio::test]
-async fn a_peer_without_known_addresses_is_found_through_a_third() {
+async fn peer_without_known_address_is_found_through_the_dht() {
     // Listen on all interfaces, because loopback addresses are never added to the DHT routing table.
     let listen = ["/ip4/0.0.0.0/tcp/0", "/ip6/::/tcp/0"].map(|text| text.parse().unwrap());
     let config = Cluster { listen_multiaddress: listen.to_vec(), ..config() };

@@ -16,28 +16,28 @@ const DEFAULT_ROUNDS: usize = 3;
 const ROUNDS: &str = "NODE_KILL_ROUNDS";
 
 /// A standalone embedded node in its own process.
-struct Alone {
-    folder: TempDir,
+struct NodeProcess {
+    dir: TempDir,
     child: Option<Child>,
 }
 
-impl Alone {
+impl NodeProcess {
     fn new() -> Self {
-        Self { folder: tempfile::tempdir().unwrap(), child: None }
+        Self { dir: tempfile::tempdir().unwrap(), child: None }
     }
 
     async fn start(&mut self) -> reqwest::Client {
-        let log = std::fs::File::options().create(true).append(true).open(self.folder.path().join("log"));
-        let child = service(self.folder.path(), &["node"])
+        let log = std::fs::File::options().create(true).append(true).open(self.dir.path().join("log"));
+        let child = service(self.dir.path(), &["node"])
             .envs(ON_LOOPBACK)
             .stdout(Stdio::null())
             .stderr(log.unwrap())
             .spawn();
         self.child = Some(child.unwrap());
-        let socket = self.folder.path().join("node-socket");
+        let socket = self.dir.path().join("node-socket");
         let client = reqwest::Client::builder().unix_socket(socket).build().unwrap();
         let polled = client.clone();
-        eventually("the node answers", async || call(&polled, "id", None).await.is_some()).await.unwrap();
+        eventually("the node responds", async || call(&polled, "id", None).await.is_some()).await.unwrap();
         client
     }
 
@@ -48,7 +48,7 @@ impl Alone {
     }
 }
 
-impl Drop for Alone {
+impl Drop for NodeProcess {
     fn drop(&mut self) {
         if let Some(child) = &mut self.child {
             let _ = child.kill();
@@ -79,9 +79,9 @@ fn content(n: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_killed_loses_nothing_it_has_answered() {
+async fn killed_node_loses_no_acknowledged_write() {
     let rounds = std::env::var(ROUNDS).ok().and_then(|text| text.parse().ok()).unwrap_or(DEFAULT_ROUNDS);
-    let mut node = Alone::new();
+    let mut node = NodeProcess::new();
     let acknowledged: Arc<Mutex<Vec<String>>> = Arc::default();
     let next = Arc::new(AtomicUsize::new(0));
     for round in 0..rounds {
@@ -89,33 +89,33 @@ async fn a_node_that_is_killed_loses_nothing_it_has_answered() {
         let before = acknowledged.lock().await.len();
         // Vary the number of writes before the kill from round to round.
         let wanted = before + 1 + round * 7 % 23;
-        let news = Arc::new(Notify::new());
+        let progress = Arc::new(Notify::new());
         let mut work = tokio::task::JoinSet::new();
         for writer in 0..4 {
             let (client, acknowledged) = (client.clone(), Arc::clone(&acknowledged));
-            let (next, news) = (Arc::clone(&next), Arc::clone(&news));
+            let (next, progress) = (Arc::clone(&next), Arc::clone(&progress));
             work.spawn(async move {
                 loop {
                     let file = Some(content(next.fetch_add(1, Ordering::Relaxed)));
                     let path = if writer % 2 == 0 { "add?raw-leaves=true" } else { "block/put?pin=true" };
                     let Some(rows) = call(&client, path, file).await else { return };
-                    let last = rows.last().expect("an answer has a row");
+                    let last = rows.last().expect("the response has a row");
                     let cid = last["Hash"].as_str().or(last["Key"].as_str()).expect("a row has a CID");
                     acknowledged.lock().await.push(cid.to_owned());
-                    news.notify_one();
+                    progress.notify_one();
                 }
             });
         }
         let collector = client.clone();
         work.spawn(async move { while call(&collector, "repo/gc", None).await.is_some() {} });
         while acknowledged.lock().await.len() < wanted {
-            news.notified().await;
+            progress.notified().await;
         }
         node.kill();
         while work.join_next().await.is_some() {}
 
         let client = node.start().await;
-        let rows = call(&client, "repo/verify", None).await.expect("every block is what it is named");
+        let rows = call(&client, "repo/verify", None).await.expect("every block matches its CID");
         assert_eq!(rows.last().unwrap()["Msg"], "verify complete, all blocks validated.");
         let rows = call(&client, "pin/verify?verbose=true", None).await.unwrap();
         assert!(rows.iter().all(|row| row["Ok"] == json!(true)), "round {round}: {rows:?}");
@@ -123,17 +123,17 @@ async fn a_node_that_is_killed_loses_nothing_it_has_answered() {
         let pins: std::collections::HashSet<&str> =
             pins.iter().map(|pin| pin["Cid"].as_str().unwrap()).collect();
         for cid in acknowledged.lock().await.iter() {
-            assert!(pins.contains(cid.as_str()), "round {round}: {cid} was answered and is not pinned");
+            assert!(pins.contains(cid.as_str()), "round {round}: {cid} was acknowledged but is not pinned");
         }
         node.kill();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_mutable_files_and_the_keys_outlive_a_kill_and_a_collection() {
-    let mut node = Alone::new();
+async fn mfs_and_keys_survive_gc_and_a_kill() {
+    let mut node = NodeProcess::new();
     let client = node.start().await;
-    let ask = async |client: &reqwest::Client, path: &str| {
+    let call_ok = async |client: &reqwest::Client, path: &str| {
         call(client, path, None).await.unwrap_or_else(|| panic!("{path} failed"))
     };
     let write = async |path: &str, bytes: &[u8]| {
@@ -146,18 +146,18 @@ async fn the_mutable_files_and_the_keys_outlive_a_kill_and_a_collection() {
     let added = call(&client, "add?to-files=/added", Some(b"hello world\n".to_vec())).await.unwrap();
     assert_eq!(added[0]["Hash"], "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o");
     call(&client, "pin/rm?arg=QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o", None).await.unwrap();
-    ask(&client, "files/cp?arg=/a/b&arg=/copy").await;
-    ask(&client, "files/mv?arg=/a/b/file&arg=/a/moved").await;
+    call_ok(&client, "files/cp?arg=/a/b&arg=/copy").await;
+    call_ok(&client, "files/mv?arg=/a/b/file&arg=/a/moved").await;
     // Content that is no longer reachable in MFS must be garbage-collected.
     write("/gone", b"nobody wants this").await;
-    let gone = ask(&client, "files/stat?arg=/gone").await.remove(0);
-    ask(&client, "files/rm?arg=/gone").await;
-    let key = ask(&client, "key/gen?arg=k").await.remove(0);
-    let root = ask(&client, "files/stat?arg=/").await;
-    ask(&client, "repo/gc").await;
+    let removed = call_ok(&client, "files/stat?arg=/gone").await.remove(0);
+    call_ok(&client, "files/rm?arg=/gone").await;
+    let key = call_ok(&client, "key/gen?arg=k").await.remove(0);
+    let root = call_ok(&client, "files/stat?arg=/").await;
+    call_ok(&client, "repo/gc").await;
     node.kill();
     let client = node.start().await;
-    assert_eq!(ask(&client, "files/stat?arg=/").await, root);
+    assert_eq!(call_ok(&client, "files/stat?arg=/").await, root);
     let read = async |path: &str| {
         let reply = client.post(format!("http://node/api/v0/files/read?arg={path}")).send().await.unwrap();
         reply.bytes().await.unwrap().to_vec()
@@ -166,21 +166,21 @@ async fn the_mutable_files_and_the_keys_outlive_a_kill_and_a_collection() {
     assert_eq!(read("/a/moved").await, b"first CONTENT!");
     assert_eq!(read("/added").await, b"hello world\n");
     assert_eq!(read("/a/large").await, content(7));
-    let names = ask(&client, "files/ls?arg=/").await.remove(0);
+    let names = call_ok(&client, "files/ls?arg=/").await.remove(0);
     let names: Vec<&str> =
         names["Entries"].as_array().unwrap().iter().map(|entry| entry["Name"].as_str().unwrap()).collect();
     assert_eq!(names, ["a", "added", "copy"]);
-    let lost = format!("block/stat?arg={}&offline=true", gone["Hash"].as_str().unwrap());
+    let lost = format!("block/stat?arg={}&offline=true", removed["Hash"].as_str().unwrap());
     assert!(call(&client, &lost, None).await.is_none(), "it was collected");
-    assert_eq!(ask(&client, "key/list").await[0]["Keys"][1], key);
+    assert_eq!(call_ok(&client, "key/list").await[0]["Keys"][1], key);
     node.kill();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_of_the_mutable_files_is_spread_and_gathered_again() {
-    let mut node = Alone::new();
+async fn sharded_mfs_directory_keeps_its_cid_after_add_and_remove() {
+    let mut node = NodeProcess::new();
     let client = node.start().await;
-    let ask = async |path: &str| call(&client, path, None).await.unwrap_or_else(|| panic!("{path} failed"));
+    let call_ok = async |path: &str| call(&client, path, None).await.unwrap_or_else(|| panic!("{path} failed"));
     // 4,000 names of 100 bytes each are far more than an unsharded directory node holds.
     let name = |n: usize| format!("{n:0>100}");
     let form: String = (0..4000)
@@ -198,13 +198,13 @@ async fn a_directory_of_the_mutable_files_is_spread_and_gathered_again() {
         .body(form + "--limit--\r\n");
     let reply = request.send().await.unwrap().text().await.unwrap();
     let root = reply.lines().last().map(|line| serde_json::from_str::<Value>(line).unwrap()).unwrap();
-    assert_eq!(ask("files/stat?arg=/dir").await[0]["Hash"], root["Hash"]);
+    assert_eq!(call_ok("files/stat?arg=/dir").await[0]["Hash"], root["Hash"]);
     // Adding an entry and removing it again must restore the directory's CID.
-    ask(&format!("files/cp?arg=/dir/{}&arg=/dir/more", name(7))).await;
-    assert_ne!(ask("files/stat?arg=/dir").await[0]["Hash"], root["Hash"]);
-    assert_eq!(ask("files/ls?arg=/dir").await[0]["Entries"].as_array().unwrap().len(), 4001);
-    ask("files/rm?arg=/dir/more").await;
-    assert_eq!(ask("files/stat?arg=/dir").await[0]["Hash"], root["Hash"]);
+    call_ok(&format!("files/cp?arg=/dir/{}&arg=/dir/more", name(7))).await;
+    assert_ne!(call_ok("files/stat?arg=/dir").await[0]["Hash"], root["Hash"]);
+    assert_eq!(call_ok("files/ls?arg=/dir").await[0]["Entries"].as_array().unwrap().len(), 4001);
+    call_ok("files/rm?arg=/dir/more").await;
+    assert_eq!(call_ok("files/stat?arg=/dir").await[0]["Hash"], root["Hash"]);
     node.kill();
 }
 
@@ -222,7 +222,7 @@ async fn embedded() -> Peer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_with_its_own_node_adds_pins_and_gives_back() {
+async fn peer_with_embedded_node_adds_serves_and_unpins() {
     let mut peer = embedded().await;
     let (rest, proxy) = (peer.client("rest"), peer.client("proxy"));
     let request = with_file(rest.post("http://peer/add"), b"hello world\n");
@@ -234,42 +234,42 @@ async fn a_peer_with_its_own_node_adds_pins_and_gives_back() {
         status.contains("\"status\":\"pinned\"")
     };
     eventually("the file is pinned", pinned).await.unwrap();
-    let ask = async |path: &str| {
+    let call_ok = async |path: &str| {
         let reply = proxy.post(format!("http://peer/api/v0/{path}")).send().await.unwrap();
         reply.text().await.unwrap()
     };
-    assert_eq!(ask(&format!("cat?arg={cid}")).await, "hello world\n");
-    assert_eq!(ask(&format!("cat?arg={cid}&offset=6&length=3")).await, "wor");
-    assert!(ask("repo/stat").await.contains("\"StorageMax\":10000000000"));
+    assert_eq!(call_ok(&format!("cat?arg={cid}")).await, "hello world\n");
+    assert_eq!(call_ok(&format!("cat?arg={cid}&offset=6&length=3")).await, "wor");
+    assert!(call_ok("repo/stat").await.contains("\"StorageMax\":10000000000"));
     let unpinned = peer.rest("DELETE", &format!("/pins/{cid}")).await;
     assert_eq!(unpinned.status, 200);
-    let gone = async || ask(&format!("pin/ls?arg={cid}")).await.contains("not pinned");
-    eventually("the node unpins it", gone).await.unwrap();
-    assert!(ask("repo/gc").await.contains("bafkrei"), "what is not pinned is collected");
+    let removed = async || call_ok(&format!("pin/ls?arg={cid}")).await.contains("not pinned");
+    eventually("the node unpins it", removed).await.unwrap();
+    assert!(call_ok("repo/gc").await.contains("bafkrei"), "what is not pinned is collected");
     assert!(peer.stop().await.success());
     assert!(!peer.path("node-socket").exists(), "nothing is left behind");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn daemon_init_makes_a_configuration_only_where_there_is_none() {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = format!("/unix{}", folder.path().join("rest").display());
+async fn daemon_init_keeps_an_existing_configuration() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = format!("/unix{}", dir.path().join("rest").display());
     let mut files = Vec::new();
     for _ in 0..2 {
         let mut child = spawn_quiet(
-            service(folder.path(), &["daemon", "--init", "--embedded"])
+            service(dir.path(), &["daemon", "--init", "--embedded"])
                 .envs(ON_LOOPBACK)
                 .env("CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS", &socket),
         );
-        let client = reqwest::Client::builder().unix_socket(folder.path().join("rest")).build().unwrap();
+        let client = reqwest::Client::builder().unix_socket(dir.path().join("rest")).build().unwrap();
         let up =
-            eventually("the peer answers", async || client.get("http://peer/id").send().await.is_ok()).await;
+            eventually("the peer responds", async || client.get("http://peer/id").send().await.is_ok()).await;
         let pid = rustix::process::Pid::from_child(&child);
         rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
         let status = child.wait().unwrap();
         up.unwrap();
         assert!(status.success());
-        files.push(std::fs::read_to_string(folder.path().join("service.json")).unwrap());
+        files.push(std::fs::read_to_string(dir.path().join("service.json")).unwrap());
     }
     assert_eq!(files[0], files[1]);
     let config: Value = serde_json::from_str(&files[0]).unwrap();

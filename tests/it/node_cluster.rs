@@ -23,7 +23,7 @@ pub(crate) async fn start_with(change: impl Fn(usize, &mut Value)) -> Members {
         })
     })
     .await;
-    members.introduce();
+    members.exchange_addresses();
     members.start().await;
     // The nodes are connected explicitly, because members do not share loopback addresses.
     for at in 1..N_MEMBERS {
@@ -31,32 +31,32 @@ pub(crate) async fn start_with(change: impl Fn(usize, &mut Value)) -> Members {
             connect_node(&members, at, known).await;
         }
     }
-    members.know_each_other().await;
+    members.wait_until_connected().await;
     members
 }
 
 
 /// Calls the RPC API of a member's node and returns the status code and body.
-async fn ask(members: &Members, at: usize, path: &str) -> (u16, Vec<u8>) {
+async fn call_node(members: &Members, at: usize, path: &str) -> (u16, Vec<u8>) {
     let request = members.peers[at].client("node-socket").post(format!("http://node/api/v0/{path}"));
     let reply = request.send().await.unwrap();
     (reply.status().as_u16(), reply.bytes().await.unwrap().to_vec())
 }
 
 /// Returns the status of a pin on every member.
-async fn states(members: &Members, cid: &str) -> Vec<String> {
+async fn statuses(members: &Members, cid: &str) -> Vec<String> {
     let status = members.peers[0].rest("GET", &format!("/pins/{cid}")).await.documents().remove(0);
-    let states = status["peer_map"].as_object().unwrap().values();
-    states.map(|state| state["status"].as_str().unwrap().to_owned()).collect()
+    let statuses = status["peer_map"].as_object().unwrap().values();
+    statuses.map(|state| state["status"].as_str().unwrap().to_owned()).collect()
 }
 
 /// Connects the node of member `at` to the node of member `other`.
 async fn connect_node(members: &Members, at: usize, other: usize) {
-    let (_, id) = ask(members, other, "id").await;
+    let (_, id) = call_node(members, other, "id").await;
     let id: Value = serde_json::from_slice(&id).unwrap();
     let addr = id["Addresses"][0].as_str().unwrap();
-    let (status, answer) = ask(members, at, &format!("swarm/connect?arg={addr}")).await;
-    assert_eq!(status, 200, "{}", String::from_utf8_lossy(&answer));
+    let (status, response) = call_node(members, at, &format!("swarm/connect?arg={addr}")).await;
+    assert_eq!(status, 200, "{}", String::from_utf8_lossy(&response));
 }
 
 
@@ -80,38 +80,38 @@ async fn add(peer: &Peer, query: &str, bytes: &[u8]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn content_that_one_member_has_comes_to_the_others_by_bitswap_and_goes_everywhere() {
+async fn content_replicates_by_bitswap_and_is_removed_everywhere() {
     let members = start().await;
     let bytes = content(3 << 20);
     // With `local=true`, the upload's blocks are stored only on the first node.
     let cid = add(&members.peers[0], "local=true", &bytes).await;
-    let is_pinned = async || states(&members, &cid).await == ["pinned"; N_MEMBERS];
+    let is_pinned = async || statuses(&members, &cid).await == ["pinned"; N_MEMBERS];
     eventually("every member pins it", is_pinned).await.unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
     for at in 0..N_MEMBERS {
         // With `offline=true`, the node cannot fetch the content from another node.
-        let (status, content) = ask(&members, at, &format!("cat?arg={cid}&offline=true")).await;
+        let (status, content) = call_node(&members, at, &format!("cat?arg={cid}&offline=true")).await;
         assert!(status == 200 && content == bytes, "member {at}: {status}");
     }
     assert_eq!(members.peers[1].rest("DELETE", &format!("/pins/{cid}")).await.status, 200);
-    let is_gone = async || {
-        let mut gone = true;
+    let is_unpinned = async || {
+        let mut unpinned = true;
         for at in 0..N_MEMBERS {
-            gone &= ask(&members, at, &format!("pin/ls?arg={cid}")).await.0 == 500;
+            unpinned &= call_node(&members, at, &format!("pin/ls?arg={cid}")).await.0 == 500;
         }
-        gone
+        unpinned
     };
-    eventually("no node pins it", is_gone).await.unwrap();
+    eventually("no node pins it", is_unpinned).await.unwrap();
     let collected = members.peers[2].rest("POST", "/ipfs/gc").await;
     assert_eq!(collected.status, 200, "{}", collected.text());
     for at in 0..N_MEMBERS {
-        let (status, _) = ask(&members, at, &format!("block/stat?arg={cid}&offline=true")).await;
+        let (status, _) = call_node(&members, at, &format!("block/stat?arg={cid}&offline=true")).await;
         assert_eq!(status, 500, "member {at} has collected it");
     }
     assert!(members.daemons.iter().all(|daemon| daemon.requests().is_empty()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_was_away_catches_up_from_the_others() {
+async fn offline_member_fetches_missed_content_after_restart() {
     let mut members = start().await;
     members.peers[2].kill();
     let bytes = content(700_000);
@@ -119,10 +119,10 @@ async fn a_member_that_was_away_catches_up_from_the_others() {
     members.peers[2].start().await;
     connect_node(&members, 2, 0).await;
     let has_it = async || {
-        let (status, content) = ask(&members, 2, &format!("cat?arg={cid}&offline=true")).await;
+        let (status, content) = call_node(&members, 2, &format!("cat?arg={cid}&offline=true")).await;
         status == 200 && content == bytes
     };
-    eventually("it holds what came meanwhile", has_it)
+    eventually("the member has the content that was added while it was offline", has_it)
         .await
         .unwrap_or_else(|e| panic!("{e}\n{}", members.logs()));
 }

@@ -6,21 +6,21 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use reqwest::Method;
 use serde_json::Value;
 
-use crate::nodes::{Local, within};
+use crate::nodes::{LocalNode, within};
 
 fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers().get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()
 }
 
 /// Stores a document with the given codec and returns its CID.
-async fn put(node: &Local, codec: &str, document: &Value) -> String {
+async fn put(node: &LocalNode, codec: &str, document: &Value) -> String {
     let args = [("store-codec", codec), ("input-codec", "dag-json")];
     let rows = node.rpc.send("dag/put", &args, vec![document.to_string().into_bytes()]).await;
     rows[0]["Cid"]["/"].as_str().unwrap().to_owned()
 }
 
 /// Stores a directory with a single entry, whose name is not validated, and returns its CID.
-async fn directory(node: &Local, name: &str, entry: &str) -> String {
+async fn directory(node: &LocalNode, name: &str, entry: &str) -> String {
     // These bytes are the UnixFS message of a directory.
     let data = STANDARD_NO_PAD.encode([8, 1]);
     let link = serde_json::json!({"Hash": {"/": entry}, "Name": name, "Tsize": 4});
@@ -28,8 +28,8 @@ async fn directory(node: &Local, name: &str, entry: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn documents_come_as_they_are_or_as_a_page() {
-    let node = Local::start().await;
+async fn ipld_documents_are_served_raw_or_as_html() {
+    let node = LocalNode::start().await;
     let leaf = put(&node, "dag-json", &serde_json::json!({"text": "<b>leaf</b>"})).await;
     let root = put(&node, "dag-cbor", &serde_json::json!({"a": {"link": {"/": leaf}}, "n": 1})).await;
     for (path, status, kind) in [
@@ -41,21 +41,21 @@ async fn documents_come_as_they_are_or_as_a_page() {
         (format!("{root}/a"), 501, "text/plain; charset=utf-8"),
         (format!("{root}/a/none"), 404, "text/plain; charset=utf-8"),
     ] {
-        let answer = node.get(&format!("/ipfs/{path}"), &[]).await;
+        let response = node.get(&format!("/ipfs/{path}"), &[]).await;
         assert_eq!(
-            (answer.status().as_u16(), header(&answer, "content-type").as_str()),
+            (response.status().as_u16(), header(&response, "content-type").as_str()),
             (status, kind),
             "{path}"
         );
     }
-    let whole = node.get(&format!("/ipfs/{leaf}"), &[]).await;
-    assert_eq!(header(&whole, "content-disposition").split(';').next(), Some("inline"));
-    assert_eq!(header(&whole, "etag"), format!("\"{leaf}.dag-json\""));
-    let whole = whole.bytes().await.unwrap();
+    let full = node.get(&format!("/ipfs/{leaf}"), &[]).await;
+    assert_eq!(header(&full, "content-disposition").split(';').next(), Some("inline"));
+    assert_eq!(header(&full, "etag"), format!("\"{leaf}.dag-json\""));
+    let full = full.bytes().await.unwrap();
     let part = node.get(&format!("/ipfs/{leaf}"), &[("range", "bytes=2-5")]).await;
-    assert_eq!((part.status().as_u16(), part.bytes().await.unwrap()), (206, whole.slice(2..6)));
-    let head = node.ask(Method::HEAD, &format!("/ipfs/{leaf}"), &[]).await;
-    assert_eq!(header(&head, "content-length"), whole.len().to_string());
+    assert_eq!((part.status().as_u16(), part.bytes().await.unwrap()), (206, full.slice(2..6)));
+    let head = node.request(Method::HEAD, &format!("/ipfs/{leaf}"), &[]).await;
+    assert_eq!(header(&head, "content-length"), full.len().to_string());
     let browser = [("accept", "text/html,*/*;q=0.8")];
     assert_eq!(node.get(&format!("/ipfs/{root}"), &browser).await.status(), 301);
     let page = node.get(&format!("/ipfs/{root}/"), &browser).await.text().await.unwrap();
@@ -66,18 +66,18 @@ async fn documents_come_as_they_are_or_as_a_page() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_of_a_name_can_be_taken_to_another_node() {
-    let (node, other) = (Local::start().await, Local::start().await);
+async fn ipns_record_can_be_transferred_to_another_node() {
+    let (node, other) = (LocalNode::start().await, LocalNode::start().await);
     let publish = async |value: &str| {
         let args = [("arg", value), ("allow-offline", "true"), ("ttl", "90s")];
         node.rpc.call("name/publish", &args).await["Name"].as_str().unwrap().to_owned()
     };
     let record = async |name: &str| {
-        let answer = node.get(&format!("/ipns/{name}?format=ipns-record"), &[]).await;
-        assert_eq!(header(&answer, "content-type"), "application/vnd.ipfs.ipns-record");
-        let age = header(&answer, "cache-control");
+        let response = node.get(&format!("/ipns/{name}?format=ipns-record"), &[]).await;
+        assert_eq!(header(&response, "content-type"), "application/vnd.ipfs.ipns-record");
+        let age = header(&response, "cache-control");
         assert!(matches!(age.as_str(), "public, max-age=90" | "public, max-age=89"), "{age}");
-        answer.bytes().await.unwrap().to_vec()
+        response.bytes().await.unwrap().to_vec()
     };
     // Both values are identity CIDs, with the inline content "hello" and the empty string.
     let name = publish("/ipfs/bafkqabtimvwgy3yk").await;
@@ -95,9 +95,9 @@ async fn a_record_of_a_name_can_be_taken_to_another_node() {
     assert_eq!(other.get(&key, &[]).await.text().await.unwrap(), "");
     assert!(put(&first).await.unwrap_err().contains("can't replace a newer value with an older value"));
     assert!(put(b"no record").await.is_err());
-    let kept = other.rpc.call("routing/get", &[("arg", &key), ("offline", "true")]).await;
-    let kept = base64::engine::general_purpose::STANDARD.decode(kept["Extra"].as_str().unwrap()).unwrap();
-    assert_eq!(kept, second);
+    let stored = other.rpc.call("routing/get", &[("arg", &key), ("offline", "true")]).await;
+    let stored = base64::engine::general_purpose::STANDARD.decode(stored["Extra"].as_str().unwrap()).unwrap();
+    assert_eq!(stored, second);
     let peer = node.node.peer().to_string();
     let moved = other.get(&format!("/ipns/{peer}/x"), &[]).await;
     assert_eq!((moved.status().as_u16(), header(&moved, "location")), (302, format!("{key}/x")));
@@ -111,9 +111,9 @@ async fn a_record_of_a_name_can_be_taken_to_another_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_comes_as_an_archive_that_stays_in_its_place() {
-    let node = Local::start().await;
-    let root = node.add_folder(&[("a/b.txt", b"packed")]).await;
+async fn tar_download_rejects_paths_outside_its_root() {
+    let node = LocalNode::start().await;
+    let root = node.add_directory(&[("a/b.txt", b"packed")]).await;
     let archive = node.get(&format!("/ipfs/{root}?format=tar"), &[]).await;
     assert_eq!(header(&archive, "content-type"), "application/x-tar");
     assert_eq!(header(&archive, "etag"), format!("W/\"{root}.x-tar\""));
@@ -128,16 +128,16 @@ async fn a_folder_comes_as_an_archive_that_stays_in_its_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_part_of_a_file_needs_no_other_blocks() {
-    let node = Local::start().await;
+async fn range_request_needs_only_the_blocks_in_its_range() {
+    let node = LocalNode::start().await;
     let bytes: Vec<u8> = (0..3000u32).map(|at| (at / 1000) as u8 + b'a').collect();
     let args = [("chunker", "size-1000"), ("raw-leaves", "true"), ("pin", "false")];
     let root = node.rpc.send("add", &args, vec![bytes.clone()]).await[0]["Hash"].as_str().unwrap().to_owned();
-    let refs = node.rpc.ask("refs", &[("arg", &root)]).await.unwrap();
+    let refs = node.rpc.request("refs", &[("arg", &root)]).await.unwrap();
     let refs: Vec<Value> =
         serde_json::Deserializer::from_slice(&refs).into_iter().map(Result::unwrap).collect();
     let (middle, path) = (refs[1]["Ref"].as_str().unwrap(), format!("/ipfs/{root}"));
-    node.rpc.ask("block/rm", &[("arg", middle)]).await.unwrap();
+    node.rpc.request("block/rm", &[("arg", middle)]).await.unwrap();
     for (range, expected) in [("bytes=990-999", &bytes[990..1000]), ("bytes=-5,0-3", &bytes[2995..])] {
         let part = within(range, node.get(&path, &[("range", range)])).await;
         assert_eq!((part.status().as_u16(), part.bytes().await.unwrap().to_vec()), (206, expected.to_vec()));
@@ -151,8 +151,8 @@ async fn a_part_of_a_file_needs_no_other_blocks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_shows_any_name_as_a_name() {
-    let node = Local::start().await;
+async fn directory_listing_escapes_entry_names() {
+    let node = LocalNode::start().await;
     for (name, href) in [
         ("<script>alert(1)</script>", "%3Cscript%3Ealert%281%29%3C%2Fscript%3E"),
         ("\" onclick=\"x", "%22%20onclick=%22x"),
@@ -161,9 +161,9 @@ async fn a_page_shows_any_name_as_a_name() {
         ("javascript:x", "javascript:x"),
     ] {
         let root = directory(&node, name, "bafkqabtimvwgy3yk").await;
-        let answer = node.get(&format!("/ipfs/{root}/"), &[]).await;
-        assert!(header(&answer, "content-security-policy").starts_with("default-src 'none'"));
-        let page = answer.text().await.unwrap();
+        let response = node.get(&format!("/ipfs/{root}/"), &[]).await;
+        assert!(header(&response, "content-security-policy").starts_with("default-src 'none'"));
+        let page = response.text().await.unwrap();
         assert!(page.contains(&format!("<a href=\"/ipfs/{root}/{href}\">")), "{name}: {page}");
         assert!(!page.contains("<script") && !page.contains("onclick=\"x"), "{name}: {page}");
     }
@@ -171,8 +171,8 @@ async fn a_page_shows_any_name_as_a_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_block_is_an_error_and_nothing_more() {
-    let node = Local::start().await;
+async fn corrupt_block_does_not_crash_or_hang_the_gateway() {
+    let node = LocalNode::start().await;
     for codec in ["dag-pb", "dag-cbor", "dag-json"] {
         for bytes in [
             &b"\xff\xff\xff\xff\xff"[..],
@@ -184,8 +184,8 @@ async fn a_damaged_block_is_an_error_and_nothing_more() {
             for query in ["/", "/a", "?format=car", "?format=tar", "/a?format=car"] {
                 let path = format!("/ipfs/{cid}{query}");
                 // The response may already have started, in which case it is aborted.
-                let answer = within(&path, node.get(&path, &[("accept", "text/html")])).await;
-                let _ = answer.bytes().await;
+                let response = within(&path, node.get(&path, &[("accept", "text/html")])).await;
+                let _ = response.bytes().await;
             }
         }
     }

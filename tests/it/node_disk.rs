@@ -9,33 +9,33 @@ use serde_json::Value;
 use test_support::{ON_LOOPBACK, eventually, with_file};
 
 /// Size of the disk in bytes; the node keeps 64 MiB of it free.
-const DISK: u64 = 256 << 20;
+const DISK_BYTES: u64 = 256 << 20;
 /// Size of each added file in bytes.
-const FILE: usize = 8 << 20;
+const FILE_BYTES: usize = 8 << 20;
 
 /// A tmpfs in a private mount namespace, with a node on it that a shell loop restarts whenever it exits.
 struct Disk {
     holder: Child,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Disk {
     /// Mounts the disk and starts the node. Returns `None` if this machine does not allow mounts.
     async fn start() -> Option<Self> {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let script = format!(
-            "mount -t tmpfs -o size={DISK} tmpfs \"$1\" || exit 3; while :; do \"$2\" --config \"$1\" node; done"
+            "mount -t tmpfs -o size={DISK_BYTES} tmpfs \"$1\" || exit 3; while :; do \"$2\" --config \"$1\" node; done"
         );
         let holder = Command::new("unshare")
             .args(["--user", "--map-root-user", "--mount", "sh", "-c", &script, "sh"])
-            .arg(folder.path())
+            .arg(dir.path())
             .arg(env!("CARGO_BIN_EXE_ipfs-cluster-service"))
             .envs(ON_LOOPBACK)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn();
-        let mut disk = Self { holder: holder.ok()?, folder };
+        let mut disk = Self { holder: holder.ok()?, dir };
         let up = async || disk.path().join("node-socket").exists();
         let is_up = eventually("a node on a disk of its own", up).await.is_ok();
         if !is_up && disk.holder.try_wait().unwrap().is_some() {
@@ -48,8 +48,8 @@ impl Disk {
 
     /// Returns a path through which the test can reach the node's directory inside the mount namespace.
     fn path(&self) -> PathBuf {
-        let folder = self.folder.path().strip_prefix("/").unwrap();
-        Path::new("/proc").join(self.holder.id().to_string()).join("root").join(folder)
+        let dir = self.dir.path().strip_prefix("/").unwrap();
+        Path::new("/proc").join(self.holder.id().to_string()).join("root").join(dir)
     }
 
     fn free_bytes(&self) -> u64 {
@@ -57,7 +57,7 @@ impl Disk {
         stat.f_bavail * stat.f_frsize
     }
 
-    async fn ask(&self, path: &str, file: Option<&[u8]>) -> Result<String, String> {
+    async fn call(&self, path: &str, file: Option<&[u8]>) -> Result<String, String> {
         let client = reqwest::Client::builder().unix_socket(self.path().join("node-socket")).build().unwrap();
         let mut request = client.post(format!("http://node/api/v0/{path}"));
         if let Some(file) = file {
@@ -72,18 +72,18 @@ impl Disk {
     async fn add(&self, n: u8) -> Result<String, String> {
         // The content is a sequence of distinct numbers, so all chunks differ.
         let file: Vec<u8> =
-            (0..FILE as u64 / 8).flat_map(|at| (at << 8 | u64::from(n)).to_be_bytes()).collect();
-        let reported = self.ask("add?quieter=true", Some(&file)).await?;
+            (0..FILE_BYTES as u64 / 8).flat_map(|at| (at << 8 | u64::from(n)).to_be_bytes()).collect();
+        let reported = self.call("add?quieter=true", Some(&file)).await?;
         let row: Value =
             serde_json::from_str(reported.lines().last().unwrap()).map_err(|cause| cause.to_string())?;
         let cid = row["Hash"].as_str().unwrap_or_default().to_owned();
         // Check the pin, because a late error is sent in a trailer, which this client does not read.
-        self.ask(&format!("pin/ls?arg={cid}"), None).await.map(|_| cid)
+        self.call(&format!("pin/ls?arg={cid}"), None).await.map(|_| cid)
     }
 
     /// Returns the repository's free space according to `repo/stat`, which is what a peer reports to its cluster.
     async fn reported_free(&self) -> u64 {
-        let stat: Value = serde_json::from_str(&self.ask("repo/stat", None).await.unwrap()).unwrap();
+        let stat: Value = serde_json::from_str(&self.call("repo/stat", None).await.unwrap()).unwrap();
         stat["StorageMax"].as_u64().unwrap().saturating_sub(stat["RepoSize"].as_u64().unwrap())
     }
 }
@@ -103,36 +103,36 @@ impl Drop for Disk {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_on_a_full_disk_starts_and_makes_room_for_itself_and_others() {
+async fn node_starts_on_a_full_disk_and_gc_frees_space() {
     let Some(disk) = Disk::start().await else { return };
     let free = disk.reported_free().await;
-    assert!(free < DISK, "a limit above the disk's size promises nothing: {free}");
+    assert!(free < DISK_BYTES, "a limit above the disk's size promises nothing: {free}");
     let mut pinned = Vec::new();
     while let Ok(cid) = disk.add(pinned.len() as u8).await {
         pinned.push(cid);
         assert!(pinned.len() < 40, "the disk is never full");
     }
     assert!(pinned.len() >= 12, "{} files only", pinned.len());
-    assert!(disk.reported_free().await < FILE as u64 * 3, "there is no room, and that is reported");
+    assert!(disk.reported_free().await < FILE_BYTES as u64 * 3, "the node reports that the disk is full");
 
     // Another program fills the rest of the disk.
     let mut ballast = std::fs::File::create(disk.path().join("ballast")).unwrap();
     while ballast.write_all(&[7; 4096]).is_ok() {}
     assert_eq!(disk.free_bytes(), 0);
-    let _ = disk.ask("shutdown", None).await;
-    eventually("it starts on a full disk", async || disk.ask("id", None).await.is_ok()).await.unwrap();
+    let _ = disk.call("shutdown", None).await;
+    eventually("the node starts on a full disk", async || disk.call("id", None).await.is_ok()).await.unwrap();
 
     for cid in &pinned {
-        disk.ask(&format!("pin/rm?arg={cid}"), None).await.unwrap();
+        disk.call(&format!("pin/rm?arg={cid}"), None).await.unwrap();
     }
-    disk.ask("repo/gc?silent=true", None).await.unwrap();
-    let stored = (FILE * pinned.len()) as u64;
+    disk.call("repo/gc?silent=true", None).await.unwrap();
+    let stored = (FILE_BYTES * pinned.len()) as u64;
     assert!(disk.free_bytes() > stored - (24 << 20), "{} of {stored} are back", disk.free_bytes());
     let reported = disk.reported_free().await;
     assert!(reported > 0 && reported <= disk.free_bytes() + (24 << 20), "{reported}");
 
-    let _ = disk.ask("shutdown", None).await;
-    eventually("it starts with nothing in it", async || disk.ask("id", None).await.is_ok()).await.unwrap();
+    let _ = disk.call("shutdown", None).await;
+    eventually("the node starts with an empty repository", async || disk.call("id", None).await.is_ok()).await.unwrap();
     let cid = disk.add(99).await.unwrap();
-    assert_eq!(disk.ask(&format!("cat?arg={cid}"), None).await.map(|text| text.len() > 1000), Ok(true));
+    assert_eq!(disk.call(&format!("cat?arg={cid}"), None).await.map(|text| text.len() > 1000), Ok(true));
 }

@@ -4,7 +4,7 @@ use cid::Cid;
 use multihash_codetable::{Code, MultihashDigest as _};
 use serde_json::Value;
 
-use crate::nodes::Local;
+use crate::nodes::LocalNode;
 
 fn section(cid: &[u8], data: &[u8]) -> Vec<u8> {
     let mut buffer = unsigned_varint::encode::usize_buffer();
@@ -20,36 +20,36 @@ fn car(root: &Cid, blocks: &[(Cid, Vec<u8>)]) -> Vec<u8> {
     section(&[], &roots).into_iter().chain(blocks).collect()
 }
 
-fn named(codec: u64, data: &[u8]) -> (Cid, Vec<u8>) {
+fn block_with_cid(codec: u64, data: &[u8]) -> (Cid, Vec<u8>) {
     (Cid::new_v1(codec, Code::Sha2_256.digest(data)), data.to_vec())
 }
 
-async fn pins(node: &Local, car: Vec<u8>, root: &Cid) {
+async fn import_and_pin(node: &LocalNode, car: Vec<u8>, root: &Cid) {
     let imported = node.rpc.send("dag/import", &[("stats", "true")], vec![car]).await;
     assert_eq!(imported[0]["Root"]["Cid"]["/"], root.to_string(), "{imported:?}");
     assert_eq!(imported[0]["Root"]["PinErrorMsg"], "", "{imported:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_car_of_version_2_is_read_without_its_index() {
-    let node = Local::start().await;
-    let file = named(0x55, b"in a CAR with an index");
+async fn carv2_is_imported_and_its_index_ignored() {
+    let node = LocalNode::start().await;
+    let file = block_with_cid(0x55, b"in a CAR with an index");
     let inner = car(&file.0, std::slice::from_ref(&file));
     let begin = 11 + 40 + 9;
-    let mut whole = b"\x0a\xa1gversion\x02".to_vec();
-    whole.extend([0; 16]);
+    let mut car_v2 = b"\x0a\xa1gversion\x02".to_vec();
+    car_v2.extend([0; 16]);
     for number in [begin, inner.len() as u64, begin + inner.len() as u64] {
-        whole.extend(number.to_le_bytes());
+        car_v2.extend(number.to_le_bytes());
     }
-    whole.extend([0; 9]);
-    whole.extend(&inner);
+    car_v2.extend([0; 9]);
+    car_v2.extend(&inner);
     // Append a sorted index: its codec, then bytes that would be misread as a 4 KiB section.
-    whole.extend([0x80, 0x08, 0xff, 0x1f, 7, 7, 7]);
-    pins(&node, whole.clone(), &file.0).await;
-    let got = node.rpc.ask("cat", &[("arg", &file.0.to_string())]).await.unwrap();
+    car_v2.extend([0x80, 0x08, 0xff, 0x1f, 7, 7, 7]);
+    import_and_pin(&node, car_v2.clone(), &file.0).await;
+    let got = node.rpc.call_raw("cat", &[("arg", &file.0.to_string())]).await.unwrap();
     assert_eq!(got, file.1);
     // A file that ends in the middle of a block is rejected.
-    let cut = whole[..begin as usize + inner.len() - 3].to_vec();
+    let cut = car_v2[..begin as usize + inner.len() - 3].to_vec();
     let refused = node.rpc.try_send("dag/import", &[], vec![cut]).await.unwrap_err();
     assert!(refused.contains("unexpected EOF"), "{refused}");
     node.stop().await;
@@ -57,7 +57,7 @@ async fn a_car_of_version_2_is_read_without_its_index() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn git_objects_and_cbor_with_other_tags_can_be_pinned() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let body = b"hello";
     let blob = [format!("blob {}\0", body.len()).as_bytes(), body].concat();
     let blob = (Cid::new_v1(0x78, Code::Sha2_256.digest(&blob)), blob);
@@ -65,19 +65,19 @@ async fn git_objects_and_cbor_with_other_tags_can_be_pinned() {
     let link = blob.0.to_bytes();
     let tagged =
         [b"\x82\xc1\x00\xd9\xd9\xf7\xa1\x61a\xd8\x2a\x58", &[link.len() as u8 + 1, 0][..], &link].concat();
-    let tagged = named(0x71, &tagged);
-    let plain = named(0x51, b"\x9f\xc1\x00\xff");
-    pins(&node, car(&tagged.0, &[tagged.clone(), blob.clone()]), &tagged.0).await;
-    pins(&node, car(&plain.0, std::slice::from_ref(&plain)), &plain.0).await;
-    let kept: Value = node.rpc.call("pin/ls", &[("arg", &blob.0.to_string())]).await;
-    assert!(kept["Keys"][blob.0.to_string()]["Type"].as_str().unwrap().starts_with("indirect"), "{kept}");
+    let tagged = block_with_cid(0x71, &tagged);
+    let plain = block_with_cid(0x51, b"\x9f\xc1\x00\xff");
+    import_and_pin(&node, car(&tagged.0, &[tagged.clone(), blob.clone()]), &tagged.0).await;
+    import_and_pin(&node, car(&plain.0, std::slice::from_ref(&plain)), &plain.0).await;
+    let pinned: Value = node.rpc.call("pin/ls", &[("arg", &blob.0.to_string())]).await;
+    assert!(pinned["Keys"][blob.0.to_string()]["Type"].as_str().unwrap().starts_with("indirect"), "{pinned}");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_whose_links_hold_its_files_can_be_pinned_and_read() {
-    let node = Local::start().await;
-    let mut folder = Vec::new();
+async fn directory_with_inlined_files_can_be_pinned_and_read() {
+    let node = LocalNode::start().await;
+    let mut dir = Vec::new();
     let mut cids = Vec::new();
     for (name, len) in [("a", 10u8), ("b", 64), ("c", 100), ("d", 128)] {
         let mut length = unsigned_varint::encode::u8_buffer();
@@ -86,17 +86,17 @@ async fn a_folder_whose_links_hold_its_files_can_be_pinned_and_read() {
         let cid = [&[1, 0x55, 0], length, &data].concat();
         cids.push(multibase::encode(multibase::Base::Base32Lower, &cid));
         let link = [section(&[], &cid), b"\x12\x01".to_vec(), name.into(), [&[0x18], length].concat()];
-        folder.extend([vec![0x12], section(&[], &[vec![0x0a], link.concat()].concat())].concat());
+        dir.extend([vec![0x12], section(&[], &[vec![0x0a], link.concat()].concat())].concat());
     }
-    folder.extend(b"\x0a\x02\x08\x01");
-    let folder = named(0x70, &folder);
-    pins(&node, car(&folder.0, std::slice::from_ref(&folder)), &folder.0).await;
-    node.rpc.ask("repo/gc", &[]).await.unwrap();
-    let root = folder.0.to_string();
+    dir.extend(b"\x0a\x02\x08\x01");
+    let dir = block_with_cid(0x70, &dir);
+    import_and_pin(&node, car(&dir.0, std::slice::from_ref(&dir)), &dir.0).await;
+    node.rpc.call_raw("repo/gc", &[]).await.unwrap();
+    let root = dir.0.to_string();
     for ((name, len), cid) in [("a", 10), ("b", 64), ("c", 100), ("d", 128)].into_iter().zip(&cids) {
         let content = vec![b'0' + (len % 10) as u8; len];
         for path in [&format!("{root}/{name}"), cid, &format!("/ipfs/{cid}")] {
-            let got = node.rpc.ask("cat", &[("arg", path), ("offline", "true")]).await.unwrap();
+            let got = node.rpc.call_raw("cat", &[("arg", path), ("offline", "true")]).await.unwrap();
             assert_eq!(got, content, "{path}");
         }
     }
@@ -104,9 +104,9 @@ async fn a_folder_whose_links_hold_its_files_can_be_pinned_and_read() {
     let listed = node.rpc.call("ls", &[("arg", &root)]).await;
     let hashes = listed["Objects"][0]["Links"].as_array().unwrap().iter().map(|link| &link["Hash"]);
     assert!(hashes.eq(&cids), "{listed}");
-    let refs = node.rpc.ask("refs", &[("arg", &root), ("edges", "true")]).await.unwrap();
+    let refs = node.rpc.call_raw("refs", &[("arg", &root), ("edges", "true")]).await.unwrap();
     let refs = String::from_utf8(refs).unwrap();
-    let node_as_json = node.rpc.ask("dag/get", &[("arg", &root)]).await.unwrap();
+    let node_as_json = node.rpc.call_raw("dag/get", &[("arg", &root)]).await.unwrap();
     let indirect = node.rpc.call("pin/ls", &[("type", "indirect")]).await;
     for (name, cid) in ["a", "b", "c", "d"].iter().zip(&cids) {
         let resolved = node.rpc.call("dag/resolve", &[("arg", &format!("{root}/{name}"))]).await;
@@ -117,7 +117,7 @@ async fn a_folder_whose_links_hold_its_files_can_be_pinned_and_read() {
     let put = [("store-codec", "dag-pb"), ("input-codec", "dag-json")];
     let again = node.rpc.send("dag/put", &put, vec![node_as_json]).await;
     assert_eq!(again[0]["Cid"]["/"], root);
-    let block = node.rpc.ask("block/get", &[("arg", &folder.0.to_string())]).await.unwrap();
-    assert_eq!(block, folder.1);
+    let block = node.rpc.call_raw("block/get", &[("arg", &dir.0.to_string())]).await.unwrap();
+    assert_eq!(block, dir.1);
     node.stop().await;
 }

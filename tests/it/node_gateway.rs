@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use test_support::eventually;
 
-use crate::nodes::{Local, within};
+use crate::nodes::{LocalNode, within};
 
 fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers().get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()
@@ -16,13 +16,13 @@ fn content(n: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_is_kept_as_long_as_its_record_allows() {
-    let (node, other) = (Local::start().await, Local::start().await);
-    node.meet(&other).await;
-    let root = node.add_folder(&[("page.html", b"<p>one</p>")]).await;
+async fn ipns_responses_are_cached_for_the_record_ttl() {
+    let (node, other) = (LocalNode::start().await, LocalNode::start().await);
+    node.connect(&other).await;
+    let root = node.add_directory(&[("page.html", b"<p>one</p>")]).await;
     let value = format!("/ipfs/{root}");
     let args = [("arg", value.as_str()), ("ttl", "90s")];
-    let published = async || node.rpc.ask("name/publish", &args).await.is_ok();
+    let published = async || node.rpc.call_raw("name/publish", &args).await.is_ok();
     eventually("the name is published", published).await.unwrap();
     let keys = node.rpc.call("key/list", &[]).await;
     let name = format!("/ipns/{}", keys["Keys"][0]["Id"].as_str().unwrap());
@@ -45,14 +45,14 @@ async fn a_name_is_kept_as_long_as_its_record_allows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_resumed_download_never_joins_two_versions() {
-    let node = Local::start().await;
+async fn if_range_prevents_resuming_across_versions() {
+    let node = LocalNode::start().await;
     let bytes = content(600_000);
-    let root = node.add_folder(&[("a.bin", &bytes)]).await;
+    let root = node.add_directory(&[("a.bin", &bytes)]).await;
     let path = format!("/ipfs/{root}/a.bin");
-    let whole = node.get(&path, &[]).await;
-    assert_eq!(header(&whole, "x-ipfs-roots").split(',').count(), 2);
-    let etag = header(&whole, "etag");
+    let full = node.get(&path, &[]).await;
+    assert_eq!(header(&full, "x-ipfs-roots").split(',').count(), 2);
+    let etag = header(&full, "etag");
     let range = ("range", "bytes=599990-");
     let rest = node.get(&path, &[range, ("if-range", &etag)]).await;
     assert_eq!(
@@ -90,46 +90,46 @@ fn cids(mut car: &[u8]) -> (String, Vec<String>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_car_has_the_blocks_of_its_path_and_those_that_were_asked_for() {
-    let node = Local::start().await;
+async fn car_contains_the_path_blocks_and_the_requested_scope() {
+    let node = LocalNode::start().await;
     let root = node
-        .add_folder(&[("b/large", &content(700_000)), ("b/other", b"not asked for"), ("c", b"nor this")])
+        .add_directory(&[("b/large", &content(700_000)), ("b/other", b"not asked for"), ("c", b"nor this")])
         .await;
     let resolve = async |path: &str| {
         let found = node.rpc.call("dag/resolve", &[("arg", &format!("{root}{path}"))]).await;
         found["Cid"]["/"].as_str().unwrap().to_owned()
     };
-    let (folder, large) = (resolve("/b").await, resolve("/b/large").await);
+    let (dir, large) = (resolve("/b").await, resolve("/b/large").await);
     let get = async |query: &str| {
         let response = node.get(&format!("/ipfs/{root}/b{query}"), &[]).await;
         assert_eq!(response.status(), 200, "{query}");
         cids(&response.bytes().await.unwrap())
     };
     let (named, all) = get("/large?format=car").await;
-    assert_eq!((&named, &all[..3]), (&large, &[root.clone(), folder.clone(), large.clone()][..]));
-    assert_eq!(all.len(), 3 + 3, "the way, the file, and its three parts");
+    assert_eq!((&named, &all[..3]), (&large, &[root.clone(), dir.clone(), large.clone()][..]));
+    assert_eq!(all.len(), 3 + 3, "two directories, the file's root and its three chunks");
     assert_eq!(get("/large?format=car&dag-scope=block").await.1, all[..3]);
     assert_eq!(get("/large?format=car&dag-scope=entity").await.1, all);
     let part = get("/large?format=car&dag-scope=entity&entity-bytes=300000:400000").await.1;
     assert_eq!(part, [&all[..3], &all[4..5]].concat());
     let end = get("/large?format=car&dag-scope=entity&entity-bytes=-10:*").await.1;
     assert_eq!(end, [&all[..3], &all[5..]].concat());
-    assert_eq!(get("?format=car&dag-scope=entity").await.1, [root.clone(), folder.clone()]);
-    assert_eq!(get("/none?format=car").await, ("bafkqaaa".into(), vec![root.clone(), folder]));
+    assert_eq!(get("?format=car&dag-scope=entity").await.1, [root.clone(), dir.clone()]);
+    assert_eq!(get("/none?format=car").await, ("bafkqaaa".into(), vec![root.clone(), dir]));
     let refused = node.get(&format!("/ipfs/{root}?format=car&dag-scope=half"), &[]).await;
     assert_eq!(refused.status(), 400);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_car_repeats_blocks_where_that_is_asked_for() {
-    let node = Local::start().await;
-    let root = node.add_folder(&[("one", b"the same"), ("two", b"the same")]).await;
+async fn car_repeats_blocks_only_with_dups() {
+    let node = LocalNode::start().await;
+    let root = node.add_directory(&[("one", b"the same"), ("two", b"the same")]).await;
     let get = async |query: &str, accept: &str| {
         let response = node.get(&format!("/ipfs/{root}{query}"), &[("accept", accept)]).await;
         assert_eq!((response.status().as_u16(), header(&response, "accept-ranges")), (200, "none".into()));
-        let (kind, place) = (header(&response, "content-type"), header(&response, "content-location"));
-        (kind, place, cids(&response.bytes().await.unwrap()).1.len())
+        let (kind, location) = (header(&response, "content-type"), header(&response, "content-location"));
+        (kind, location, cids(&response.bytes().await.unwrap()).1.len())
     };
     let kind = |dups: &str| format!("application/vnd.ipld.car; version=1; order=dfs; dups={dups}");
     assert_eq!(get("?format=car", "*/*").await, (kind("n"), String::new(), 3));
@@ -141,10 +141,10 @@ async fn a_car_repeats_blocks_where_that_is_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_here_is_reported_at_once_where_only_that_counts() {
-    let (node, other) = (Local::start().await, Local::start().await);
-    node.meet(&other).await;
-    let root = node.add_folder(&[("here", b"this is here")]).await;
+async fn only_if_cached_fails_fast_for_missing_content() {
+    let (node, other) = (LocalNode::start().await, LocalNode::start().await);
+    node.connect(&other).await;
+    let root = node.add_directory(&[("here", b"this is here")]).await;
     let cached = [("cache-control", "only-if-cached")];
     let here = node.get(&format!("/ipfs/{root}/here"), &cached).await;
     assert_eq!((here.status().as_u16(), here.text().await.unwrap()), (200, "this is here".into()));
@@ -162,8 +162,8 @@ async fn what_is_not_here_is_reported_at_once_where_only_that_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_has_its_type_and_the_name_that_is_asked_for() {
-    let node = Local::start().await;
+async fn file_has_its_content_type_and_the_requested_filename() {
+    let node = LocalNode::start().await;
     let png = b"\x89PNG\r\n\x1a\n and so on".as_slice();
     let files: [(&str, &[u8], &str); 5] = [
         ("a.txt", b"text", "text/plain; charset=utf-8"),
@@ -172,7 +172,7 @@ async fn a_file_has_its_type_and_the_name_that_is_asked_for() {
         ("picture", png, "image/png"),
         ("notes", b"just words", "text/plain; charset=utf-8"),
     ];
-    let root = node.add_folder(&files.map(|(name, bytes, _)| (name, bytes))).await;
+    let root = node.add_directory(&files.map(|(name, bytes, _)| (name, bytes))).await;
     for (name, _, kind) in files {
         let response = node.get(&format!("/ipfs/{root}/{name}"), &[]).await;
         assert_eq!(

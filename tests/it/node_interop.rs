@@ -32,15 +32,15 @@ fn number(name: &str, default: usize) -> usize {
 }
 
 /// An embedded node that runs in the test process.
-struct Ours {
+struct EmbeddedNode {
     node: Node,
     rpc: Rpc,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
-impl Ours {
+impl EmbeddedNode {
     async fn start(ip: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let family = if ip.contains(':') { "ip6" } else { "ip4" };
         let listen = [format!("/{family}/{ip}/tcp/0"), format!("/{family}/{ip}/udp/0/quic-v1")];
         let config = Embedded {
@@ -50,10 +50,10 @@ impl Ours {
             mdns: false,
             ..Embedded::default()
         };
-        let args = NodeArgs { config, folder: folder.path().to_owned(), keypair: None, is_alone: true };
+        let args = NodeArgs { config, folder: dir.path().to_owned(), keypair: None, is_alone: true };
         let node = Node::start(args).await.unwrap();
         let rpc = Rpc::new(&node.apis()[0]);
-        Self { node, rpc, _folder: folder }
+        Self { node, rpc, _dir: dir }
     }
 
     fn addr(&self, transport: &str) -> String {
@@ -68,7 +68,7 @@ impl Ours {
 }
 
 /// Adds random DAGs to a node and returns their roots. They are files in all layouts, some linked from DAG-CBOR nodes.
-async fn plant(to: &Rpc, n_dags: usize, random: &mut StdRng) -> Vec<String> {
+async fn add_random_dags(to: &Rpc, n_dags: usize, random: &mut StdRng) -> Vec<String> {
     let mut roots = Vec::new();
     while roots.len() < n_dags {
         let n_files = (n_dags - roots.len()).min(25);
@@ -113,49 +113,49 @@ async fn compare(from: &Rpc, to: &Rpc, roots: &[String]) {
     let mut done = futures::stream::iter(roots)
         .map(|root| async move {
             let args = [("arg", root.as_str()), ("progress", "false")];
-            within(root, to.ask("pin/add", &[("arg", root)])).await.unwrap_or_else(|e| panic!("{root}: {e}"));
-            let got = to.ask("dag/export", &args).await.unwrap_or_else(|e| panic!("{root}: {e}"));
-            assert!(got == from.ask("dag/export", &args).await.unwrap(), "{root} is another DAG");
+            within(root, to.call_raw("pin/add", &[("arg", root)])).await.unwrap_or_else(|e| panic!("{root}: {e}"));
+            let got = to.call_raw("dag/export", &args).await.unwrap_or_else(|e| panic!("{root}: {e}"));
+            assert!(got == from.call_raw("dag/export", &args).await.unwrap(), "{root} is another DAG");
         })
         .buffer_unordered(8);
     while done.next().await.is_some() {}
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn random_dags_are_the_same_on_both_sides() {
+async fn random_dags_transfer_intact_in_both_directions() {
     let Some(program) = kubo::program() else { return };
     let n_dags = number("NODE_DAGS", 100);
     let seed = number("NODE_SEED", 8);
     println!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed as u64);
-    let (kubo, ours) = (Kubo::start(&program, "127.0.0.1", |_| {}).await, Ours::start("127.0.0.1").await);
-    ours.rpc.call("swarm/connect", &[("arg", &kubo.addr("/quic-v1").to_string())]).await;
-    let (began, roots) = (Instant::now(), plant(&kubo.rpc, n_dags, &mut random).await);
+    let (kubo, embedded) = (Kubo::start(&program, "127.0.0.1", |_| {}).await, EmbeddedNode::start("127.0.0.1").await);
+    embedded.rpc.call("swarm/connect", &[("arg", &kubo.addr("/quic-v1").to_string())]).await;
+    let (began, roots) = (Instant::now(), add_random_dags(&kubo.rpc, n_dags, &mut random).await);
     println!("planted in Kubo: {:?}", began.elapsed());
     let began = Instant::now();
-    compare(&kubo.rpc, &ours.rpc, &roots).await;
-    println!("{n_dags} DAGs to ours: {:?}", began.elapsed());
-    let roots = plant(&ours.rpc, n_dags, &mut random).await;
+    compare(&kubo.rpc, &embedded.rpc, &roots).await;
+    println!("{n_dags} DAGs to the embedded node: {:?}", began.elapsed());
+    let roots = add_random_dags(&embedded.rpc, n_dags, &mut random).await;
     let began = Instant::now();
-    compare(&ours.rpc, &kubo.rpc, &roots).await;
+    compare(&embedded.rpc, &kubo.rpc, &roots).await;
     println!("{n_dags} DAGs to Kubo: {:?}", began.elapsed());
-    assert_eq!(ours.rpc.call("bitswap/stat", &[]).await["Wantlist"], json!([]));
-    ours.stop().await;
+    assert_eq!(embedded.rpc.call("bitswap/stat", &[]).await["Wantlist"], json!([]));
+    embedded.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_file_goes_both_ways() {
+async fn large_file_transfers_in_both_directions() {
     let Some(program) = kubo::program() else { return };
     let n_bytes = number("NODE_FILE_MIB", 64) << 20;
     let kubo = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     let other = Kubo::start(&program, "127.0.0.1", |_| {}).await;
     for transport in ["/tcp/", "/quic-v1"] {
-        let ours = Ours::start("127.0.0.1").await;
-        ours.rpc.call("swarm/connect", &[("arg", &kubo.addr(transport).to_string())]).await;
+        let embedded = EmbeddedNode::start("127.0.0.1").await;
+        embedded.rpc.call("swarm/connect", &[("arg", &kubo.addr(transport).to_string())]).await;
         other.rpc.call("swarm/connect", &[("arg", &kubo.addr(transport).to_string())]).await;
         for (name, from, to) in [
-            ("Kubo to ours", &kubo.rpc, &ours.rpc),
-            ("ours to Kubo", &ours.rpc, &kubo.rpc),
+            ("Kubo to the embedded node", &kubo.rpc, &embedded.rpc),
+            ("the embedded node to Kubo", &embedded.rpc, &kubo.rpc),
             ("Kubo to Kubo", &kubo.rpc, &other.rpc),
         ] {
             let mut file = vec![0; n_bytes];
@@ -163,31 +163,31 @@ async fn a_large_file_goes_both_ways() {
             let added = from.send("add", &[("cid-version", "1")], vec![file.clone()]).await;
             let root = added.last().unwrap()["Hash"].as_str().unwrap().to_owned();
             let began = Instant::now();
-            to.ask("pin/add", &[("arg", &root)]).await.unwrap();
+            to.call_raw("pin/add", &[("arg", &root)]).await.unwrap();
             let took = began.elapsed();
             println!(
                 "{name} over {transport}: {took:?}, {:.1} MiB/s",
                 (n_bytes >> 20) as f64 / took.as_secs_f64()
             );
-            let read = to.ask("cat", &[("arg", &root)]).await.unwrap();
+            let read = to.call_raw("cat", &[("arg", &root)]).await.unwrap();
             assert!(read == file, "{name}: another file");
             for rpc in [from, to] {
-                let _ = rpc.ask("pin/rm", &[("arg", &root)]).await;
-                rpc.ask("repo/gc", &[]).await.unwrap();
+                let _ = rpc.call_raw("pin/rm", &[("arg", &root)]).await;
+                rpc.call_raw("repo/gc", &[]).await.unwrap();
             }
         }
-        ours.stop().await;
+        embedded.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_block_that_no_peer_has_is_given_up_cleanly() {
+async fn request_for_an_unavailable_block_times_out_and_clears_the_wantlist() {
     let Some(program) = kubo::program() else { return };
-    let (kubo, ours) = (Kubo::start(&program, "127.0.0.1", |_| {}).await, Ours::start("127.0.0.1").await);
-    ours.rpc.call("swarm/connect", &[("arg", &kubo.addr("/tcp/").to_string())]).await;
+    let (kubo, embedded) = (Kubo::start(&program, "127.0.0.1", |_| {}).await, EmbeddedNode::start("127.0.0.1").await);
+    embedded.rpc.call("swarm/connect", &[("arg", &kubo.addr("/tcp/").to_string())]).await;
     let missing = Cid::new_v1(0x55, Code::Sha2_256.digest(b"nobody has this")).to_string();
-    for (from, other) in [(&ours.rpc, &kubo.rpc), (&kubo.rpc, &ours.rpc)] {
-        let failed = from.ask("block/get", &[("arg", &missing), ("timeout", "2s")]).await.unwrap_err();
+    for (from, other) in [(&embedded.rpc, &kubo.rpc), (&kubo.rpc, &embedded.rpc)] {
+        let failed = from.call_raw("block/get", &[("arg", &missing), ("timeout", "2s")]).await.unwrap_err();
         assert!(failed.contains("context deadline exceeded"), "{failed}");
         let wants_nothing = async || from.call("bitswap/wantlist", &[]).await["Keys"] == json!([]);
         eventually("an empty wantlist", wants_nothing).await.unwrap();
@@ -196,23 +196,23 @@ async fn a_block_that_no_peer_has_is_given_up_cleanly() {
             let wanted = other.call("bitswap/wantlist", &[("peer", &id)]).await["Keys"].take();
             wanted.is_null() || wanted == json!([])
         };
-        eventually("the other peer knows that", is_forgotten).await.unwrap();
+        eventually("the other peer has seen the cancellation", is_forgotten).await.unwrap();
     }
-    ours.stop().await;
+    embedded.stop().await;
 }
 
 /// A blockstore that can be made to return wrong data or to stall.
 #[derive(Default)]
-struct Bad {
+struct FaultyBlocks {
     blocks: Mutex<HashMap<Vec<u8>, Vec<u8>>>,
     lies: AtomicBool,
     stalls: AtomicBool,
-    n_asked: AtomicUsize,
+    n_requests: AtomicUsize,
 }
 
-impl Blocks for Bad {
+impl Blocks for FaultyBlocks {
     fn block(&self, cid: &Cid) -> Option<Vec<u8>> {
-        self.n_asked.fetch_add(1, Ordering::Relaxed);
+        self.n_requests.fetch_add(1, Ordering::Relaxed);
         while self.stalls.load(Ordering::Relaxed) {
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -230,8 +230,8 @@ impl Blocks for Bad {
     }
 }
 
-async fn bad_peer(tasks: &Tasks) -> (Network, Arc<Bad>) {
-    let bad = Arc::new(Bad::default());
+async fn bad_peer(tasks: &Tasks) -> (Network, Arc<FaultyBlocks>) {
+    let bad = Arc::new(FaultyBlocks::default());
     let listen = vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()];
     (start_open(listen, Arc::clone(&bad) as Arc<dyn Blocks>, tasks).await, bad)
 }
@@ -247,8 +247,8 @@ async fn is_connected(rpc: &Rpc, peer: &PeerId) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_lies_is_dropped_and_one_that_stalls_is_passed_over() {
-    let ours = Ours::start("127.0.0.1").await;
+async fn lying_peer_is_disconnected_and_stalled_peer_is_bypassed() {
+    let embedded = EmbeddedNode::start("127.0.0.1").await;
     let tasks = Tasks::new();
     let (liar, lies) = bad_peer(&tasks).await;
     let (slow, stalls) = bad_peer(&tasks).await;
@@ -257,28 +257,28 @@ async fn a_peer_that_lies_is_dropped_and_one_that_stalls_is_passed_over() {
     let block = b"asked for".to_vec();
     let cid = Cid::new_v1(0x55, Code::Sha2_256.digest(&block));
     // The lying peer is the only one that claims to have the block.
-    ours.rpc.call("swarm/connect", &[("arg", &full_addr(&liar).to_string())]).await;
-    assert!(is_connected(&ours.rpc, &liar.local_peer()).await);
+    embedded.rpc.call("swarm/connect", &[("arg", &full_addr(&liar).to_string())]).await;
+    assert!(is_connected(&embedded.rpc, &liar.local_peer()).await);
     let cid_text = cid.to_string();
-    let failed = ours.rpc.ask("block/get", &[("arg", &cid_text), ("timeout", "3s")]).await.unwrap_err();
+    let failed = embedded.rpc.call_raw("block/get", &[("arg", &cid_text), ("timeout", "3s")]).await.unwrap_err();
     assert!(failed.contains("context deadline exceeded"), "{failed}");
-    let is_dropped = async || !is_connected(&ours.rpc, &liar.local_peer()).await;
-    eventually("the liar's end", is_dropped).await.unwrap();
-    let stored = ours.rpc.ask("block/stat", &[("arg", &cid_text), ("offline", "true")]).await;
+    let is_dropped = async || !is_connected(&embedded.rpc, &liar.local_peer()).await;
+    eventually("the lying peer is disconnected", is_dropped).await.unwrap();
+    let stored = embedded.rpc.call_raw("block/stat", &[("arg", &cid_text), ("offline", "true")]).await;
     assert!(stored.is_err(), "{stored:?}");
 
     // A stalled peer must not prevent fetching the block from another peer.
     stalls.stalls.store(true, Ordering::Relaxed);
-    ours.rpc.call("swarm/connect", &[("arg", &full_addr(&slow).to_string())]).await;
+    embedded.rpc.call("swarm/connect", &[("arg", &full_addr(&slow).to_string())]).await;
     let args = [("arg", cid_text.as_str()), ("timeout", "60s")];
-    let request = ours.rpc.ask("block/get", &args);
+    let request = embedded.rpc.call_raw("block/get", &args);
     let others = async {
-        let is_asked = async || stalls.n_asked.load(Ordering::Relaxed) > 0;
-        eventually("the silent peer gets the request", is_asked).await.unwrap();
+        let has_request = async || stalls.n_requests.load(Ordering::Relaxed) > 0;
+        eventually("the silent peer gets the request", has_request).await.unwrap();
         // A third peer that has the block connects while the request is pending.
         let (network, has) = bad_peer(&tasks).await;
         has.blocks.lock().unwrap().insert(cid.hash().to_bytes(), block.clone());
-        ours.rpc.call("swarm/connect", &[("arg", &full_addr(&network).to_string())]).await;
+        embedded.rpc.call("swarm/connect", &[("arg", &full_addr(&network).to_string())]).await;
         network
     };
     let (got, _network) = within("the block", async { tokio::join!(request, others) }).await;
@@ -286,11 +286,11 @@ async fn a_peer_that_lies_is_dropped_and_one_that_stalls_is_passed_over() {
     stalls.stalls.store(false, Ordering::Relaxed);
     drop(good);
     tasks.stop();
-    ours.stop().await;
+    embedded.stop().await;
 }
 
 /// Starts a DHT of four Kubo daemons and an embedded node connected to one of them. Returns `None` if skipped.
-async fn dht() -> Option<(Vec<Kubo>, Ours, String)> {
+async fn dht() -> Option<(Vec<Kubo>, EmbeddedNode, String)> {
     let program = kubo::program()?;
     let Ok(ip) = std::env::var("PRIVATE_IP") else {
         skip("PRIVATE_IP does not name an address in a private network");
@@ -304,58 +304,58 @@ async fn dht() -> Option<(Vec<Kubo>, Ours, String)> {
     for _ in 0..4 {
         kubos.push(Kubo::start(&program, &ip, with_dht).await);
     }
-    let ours = Ours::start(&ip).await;
+    let embedded = EmbeddedNode::start(&ip).await;
     // The first daemon is a hub to which every node connects.
     for other in &kubos[1..] {
         other.rpc.call("swarm/connect", &[("arg", &kubos[0].addr("/tcp/").to_string())]).await;
     }
-    ours.rpc.call("swarm/connect", &[("arg", &kubos[0].addr("/tcp/").to_string())]).await;
-    Some((kubos, ours, ip))
+    embedded.rpc.call("swarm/connect", &[("arg", &kubos[0].addr("/tcp/").to_string())]).await;
+    Some((kubos, embedded, ip))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn names_lead_the_same_way_on_both_sides() {
-    let Some((kubos, ours, _)) = dht().await else { return };
+async fn ipns_names_resolve_in_both_directions() {
+    let Some((kubos, embedded, _)) = dht().await else { return };
     let value = "/ipfs/QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn";
-    for (from, to) in [(&ours.rpc, &kubos[2].rpc), (&kubos[3].rpc, &ours.rpc)] {
+    for (from, to) in [(&embedded.rpc, &kubos[2].rpc), (&kubos[3].rpc, &embedded.rpc)] {
         let made = from.call("key/gen", &[("arg", "a name")]).await;
         let args = [("arg", value), ("key", "a name")];
-        let published = within("publish", from.ask("name/publish", &args)).await.unwrap();
+        let published = within("publish", from.call_raw("name/publish", &args)).await.unwrap();
         let published: serde_json::Value = serde_json::from_slice(&published).unwrap();
         assert_eq!((&published["Name"], &published["Value"]), (&made["Id"], &json!(value)));
         let name = format!("/ipns/{}", published["Name"].as_str().unwrap());
         let args = [("arg", name.as_str()), ("nocache", "true")];
-        let path = within("resolve", to.ask("name/resolve", &args)).await.unwrap();
+        let path = within("resolve", to.call_raw("name/resolve", &args)).await.unwrap();
         assert_eq!(serde_json::from_slice::<serde_json::Value>(&path).unwrap(), json!({ "Path": value }));
-        let path = within("resolve", to.ask("resolve", &[("arg", &name)])).await.unwrap();
+        let path = within("resolve", to.call_raw("resolve", &[("arg", &name)])).await.unwrap();
         assert_eq!(serde_json::from_slice::<serde_json::Value>(&path).unwrap(), json!({ "Path": value }));
     }
-    ours.stop().await;
+    embedded.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn providers_are_found_in_the_dht_of_others_both_ways() {
-    let Some((kubos, ours, ip)) = dht().await else { return };
+async fn providers_are_found_through_the_dht_in_both_directions() {
+    let Some((kubos, embedded, ip)) = dht().await else { return };
 
     // The embedded node fetches a block from a Kubo provider to which it is not connected.
     let put = kubos[3].rpc.send("block/put", &[], vec![b"somewhere in the DHT".to_vec()]).await;
     let cid = put[0]["Key"].as_str().unwrap();
-    within("provide", kubos[3].rpc.ask("routing/provide", &[("arg", cid)])).await.unwrap();
-    let found = within("providers", ours.rpc.ask("routing/findprovs", &[("arg", cid)])).await.unwrap();
+    within("provide", kubos[3].rpc.call_raw("routing/provide", &[("arg", cid)])).await.unwrap();
+    let found = within("providers", embedded.rpc.call_raw("routing/findprovs", &[("arg", cid)])).await.unwrap();
     let found = String::from_utf8(found).unwrap();
     assert!(found.contains(&kubos[3].peer.to_base58()) && found.contains(r#""Type":4"#), "{found}");
-    ours.rpc.call("swarm/disconnect", &[("arg", &format!("/p2p/{}", kubos[3].peer))]).await;
-    let got = within("their block", ours.rpc.ask("block/get", &[("arg", cid)])).await.unwrap();
+    embedded.rpc.call("swarm/disconnect", &[("arg", &format!("/p2p/{}", kubos[3].peer))]).await;
+    let got = within("their block", embedded.rpc.call_raw("block/get", &[("arg", cid)])).await.unwrap();
     assert_eq!(got, b"somewhere in the DHT");
 
     // A Kubo daemon that is not connected to the embedded node finds it as a provider.
-    let put = ours.rpc.send("block/put", &[], vec![b"at our place".to_vec()]).await;
+    let put = embedded.rpc.send("block/put", &[], vec![b"at our place".to_vec()]).await;
     let cid = put[0]["Key"].as_str().unwrap();
-    within("provide", ours.rpc.ask("routing/provide", &[("arg", cid)])).await.unwrap();
-    let us = format!("/p2p/{}", ours.node.peer());
+    within("provide", embedded.rpc.call_raw("routing/provide", &[("arg", cid)])).await.unwrap();
+    let us = format!("/p2p/{}", embedded.node.peer());
     kubos[2].rpc.call("swarm/disconnect", &[("arg", &us)]).await;
-    let got = within("our block", kubos[2].rpc.ask("block/get", &[("arg", cid)])).await.unwrap();
+    let got = within("our block", kubos[2].rpc.call_raw("block/get", &[("arg", cid)])).await.unwrap();
     assert_eq!(got, b"at our place");
-    assert!(ours.addr("/tcp/").contains(&ip));
-    ours.stop().await;
+    assert!(embedded.addr("/tcp/").contains(&ip));
+    embedded.stop().await;
 }

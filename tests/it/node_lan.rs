@@ -5,34 +5,34 @@ use std::time::Duration;
 use serde_json::json;
 use test_support::{ON_LOOPBACK, eventually, service};
 
-use crate::nodes::{Local, within};
+use crate::nodes::{LocalNode, within};
 
 const FIRST: &str = "/ipfs/QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn";
 const SECOND: &str = "/ipfs/bafkqaaa";
 
-async fn resolve(node: &Local, name: &str) -> Result<String, String> {
-    let path = within("resolve", node.rpc.ask("name/resolve", &[("arg", name), ("nocache", "true")])).await?;
+async fn resolve(node: &LocalNode, name: &str) -> Result<String, String> {
+    let path = within("resolve", node.rpc.call_raw("name/resolve", &[("arg", name), ("nocache", "true")])).await?;
     let path: serde_json::Value = serde_json::from_slice(&path).unwrap();
     Ok(path["Path"].as_str().unwrap().to_owned())
 }
 
-async fn publish(node: &Local, value: &str, args: &[(&str, &str)]) -> Result<String, String> {
+async fn publish(node: &LocalNode, value: &str, args: &[(&str, &str)]) -> Result<String, String> {
     let args: Vec<(&str, &str)> =
         [("arg", value), ("resolve", "false")].iter().chain(args).copied().collect();
-    let printed = within("publish", node.rpc.ask("name/publish", &args)).await?;
+    let printed = within("publish", node.rpc.call_raw("name/publish", &args)).await?;
     let printed: serde_json::Value = serde_json::from_slice(&printed).unwrap();
     Ok(printed["Name"].as_str().unwrap().to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_resolves_among_our_own_nodes_and_moves_with_its_key() {
-    let (hub, one, other) = (Local::start().await, Local::start().await, Local::start().await);
-    one.meet(&hub).await;
-    other.meet(&hub).await;
+async fn ipns_name_resolves_between_nodes_and_follows_its_key() {
+    let (hub, one, other) = (LocalNode::start().await, LocalNode::start().await, LocalNode::start().await);
+    one.connect(&hub).await;
+    other.connect(&hub).await;
     let of_key = [("key", "site")];
     one.rpc.call("key/gen", &[("arg", "site")]).await;
     let published = async || publish(&one, FIRST, &of_key).await.is_ok();
-    eventually("a peer takes the record", published).await.unwrap();
+    eventually("a peer accepts the record", published).await.unwrap();
     let name = publish(&one, SECOND, &of_key).await.unwrap();
     for node in [&hub, &other, &one] {
         eventually("the name resolves", async || resolve(node, &name).await.as_deref() == Ok(SECOND))
@@ -41,8 +41,8 @@ async fn a_name_resolves_among_our_own_nodes_and_moves_with_its_key() {
     }
 
     // The key moves to another node, whose first record must supersede the records that other nodes store.
-    let folder = one.folder.path().join("ipfs/keystore");
-    let file = std::fs::read_dir(folder).unwrap().next().unwrap().unwrap().path();
+    let dir = one.dir.path().join("ipfs/keystore");
+    let file = std::fs::read_dir(dir).unwrap().next().unwrap().unwrap().path();
     let key = std::fs::read(file).unwrap();
     one.stop().await;
     other.rpc.send("key/import", &[("arg", "moved")], vec![key]).await;
@@ -55,34 +55,34 @@ async fn a_name_resolves_among_our_own_nodes_and_moves_with_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_outlives_the_lifetime_of_its_first_record_and_a_stop() {
-    let node = Local::start().await;
+async fn ipns_record_is_republished_before_expiry_and_after_restart() {
+    let node = LocalNode::start().await;
     let args = [("lifetime", "3s"), ("allow-offline", "true")];
     let name = publish(&node, FIRST, &args).await.unwrap();
-    let resolves = async |node: &Local| {
+    let resolves = async |node: &LocalNode| {
         let args = [("arg", name.as_str()), ("offline", "true")];
-        node.rpc.ask("name/resolve", &args).await.is_ok()
+        node.rpc.call_raw("name/resolve", &args).await.is_ok()
     };
     tokio::time::sleep(Duration::from_secs(4)).await;
-    assert!(resolves(&node).await, "it was published again before it ended");
-    let folder = node.stop().await;
+    assert!(resolves(&node).await, "the record was republished before it expired");
+    let dir = node.stop().await;
     tokio::time::sleep(Duration::from_secs(4)).await;
-    let node = Local::start_in(folder).await.unwrap();
-    eventually("a record that ended meanwhile is made anew", async || resolves(&node).await).await.unwrap();
+    let node = LocalNode::start_in(dir).await.unwrap();
+    eventually("the expired record is republished", async || resolves(&node).await).await.unwrap();
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_in_a_pinned_folder_is_found_by_its_own_cid() {
-    let (hub, one, other) = (Local::start().await, Local::start().await, Local::start().await);
-    one.meet(&hub).await;
-    other.meet(&hub).await;
-    let folder = one.add_folder(&[("a file", b"in a folder that is pinned")]).await;
-    one.rpc.call("pin/add", &[("arg", &folder)]).await;
+async fn file_in_a_pinned_directory_is_provided_under_its_own_cid() {
+    let (hub, one, other) = (LocalNode::start().await, LocalNode::start().await, LocalNode::start().await);
+    one.connect(&hub).await;
+    other.connect(&hub).await;
+    let dir = one.add_directory(&[("a file", b"in a folder that is pinned")]).await;
+    one.rpc.call("pin/add", &[("arg", &dir)]).await;
     let stat = one.rpc.call("files/stat", &[("arg", "/made/a file")]).await;
     let file = stat["Hash"].as_str().unwrap().to_owned();
     let found = async || {
-        let found = other.rpc.ask("routing/findprovs", &[("arg", &file)]).await.unwrap_or_default();
+        let found = other.rpc.call_raw("routing/findprovs", &[("arg", &file)]).await.unwrap_or_default();
         String::from_utf8_lossy(&found).contains(&one.node.peer().to_base58())
     };
     eventually("the file's provider", found).await.unwrap();
@@ -92,40 +92,40 @@ async fn a_file_in_a_pinned_folder_is_found_by_its_own_cid() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_private_network_has_its_own_members_alone() {
+async fn private_network_admits_only_its_members() {
     let with_key = async |digit: &str| {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::create_dir(folder.path().join("ipfs")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("ipfs")).unwrap();
         let key = format!("/key/swarm/psk/1.0.0/\n/base16/\n{}\n", digit.repeat(64));
-        std::fs::write(folder.path().join("ipfs/swarm.key"), key).unwrap();
-        Local::start_in(folder).await.unwrap()
+        std::fs::write(dir.path().join("ipfs/swarm.key"), key).unwrap();
+        LocalNode::start_in(dir).await.unwrap()
     };
     let (one, friend, outsider, open) =
-        (with_key("a").await, with_key("a").await, with_key("b").await, Local::start().await);
-    one.meet(&friend).await;
+        (with_key("a").await, with_key("a").await, with_key("b").await, LocalNode::start().await);
+    one.connect(&friend).await;
     for other in [&outsider, &open] {
-        let refused = within("a refusal", other.rpc.ask("swarm/connect", &[("arg", &one.addr())])).await;
+        let refused = within("a refusal", other.rpc.call_raw("swarm/connect", &[("arg", &one.addr())])).await;
         assert!(refused.unwrap_err().contains("failure"));
     }
     let put = one.rpc.send("block/put", &[], vec![b"among friends".to_vec()]).await;
     let cid = put[0]["Key"].as_str().unwrap();
-    let got = within("the block", friend.rpc.ask("block/get", &[("arg", cid)])).await;
+    let got = within("the block", friend.rpc.call_raw("block/get", &[("arg", cid)])).await;
     assert_eq!(got.unwrap(), b"among friends");
     for node in [one, friend, outsider, open] {
         node.stop().await;
     }
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::create_dir(folder.path().join("ipfs")).unwrap();
-    std::fs::write(folder.path().join("ipfs/swarm.key"), "hello\n").unwrap();
-    let refused = Local::start_in(folder).await.err().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("ipfs")).unwrap();
+    std::fs::write(dir.path().join("ipfs/swarm.key"), "hello\n").unwrap();
+    let refused = LocalNode::start_in(dir).await.err().unwrap();
     assert!(refused.contains("swarm.key") && refused.contains("got: hello"), "{refused}");
 }
 
 #[tokio::test]
-async fn where_private_networks_are_forced_nothing_starts_without_a_key() {
-    let folder = tempfile::tempdir().unwrap();
+async fn force_pnet_refuses_to_start_without_a_key() {
+    let dir = tempfile::tempdir().unwrap();
     let run = |args: &[&str]| {
-        let mut command = service(folder.path(), args);
+        let mut command = service(dir.path(), args);
         command.env("LIBP2P_FORCE_PNET", "1").envs(ON_LOOPBACK).output().unwrap()
     };
     let expected = "private network was not configured but is enforced by the environment";
@@ -134,7 +134,7 @@ async fn where_private_networks_are_forced_nothing_starts_without_a_key() {
     assert!(!refused.status.success() && printed.contains(expected), "{printed}");
     // A cluster without a secret is not a private network either.
     assert!(run(&["init"]).status.success());
-    let path = folder.path().join("service.json");
+    let path = dir.path().join("service.json");
     let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
     config["cluster"]["secret"] = json!("");
     std::fs::write(&path, config.to_string()).unwrap();

@@ -9,7 +9,7 @@ use serde_json::Value;
 use test_support::kubo::Rpc;
 use test_support::{ON_LOOPBACK, eventually};
 
-use crate::nodes::{Local, within};
+use crate::nodes::{LocalNode, within};
 
 const DAG_PB: u64 = 0x70;
 const DAG_CBOR: u64 = 0x71;
@@ -90,20 +90,20 @@ impl Dag {
 }
 
 /// An embedded node in its own process, so that its memory can be measured.
-struct Measured {
+struct NodeProcess {
     process: Child,
     client: reqwest::Client,
     rpc: Rpc,
     gateway: String,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
-impl Measured {
+impl NodeProcess {
     async fn start() -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let process = Command::new(env!("CARGO_BIN_EXE_ipfs-cluster-service"))
             .arg("--config")
-            .arg(folder.path())
+            .arg(dir.path())
             .arg("node")
             .envs(ON_LOOPBACK)
             .env("CLUSTER_EMBEDDED_GATEWAYLISTENMULTIADDRESS", "/ip4/127.0.0.1/tcp/0")
@@ -113,9 +113,9 @@ impl Measured {
             .spawn()
             .unwrap();
         let client =
-            reqwest::Client::builder().unix_socket(folder.path().join("node-socket")).build().unwrap();
-        let rpc = Rpc::behind(client.clone());
-        let mut node = Self { process, client, rpc, gateway: String::new(), _folder: folder };
+            reqwest::Client::builder().unix_socket(dir.path().join("node-socket")).build().unwrap();
+        let rpc = Rpc::with_client(client.clone());
+        let mut node = Self { process, client, rpc, gateway: String::new(), _dir: dir };
         let is_up = async || node.client.post("http://node/api/v0/version").send().await.is_ok();
         eventually("the node's RPC", is_up).await.unwrap();
         let address = node.rpc.call("config", &[("arg", "Addresses.Gateway")]).await;
@@ -132,7 +132,7 @@ impl Measured {
 
     /// Reads the first 100 kB of a response. A target with a leading slash goes to the gateway, any other to the RPC
     /// API.
-    async fn begin(&self, target: &str) {
+    async fn read_start(&self, target: &str) {
         let request = match target.starts_with('/') {
             true => reqwest::Client::new().get(format!("{}{target}", self.gateway)),
             false => self.client.post(format!("http://node/api/v0/{target}")),
@@ -148,7 +148,7 @@ impl Measured {
     }
 }
 
-impl Drop for Measured {
+impl Drop for NodeProcess {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -157,8 +157,8 @@ impl Drop for Measured {
 
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-async fn small_content_takes_little_memory() {
-    let node = Measured::start().await;
+async fn small_crafted_dags_use_bounded_memory() {
+    let node = NodeProcess::start().await;
     let mut dag = Dag::default();
     let file = dag.text("x");
     let wide = dag.repeating(file, 5000);
@@ -187,7 +187,7 @@ async fn small_content_takes_little_memory() {
         format!("pin/add?arg={numbers}"),
         format!("dag/get?arg={numbers}"),
     ] {
-        node.begin(&target).await;
+        node.read_start(&target).await;
         let grown = node.peak_mib().saturating_sub(before);
         assert!(grown < 100, "{target:.100}: {grown} MiB");
     }
@@ -195,7 +195,7 @@ async fn small_content_takes_little_memory() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_blocks_do_not_multiply_the_work() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let mut dag = Dag::default();
     let (file, empty) = (dag.text("x"), dag.text(""));
     let leaf = dag.shard(&[("00name", file)]);
@@ -211,7 +211,7 @@ async fn repeated_blocks_do_not_multiply_the_work() {
         .fold(dag.blocks[0].1.len(), |size, (_, data)| 2 * size + data.len());
     dag.store(&node.rpc).await;
     let refusal = async |endpoint, arg: &str| {
-        within(endpoint, node.rpc.ask(endpoint, &[("arg", arg)])).await.unwrap_err()
+        within(endpoint, node.rpc.call_raw(endpoint, &[("arg", arg)])).await.unwrap_err()
     };
     assert!(refusal("ls", &sharded.to_string()).await.contains("occurs twice"));
     node.rpc.call("files/cp", &[("arg", &format!("/ipfs/{sharded}")), ("arg", "/sharded")]).await;
@@ -224,8 +224,8 @@ async fn repeated_blocks_do_not_multiply_the_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_listing_that_is_streamed_is_one_sorted_document() {
-    let node = Local::start().await;
+async fn streamed_listing_is_one_sorted_json_document() {
+    let node = LocalNode::start().await;
     let mut dag = Dag::default();
     let symlink = dag.symlink(&"t".repeat(1_000_000));
     let root = dag.directory(&["f", "e", "d", "c", "b", "a"].map(|name| (name, symlink))).to_string();
@@ -238,8 +238,8 @@ async fn a_listing_that_is_streamed_is_one_sorted_document() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn input_above_a_limit_is_refused_with_the_limit() {
-    let node = Local::start().await;
+async fn oversized_input_is_rejected_with_its_limit() {
+    let node = LocalNode::start().await;
     let mut dag = Dag::default();
     let rules = dag.text(&format!("/:a /{} 302\n", ":a".repeat(3000)));
     let site = dag.directory(&[("_redirects", rules)]);
@@ -269,7 +269,7 @@ async fn input_above_a_limit_is_refused_with_the_limit() {
         ("routing/findprovs", &[("arg", &*long)], "limit is 1024"),
         ("swarm/connect", &[("arg", &*address)], "limit is 4096"),
     ] {
-        let refusal = node.rpc.ask(endpoint, args).await.unwrap_err();
+        let refusal = node.rpc.call_raw(endpoint, args).await.unwrap_err();
         assert!(refusal.contains(expected), "{endpoint}: {refusal:.200}");
     }
     let document = format!(r#"{{"/":"{long}"}}"#).into_bytes();
@@ -279,7 +279,7 @@ async fn input_above_a_limit_is_refused_with_the_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_archive_writes_outside_of_its_root() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let mut dag = Dag::default();
     let (payload, outside) = (dag.text("PAYLOAD"), dag.symlink("/tmp"));
     let inner = dag.directory(&[("x", payload)]);
@@ -302,7 +302,7 @@ async fn no_archive_writes_outside_of_its_root() {
     dag.store(&node.rpc).await;
     let has_payload = async |root: Cid| {
         // The RPC API ends a failed response cleanly, so everything written before the failure arrives.
-        let archive = node.rpc.ask("get", &[("arg", &root.to_string())]).await.unwrap_or_default();
+        let archive = node.rpc.call_raw("get", &[("arg", &root.to_string())]).await.unwrap_or_default();
         archive.windows(7).any(|bytes| bytes == b"PAYLOAD")
     };
     for (root, links) in roots.into_iter().zip(trees) {
@@ -313,8 +313,8 @@ async fn no_archive_writes_outside_of_its_root() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_header_keeps_a_name_or_a_path_as_text() {
-    let node = Local::start().await;
+async fn names_and_paths_are_escaped_in_headers() {
+    let node = LocalNode::start().await;
     let mut dag = Dag::default();
     let file = dag.text("x");
     let directory = dag.directory(&[("x", file)]);

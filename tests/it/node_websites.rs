@@ -4,16 +4,16 @@ use cluster_compat::config::PublicGateway;
 use reqwest::Method;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::nodes::{Local, within};
+use crate::nodes::{LocalNode, within};
 
 fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers().get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()
 }
 
 /// Starts a node with a subdomain gateway at `example.com` and with DNSLink lookups disabled.
-async fn start(change: impl FnOnce(&mut cluster_compat::config::Embedded)) -> Local {
+async fn start(change: impl FnOnce(&mut cluster_compat::config::Embedded)) -> LocalNode {
     let known = PublicGateway { use_subdomains: true, ..PublicGateway::default() };
-    Local::start_with(|config| {
+    LocalNode::start_with(|config| {
         config.no_dnslink = true;
         config.public_gateways.insert("example.com".into(), Some(known));
         change(config);
@@ -22,14 +22,14 @@ async fn start(change: impl FnOnce(&mut cluster_compat::config::Embedded)) -> Lo
 }
 
 /// Returns the CID of a directory in the form used in a subdomain (CIDv1, base32).
-async fn subdomain(node: &Local, root: &str) -> String {
+async fn subdomain(node: &LocalNode, root: &str) -> String {
     let formatted = node.rpc.call("dag/resolve", &[("arg", root), ("cid-base", "base32")]).await;
     let cid: cid::Cid = formatted["Cid"]["/"].as_str().unwrap().parse().unwrap();
     cid::Cid::new_v1(cid.codec(), *cid.hash()).to_string()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_website_answers_by_its_own_rules() {
+async fn subdomain_gateway_applies_redirects_rules() {
     let node = start(|_| ()).await;
     let rules = "/old/* /new/:splat 302\n/app/* /app.html 200\n/* /lost.html 404\n";
     let files = [
@@ -39,7 +39,7 @@ async fn a_website_answers_by_its_own_rules() {
         ("here.txt", b"here"),
         ("broken/_redirects", b"/a /b 301!\n"),
     ];
-    let root = node.add_folder(&files).await;
+    let root = node.add_directory(&files).await;
     let host = format!("{}.ipfs.example.com", subdomain(&node, &root).await);
     let get = async |path: &str| node.get(path, &[("host", &host)]).await;
     assert_eq!(get("/here.txt").await.text().await.unwrap(), "here");
@@ -64,10 +64,10 @@ async fn a_website_answers_by_its_own_rules() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_domain_of_the_configuration_is_a_website() {
+async fn configured_dnslink_domain_is_served_as_a_website() {
     let first = start(|_| ()).await;
-    let root = first.add_folder(&[("docs/index.html", b"<p>docs</p>"), ("docs/a/b.txt", b"b")]).await;
-    let car = first.rpc.ask("dag/export", &[("arg", &root)]).await.unwrap();
+    let root = first.add_directory(&[("docs/index.html", b"<p>docs</p>"), ("docs/a/b.txt", b"b")]).await;
+    let car = first.rpc.request("dag/export", &[("arg", &root)]).await.unwrap();
     first.stop().await;
     let node = start(|config| {
         config.dnslinks.insert("docs.example.org".into(), format!("/ipfs/{root}/docs"));
@@ -95,11 +95,11 @@ async fn a_domain_of_the_configuration_is_a_website() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_that_fetches_nothing_refuses_at_once() {
-    let (node, other) = (start(|config| config.no_fetch = true).await, Local::start().await);
-    node.meet(&other).await;
-    let here = node.add_folder(&[("a.txt", b"here")]).await;
-    let there = other.add_folder(&[("b.txt", b"there")]).await;
+async fn no_fetch_gateway_returns_404_for_remote_content() {
+    let (node, other) = (start(|config| config.no_fetch = true).await, LocalNode::start().await);
+    node.connect(&other).await;
+    let here = node.add_directory(&[("a.txt", b"here")]).await;
+    let there = other.add_directory(&[("b.txt", b"there")]).await;
     assert_eq!(node.get(&format!("/ipfs/{here}/a.txt"), &[]).await.text().await.unwrap(), "here");
     for query in ["", "?format=raw", "?format=car", "?format=tar"] {
         let refused = within(query, node.get(&format!("/ipfs/{there}{query}"), &[])).await;
@@ -111,13 +111,13 @@ async fn a_gateway_that_fetches_nothing_refuses_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_of_verified_content_serves_no_files() {
+async fn trustless_gateway_serves_no_deserialized_files() {
     let trustless = PublicGateway { deserialized_responses: false, ..PublicGateway::default() };
     let node = start(|config| {
         config.public_gateways.insert("trustless.example".into(), Some(trustless));
     })
     .await;
-    let root = node.add_folder(&[("a.txt", b"a")]).await;
+    let root = node.add_directory(&[("a.txt", b"a")]).await;
     for (path, status) in [
         ("", 406),
         ("/a.txt", 406),
@@ -125,16 +125,16 @@ async fn a_gateway_of_verified_content_serves_no_files() {
         ("?format=raw", 200),
         ("/a.txt?format=car", 200),
     ] {
-        let answer = node.get(&format!("/ipfs/{root}{path}"), &[("host", "trustless.example")]).await;
-        assert_eq!(answer.status(), status, "{path}");
+        let response = node.get(&format!("/ipfs/{root}{path}"), &[("host", "trustless.example")]).await;
+        assert_eq!(response.status(), status, "{path}");
     }
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_browser_may_have_the_gateway_as_its_proxy() {
+async fn gateway_works_as_an_http_proxy() {
     let node = start(|_| ()).await;
-    let root = node.add_folder(&[("a.txt", b"through a tunnel")]).await;
+    let root = node.add_directory(&[("a.txt", b"through a tunnel")]).await;
     let host = format!("{}.ipfs.example.com", subdomain(&node, &root).await);
     let address = format!("127.0.0.1:{}", node.gateway_port());
     let mut stream = tokio::net::TcpStream::connect(&address).await.unwrap();
@@ -162,18 +162,18 @@ async fn a_browser_may_have_the_gateway_as_its_proxy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_of_other_origins_may_read_what_is_served() {
+async fn gateway_allows_cross_origin_reads() {
     let node = start(|_| ()).await;
     for method in [Method::GET, Method::HEAD, Method::OPTIONS] {
-        let answer =
-            node.ask(method.clone(), "/ipfs/bafkqabtimvwgy3yk", &[("origin", "https://a.example")]).await;
+        let response =
+            node.request(method.clone(), "/ipfs/bafkqabtimvwgy3yk", &[("origin", "https://a.example")]).await;
         assert_eq!(
-            (answer.status().as_u16(), header(&answer, "access-control-allow-origin")),
+            (response.status().as_u16(), header(&response, "access-control-allow-origin")),
             (200, "*".into())
         );
-        assert!(header(&answer, "access-control-allow-methods").contains("HEAD"), "{method}");
-        assert!(header(&answer, "access-control-expose-headers").contains("X-Ipfs-Roots"), "{method}");
+        assert!(header(&response, "access-control-allow-methods").contains("HEAD"), "{method}");
+        assert!(header(&response, "access-control-expose-headers").contains("X-Ipfs-Roots"), "{method}");
     }
-    assert_eq!(node.ask(Method::POST, "/ipfs/bafkqabtimvwgy3yk", &[]).await.status(), 405);
+    assert_eq!(node.request(Method::POST, "/ipfs/bafkqabtimvwgy3yk", &[]).await.status(), 405);
     node.stop().await;
 }

@@ -7,20 +7,20 @@ use node::{Node, NodeArgs};
 use test_support::kubo::Rpc;
 
 /// An embedded node that listens on loopback only.
-pub(crate) struct Local {
+pub(crate) struct LocalNode {
     pub(crate) node: Node,
     pub(crate) rpc: Rpc,
-    pub(crate) folder: tempfile::TempDir,
+    pub(crate) dir: tempfile::TempDir,
 }
 
-impl Local {
+impl LocalNode {
     pub(crate) async fn start() -> Self {
         Self::start_in(tempfile::tempdir().unwrap()).await.unwrap()
     }
 
     /// Starts a node that keeps its data in `dir`.
-    pub(crate) async fn start_in(folder: tempfile::TempDir) -> Result<Self, String> {
-        Self::start_as(folder, |_| ()).await
+    pub(crate) async fn start_in(dir: tempfile::TempDir) -> Result<Self, String> {
+        Self::start_as(dir, |_| ()).await
     }
 
     /// Starts a node after `change` has edited its configuration.
@@ -28,7 +28,7 @@ impl Local {
         Self::start_as(tempfile::tempdir().unwrap(), change).await.unwrap()
     }
 
-    async fn start_as(folder: tempfile::TempDir, change: impl FnOnce(&mut Embedded)) -> Result<Self, String> {
+    async fn start_as(dir: tempfile::TempDir, change: impl FnOnce(&mut Embedded)) -> Result<Self, String> {
         let addr = |text: &str| text.parse::<Multiaddr>().unwrap();
         let mut config = Embedded {
             swarm_listen_multiaddress: vec![
@@ -42,10 +42,10 @@ impl Local {
             ..Embedded::default()
         };
         change(&mut config);
-        let args = NodeArgs { config, folder: folder.path().to_owned(), keypair: None, is_alone: true };
+        let args = NodeArgs { config, folder: dir.path().to_owned(), keypair: None, is_alone: true };
         let node = Node::start(args).await.map_err(|cause| cause.to_string())?;
         let rpc = Rpc::new(&node.apis()[0]);
-        Ok(Self { node, rpc, folder })
+        Ok(Self { node, rpc, dir })
     }
 
     /// Returns the node's TCP swarm address, including its peer id.
@@ -56,13 +56,13 @@ impl Local {
     }
 
     /// Connects this node to `other`.
-    pub(crate) async fn meet(&self, other: &Self) {
+    pub(crate) async fn connect(&self, other: &Self) {
         self.rpc.call("swarm/connect", &[("arg", &other.addr())]).await;
     }
 
     /// Sends a `GET` request to the node's gateway.
     pub(crate) async fn get(&self, path: &str, headers: &[(&str, &str)]) -> reqwest::Response {
-        self.ask(reqwest::Method::GET, path, headers).await
+        self.request(reqwest::Method::GET, path, headers).await
     }
 
     /// Returns the port of the node's gateway.
@@ -71,7 +71,7 @@ impl Local {
     }
 
     /// Sends a request with any method to the node's gateway, without following redirects.
-    pub(crate) async fn ask(
+    pub(crate) async fn request(
         &self,
         method: reqwest::Method,
         path: &str,
@@ -86,7 +86,7 @@ impl Local {
     }
 
     /// Adds a directory of files, given as paths with their content, and returns the directory's CID.
-    pub(crate) async fn add_folder(&self, files: &[(&str, &[u8])]) -> String {
+    pub(crate) async fn add_directory(&self, files: &[(&str, &[u8])]) -> String {
         for (name, bytes) in files {
             let path = format!("/made/{name}");
             let args =
@@ -98,7 +98,7 @@ impl Local {
     }
 
     pub(crate) async fn stop(self) -> tempfile::TempDir {
-        within("the node's end", self.node.stop()).await;
-        self.folder
+        within("the node stops", self.node.stop()).await;
+        self.dir
     }
 }

@@ -15,14 +15,14 @@ use test_support::{Peer, SECRET, cid, eventually, service};
 const NOT_SERVED: &[(&str, &str)] = &[
     ("libp2p_autonat_", "how Go's library looks for its own addresses"),
     ("libp2p_autorelay_", "how Go's library looks for relays"),
-    ("libp2p_eventbus_", "a part of Go's library that ours has not"),
+    ("libp2p_eventbus_", "rust-libp2p has no event bus"),
     ("libp2p_holepunch_", "how Go's library punches holes"),
     ("libp2p_identify_addrs_", "sizes of Go's own records"),
-    ("libp2p_identify_conn_push_support_total", "our library does not report it"),
-    ("libp2p_identify_identify_pushes_triggered_total", "our library pushes to each connection by itself"),
+    ("libp2p_identify_conn_push_support_total", "rust-libp2p does not report it"),
+    ("libp2p_identify_identify_pushes_triggered_total", "rust-libp2p pushes to each connection by itself"),
     ("libp2p_identify_protocols_", "sizes of Go's own records"),
-    ("libp2p_rcmgr_conn_memory", "our swarm reserves no memory"),
-    ("libp2p_rcmgr_memory", "our swarm reserves no memory"),
+    ("libp2p_rcmgr_conn_memory", "the Rust swarm reserves no memory"),
+    ("libp2p_rcmgr_memory", "the Rust swarm reserves no memory"),
     ("libp2p_rcmgr_peer_", "distributions of Go's resource manager"),
     ("libp2p_rcmgr_previous_", "distributions of Go's resource manager"),
     ("libp2p_relaysvc_", "how Go's library relays"),
@@ -82,18 +82,18 @@ struct Collector {
 }
 
 impl Collector {
-    fn start(answers: bool) -> Self {
+    fn start(responds: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let bodies = Arc::<Mutex<Vec<Vec<u8>>>>::default();
-        let taken = Arc::clone(&bodies);
+        let received = Arc::clone(&bodies);
         let is_busy = Arc::new(AtomicBool::new(true));
         std::thread::spawn(move || {
             let mut open = Vec::new();
             for stream in listener.incoming().flatten() {
-                if answers {
-                    let (taken, is_busy) = (Arc::clone(&taken), Arc::clone(&is_busy));
-                    std::thread::spawn(move || take(stream, &taken, &is_busy));
+                if responds {
+                    let (received, is_busy) = (Arc::clone(&received), Arc::clone(&is_busy));
+                    std::thread::spawn(move || serve_collector(stream, &received, &is_busy));
                 } else {
                     open.push(stream);
                 }
@@ -113,7 +113,7 @@ impl Collector {
     }
 }
 
-fn take(mut stream: TcpStream, taken: &Mutex<Vec<Vec<u8>>>, is_busy: &AtomicBool) {
+fn serve_collector(mut stream: TcpStream, received: &Mutex<Vec<Vec<u8>>>, is_busy: &AtomicBool) {
     let mut read = Vec::new();
     let mut piece = [0; 4096];
     loop {
@@ -122,18 +122,18 @@ fn take(mut stream: TcpStream, taken: &Mutex<Vec<Vec<u8>>>, is_busy: &AtomicBool
             assert!(head.starts_with("post /v1/traces http/1.1"), "{head}");
             assert!(head.contains("content-type: application/x-protobuf"), "{head}");
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
-            let whole = end + 4 + length.parse::<usize>().unwrap();
-            if read.len() < whole {
+            let request_len = end + 4 + length.parse::<usize>().unwrap();
+            if read.len() < request_len {
                 break;
             }
-            let batch = read[end + 4..whole].to_vec();
-            read.drain(..whole);
+            let batch = read[end + 4..request_len].to_vec();
+            read.drain(..request_len);
             if is_busy.swap(false, Ordering::Relaxed) {
                 let busy = b"HTTP/1.1 503 Busy\r\nRetry-After: 0\r\nContent-Length: 0\r\n\r\n";
                 stream.write_all(busy).unwrap();
                 continue;
             }
-            taken.lock().unwrap().push(batch);
+            received.lock().unwrap().push(batch);
             stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").unwrap();
         }
         match stream.read(&mut piece) {
@@ -165,13 +165,13 @@ fn value(page: &str, name: &str) -> Option<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_and_traces_of_a_peer_are_those_of_the_original() {
+async fn metrics_and_traces_match_those_of_a_go_peer() {
     let collector = Collector::start(true);
     let daemons = [FakeKubo::start().await.unwrap(), FakeKubo::start().await.unwrap()];
     let socket = tempfile::tempdir().unwrap();
     let mut first = Peer::init_member(&daemons[0], SECRET, |config| {
-        let folder = socket.path().join("metrics");
-        observe(config, &format!("/unix{}", folder.display()), Some(&collector));
+        let dir = socket.path().join("metrics");
+        observe(config, &format!("/unix{}", dir.display()), Some(&collector));
     });
     std::os::unix::fs::symlink(socket.path().join("metrics"), first.path("metrics")).unwrap();
     first.start_with(&["--stats"]).await;
@@ -209,11 +209,11 @@ async fn metrics_and_traces_of_a_peer_are_those_of_the_original() {
         (status, kind.as_str()),
         (200, "text/plain; version=0.0.4; charset=utf-8; escaping=underscores")
     );
-    let (ours, theirs) = (families(&text), recorded());
-    for (name, family) in &theirs {
+    let (exported, go_families) = (families(&text), recorded());
+    for (name, family) in &go_families {
         match is_served(name) {
-            true => assert_eq!(ours.get(name), Some(family), "{name}"),
-            false => assert!(!ours.contains_key(name), "{name} is served but listed as not served"),
+            true => assert_eq!(exported.get(name), Some(family), "{name}"),
+            false => assert!(!exported.contains_key(name), "{name} is served but listed as not served"),
         }
     }
     let counts = ["ipfscluster_pins", "ipfscluster_pins_pin_add", "ipfscluster_pins_pin_add_errors"];
@@ -255,7 +255,7 @@ async fn metrics_and_traces_of_a_peer_are_those_of_the_original() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_that_never_answers_costs_spans_and_no_time() {
+async fn unresponsive_collector_delays_neither_requests_nor_shutdown() {
     let collector = Collector::start(false);
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| observe(config, "/ip4/127.0.0.1/tcp/0", Some(&collector)));
@@ -272,7 +272,7 @@ async fn a_collector_that_never_answers_costs_spans_and_no_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_tracing_nothing_of_it_is_counted() {
+async fn tracing_metrics_are_absent_without_tracing() {
     let daemon = FakeKubo::start().await.unwrap();
     let socket = tempfile::tempdir().unwrap();
     let mut peer = Peer::init(&daemon, |config| {
@@ -284,9 +284,9 @@ async fn without_tracing_nothing_of_it_is_counted() {
     peer.rest("GET", "/pins").await;
     let (_, _, text) = page(&peer, "/metrics").await;
     for (name, family) in recorded() {
-        let is_of_tracing = name.contains("opencensus") || name.contains("gorpc");
+        let is_tracing_metric = name.contains("opencensus") || name.contains("gorpc");
         let needs_a_connection = name.starts_with("libp2p_swarm") || name.starts_with("libp2p_identify");
-        if is_of_tracing {
+        if is_tracing_metric {
             assert!(!text.contains(&name), "{name}");
         } else if is_served(&name) && !needs_a_connection {
             assert_eq!(families(&text).get(&name), Some(&family), "{name}");
@@ -297,14 +297,14 @@ async fn without_tracing_nothing_of_it_is_counted() {
 /// Runs `state export`, which logs exactly one line. Returns standard output, standard error and the log file's
 /// content.
 fn logged(vars: &[(&str, &str)], args: &[&str]) -> (String, String, String) {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let run = |args: &[&str], vars: &[(&str, &str)]| {
-        let output = service(folder.path(), args).envs(vars.iter().copied()).output().unwrap();
+        let output = service(dir.path(), args).envs(vars.iter().copied()).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
     };
     run(&["init"], &[]);
-    let file = folder.path().join("log").to_str().unwrap().to_owned();
+    let file = dir.path().join("log").to_str().unwrap().to_owned();
     let vars: Vec<_> = vars
         .iter()
         .map(|(key, value)| (*key, if *value == "FILE" { file.as_str() } else { value }))
@@ -314,7 +314,7 @@ fn logged(vars: &[(&str, &str)], args: &[&str]) -> (String, String, String) {
 }
 
 #[test]
-fn logs_go_where_and_how_the_environment_specifies() {
+fn environment_controls_log_output_format_and_level() {
     let message = "state successfully exported";
     let (out, err, _) = logged(&[], &[]);
     let columns: Vec<&str> = err.trim_end().split('\t').collect();

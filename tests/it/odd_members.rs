@@ -12,46 +12,46 @@ use tokio::time::Instant;
 use wire::call::{Response, ServiceId};
 use wire::{id, metric};
 
-use crate::scripted::Scripted;
+use crate::scripted::ScriptedPeer;
 
 /// Maximum response time: 15 s for an unresponsive member, plus 5 s of slack for a busy machine.
-const ANSWER_LIMIT: Duration = Duration::from_secs(15 + 5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15 + 5);
 
 const HOUR: i64 = 3_600_000_000_000;
 
 /// A Rust peer that is connected to scripted members.
-struct Odd {
+struct Fixture {
     _daemon: FakeKubo,
-    ours: Peer,
-    our_id: String,
+    rust: Peer,
+    rust_id: String,
 }
 
-impl Odd {
-    async fn start(members: &[Scripted], change: impl FnOnce(&mut Value)) -> Self {
+impl Fixture {
+    async fn start(members: &[ScriptedPeer], change: impl FnOnce(&mut Value)) -> Self {
         let daemon = FakeKubo::start().await.unwrap();
         let addrs: Vec<_> = members.iter().map(|member| member.addr.to_string()).collect();
-        let mut ours = Peer::init_member(&daemon, SECRET, |config| {
+        let mut rust = Peer::init_member(&daemon, SECRET, |config| {
             config["cluster"]["peer_addresses"] = json!(addrs);
             change(config);
         });
-        ours.start().await;
-        let (our_id, _) = ours.id_and_addr().await;
+        rust.start().await;
+        let (rust_id, _) = rust.id_and_addr().await;
         for member in members {
-            member.grafted(&our_id).await;
+            member.grafted(&rust_id).await;
         }
-        Self { _daemon: daemon, ours, our_id }
+        Self { _daemon: daemon, rust, rust_id }
     }
 
     /// Waits until the Rust peer has received a ping from `member`.
-    async fn knows(&self, member: &Scripted) {
+    async fn wait_for_ping(&self, member: &ScriptedPeer) {
         let id = member.id.to_string();
-        let known = async || self.ours.rest("GET", "/monitor/metrics/ping").await.text().contains(&id);
+        let known = async || self.rust.rest("GET", "/monitor/metrics/ping").await.text().contains(&id);
         eventually("the member is known", known).await.unwrap();
     }
 }
 
 /// Makes `member` publish a ping that expires in `lifetime` nanoseconds.
-async fn ping(member: &mut Scripted, lifetime: i64) {
+async fn ping(member: &mut ScriptedPeer, lifetime: i64) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let ping = Metric {
         name: "ping".into(),
@@ -73,12 +73,12 @@ fn head(service: &str, method: &str, error: &str, error_type: i64) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clock_that_is_off_by_an_hour_is_named_once_and_does_no_harm() {
-    let Some(ahead) = Scripted::start(&[]).await else { return };
-    let Some(behind) = Scripted::start(&[]).await else { return };
-    let Some(right) = Scripted::start(&[]).await else { return };
+async fn clock_skew_is_logged_once_and_tolerated() {
+    let Some(ahead) = ScriptedPeer::start(&[]).await else { return };
+    let Some(behind) = ScriptedPeer::start(&[]).await else { return };
+    let Some(right) = ScriptedPeer::start(&[]).await else { return };
     let mut members = [ahead, behind, right];
-    let odd = Odd::start(&members, |_| {}).await;
+    let fixture = Fixture::start(&members, |_| {}).await;
     // Each ping is valid for twice the ping interval, according to its sender's skewed clock.
     let interval = Duration::from_millis(250);
     let mut ticks = tokio::time::interval(interval);
@@ -89,31 +89,31 @@ async fn a_clock_that_is_off_by_an_hour_is_named_once_and_does_no_harm() {
         }
     }
     let [ahead, behind, right] = &members;
-    odd.knows(ahead).await;
+    fixture.wait_for_ping(ahead).await;
     for (member, word) in [(ahead, "ahead"), (behind, "behind")] {
         let id = member.id.to_string();
-        let about = || odd.ours.logged(&format!("the clock of {id}"));
-        eventually("the clock is named", async || !about().is_empty()).await.unwrap();
+        let about = || fixture.rust.logged(&format!("the clock of {id}"));
+        eventually("the clock skew is logged", async || !about().is_empty()).await.unwrap();
         let logged = about();
         assert_eq!(logged.len(), 1, "{logged:?}");
         let line = &logged[0];
         assert!(line.contains("WARN") && line.contains(word), "{line}");
         assert!(line.contains("about 1h0m") || line.contains("about 59m"), "{line}");
     }
-    assert!(odd.ours.logged(&format!("the clock of {}", right.id)).is_empty());
+    assert!(fixture.rust.logged(&format!("the clock of {}", right.id)).is_empty());
     // As in the Go implementation, a peer whose clock is behind is not a member, but a peer whose clock is ahead is.
-    let pings = odd.ours.rest("GET", "/monitor/metrics/ping").await.text();
+    let pings = fixture.rust.rest("GET", "/monitor/metrics/ping").await.text();
     assert!(pings.contains(&ahead.id.to_string()) && !pings.contains(&behind.id.to_string()), "{pings}");
-    let reply = odd.ours.rest("POST", &format!("/pins/{}?name=n", cid(1))).await;
+    let reply = fixture.rust.rest("POST", &format!("/pins/{}?name=n", cid(1))).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_hang_flood_or_talk_nonsense_cost_their_own_rows_in_time() {
+async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
     let kinds = ["hangs", "floods", "nonsense", "cut", "refuses"];
     let mut members = Vec::new();
     for kind in kinds {
-        let Some(mut member) = Scripted::start(&[]).await else { return };
+        let Some(mut member) = ScriptedPeer::start(&[]).await else { return };
         for (service, method) in [
             ("Cluster", "IDStream"),
             ("Cluster", "Peers"),
@@ -139,29 +139,29 @@ async fn members_that_hang_flood_or_talk_nonsense_cost_their_own_rows_in_time() 
         }
         members.push(member);
     }
-    let odd = Odd::start(&members, |_| {}).await;
+    let fixture = Fixture::start(&members, |_| {}).await;
     let pin = format!("/pins/{}", cid(1));
-    assert_eq!(odd.ours.rest("POST", &format!("{pin}?name=n")).await.status, 200);
+    assert_eq!(fixture.rust.rest("POST", &format!("{pin}?name=n")).await.status, 200);
     for member in &mut members {
         ping(member, HOUR).await;
     }
     for member in &members {
-        odd.knows(member).await;
+        fixture.wait_for_ping(member).await;
     }
     let recover = format!("{pin}/recover");
     let started = Instant::now();
-    let ask = async |method: &str, target: &str| {
-        let answer = odd.ours.rest(method, target).await.documents();
-        (answer, started.elapsed())
+    let timed_request = async |method: &str, target: &str| {
+        let response = fixture.rust.rest(method, target).await.documents();
+        (response, started.elapsed())
     };
     let (peers, one, all, recovered, recovered_all, collected, graph) = tokio::join!(
-        ask("GET", "/peers"),
-        ask("GET", &pin),
-        ask("GET", "/pins"),
-        ask("POST", &recover),
-        ask("POST", "/pins/recover"),
-        ask("POST", "/ipfs/gc"),
-        ask("GET", "/health/graph"),
+        timed_request("GET", "/peers"),
+        timed_request("GET", &pin),
+        timed_request("GET", "/pins"),
+        timed_request("POST", &recover),
+        timed_request("POST", "/pins/recover"),
+        timed_request("POST", "/ipfs/gc"),
+        timed_request("GET", "/health/graph"),
     );
     let ids: Vec<_> = members.iter().map(|member| member.id.to_string()).collect();
     let expected: [&[&str]; 4] = [
@@ -185,21 +185,21 @@ async fn members_that_hang_flood_or_talk_nonsense_cost_their_own_rows_in_time() 
                 wrong.push(format!("{what}, {kind}: {error:?}"));
             }
         }
-        let own = error_of(&odd.our_id);
+        let own = error_of(&fixture.rust_id);
         if own.as_deref() != Some("") {
             wrong.push(format!("{what}, ours: {own:?}"));
         }
     };
     let text = |error: &Value| error.as_str().map(str::to_owned);
     check("GET /peers", &|id| text(&peers.0.iter().find(|row| row["id"] == id)?["error"]));
-    for (what, answer) in [
+    for (what, response) in [
         ("GET /pins/{cid}", &one.0),
         ("GET /pins", &all.0),
         ("POST /pins/{cid}/recover", &recovered.0),
         ("POST /ipfs/gc", &collected.0),
     ] {
         check(what, &|id| {
-            let row = answer.first()?["peer_map"].get(id)?;
+            let row = response.first()?["peer_map"].get(id)?;
             Some(row.get("error").and_then(Value::as_str).unwrap_or_default().to_owned())
         });
     }
@@ -215,24 +215,24 @@ async fn members_that_hang_flood_or_talk_nonsense_cost_their_own_rows_in_time() 
         ("POST /ipfs/gc", collected.1 / 2),
     ] {
         eprintln!("{what}: {took:.1?}");
-        if took > ANSWER_LIMIT {
+        if took > RESPONSE_TIMEOUT {
             wrong.push(format!("{what} took {took:.1?}"));
         }
     }
     eprintln!("GET /health/graph: {:.1?}", graph.1);
-    assert!(wrong.is_empty(), "{}\n{}", wrong.join("\n"), odd.ours.log());
+    assert!(wrong.is_empty(), "{}\n{}", wrong.join("\n"), fixture.rust.log());
     // The log must name each member whose row failed.
     for (id, kind) in ids.iter().zip(kinds).take(expected.len()) {
-        let logged = odd.ours.logged(id);
+        let logged = fixture.rust.logged(id);
         assert!(logged.iter().any(|line| line.contains("error in broadcast response")), "{kind}: {logged:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_that_is_not_trusted_is_refused_but_for_what_is_open() {
-    let Some(member) = Scripted::start(&[]).await else { return };
+async fn untrusted_caller_may_use_only_open_methods() {
+    let Some(member) = ScriptedPeer::start(&[]).await else { return };
     let mut members = [member];
-    let odd = Odd::start(&members, |config| config["consensus"]["crdt"]["trusted_peers"] = json!([])).await;
+    let fixture = Fixture::start(&members, |config| config["consensus"]["crdt"]["trusted_peers"] = json!([])).await;
     for (service, method, argument, error_type) in [
         ("PinTracker", "Status", "c0", 3),
         ("PinTracker", "StatusAll", "00", 3),
@@ -245,15 +245,15 @@ async fn a_caller_that_is_not_trusted_is_refused_but_for_what_is_open() {
         ("Cluster", "Version", "80", 0),
     ] {
         let call = ServiceId { service: service.into(), method: method.into() }.encode();
-        let answer = members[0].run(&format!("ask {} {}{argument}", odd.our_id, hex::encode(call))).await;
-        let reply = hex::decode(answer["reply"].as_str().unwrap()).unwrap();
+        let response = members[0].run(&format!("ask {} {}{argument}", fixture.rust_id, hex::encode(call))).await;
+        let reply = hex::decode(response["reply"].as_str().unwrap()).unwrap();
         let head = Response::decode(&reply).unwrap();
         assert_eq!(head.error_type, error_type, "{service}.{method}: {head:?}");
         assert_eq!(head.error.is_empty(), error_type == 0, "{service}.{method}: {head:?}");
         if method == "ID" {
             let body = &reply[head.encode().len()..];
             let id: Id = id::decode(body).unwrap();
-            assert_eq!(id.id.unwrap().to_string(), odd.our_id);
+            assert_eq!(id.id.unwrap().to_string(), fixture.rust_id);
         }
     }
 }

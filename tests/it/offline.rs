@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 use test_support::{cid, service, spawn_quiet};
 
 /// Timeout for a command; generous because the machine may be busy.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An initialised configuration directory with no running peer.
-struct Folder(tempfile::TempDir);
+struct ConfigDir(tempfile::TempDir);
 
-impl Folder {
+impl ConfigDir {
     fn new() -> Self {
-        let folder = Self(tempfile::tempdir().unwrap());
-        succeeded(folder.run(&["init"]));
-        folder
+        let dir = Self(tempfile::tempdir().unwrap());
+        succeeded(dir.run(&["init"]));
+        dir
     }
 
     fn command(&self, args: &[&str]) -> Command {
@@ -76,124 +76,124 @@ fn names(export: &str) -> Vec<String> {
     names
 }
 
-fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
-    let end = Instant::now() + LIMIT;
-    while !is_so() {
-        assert!(Instant::now() < end, "{what} did not come");
+fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
+    let end = Instant::now() + TIMEOUT;
+    while !condition() {
+        assert!(Instant::now() < end, "{what} timed out");
         std::thread::yield_now();
     }
 }
 
 #[test]
-fn an_import_that_is_killed_leaves_the_old_state_or_the_new_one() {
+fn killed_import_leaves_the_old_or_the_new_state() {
     let (old, new) = (lines("old", 3), lines("new", 4000));
-    let folder = Folder::new();
-    folder.import(&old);
-    let before = folder.state();
+    let dir = ConfigDir::new();
+    dir.import(&old);
+    let before = dir.state();
     // Kill the import while it reads its input.
-    let mut importing = folder.piped(&["state", "import", "-f"]);
+    let mut importing = dir.piped(&["state", "import", "-f"]);
     importing.stdin.as_mut().unwrap().write_all(&new.as_bytes()[..new.len() / 2]).unwrap();
     importing.kill().unwrap();
     importing.wait().unwrap();
-    assert_eq!(folder.state(), before);
+    assert_eq!(dir.state(), before);
     // Kill the import while it writes the new database, a little later in each round.
-    let file = folder.file(&new);
+    let file = dir.file(&new);
     let mut n_new = 0;
     for n in 0..12u64 {
-        let mut importing = folder.command(&["state", "import", "-f", file.to_str().unwrap()]);
+        let mut importing = dir.command(&["state", "import", "-f", file.to_str().unwrap()]);
         let mut importing = importing.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         let wanted_bytes = 1 + n * 200_000;
         wait_for("the new state, or the end", || {
-            let n_bytes = std::fs::metadata(folder.next()).map_or(0, |file| file.len());
+            let n_bytes = std::fs::metadata(dir.next()).map_or(0, |file| file.len());
             n_bytes >= wanted_bytes || importing.try_wait().unwrap().is_some()
         });
         importing.kill().unwrap();
         importing.wait().unwrap();
-        let after = folder.state();
+        let after = dir.state();
         if after != before {
             assert_eq!(names(&after), names(&new));
             n_new += 1;
-            folder.import(&old);
+            dir.import(&old);
         }
     }
     assert!(n_new < 12, "none was killed in time");
-    folder.import(&new);
-    assert_eq!(names(&folder.state()), names(&new));
+    dir.import(&new);
+    assert_eq!(names(&dir.state()), names(&new));
 }
 
 #[test]
-fn a_cleanup_that_is_killed_leaves_the_old_state_or_none() {
-    let folder = Folder::new();
+fn killed_cleanup_leaves_the_old_or_an_empty_state() {
+    let dir = ConfigDir::new();
     let old = lines("old", 3);
     for _ in 0..5 {
-        folder.import(&old);
-        let before = folder.state();
-        let mut cleaning = folder.piped(&["state", "cleanup", "-f"]);
+        dir.import(&old);
+        let before = dir.state();
+        let mut cleaning = dir.piped(&["state", "cleanup", "-f"]);
         wait_for("a beginning, or the end", || {
-            folder.next().exists() || cleaning.try_wait().unwrap().is_some()
+            dir.next().exists() || cleaning.try_wait().unwrap().is_some()
         });
         cleaning.kill().unwrap();
         cleaning.wait().unwrap();
-        let after = folder.state();
+        let after = dir.state();
         assert!(after == before || after.is_empty(), "{after}");
     }
-    succeeded(folder.run(&["state", "cleanup", "-f"]));
-    assert_eq!(folder.state(), "");
+    succeeded(dir.run(&["state", "cleanup", "-f"]));
+    assert_eq!(dir.state(), "");
 }
 
 /// Runs a command with a file size limit of 1 MiB, which simulates a full disk.
-fn on_a_small_disk(folder: &Folder, args: &[&str]) -> Output {
+fn on_a_small_disk(dir: &ConfigDir, args: &[&str]) -> Output {
     let mut shell = Command::new("sh");
     shell.arg0("sh").args(["-c", "trap '' XFSZ; ulimit -f 2048; exec \"$0\" \"$@\""]);
-    shell.arg(env!("CARGO_BIN_EXE_ipfs-cluster-service")).arg("-c").arg(folder.0.path()).args(args);
+    shell.arg(env!("CARGO_BIN_EXE_ipfs-cluster-service")).arg("-c").arg(dir.0.path()).args(args);
     shell.output().unwrap()
 }
 
 #[test]
-fn a_full_disk_ends_an_import_and_an_export_with_one_clear_line_and_changes_nothing() {
-    let folder = Folder::new();
+fn full_disk_fails_import_and_export_with_a_clear_error() {
+    let dir = ConfigDir::new();
     let many = lines("new", 9000);
-    folder.import(&lines("old", 3));
-    let before = folder.state();
-    let file = folder.file(&many);
-    let refused = on_a_small_disk(&folder, &["state", "import", "-f", file.to_str().unwrap()]);
+    dir.import(&lines("old", 3));
+    let before = dir.state();
+    let file = dir.file(&many);
+    let refused = on_a_small_disk(&dir, &["state", "import", "-f", file.to_str().unwrap()]);
     assert_eq!(refused.status.code(), Some(1));
     let message = String::from_utf8(refused.stderr).unwrap();
     assert!(
         message.contains("error importing state: ") && message.contains("the disk may be full"),
         "{message}"
     );
-    assert_eq!(folder.state(), before);
-    assert!(!folder.next().exists());
-    folder.import(&many);
-    let out = folder.0.path().join("out.json");
-    let refused = on_a_small_disk(&folder, &["state", "export", "-f", out.to_str().unwrap()]);
+    assert_eq!(dir.state(), before);
+    assert!(!dir.next().exists());
+    dir.import(&many);
+    let out = dir.0.path().join("out.json");
+    let refused = on_a_small_disk(&dir, &["state", "export", "-f", out.to_str().unwrap()]);
     assert_eq!(refused.status.code(), Some(1));
     let message = String::from_utf8(refused.stderr).unwrap();
     assert!(message.contains("error exporting state: ") && message.contains("File too large"), "{message}");
 }
 
 #[test]
-fn a_damaged_file_or_stream_changes_nothing() {
-    let folder = Folder::new();
-    folder.import(&lines("old", 3));
-    let before = folder.state();
+fn malformed_import_changes_nothing() {
+    let dir = ConfigDir::new();
+    dir.import(&lines("old", 3));
+    let before = dir.state();
     let good = lines("new", 10);
     for bad in ["{", "null", "{}", "{\"cid\":null}", "{\"cid\":\"QmBad\"}", "no JSON", "[]", "\u{0}"] {
         let text = format!("{good}{bad}\n");
-        let file = folder.file(&text);
-        let from_file = folder.run(&["state", "import", "-f", file.to_str().unwrap()]);
+        let file = dir.file(&text);
+        let from_file = dir.run(&["state", "import", "-f", file.to_str().unwrap()]);
         assert_eq!(from_file.status.code(), Some(1), "{bad}");
-        let mut importing = folder.piped(&["state", "import", "-f"]);
+        let mut importing = dir.piped(&["state", "import", "-f"]);
         importing.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
         assert_eq!(importing.wait().unwrap().code(), Some(1), "{bad}");
-        assert_eq!(folder.state(), before, "{bad}");
+        assert_eq!(dir.state(), before, "{bad}");
     }
     // A valid stream is imported. If a CID occurs twice, its last line wins.
-    let mut importing = folder.piped(&["state", "import", "-f"]);
+    let mut importing = dir.piped(&["state", "import", "-f"]);
     let text = format!("{good}{}", lines("newer", 2));
     importing.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
     assert_eq!(importing.wait().unwrap().code(), Some(0));
-    let after = names(&folder.state());
+    let after = names(&dir.state());
     assert_eq!((after.len(), &after[8..]), (10, &["newer 0".to_owned(), "newer 1".to_owned()][..]));
 }

@@ -4,7 +4,7 @@ use cluster_compat::testing::kubo::{FakeKubo, Part, Rule};
 use serde_json::{Value, json};
 use test_support::{Peer, cid, eventually};
 
-use crate::raft::three;
+use crate::raft::start_three;
 
 async fn document(peer: &Peer, method: &str, target: &str) -> Value {
     let reply = peer.rest(method, target).await;
@@ -13,9 +13,9 @@ async fn document(peer: &Peer, method: &str, target: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_edit_keeps_what_it_does_not_name_and_what_others_write() {
-    let three = three().await;
-    let (pin, follower) = (format!("/pins/{}", cid(1)), (three.settled().await + 1) % 3);
+async fn edit_preserves_other_fields_and_concurrent_edits() {
+    let three = start_three().await;
+    let (pin, follower) = (format!("/pins/{}", cid(1)), (three.wait_for_leader().await + 1) % 3);
     let peer = &three.peers[follower];
     document(peer, "POST", &format!("{pin}?name=docs&replication=1&meta-a=1&meta-b=2")).await;
     let edited = document(peer, "PATCH", &format!("{pin}?name=manual&remove-meta=a&meta-c=3")).await;
@@ -49,7 +49,7 @@ async fn an_edit_keeps_what_it_does_not_name_and_what_others_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pins_that_a_cleanup_left_behind_are_removed_and_those_of_others_stay() {
+async fn orphan_removal_spares_pins_that_the_cluster_did_not_create() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
@@ -84,7 +84,7 @@ async fn pins_that_a_cleanup_left_behind_are_removed_and_those_of_others_stay() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_activity_shows_what_is_fetched_and_what_waits() {
+async fn activity_shows_fetching_and_waiting_pins() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();

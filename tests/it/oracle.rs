@@ -1,4 +1,4 @@
-//! Generates `fixtures/crdt/by-chance.jsonl`: random CRDT histories with the state that go-ds-crdt 0.6.8 derives from
+//! Generates `fixtures/crdt/by-rng.jsonl`: random CRDT histories with the state that go-ds-crdt 0.6.8 derives from
 //! them. The CRDT core's own tests replay that file; this module checks it against the Go peer in `tests/interop`.
 //!
 //! The Go peer is used only with `ORACLE=1`, because go-ds-crdt merges branches concurrently: if a node contains a key
@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use cluster_compat::testing::chance::Chance;
+use cluster_compat::testing::rng::Chance;
 use cluster_compat::testing::skip;
 use cluster_compat::types::Cid;
 use serde_json::{Value, json};
@@ -16,12 +16,12 @@ use test_support::{cid, eventually};
 use wire::crdt_pb::{Delta, Element};
 use wire::{crdt_pb, key};
 
-use crate::scripted::Scripted;
+use crate::scripted::ScriptedPeer;
 
 /// Number of random histories in the fixture. Together with the Go implementation's own histories there are 39.
 const N_HISTORIES: u64 = 11;
 
-struct Made {
+struct GeneratedNode {
     cid: Cid,
     height: u64,
     keys: Vec<String>,
@@ -30,32 +30,32 @@ struct Made {
 /// Generates a random DAG with conflicting adds and deletes, and announcements of some of its nodes. The last node is a
 /// separate root with the key `/END`; once it is merged, all earlier nodes have been processed.
 fn history(seed: u64) -> Value {
-    let mut chance = Chance::new(seed);
+    let mut rng = Chance::new(seed);
     let keys: Vec<String> = (0..5).map(|n| key::of_cid(&cid(n))).chain(["/odd".to_owned()]).collect();
-    let mut made: Vec<Made> = Vec::new();
+    let mut generated: Vec<GeneratedNode> = Vec::new();
     let mut steps = Vec::new();
-    for n in 0..15 + chance.below(15) {
-        let n_parents = [0, 1, 1, 1, 1, 2, 2, 3][chance.below(8)].min(made.len());
+    for n in 0..15 + rng.below(15) {
+        let n_parents = [0, 1, 1, 1, 1, 2, 2, 3][rng.below(8)].min(generated.len());
         let mut parents = BTreeSet::new();
         while parents.len() < n_parents {
             // Parents are mostly recent nodes, which gives long branches; some branches fork from much older nodes.
-            let back = if chance.below(3) == 0 { chance.below(made.len()) } else { chance.below(3) };
-            parents.insert(made.len() - 1 - back.min(made.len() - 1));
+            let back = if rng.below(3) == 0 { rng.below(generated.len()) } else { rng.below(3) };
+            parents.insert(generated.len() - 1 - back.min(generated.len() - 1));
         }
-        let height = parents.iter().map(|at| made[*at].height).max().unwrap_or(0) + 1;
+        let height = parents.iter().map(|at| generated[*at].height).max().unwrap_or(0) + 1;
         // A node's height is whatever its writer claims, so some heights are arbitrary.
-        let height = if chance.below(12) == 0 { chance.below(20) as u64 } else { height };
+        let height = if rng.below(12) == 0 { rng.below(20) as u64 } else { height };
         let mut free: Vec<&String> = keys.iter().collect();
         let mut elements = Vec::new();
-        for _ in 0..chance.below(4) {
-            let key = free.remove(chance.below(free.len()));
-            elements.push((key, format!("value {}", chance.below(40)).into_bytes()));
+        for _ in 0..rng.below(4) {
+            let key = free.remove(rng.below(free.len()));
+            elements.push((key, format!("value {}", rng.below(40)).into_bytes()));
         }
         let mut tombstones = Vec::new();
-        for _ in 0..[0, 0, 0, 1, 1, 2][chance.below(6)] {
-            let Some(at) = (!made.is_empty()).then(|| chance.below(made.len())) else { continue };
-            if let Some(key) = made[at].keys.first() {
-                tombstones.push((key.clone(), key::spell(&made[at].cid.hash().to_bytes())));
+        for _ in 0..[0, 0, 0, 1, 1, 2][rng.below(6)] {
+            let Some(at) = (!generated.is_empty()).then(|| rng.below(generated.len())) else { continue };
+            if let Some(key) = generated[at].keys.first() {
+                tombstones.push((key.clone(), key::spell(&generated[at].cid.hash().to_bytes())));
             }
         }
         let delta = Delta {
@@ -63,20 +63,20 @@ fn history(seed: u64) -> Value {
             tombstones: tombstones.iter().map(|(key, id)| Element { key, id, value: b"" }).collect(),
             priority: height,
         };
-        let mut links: Vec<Cid> = parents.iter().map(|at| made[*at].cid).collect();
+        let mut links: Vec<Cid> = parents.iter().map(|at| generated[*at].cid).collect();
         links.sort_by_key(Cid::to_bytes);
         let block = crdt_pb::encode_node(&links, &delta);
         let node = crdt_pb::node_cid(&block);
-        if made.iter().any(|other| other.cid == node) {
+        if generated.iter().any(|other| other.cid == node) {
             continue;
         }
         let keys = elements.iter().map(|(key, _)| (*key).clone()).collect();
-        made.push(Made { cid: node, height, keys });
+        generated.push(GeneratedNode { cid: node, height, keys });
         steps.push(json!({ "node": node.to_string(), "block": hex::encode(&block) }));
         if n % 3 == 2 {
             let tips: BTreeSet<_> =
-                (0..=chance.below(3)).map(|_| made.len() - 1 - chance.below(made.len().min(5))).collect();
-            let tips: Vec<_> = tips.iter().map(|at| made[*at].cid.to_string()).collect();
+                (0..=rng.below(3)).map(|_| generated.len() - 1 - rng.below(generated.len().min(5))).collect();
+            let tips: Vec<_> = tips.iter().map(|at| generated[*at].cid.to_string()).collect();
             steps.push(json!({ "announce": tips }));
         }
     }
@@ -94,7 +94,7 @@ fn history(seed: u64) -> Value {
 
 /// Feeds a history to a Go peer and returns the rows of its datastore, excluding the blocks.
 async fn go_rows(history: &Value) -> Option<BTreeMap<String, String>> {
-    let mut go = Scripted::start(&[]).await?;
+    let mut go = ScriptedPeer::start(&[]).await?;
     let steps = history["steps"].as_array().unwrap();
     for step in steps {
         if let Some(block) = step["block"].as_str() {
@@ -119,7 +119,7 @@ fn fixture() -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn recorded_histories_by_chance_are_what_go_makes_of_them() {
+async fn recorded_random_histories_match_go_ds_crdt() {
     if std::env::var("BLESS").is_ok() {
         let wanted = std::env::var("ORACLE_HISTORIES").ok().and_then(|n| n.parse().ok());
         let mut text = String::new();
@@ -136,7 +136,7 @@ async fn recorded_histories_by_chance_are_what_go_makes_of_them() {
         let mut recorded: Value = serde_json::from_str(line).unwrap();
         let expected: BTreeMap<String, String> =
             serde_json::from_value(recorded.as_object_mut().unwrap().remove("rows").unwrap()).unwrap();
-        assert_eq!(recorded, history(seed), "the fixture is not what this file makes");
+        assert_eq!(recorded, history(seed), "the fixture differs from the generated history");
         if std::env::var("ORACLE").is_err() {
             skip("ORACLE is not set");
             continue;

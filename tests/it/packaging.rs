@@ -22,34 +22,34 @@ fn write_program(path: &Path, script: &str) {
 
 /// A simulated container: a directory of stub programs that record their calls, and a data directory for a peer.
 struct Image {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Image {
     /// Creates the stubs. The `id` stub reports `user_id`.
     fn new(user_id: u32) -> Self {
-        let image = Self { folder: tempfile::tempdir().unwrap() };
+        let image = Self { dir: tempfile::tempdir().unwrap() };
         std::fs::create_dir(image.bin()).unwrap();
         std::fs::create_dir(image.data()).unwrap();
-        image.stand_in("id", &format!("echo {user_id}"));
-        image.stand_in("ipfs-cluster-service", "[ -z \"$FAIL\" ] || [ \"$1\" != \"$FAIL\" ] || exit 7");
-        image.stand_in("chown", "");
+        image.stub("id", &format!("echo {user_id}"));
+        image.stub("ipfs-cluster-service", "[ -z \"$FAIL\" ] || [ \"$1\" != \"$FAIL\" ] || exit 7");
+        image.stub("chown", "");
         // The `su-exec` stub runs nothing; `UNWRITABLE` sets the result of its writability check.
-        image.stand_in("su-exec", "if [ \"$2\" = test ]; then exit \"${UNWRITABLE:-0}\"; fi");
+        image.stub("su-exec", "if [ \"$2\" = test ]; then exit \"${UNWRITABLE:-0}\"; fi");
         image
     }
 
     fn bin(&self) -> PathBuf {
-        self.folder.path().join("bin")
+        self.dir.path().join("bin")
     }
 
     fn data(&self) -> PathBuf {
-        self.folder.path().join("data folder")
+        self.dir.path().join("data folder")
     }
 
-    fn stand_in(&self, name: &str, then: &str) {
+    fn stub(&self, name: &str, then: &str) {
         let path = self.bin().join(name);
-        let calls = self.folder.path().join("calls");
+        let calls = self.dir.path().join("calls");
         let script = format!(
             "#!/bin/sh\n{{ printf '{name}'; for arg in \"$@\"; do printf ' [%s]' \"$arg\"; done; echo; }} >> '{}'\n{then}\n",
             calls.display()
@@ -74,19 +74,19 @@ impl Image {
 
     /// Returns and clears the recorded calls of the stubs.
     fn calls(&self) -> Vec<String> {
-        let calls = self.folder.path().join("calls");
+        let calls = self.dir.path().join("calls");
         let lines = std::fs::read_to_string(&calls).unwrap_or_default().lines().map(str::to_owned).collect();
         let _ = std::fs::remove_file(calls);
         lines
     }
 }
 
-fn top() -> &'static Path {
+fn repo_root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 fn script() -> PathBuf {
-    top().join("packaging/entrypoint.sh")
+    repo_root().join("packaging/entrypoint.sh")
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -94,7 +94,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn the_entry_script_makes_a_configuration_where_there_is_none_and_becomes_the_service() {
+fn entrypoint_initialises_a_missing_configuration_and_runs_the_service() {
     let image = Image::new(1000);
     let service = |args: &str| format!("ipfs-cluster-service {args}");
     let (output, calls) = image.run(&["daemon", "--stats", "--leave"], &[]);
@@ -113,24 +113,24 @@ fn the_entry_script_makes_a_configuration_where_there_is_none_and_becomes_the_se
     let found = format!("Found IPFS cluster configuration at {}\n", image.data().display());
     assert!(text(&output.stdout).ends_with(&found), "{}", text(&output.stdout));
     assert!(text(&output.stderr).contains("+ "), "a trace");
-    assert_eq!(calls[1..], [service("[daemon] [--debug] [*]")], "words of one argument are several");
+    assert_eq!(calls[1..], [service("[daemon] [--debug] [*]")], "an argument is split at spaces");
 }
 
 #[test]
-fn as_root_the_entry_script_hands_the_folder_over_and_becomes_the_user() {
+fn entrypoint_as_root_fixes_ownership_and_drops_privileges() {
     let image = Image::new(0);
     let data = image.data();
     let checked = format!("su-exec [ipfs] [test] [-w] [{}]", data.display());
-    let becomes = format!("su-exec [ipfs] [{}] [daemon] [a b]", script().display());
+    let drops_privileges = format!("su-exec [ipfs] [{}] [daemon] [a b]", script().display());
     let (output, calls) = image.run(&["daemon", "a b"], &[]);
     assert_eq!(text(&output.stdout), "Changing user to ipfs\n");
-    assert_eq!(calls, [checked.clone(), becomes.clone()]);
+    assert_eq!(calls, [checked.clone(), drops_privileges.clone()]);
     let (_, calls) = image.run(&["daemon", "a b"], &[("UNWRITABLE", "1")]);
-    assert_eq!(calls, [checked, format!("chown [-R] [--] [ipfs] [{}]", data.display()), becomes]);
+    assert_eq!(calls, [checked, format!("chown [-R] [--] [ipfs] [{}]", data.display()), drops_privileges]);
 }
 
 #[test]
-fn the_entry_script_starts_the_real_service_without_a_terminal_or_a_secret() {
+fn entrypoint_starts_the_real_service_without_a_terminal_or_secret() {
     let image = Image::new(1000);
     let service = image.bin().join("ipfs-cluster-service");
     std::fs::remove_file(&service).unwrap();
@@ -143,8 +143,8 @@ fn the_entry_script_starts_the_real_service_without_a_terminal_or_a_secret() {
 }
 
 #[test]
-fn the_image_has_the_paths_ports_and_variables_of_the_original() {
-    let file = std::fs::read_to_string(top().join("packaging/Dockerfile")).unwrap();
+fn dockerfile_matches_the_paths_ports_and_variables_of_the_go_image() {
+    let file = std::fs::read_to_string(repo_root().join("packaging/Dockerfile")).unwrap();
     for line in [
         "ENV IPFS_CLUSTER_PATH=/data/ipfs-cluster",
         "ENV IPFS_CLUSTER_CONSENSUS=crdt",
@@ -161,25 +161,25 @@ fn the_image_has_the_paths_ports_and_variables_of_the_original() {
 }
 
 #[test]
-fn the_debian_package_has_programs_unit_and_scripts() {
+fn debian_package_contains_binaries_unit_and_scripts() {
     if Command::new("dpkg-deb").arg("--version").output().is_err() {
         skip("there is no dpkg-deb");
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for program in ["service", "ctl", "follow", "repl"] {
-        let path = folder.path().join(format!("ipfs-cluster-{program}"));
+        let path = dir.path().join(format!("ipfs-cluster-{program}"));
         write_program(&path, "#!/bin/sh\necho \"$*\" of $(basename \"$0\")\n");
     }
-    let build = top().join("packaging/debian/build");
+    let build = repo_root().join("packaging/debian/build");
     let made =
-        Command::new("sh").arg(build).args([folder.path(), folder.path()]).arg("0.1.0").output().unwrap();
+        Command::new("sh").arg(build).args([dir.path(), dir.path()]).arg("0.1.0").output().unwrap();
     assert!(made.status.success(), "{}", text(&made.stderr));
-    let mut package = std::fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path());
+    let mut package = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
     let is_package = |path: &PathBuf| path.extension().is_some_and(|end| end == "deb");
     let package = package.find(is_package).unwrap();
-    let ask = |what: &str| text(&Command::new("dpkg-deb").arg(what).arg(&package).output().unwrap().stdout);
-    let (contents, info) = (ask("--contents"), ask("--info"));
+    let dpkg_deb = |what: &str| text(&Command::new("dpkg-deb").arg(what).arg(&package).output().unwrap().stdout);
+    let (contents, info) = (dpkg_deb("--contents"), dpkg_deb("--info"));
     for path in [
         "usr/bin/ipfs-cluster-service",
         "usr/bin/ipfs-cluster-follow",
@@ -205,11 +205,11 @@ fn the_debian_package_has_programs_unit_and_scripts() {
 }
 
 #[test]
-fn a_link_of_another_programs_name_is_that_program() {
-    let folder = tempfile::tempdir().unwrap();
+fn symlink_name_selects_the_program() {
+    let dir = tempfile::tempdir().unwrap();
     for (program, arg) in [("ctl", "--version"), ("follow", "--version"), ("repl", "--version")] {
         let name = format!("ipfs-cluster-{program}");
-        let link = folder.path().join(&name);
+        let link = dir.path().join(&name);
         std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_ipfs-cluster-service"), &link).unwrap();
         let printed = |program: &Path| text(&Command::new(program).arg(arg).output().unwrap().stdout);
         let own = Path::new(env!("CARGO_BIN_EXE_ipfs-cluster-service")).with_file_name(&name);
@@ -219,20 +219,20 @@ fn a_link_of_another_programs_name_is_that_program() {
 }
 
 /// Returns the value of a key in the systemd unit, with `$$` unescaped as systemd does.
-fn of_unit(key: &str) -> String {
-    let unit = std::fs::read_to_string(top().join("packaging/systemd/ipfs-cluster.service")).unwrap();
+fn unit_value(key: &str) -> String {
+    let unit = std::fs::read_to_string(repo_root().join("packaging/systemd/ipfs-cluster.service")).unwrap();
     let line = unit.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).unwrap();
     line.replace("$$", "$")
 }
 
 #[test]
-fn the_unit_makes_a_peer_with_a_node_of_its_own_where_there_is_no_kubo() {
+fn systemd_unit_initialises_an_embedded_node_if_kubo_is_absent() {
     if std::net::TcpStream::connect("127.0.0.1:5001").is_ok() {
         skip("a daemon runs on this machine");
         return;
     }
     let image = Image::new(1000);
-    let command = of_unit("ExecStartPre").replace("/usr/bin/", &format!("{}/", image.bin().display()));
+    let command = unit_value("ExecStartPre").replace("/usr/bin/", &format!("{}/", image.bin().display()));
     let (shell, line) = command.split_once(" -c ").unwrap();
     let line = line.trim_matches('\'');
     let run = |kubo: Option<&str>| {
@@ -251,17 +251,17 @@ fn the_unit_makes_a_peer_with_a_node_of_its_own_where_there_is_no_kubo() {
     std::fs::write(image.data().join("service.json"), "{}").unwrap();
     assert!(run(None).is_empty(), "a configuration stays as it is");
     std::fs::remove_file(image.data().join("service.json")).unwrap();
-    image.stand_in("ipfs", "");
+    image.stub("ipfs", "");
     assert!(run(None).is_empty(), "an installed Kubo is used");
 }
 
 #[test]
-fn the_first_service_of_the_compose_file_needs_no_kubo() {
-    let file = std::fs::read_to_string(top().join("packaging/compose.yaml")).unwrap();
+fn first_compose_service_needs_no_kubo() {
+    let file = std::fs::read_to_string(repo_root().join("packaging/compose.yaml")).unwrap();
     let (_, services) = file.split_once("\nservices:\n").unwrap();
     let first = services.split("\n\n").next().unwrap();
     assert!(first.starts_with("  cluster0:\n") && first.contains("[\"daemon\", \"--embedded\"]"), "{first}");
     assert!(!first.contains("depends_on"), "{first}");
-    let ignored = std::fs::read_to_string(top().join(".gitignore")).unwrap();
-    assert!(ignored.lines().any(|line| line == "/packaging/compose/"), "it has the secrets of the peers");
+    let ignored = std::fs::read_to_string(repo_root().join(".gitignore")).unwrap();
+    assert!(ignored.lines().any(|line| line == "/packaging/compose/"), "the directory holds the peers' secrets");
 }

@@ -30,9 +30,9 @@ pub(crate) fn url(addr: &Multiaddr) -> String {
 }
 
 /// Creates sample files with realistic names in `dir`.
-fn files(folder: &Path) -> Vec<PathBuf> {
+fn files(dir: &Path) -> Vec<PathBuf> {
     let file = |(name, n_bytes): (&str, usize)| {
-        let path = folder.join(name);
+        let path = dir.join(name);
         std::fs::write(&path, name.as_bytes().iter().copied().cycle().take(n_bytes).collect::<Vec<_>>())
             .unwrap();
         path
@@ -50,7 +50,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Saves a screenshot for the manual if `BLESS` is set.
-fn picture(browser: &mut Browser, name: &str) {
+fn save_screenshot(browser: &mut Browser, name: &str) {
     if std::env::var_os("BLESS").is_some() {
         // Notifications and the focus ring are removed from the screenshot.
         browser.eval("document.getElementById('notes').replaceChildren(); document.activeElement?.blur()");
@@ -65,7 +65,7 @@ pub(crate) fn check_width(browser: &mut Browser, page: &str) {
 }
 
 /// Asserts that every control has an accessible name for screen readers.
-pub(crate) fn check_names(browser: &mut Browser, page: &str) {
+pub(crate) fn check_accessible_names(browser: &mut Browser, page: &str) {
     let tree = browser.call("Accessibility.getFullAXTree", json!({}));
     let wanted = [
         "button",
@@ -88,10 +88,10 @@ pub(crate) fn check_names(browser: &mut Browser, page: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
+async fn user_can_view_peers_upload_search_and_unpin() {
     let Some(mut browser) = Browser::start() else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let demo = Demo::start(folder.path().join("demo"), 3).await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::start(dir.path().join("demo"), 3).await.unwrap();
     let peer = &demo.peers()[0];
     let client =
         RestClient::new(Options { hosts: vec![peer.rest.clone()], ..Options::default() }).await.unwrap();
@@ -110,11 +110,11 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
     // Upload files from disk.
     browser.go("#/add");
     browser.wait_for("Drop files or folders here");
-    check_names(&mut browser, "add");
-    browser.choose("input[type=file]:not([webkitdirectory])", &files(folder.path()));
+    check_accessible_names(&mut browser, "add");
+    browser.choose("input[type=file]:not([webkitdirectory])", &files(dir.path()));
     browser.wait_for("6 added and pinned.");
     let first = client.allocation(cid_of(&mut browser, "annual report.pdf")).await.unwrap();
-    assert_eq!(first.allocations.as_deref(), Some(&[][..]), "it is everywhere");
+    assert_eq!(first.allocations.as_deref(), Some(&[][..]), "the pin is allocated to all peers");
 
     // Limit one of the pins to two replicas.
     let lecture = cid_of(&mut browser, "lecture 1.webm");
@@ -136,8 +136,8 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
     client.unpin(raw).await.unwrap();
     browser.wait("!document.body.innerText.includes('onerror=')");
     browser.wait("document.querySelectorAll('tbody tr').length === 6 && document.body.innerText.match(/[23] pinned/g)?.length === 6");
-    check_names(&mut browser, "pins");
-    picture(&mut browser, "pins.png");
+    check_accessible_names(&mut browser, "pins");
+    save_screenshot(&mut browser, "pins.png");
 
     browser.fill("input[type=search]", "LECTURE");
     browser.press("Search");
@@ -151,8 +151,8 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
     // Open the details of one pin and download its file.
     browser.eval("document.querySelector('tbody a').click()");
     browser.wait("document.querySelector('h1').innerText === 'lecture 1.webm' && document.querySelectorAll('tbody tr').length === 3");
-    check_names(&mut browser, "pin");
-    picture(&mut browser, "pin.png");
+    check_accessible_names(&mut browser, "pin");
+    save_screenshot(&mut browser, "pin.png");
     let file = browser
         .eval("[...document.querySelectorAll('a')].find((one) => one.innerText === 'Open the file').href");
     let served = reqwest::get(file.as_str().unwrap()).await.unwrap();
@@ -172,8 +172,8 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
 
     browser.go("#/peers");
     browser.wait("document.querySelectorAll('tbody tr').length === 3 && document.querySelector('svg line')");
-    check_names(&mut browser, "peers");
-    picture(&mut browser, "peers.png");
+    check_accessible_names(&mut browser, "peers");
+    save_screenshot(&mut browser, "peers.png");
     for (width, is_dark) in [(360, true), (2560, false)] {
         browser.set_screen(width, 800, is_dark);
         for page in ["peers", "pins", "errors", "add", "activity"] {
@@ -184,7 +184,7 @@ async fn a_person_sees_three_peers_adds_finds_and_unpins_in_the_browser() {
     }
     browser.wait_for("has left the pinset");
 
-    assert_eq!(browser.complaints, Vec::<String>::new());
+    assert_eq!(browser.errors, Vec::<String>::new());
     let here = url(&peer.rest);
     let elsewhere: Vec<_> =
         browser.requests.iter().filter(|url| !url.starts_with(&here) && *url != "about:blank").collect();
@@ -224,7 +224,7 @@ pub(crate) async fn served_behind(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn errors_are_grouped_and_tried_again_after_the_user_has_signed_in() {
+async fn errors_are_grouped_and_retried_after_sign_in() {
     let Some(mut browser) = Browser::start() else { return };
     let fake = FakeCluster::new();
     for n in 0..5 {
@@ -262,13 +262,13 @@ async fn errors_are_grouped_and_tried_again_after_the_user_has_signed_in() {
     assert_eq!(browser.eval("Object.values(sessionStorage).join().includes('Bearer ')"), true);
 
     // Uploads must be authenticated too.
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("letter.txt");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("letter.txt");
     std::fs::write(&file, "Dear all").unwrap();
     browser.go("#/add");
     browser.wait_for("Drop files or folders here");
     browser.choose("input[type=file]:not([webkitdirectory])", &[file]);
     browser.wait_for("Added and pinned.");
     assert!(fake.pins().iter().any(|pin| pin.options.name == "letter.txt"));
-    assert_eq!(browser.complaints, Vec::<String>::new());
+    assert_eq!(browser.errors, Vec::<String>::new());
 }

@@ -13,7 +13,7 @@ use http::StatusCode;
 use test_support::cid;
 
 use crate::browser::Browser;
-use crate::page::{check_names, check_width, served, served_behind};
+use crate::page::{check_accessible_names, check_width, served, served_behind};
 
 const N_ERRORS: usize = 10_000;
 
@@ -49,7 +49,7 @@ fn info(n: usize, name: &str, status: TrackerStatus, error: String) -> (Pin, Glo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_errors_are_counted_grouped_and_tried_again() {
+async fn ten_thousand_errors_are_counted_grouped_and_retried() {
     let Some(mut browser) = Browser::start() else { return };
     let fake = FakeCluster::new();
     for n in 0..N_ERRORS {
@@ -84,11 +84,11 @@ async fn ten_thousand_errors_are_counted_grouped_and_tried_again() {
     browser.wait_for("10,000 or more pins");
     browser.press("Next");
     browser.wait_for("51 to 100");
-    assert_eq!(browser.complaints, Vec::<String>::new());
+    assert_eq!(browser.errors, Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_and_errors_of_every_kind_are_shown_as_they_are_on_a_small_screen() {
+async fn unusual_names_and_errors_render_safely_on_a_small_screen() {
     let Some(mut browser) = Browser::start() else { return };
     let fake = FakeCluster::new();
     let long = ["x".repeat(5000), "word ".repeat(1000)];
@@ -118,11 +118,11 @@ async fn names_and_errors_of_every_kind_are_shown_as_they_are_on_a_small_screen(
         browser.wait("document.querySelector('h1') && !document.querySelector('main').innerText.includes('Asking the peers')");
         browser.wait("!/Looking|…$/.test(document.querySelector('.status')?.innerText ?? '')");
         check_width(&mut browser, page);
-        check_names(&mut browser, page);
+        check_accessible_names(&mut browser, page);
         assert_eq!(browser.eval("document.querySelectorAll('main script, main img, main b').length"), 0);
     }
     assert!(browser.eval("document.title").as_str().unwrap().ends_with("IPFS Cluster"));
-    assert_eq!(browser.complaints, Vec::<String>::new());
+    assert_eq!(browser.errors, Vec::<String>::new());
 }
 
 /// Middleware that replaces every API response with malformed data, but still serves the UI's own files.
@@ -142,7 +142,7 @@ fn garble(handler: Handler) -> Handler {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_answers_garbage_is_called_that_and_the_page_goes_on() {
+async fn malformed_responses_are_reported_and_the_ui_keeps_working() {
     let Some(mut browser) = Browser::start() else { return };
     let (address, _serving) = served_behind(&FakeCluster::new(), HttpApi::rest(), garble).await;
     browser.open(&format!("{address}/ui/"));
@@ -156,11 +156,11 @@ async fn a_peer_that_answers_garbage_is_called_that_and_the_page_goes_on() {
     }
     browser.wait_for("Drop files or folders here");
     browser.wait_for("The peer does not answer.");
-    assert_eq!(browser.complaints, Vec::<String>::new());
+    assert_eq!(browser.errors, Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_keyboard_alone_finds_and_unpins() {
+async fn search_and_unpin_work_with_the_keyboard_only() {
     let Some(mut browser) = Browser::start() else { return };
     let fake = FakeCluster::new();
     for (n, name) in ["harbour", "lighthouse", "lantern"].into_iter().enumerate() {
@@ -195,7 +195,7 @@ async fn the_keyboard_alone_finds_and_unpins() {
     browser.key("Enter");
     browser.wait("location.hash === '#/pins'");
     assert_eq!(fake.pins().len(), 2);
-    assert_eq!(browser.complaints, Vec::<String>::new());
+    assert_eq!(browser.errors, Vec::<String>::new());
 }
 
 /// Returns a CID in the abbreviated form that the UI displays.

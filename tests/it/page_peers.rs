@@ -20,7 +20,7 @@ const N_PINS: usize = 50_000;
 const MAX_HEAP: f64 = 100e6;
 
 /// The id of a peer outside the cluster. Pins allocated to this id cause no work for the peer under test.
-const ELSEWHERE: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
+const FOREIGN_PEER_ID: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 
 /// Adds a TCP listener for the browser to the REST API, alongside its Unix socket.
 fn listen_on(config: &mut Value, port: u16) {
@@ -40,7 +40,7 @@ fn import(peer: &Peer, n_pins: usize) {
         let mut pin = Pin::new(cid(n));
         pin.options.name = format!("pin {n}");
         (pin.options.replication_factor_min, pin.options.replication_factor_max) = (1, 1);
-        pin.allocations = Some(vec![ELSEWHERE.parse().unwrap()]);
+        pin.allocations = Some(vec![FOREIGN_PEER_ID.parse().unwrap()]);
         writeln!(file, "{}", json::to_string(&pin)).unwrap();
     }
     file.flush().unwrap();
@@ -49,7 +49,7 @@ fn import(peer: &Peer, n_pins: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_is_killed_while_files_are_dropped_pinned_and_unpinned() {
+async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     let Some(mut browser) = Browser::start() else { return };
     let port = free_port();
     let mut members = node_cluster::start_with(|at, config| {
@@ -70,12 +70,12 @@ async fn a_peer_is_killed_while_files_are_dropped_pinned_and_unpinned() {
     browser.wait("[...document.querySelectorAll('tbody tr')].some((row) => /garden[^]*! away[^]*last heard/.test(row.innerText))");
 
     // Drop a file and a directory. The upload must continue while the user visits another page.
-    let folder = tempfile::tempdir().unwrap();
-    let photos = folder.path().join("photos");
+    let dir = tempfile::tempdir().unwrap();
+    let photos = dir.path().join("photos");
     std::fs::create_dir_all(photos.join("café")).unwrap();
     std::fs::write(photos.join("café/menu #1.txt"), "soup").unwrap();
     std::fs::write(photos.join("list.txt"), "one").unwrap();
-    let alone = folder.path().join("alone.bin");
+    let alone = dir.path().join("alone.bin");
     std::fs::write(&alone, vec![7; 3 << 20]).unwrap();
     browser.go("#/add");
     let begun = "document.querySelector('.card progress:not([hidden]), .card ul li')";
@@ -87,7 +87,7 @@ async fn a_peer_is_killed_while_files_are_dropped_pinned_and_unpinned() {
     browser.wait_for("2 added and pinned.");
     eventually("the pins arrive", async || members.peers[1].pins().await.len() == 2).await.unwrap();
     let pins = members.peers[1].pins().await;
-    let root = pins.iter().find(|(_, name)| *name == "photos").expect("the folder has its name").0;
+    let root = pins.iter().find(|(_, name)| *name == "photos").expect("the directory is pinned under its name").0;
     assert!(pins.values().any(|name| name == "alone.bin") && pins.len() == 2, "{pins:?}");
 
     // The gateway that the UI links to serves the directory's files under their original paths.
@@ -123,11 +123,11 @@ async fn a_peer_is_killed_while_files_are_dropped_pinned_and_unpinned() {
     browser.wait_for("The peer does not answer. This is what it said until");
     members.peers[0].start().await;
     browser.wait("!document.body.innerText.includes('The peer does not answer')");
-    assert_eq!(browser.complaints, Vec::<String>::new());
+    assert_eq!(browser.errors, Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_of_a_follower_shows_everything_and_changes_nothing() {
+async fn follower_ui_is_read_only() {
     let Some(mut browser) = Browser::start() else { return };
     let daemon = FakeKubo::start().await.unwrap();
     let port = free_port();
@@ -145,11 +145,11 @@ async fn the_page_of_a_follower_shows_everything_and_changes_nothing() {
     browser.go("#/add");
     browser.wait_for("This peer follows a cluster");
     assert_eq!(browser.eval("document.querySelectorAll('main input, main button').length"), 0);
-    assert_eq!(browser.complaints, Vec::<String>::new());
+    assert_eq!(browser.errors, Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_pinset_is_paged_searched_and_sorted_without_being_read() {
+async fn large_pinset_is_paged_and_searched_on_the_server() {
     let Some(mut browser) = Browser::start() else { return };
     let daemon = FakeKubo::start().await.unwrap();
     let port = free_port();
@@ -196,5 +196,5 @@ async fn a_large_pinset_is_paged_searched_and_sorted_without_being_read() {
     let n_allocations = browser.requests.iter().filter(|url| url.contains("/allocations?")).count();
     assert!(browser.requests.iter().all(|url| !url.contains("/allocations?") || url.contains("limit=50")));
     assert!(n_allocations >= 6, "{n_allocations}");
-    assert_eq!(browser.complaints, Vec::<String>::new());
+    assert_eq!(browser.errors, Vec::<String>::new());
 }

@@ -6,7 +6,7 @@ use test_support::{Members, cid, eventually};
 
 use crate::handover::{holds, on, refuse_pins};
 use crate::moves::{allocations, pin, post};
-use crate::raft::three;
+use crate::raft::start_three;
 use crate::repair::{init, start, start_connected};
 
 
@@ -19,7 +19,7 @@ async fn store(members: &Members, n: usize, which: &[usize]) {
 }
 
 /// Waits until the first member shows pin `n` as allocated to exactly the given members.
-async fn is_allocated(members: &Members, n: usize, which: &[usize]) {
+async fn wait_for_allocations(members: &Members, n: usize, which: &[usize]) {
     let mut expected: Vec<String> = which.iter().map(|at| members.ids[*at].clone()).collect();
     expected.sort();
     let found =
@@ -28,10 +28,10 @@ async fn is_allocated(members: &Members, n: usize, which: &[usize]) {
     found.unwrap_or_else(|missing| panic!("{missing}: {which:?}\n{}", members.logs()));
 }
 
-async fn misses(members: &Members, at: usize) {
-    let is_missed =
+async fn wait_until_missing(members: &Members, at: usize) {
+    let is_missing =
         async || members.peers[0].rest("GET", "/peers/missing").await.text().contains(members: &Members.ids[at]);
-    eventually("the peer is missed", is_missed).await.unwrap();
+    eventually("the peer is listed as missing", is_missing).await.unwrap();
 }
 
 /// Makes every new `pin/add` on a member's daemon hang forever.
@@ -41,12 +41,12 @@ fn stall(members: &Members, at: usize) {
 
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offline_holder_stays_allocated_until_its_replacement_has_the_content() {
+async fn offline_holder_stays_allocated_until_its_replacement_has_the_content() {
     let mut members = start_connected(2).await;
     store(&members, 0, &[1]).await;
     refuse_pins(&members.daemons[0]);
     members.peers[1].kill();
-    misses(&members, 1).await;
+    wait_until_missing(&members, 1).await;
     eventually("pinning again adds a peer", async || {
         pin(&members.peers[0], 0, "replication=1").await;
         allocations(&members.peers[0], 0).await.contains(&members.ids[0])
@@ -54,7 +54,7 @@ async fn an_offline_holder_stays_allocated_until_its_replacement_has_the_content
     .await
     .unwrap();
     members.daemons[0].wait_for("pin/add", 4).await;
-    is_allocated(&members, 0, &[0, 1]).await;
+    wait_for_allocations(&members, 0, &[0, 1]).await;
     members.daemons[0].set_rules(Vec::new());
     members.peers[1].start().await;
     eventually("one replica is left", async || allocations(&members.peers[0], 0).await.len() == 1)
@@ -63,7 +63,7 @@ async fn an_offline_holder_stays_allocated_until_its_replacement_has_the_content
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_peer_still_counts_as_a_holder() {
+async fn full_peer_still_counts_as_a_holder() {
     let members = start_connected(2).await;
     store(&members, 0, &[1]).await;
     members.daemons[1].set_repo(1000, 1000);
@@ -76,22 +76,22 @@ async fn a_full_peer_still_counts_as_a_holder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_replica_gets_past_several_peers_that_cannot_fetch() {
+async fn repair_skips_peers_that_cannot_fetch() {
     let members = start(4, false).await;
     members.daemons[3].set_repo(9000, 10_000);
     for at in [1, 2] {
         refuse_pins(&members.daemons[at]);
     }
     pin(&members.peers[0], 0, &on(&members, &[0, 1])).await;
-    is_allocated(&members, 0, &[0, 3]).await;
+    wait_for_allocations(&members, 0, &[0, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drain_continues_when_the_drained_peer_dies() {
+async fn drain_continues_when_the_drained_peer_dies() {
     let mut members = init(3, true).await;
-    members.introduce();
+    members.exchange_addresses();
     members.peers[2].reconfigure(|config| config["cluster"]["repair"] = json!({ "max_pins_per_second": 1 }));
-    members.bring(&[0, 1, 2]).await;
+    members.start_and_wait_for_metrics(&[0, 1, 2]).await;
     for n in 0..20 {
         store(&members, n, &[0, 2]).await;
     }
@@ -99,19 +99,19 @@ async fn a_drain_continues_when_the_drained_peer_dies() {
     post(&members.peers[2], "/peers/n2/drain").await;
     members.peers[2].kill();
     for n in 0..20 {
-        is_allocated(&members, n, &[0, 1]).await;
+        wait_for_allocations(&members, n, &[0, 1]).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_moves_because_of_a_peer_in_maintenance() {
+async fn peer_in_maintenance_is_not_replaced() {
     let mut members = start(5, false).await;
     store(&members, 0, &[0, 3]).await;
     store(&members, 1, &[0, 4]).await;
     assert_eq!(post(&members.peers[1], "/peers/n3/maintenance").await["on"], true);
     assert_eq!(members.peers[0].rest("GET", "/peers/maintenance").await.documents()[0][0]["peername"], "n3");
     members.peers[3].kill();
-    misses(&members, 3).await;
+    wait_until_missing(&members, 3).await;
     // A peer that fails later is replaced, which shows that the peer in maintenance would have been replaced by now.
     members.peers[4].kill();
     eventually("the other peer is replaced", async || {
@@ -119,9 +119,9 @@ async fn nothing_moves_because_of_a_peer_in_maintenance() {
     })
     .await
     .unwrap();
-    is_allocated(&members, 0, &[0, 3]).await;
+    wait_for_allocations(&members, 0, &[0, 3]).await;
     assert_eq!(members.peers[2].rest("DELETE", "/peers/n3/maintenance").await.documents()[0]["on"], false);
-    eventually("it is replaced now", async || {
+    eventually("the peer is replaced after its maintenance", async || {
         !allocations(&members.peers[0], 0).await.contains(&members.ids[3])
     })
     .await
@@ -165,12 +165,12 @@ async fn safe_to_stop_names_the_pins_that_need_a_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn moves_show_their_progress_and_a_cancelled_one_leaves_the_replica_where_it_was() {
+async fn cancelled_move_leaves_the_replica_in_place() {
     let members = start_connected(3).await;
     store(&members, 0, &[0]).await;
     stall(&members, 1);
     post(&members.peers[0], &format!("/pins/{}/move?to=n1", cid(0))).await;
-    is_allocated(&members, 0, &[0, 1]).await;
+    wait_for_allocations(&members, 0, &[0, 1]).await;
     let progress = members.peers[2].rest("GET", "/moves").await.documents().remove(0);
     assert_eq!(
         (&progress[0]["left"], &progress[0]["moves"][0]["to"]),
@@ -178,12 +178,12 @@ async fn moves_show_their_progress_and_a_cancelled_one_leaves_the_replica_where_
     );
     assert_eq!(members.peers[2].rest("DELETE", &format!("/moves/{}", cid(1))).await.status, 404);
     assert_eq!(members.peers[2].rest("DELETE", "/moves").await.documents()[0][0]["cancelled"], 1);
-    is_allocated(&members, 0, &[0]).await;
+    wait_for_allocations(&members, 0, &[0]).await;
     assert!(holds(&members.daemons[0], 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_audit_reports_replicas_in_one_zone_and_a_rebalance_spreads_them() {
+async fn audit_reports_replicas_in_one_zone_and_rebalance_spreads_them() {
     let mut members = init(3, true).await;
     for (peer, zone) in members.peers.iter().zip(["a", "a", "b"]) {
         peer.reconfigure(|config| config["informer"]["tags"]["tags"] = json!({ "group": zone }));
@@ -193,8 +193,8 @@ async fn an_audit_reports_replicas_in_one_zone_and_a_rebalance_spreads_them() {
         "200 OK",
         r#"{"CumulativeSize":1000}"#,
     )]);
-    members.introduce();
-    members.bring(&[0, 1, 2]).await;
+    members.exchange_addresses();
+    members.start_and_wait_for_metrics(&[0, 1, 2]).await;
     store(&members, 0, &[0, 1]).await;
     let audit = async || members.peers[0].rest("GET", "/health/audit").await;
     eventually("the audit reports it", async || audit().await.text().contains(r#""shared_zone":true"#))
@@ -207,13 +207,13 @@ async fn an_audit_reports_replicas_in_one_zone_and_a_rebalance_spreads_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_raft_member_with_the_only_replica_is_not_removed() {
-    let mut members = three().await;
+async fn raft_member_with_the_only_replica_is_not_removed() {
+    let mut members = start_three().await;
     members.peers[0].stop().await;
     members.peers[0].reconfigure(|config| config["cluster"]["disable_repinning"] = false.into());
     members.peers[0].start().await;
-    members.settled().await;
-    members.has_metrics(0, &[0, 1, 2]).await;
+    members.wait_for_leader().await;
+    members.wait_for_metrics(0, &[0, 1, 2]).await;
     store(&members, 0, &[2]).await;
     refuse_pins(&members.daemons[0]);
     refuse_pins(&members.daemons[1]);
@@ -223,7 +223,7 @@ async fn a_raft_member_with_the_only_replica_is_not_removed() {
     for at in [0, 1] {
         members.daemons[at].set_rules(Vec::new());
     }
-    eventually("it is removed once its pin has moved", async || {
+    eventually("the member is removed once its pin has moved", async || {
         members.peers[0].rest("POST", "/pins/recover").await;
         members.peers[0].rest("DELETE", &target).await.status == 204
     })
@@ -233,7 +233,7 @@ async fn a_raft_member_with_the_only_replica_is_not_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retained_replica_is_a_source_for_repair_and_keeps_a_drain_unfinished() {
+async fn retained_replica_is_a_repair_source_and_keeps_a_drain_unfinished() {
     let members = start(3, false).await;
     refuse_pins(&members.daemons[0]);
     stall(&members, 1);
@@ -243,11 +243,11 @@ async fn a_retained_replica_is_a_source_for_repair_and_keeps_a_drain_unfinished(
     let left =
         async || members.peers[0].rest("GET", "/peers/drained").await.documents()[0][0]["left"].clone();
     eventually("the retained replica counts", async || left().await == 1).await.unwrap();
-    is_allocated(&members, 0, &[0, 1]).await;
+    wait_for_allocations(&members, 0, &[0, 1]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_update_onto_an_existing_pin_keeps_its_holders_and_its_mode() {
+async fn update_onto_an_existing_pin_keeps_its_holders_and_mode() {
     let members = start_connected(2).await;
     store(&members, 0, &[0]).await;
     store(&members, 1, &[1]).await;

@@ -27,22 +27,22 @@ pub(crate) async fn health(peer: &Peer) -> Value {
 }
 
 /// Starts three Raft members that form one cluster through `init_peerset`.
-pub(crate) async fn three() -> Members {
-    three_of(&program()).await
+pub(crate) async fn start_three() -> Members {
+    start_three_with(&program()).await
 }
 
 /// Like [`start_three`], but runs `program`, which must accept the command line of `ipfs-cluster-service`.
-pub(crate) async fn three_of(program: &OsStr) -> Members {
+pub(crate) async fn start_three_with(program: &OsStr) -> Members {
     let init = |_, daemon: &_| Peer::init_raft_program(program.to_owned(), daemon, SECRET, |_| {});
     let mut three = Members::init(3, init).await;
-    three.introduce();
+    three.exchange_addresses();
     for peer in &mut three.peers {
         peer.reconfigure(|config| {
             config["consensus"]["raft"]["init_peerset"] = three.ids.clone().into();
         });
         peer.spawn(&[]);
     }
-    three.settled().await;
+    three.wait_for_leader().await;
     three
 }
 
@@ -69,7 +69,7 @@ pub(crate) async fn three_of(program: &OsStr) -> Members {
 
 
 
-pub(crate) async fn listed(peer: &Peer) -> BTreeSet<String> {
+pub(crate) async fn pinned_cids(peer: &Peer) -> BTreeSet<String> {
     let pins = peer.rest("GET", "/allocations").await.documents();
     pins.iter().map(|pin| pin["cid"].as_str().unwrap().to_owned()).collect()
 }
@@ -88,7 +88,7 @@ impl Load {
         let writers = (0..N_WRITERS).map(|n_writer| {
             let client = peers[n_writer % peers.len()].client("rest");
             let (stop, next, acknowledged) = (stop.clone(), next.clone(), acknowledged.clone());
-            #[allow(clippy::disallowed_methods, reason = "a test waits for its own tasks below")]
+            #[allow(clippy::disallowed_methods, reason = "the test joins these tasks itself")]
             tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
                     let cid = cid(next.fetch_add(1, Ordering::Relaxed));
@@ -120,43 +120,43 @@ impl Load {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_acknowledged_is_lost_while_members_are_killed_under_load() {
+async fn acknowledged_pins_survive_crashes_under_load() {
     let seconds = std::env::var("RAFT_KILL_SECONDS").ok().map(|text| text.parse().unwrap());
     let kill_for = seconds.map_or(KILL_FOR, Duration::from_secs);
-    let mut three = three().await;
+    let mut three = start_three().await;
     let load = Load::start(&three.peers);
     let (began, mut n_kills) = (Instant::now(), 0_usize);
     while began.elapsed() < kill_for {
         let before = load.n();
-        eventually("writes go on", async || load.n() > before + 20).await.unwrap();
+        eventually("writes continue", async || load.n() > before + 20).await.unwrap();
         // Kill the leader in every other round, and otherwise rotate through the members.
-        let victim = if n_kills.is_multiple_of(2) { three.settled().await } else { n_kills / 2 % 3 };
+        let victim = if n_kills.is_multiple_of(2) { three.wait_for_leader().await } else { n_kills / 2 % 3 };
         three.peers[victim].kill();
         let before = load.n();
         if n_kills.is_multiple_of(3) {
-            eventually("two of three go on", async || load.n() > before + 20).await.unwrap();
+            eventually("writes continue with two of three members", async || load.n() > before + 20).await.unwrap();
         }
         three.peers[victim].start().await;
         n_kills += 1;
     }
     let acknowledged = load.finish().await;
-    three.settled().await;
+    three.wait_for_leader().await;
     println!("{n_kills} kills, {} acknowledged", acknowledged.len());
     for (n, peer) in three.peers.iter().enumerate() {
-        let has_all = async || listed(peer).await.is_superset(&acknowledged);
+        let has_all = async || pinned_cids(peer).await.is_superset(&acknowledged);
         eventually(&format!("member {n} lists all that was acknowledged"), has_all).await.unwrap();
     }
     let pinsets =
-        [listed(&three.peers[0]).await, listed(&three.peers[1]).await, listed(&three.peers[2]).await];
+        [pinned_cids(&three.peers[0]).await, pinned_cids(&three.peers[1]).await, pinned_cids(&three.peers[2]).await];
     assert!(pinsets[0] == pinsets[1] && pinsets[1] == pinsets[2], "the members differ");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_go_on_within_two_election_timeouts_of_the_leaders_death() {
-    let mut three = three().await;
+async fn writes_resume_within_two_election_timeouts_of_a_leader_crash() {
+    let mut three = start_three().await;
     let mut waits = Vec::new();
     for round in 0..N_ELECTIONS {
-        let leader = three.settled().await;
+        let leader = three.wait_for_leader().await;
         let client = three.peers[(leader + 1) % 3].client("rest");
         assert_eq!(send(&client, "POST", &format!("/pins/{}", cid(round))).await.unwrap().status, 200);
         three.peers[leader].kill();
@@ -176,9 +176,9 @@ async fn writes_go_on_within_two_election_timeouts_of_the_leaders_death() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_a_write_fails_in_time_and_is_logged_once() {
-    let mut three = three().await;
-    let leader = three.settled().await;
+async fn write_without_quorum_times_out_and_is_logged_once() {
+    let mut three = start_three().await;
+    let leader = three.wait_for_leader().await;
     assert_eq!(three.peers[leader].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
     for n in (0..3).filter(|n| *n != leader) {
         three.peers[n].kill();
@@ -188,22 +188,22 @@ async fn without_a_majority_a_write_fails_in_time_and_is_logged_once() {
     assert_eq!(reply.status, 500, "{}", reply.text());
     assert!(started.elapsed() < Duration::from_secs(45), "{:?}", started.elapsed());
     // Committed pins can still be read without a quorum.
-    assert_eq!(listed(&three.peers[leader]).await.len(), 1);
+    assert_eq!(pinned_cids(&three.peers[leader]).await.len(), 1);
     let logged = three.peers[leader].logged("members answer");
     assert_eq!(logged.len(), 1, "{}", three.peers[leader].log());
     for n in (0..3).filter(|n| *n != leader) {
         three.peers[n].start().await;
     }
-    three.settled().await;
+    three.wait_for_leader().await;
     assert_eq!(three.peers[leader].rest("POST", &format!("/pins/{}", cid(3))).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_join_are_removed_and_leave_and_the_last_one_stays() {
+async fn members_can_join_leave_and_be_removed_except_the_last() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut first = Peer::init_raft(&daemon, SECRET, |_| {});
     first.start().await;
-    eventually("it leads", async || health(&first).await["state"] == "leader").await.unwrap();
+    eventually("the peer is the leader", async || health(&first).await["state"] == "leader").await.unwrap();
     for n in 0..20 {
         assert_eq!(first.rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
     }
@@ -217,32 +217,32 @@ async fn members_join_are_removed_and_leave_and_the_last_one_stays() {
             config["cluster"]["leave_on_shutdown"] = leaves.into();
         });
         peer.start_with(&["--bootstrap", &addr]).await;
-        eventually("it has the pinset", async || listed(&peer).await.len() == 20).await.unwrap();
+        eventually("the peer has the pinset", async || pinned_cids(&peer).await.len() == 20).await.unwrap();
         joiners.push(peer);
     }
     let n_members = async || health(&first).await["members"].as_array().unwrap().len();
     eventually("all three are members", async || n_members().await == 3).await.unwrap();
 
     // Stop the member that has `leave_on_shutdown`. It must be ready first, or it would exit without leaving.
-    eventually("it is ready", async || !joiners[1].logged("IPFS Cluster is READY").is_empty()).await.unwrap();
+    eventually("the peer is ready", async || !joiners[1].logged("IPFS Cluster is READY").is_empty()).await.unwrap();
     assert!(joiners[1].stop().await.success());
-    let is_gone = eventually("it is no member any more", async || n_members().await == 2).await;
-    is_gone.unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", joiners[1].log(), first.log()));
+    let has_left = eventually("the peer has left the cluster", async || n_members().await == 2).await;
+    has_left.unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", joiners[1].log(), first.log()));
     assert!(joiners[1].path("raft.old.0").exists() && !joiners[1].path("raft").exists());
 
     // A removed member stops by itself and keeps its Raft directory as a backup.
     let removed = first.rest("DELETE", &format!("/peers/{}", joiners[0].id())).await;
     assert_eq!(removed.status, 204, "{}", removed.text());
-    assert!(joiners[0].ended().await.success(), "{}", joiners[0].log());
-    let is_kept = joiners[0].path("raft.old.0").exists() && !joiners[0].path("raft").exists();
-    assert!(is_kept, "{}", joiners[0].log());
+    assert!(joiners[0].wait_for_exit().await.success(), "{}", joiners[0].log());
+    let has_backup = joiners[0].path("raft.old.0").exists() && !joiners[0].path("raft").exists();
+    assert!(has_backup, "{}", joiners[0].log());
     assert_eq!(n_members().await, 1);
     assert_eq!(first.rest("POST", &format!("/pins/{}", cid(30))).await.status, 200);
-    assert_eq!(listed(&first).await.len(), 21);
+    assert_eq!(pinned_cids(&first).await.len(), 21);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pinset_is_exported_cleaned_and_imported_on_stopped_members() {
+async fn pinset_survives_export_cleanup_and_import() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init_raft(&daemon, SECRET, |_| {});
     peer.start().await;
@@ -263,7 +263,7 @@ async fn a_pinset_is_exported_cleaned_and_imported_on_stopped_members() {
     assert!(peer.path("raft.old.0").exists());
     peer.start().await;
     assert_eq!(peer.pins().await, before);
-    eventually("it leads", async || health(&peer).await["state"] == "leader").await.unwrap();
+    eventually("the peer is the leader", async || health(&peer).await["state"] == "leader").await.unwrap();
     assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(99))).await.status, 200);
     assert_eq!(peer.pins().await.len(), 31);
 }

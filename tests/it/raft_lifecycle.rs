@@ -46,7 +46,7 @@ impl Deployment {
         match style {
             Style::Bootstrap => lines[1..].fill(vec!["--bootstrap".to_owned(), members.peers[0].addr()]),
             Style::InitPeerset => {
-                members.introduce();
+                members.exchange_addresses();
                 for peer in &members.peers {
                     peer.reconfigure(|config| {
                         config["consensus"]["raft"]["init_peerset"] = members.ids.clone().into()
@@ -87,7 +87,7 @@ impl Deployment {
     /// Starts a peer that must refuse to run. Returns the last line of its log.
     async fn refusal(&mut self, n: usize) -> String {
         self.spawn(n);
-        let (status, log) = (self.peer(n).ended().await, self.peer(n).log());
+        let (status, log) = (self.peer(n).wait_for_exit().await, self.peer(n).log());
         assert_eq!(status.code(), Some(1), "{log}");
         log.lines().last().unwrap().to_owned()
     }
@@ -119,7 +119,7 @@ impl Deployment {
         let is_voter =
             |id: &String| listed.iter().any(|member| member["peer"] == **id && member["voter"] == true);
         let remembered = std::fs::read_to_string(peer.path("raft-member.json")).unwrap_or_default();
-        let is_remembered = |id: &String| remembered.contains(id) || !self.members.peers[n].is_ours();
+        let is_remembered = |id: &String| remembered.contains(id) || !self.members.peers[n].runs_tested_program();
         is_ready
             && health["leader"] != Value::Null
             && listed.len() == voters.len()
@@ -132,7 +132,7 @@ impl Deployment {
     /// Restarts the given peers whenever they exit, until they form one cluster and each accepts a write. Then checks
     /// that each has every acknowledged pin.
     async fn heal(&mut self, which: &[usize]) {
-        let is_whole = async || {
+        let is_healthy = async || {
             which.iter().for_each(|n| self.spawn(*n));
             // Polling more often would take CPU time from the peers.
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -148,7 +148,7 @@ impl Deployment {
             }
             true
         };
-        let healed = eventually("the peers are one cluster", is_whole).await;
+        let healed = eventually("the peers are one cluster", is_healthy).await;
         healed.unwrap_or_else(|missing| panic!("{missing}\n{}", self.members.logs()));
         for n in which {
             let peer = &self.members.peers[*n];
@@ -167,7 +167,7 @@ impl Deployment {
         let is_removed = async || self.members.peers[through].rest("DELETE", &target).await.status == 204;
         eventually("the member is removed", is_removed).await.unwrap();
         if self.peer(n).is_running() {
-            self.peer(n).ended().await;
+            self.peer(n).wait_for_exit().await;
         }
     }
 }

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use cluster_compat::testing::kubo::FakeKubo;
 use test_support::{Peer, SECRET, cid, eventually, send};
 
-use crate::raft::{health, listed, three, three_of};
+use crate::raft::{health, pinned_cids, start_three, start_three_with};
 
 const OTHER_SECRET: &str = "0000000000000000000000000000000000000000000000000000000000000001";
 
@@ -25,34 +25,34 @@ fn errors(peer: &Peer) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_raft_folder_of_the_original_program_is_named_and_stays() {
+async fn go_raft_directory_is_rejected_and_left_intact() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init_raft(&daemon, SECRET, |_| {});
     std::fs::create_dir_all(peer.path("raft/snapshots")).unwrap();
     std::fs::write(peer.path("raft/raft.db"), b"bolt").unwrap();
     peer.spawn(&[]);
-    assert_eq!(peer.ended().await.code(), Some(1));
+    assert_eq!(peer.wait_for_exit().await.code(), Some(1));
     assert_eq!(peer.logged("holds the raft log of the original program").len(), 1, "{}", peer.log());
     assert_eq!(std::fs::read(peer.path("raft/raft.db")).unwrap(), b"bolt");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_folder_of_another_member_is_refused() {
-    let mut three = three().await;
+async fn directory_of_another_member_is_rejected() {
+    let mut three = start_three().await;
     assert_eq!(three.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
     assert!(three.peers[1].stop().await.success());
     assert!(three.peers[2].stop().await.success());
     std::fs::remove_dir_all(three.peers[1].path("raft")).unwrap();
     copy(&three.peers[2].path("raft"), &three.peers[1].path("raft"));
     three.peers[1].spawn(&[]);
-    assert_eq!(three.peers[1].ended().await.code(), Some(1), "{}", three.peers[1].log());
+    assert_eq!(three.peers[1].wait_for_exit().await.code(), Some(1), "{}", three.peers[1].log());
     let logged = three.peers[1].logged("holds the raft state of");
     assert!(logged.len() == 1 && logged[0].contains(&three.ids[2]), "{logged:?}\n{}", three.peers[1].log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_lost_its_folder_begins_anew_and_is_remembered() {
-    let mut three = three().await;
+async fn member_that_lost_its_directory_rejoins() {
+    let mut three = start_three().await;
     assert_eq!(three.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
     let (_, addr) = three.peers[0].id_and_addr().await;
     three.peers[2].kill();
@@ -66,7 +66,7 @@ async fn a_member_that_lost_its_folder_begins_anew_and_is_remembered() {
         let health = health(&three.peers[2]).await;
         health["state"] == "follower" && health["applied_index"].as_u64() > Some(0)
     };
-    eventually("it takes part again", has_all).await.unwrap_or_else(|missing| {
+    eventually("the member is a follower again", has_all).await.unwrap_or_else(|missing| {
         panic!("{missing}\n{}\n---\n{}", three.peers[0].log(), three.peers[2].log())
     });
     assert_eq!(three.peers[2].rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
@@ -82,8 +82,8 @@ async fn a_member_that_lost_its_folder_begins_anew_and_is_remembered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_newcomer_that_lost_its_folder_on_the_way_can_try_again() {
-    let three = three().await;
+async fn newcomer_that_lost_its_directory_while_joining_can_retry() {
+    let three = start_three().await;
     let (first, daemon) = (&three.peers[0], FakeKubo::start().await.unwrap());
     let (_, addr) = first.id_and_addr().await;
     let mut newcomer = Peer::init_raft(&daemon, SECRET, |_| {});
@@ -96,28 +96,28 @@ async fn a_newcomer_that_lost_its_folder_on_the_way_can_try_again() {
     let member = format!("{{\"peer\":\"{id}\",\"peername\"");
     for _ in 0..3 {
         // The newcomer is killed as soon as it is a member, whether it is a learner or already a voter.
-        eventually("it knows that it is a member", async || knows(&member).await)
+        eventually("the newcomer knows that it is a member", async || knows(&member).await)
             .await
             .unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", first.log(), newcomer.log()));
         newcomer.kill();
         std::fs::remove_dir_all(newcomer.path("raft")).unwrap();
         newcomer.spawn(&["--bootstrap", &addr]);
     }
-    eventually("it takes part", async || knows("\"state\":\"follower\"").await)
+    eventually("the newcomer is a follower", async || knows("\"state\":\"follower\"").await)
         .await
         .unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", first.log(), newcomer.log()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_with_another_secret_does_not_join() {
+async fn peer_with_a_different_secret_cannot_join() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut first = Peer::init_raft(&daemon, SECRET, |_| {});
     first.start().await;
-    eventually("it leads", async || health(&first).await["state"] == "leader").await.unwrap();
+    eventually("the peer is the leader", async || health(&first).await["state"] == "leader").await.unwrap();
     let (_, addr) = first.id_and_addr().await;
     let mut outsider = Peer::init_raft(&daemon, OTHER_SECRET, |_| {});
     outsider.spawn(&["--bootstrap", &addr]);
-    assert_eq!(outsider.ended().await.code(), Some(1), "{}", outsider.log());
+    assert_eq!(outsider.wait_for_exit().await.code(), Some(1), "{}", outsider.log());
     assert!(!outsider.log().contains("panicked"), "{}", outsider.log());
     let health = health(&first).await;
     assert_eq!(health["members"].as_array().unwrap().len(), 1, "{health}");
@@ -125,11 +125,11 @@ async fn a_peer_with_another_secret_does_not_join() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_database_is_reported_in_one_line() {
-    let mut three = three().await;
-    let hit = (three.settled().await + 1) % 3;
-    let other = three.peers[(hit + 1) % 3].addr();
-    let peer = &mut three.peers[hit];
+async fn corrupt_database_is_reported_in_one_line() {
+    let mut three = start_three().await;
+    let victim = (three.wait_for_leader().await + 1) % 3;
+    let other = three.peers[(victim + 1) % 3].addr();
+    let peer = &mut three.peers[victim];
     for n in 0..100 {
         assert_eq!(peer.rest("POST", &format!("/pins/{}?name=marked", cid(n))).await.status, 200);
     }
@@ -146,7 +146,7 @@ async fn a_damaged_database_is_reported_in_one_line() {
     std::fs::write(&path, &file).unwrap();
 
     peer.spawn(&[]);
-    assert_eq!(peer.ended().await.code(), Some(1), "{}", peer.log());
+    assert_eq!(peer.wait_for_exit().await.code(), Some(1), "{}", peer.log());
     let lines = peer.logged("raft/data.mdb is damaged at page");
     assert!(lines.len() == 1 && lines[0].contains("(raft log)"), "{}", peer.log());
     let backup = peer.path("pins.json");
@@ -156,12 +156,12 @@ async fn a_damaged_database_is_reported_in_one_line() {
     assert_eq!(std::fs::read_to_string(backup).unwrap(), "an earlier export");
 
     peer.start_with(&["--bootstrap", &other]).await;
-    eventually("it has all pins again", async || listed(peer).await.len() == 100).await.unwrap();
+    eventually("the peer has all pins again", async || pinned_cids(peer).await.len() == 100).await.unwrap();
     assert!(std::fs::read(peer.path("raft.old.0/data.mdb")).unwrap() == file, "the damaged state is kept");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_waits_in_vain_ends_with_advice() {
+async fn leader_wait_timeout_exits_with_advice() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init_raft(&daemon, SECRET, |config| {
         let elsewhere = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
@@ -169,15 +169,15 @@ async fn a_member_that_waits_in_vain_ends_with_advice() {
         config["consensus"]["raft"]["wait_for_leader_timeout"] = "1s".into();
     });
     peer.spawn(&[]);
-    assert_eq!(peer.ended().await.code(), Some(1), "{}", peer.log());
+    assert_eq!(peer.wait_for_exit().await.code(), Some(1), "{}", peer.log());
     assert_eq!(peer.logged("***** ipfs-cluster consensus start timed out (tips below) *****").len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_a_dead_member_was_is_forgotten_with_its_removal() {
-    let mut three = three().await;
+async fn removing_a_dead_member_forgets_its_addresses() {
+    let mut three = start_three().await;
     // Wait for the third member's metrics, or the pin would be allocated to another member.
-    three.know_each_other().await;
+    three.wait_until_connected().await;
     eventually("its metrics are known", async || {
         three.peers[0].rest("GET", "/monitor/metrics/freespace").await.text().contains(&three.ids[2])
     })
@@ -189,13 +189,13 @@ async fn where_a_dead_member_was_is_forgotten_with_its_removal() {
     three.peers[2].kill();
     // The removal is retried because the cluster can briefly be without a leader after the kill.
     let rm = format!("/peers/{dead}");
-    eventually("it is removed", async || three.peers[0].rest("DELETE", &rm).await.status == 204)
+    eventually("the dead member is removed", async || three.peers[0].rest("DELETE", &rm).await.status == 204)
         .await
         .unwrap();
     for peer in &three.peers[..2] {
         let is_removed =
             async || !peer.rest("GET", "/peers").await.text().contains(&format!("\"id\":\"{dead}\""));
-        eventually("it is no member", is_removed).await.unwrap();
+        eventually("the dead member is no longer listed", is_removed).await.unwrap();
         let cause = || async { peer.rest("GET", &format!("/pins/{}", cid(1))).await.text() };
         assert!(cause().await.contains("\"error\":\"routing: not found\""), "{}", cause().await);
     }
@@ -209,43 +209,43 @@ fn limit_files(peer: &Peer, n_bytes: Option<u64>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_on_a_full_disk_is_replaced_and_takes_part_again_once_there_is_room() {
-    let folder = tempfile::tempdir().unwrap();
-    let program = folder.path().join("service");
+async fn leader_with_a_full_disk_is_replaced_and_rejoins_when_space_is_freed() {
+    let dir = tempfile::tempdir().unwrap();
+    let program = dir.path().join("service");
     let service = env!("CARGO_BIN_EXE_ipfs-cluster-service");
     // The wrapper script ignores SIGXFSZ, because a real full disk sends no signal.
     std::fs::write(&program, format!("#!/bin/sh\ntrap '' XFSZ\nexec '{service}' \"$@\"\n")).unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o700)).unwrap();
-    let three = three_of(program.as_os_str()).await;
-    let full = three.settled().await;
+    let three = start_three_with(program.as_os_str()).await;
+    let full = three.wait_for_leader().await;
     let data = std::fs::metadata(three.peers[full].path("raft/data.mdb")).unwrap();
     limit_files(&three.peers[full], Some(data.len()));
 
     let other = three.peers[(full + 1) % 3].client("rest");
     let (mut acknowledged, name) = (BTreeSet::new(), "n".repeat(2_000));
     for n in 0..200 {
-        let answer = send(&other, "POST", &format!("/pins/{}?name={name}", cid(n))).await.unwrap();
-        if answer.status == 200 {
+        let response = send(&other, "POST", &format!("/pins/{}?name={name}", cid(n))).await.unwrap();
+        if response.status == 200 {
             acknowledged.insert(cid(n).to_string());
         }
     }
     let log = || three.peers[full].log();
     assert!(acknowledged.len() > 150, "{} are acknowledged\n{}", acknowledged.len(), log());
-    let complaints = errors(&three.peers[full]);
-    let is_explained = complaints.iter().all(|line| line.contains("takes no part"));
-    assert!(is_explained && (1..4).contains(&complaints.len()), "{complaints:?}");
+    let error_lines = errors(&three.peers[full]);
+    let is_explained = error_lines.iter().all(|line| line.contains("takes no part"));
+    assert!(is_explained && (1..4).contains(&error_lines.len()), "{error_lines:?}");
 
     limit_files(&three.peers[full], None);
-    let has_all = async || acknowledged.is_subset(&listed(&three.peers[full]).await);
-    eventually("it has what the others have", has_all)
+    let has_all = async || acknowledged.is_subset(&pinned_cids(&three.peers[full]).await);
+    eventually("the former leader has all acknowledged pins", has_all)
         .await
         .unwrap_or_else(|missing| panic!("{missing}\n{}", log()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_peer_with_the_identity_of_a_running_member_ends_with_the_reason() {
-    let three = three().await;
-    let leader = three.settled().await;
+async fn peer_with_the_identity_of_a_running_member_exits_with_the_reason() {
+    let three = start_three().await;
+    let leader = three.wait_for_leader().await;
     let member = &three.peers[(leader + 1) % 3];
     assert_eq!(member.rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
     let mut twin = Peer::init_raft(&three.daemons[0], SECRET, |config| {
@@ -253,8 +253,8 @@ async fn a_second_peer_with_the_identity_of_a_running_member_ends_with_the_reaso
     });
     std::fs::copy(member.path("identity.json"), twin.path("identity.json")).unwrap();
     twin.spawn(&["--bootstrap", &three.peers[leader].addr()]);
-    assert_eq!(twin.ended().await.code(), Some(1), "{}", twin.log());
+    assert_eq!(twin.wait_for_exit().await.code(), Some(1), "{}", twin.log());
     assert_eq!(twin.logged("the same identity.json").len(), 1, "{}", twin.log());
     assert_eq!(member.rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
-    assert_eq!(listed(member).await.len(), 2);
+    assert_eq!(pinned_cids(member).await.len(), 2);
 }

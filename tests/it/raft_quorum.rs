@@ -6,14 +6,14 @@ use futures::future::join_all;
 use serde_json::json;
 use test_support::{Members, Peer, SECRET, cid, eventually, with_file};
 
-use crate::raft::listed;
+use crate::raft::pinned_cids;
 
 const WAIT_FOR_LEADER: Duration = Duration::from_secs(6);
 
 /// Starts three members, pins `cid(1)` with the name `a`, and kills both followers. Also returns the leader's index.
 async fn leader_alone() -> (Members, usize) {
     let mut three = Members::init(3, |_, daemon| Peer::init_raft(daemon, SECRET, |_| {})).await;
-    three.introduce();
+    three.exchange_addresses();
     for peer in &mut three.peers {
         let socket = format!("/unix{}", peer.path("pinsvc").display());
         peer.reconfigure(|config| {
@@ -23,14 +23,14 @@ async fn leader_alone() -> (Members, usize) {
         });
         peer.spawn(&[]);
     }
-    let leader = three.settled().await;
+    let leader = three.wait_for_leader().await;
     assert_eq!(three.peers[leader].rest("POST", &format!("/pins/{}?name=a", cid(1))).await.status, 200);
     (0..3).filter(|n| *n != leader).for_each(|n| three.peers[n].kill());
     (three, leader)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_write_is_answered_from_the_local_pinset() {
+async fn writes_without_quorum_are_not_resolved_from_the_local_pinset() {
     let (three, leader) = leader_alone().await;
     let (peer, present, absent) = (&three.peers[leader], cid(1), cid(2));
     let request = |socket: &str, method: &str, target: String| {
@@ -66,11 +66,11 @@ async fn no_write_is_answered_from_the_local_pinset() {
         assert!(status == 500 && text.contains(expected), "{url}: {status} {text}");
     }
     assert!(began.elapsed() < WAIT_FOR_LEADER * 2, "a request waited twice: {:?}", began.elapsed());
-    assert_eq!(listed(peer).await, [present.to_string()].into());
+    assert_eq!(pinned_cids(peer).await, [present.to_string()].into());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_add_keeps_its_content_exactly_if_its_pin_takes_effect() {
+async fn failed_add_keeps_its_content_only_if_its_pin_commits() {
     let (mut three, leader) = leader_alone().await;
     let add = three.peers[leader].client("rest").post("http://peer/add?local=true&stream-channels=false");
     let text = with_file(add, b"only here").send().await.unwrap().text().await.unwrap();
@@ -85,7 +85,7 @@ async fn a_failed_add_keeps_its_content_exactly_if_its_pin_takes_effect() {
     let (peer, daemon) = (&three.peers[leader], &three.daemons[leader]);
     let next = format!("/pins/{}", cid(2));
     eventually("writes succeed", async || peer.rest("POST", &next).await.status == 200).await.unwrap();
-    if listed(peer).await.len() == 3 {
+    if pinned_cids(peer).await.len() == 3 {
         assert!(is_in_doubt, "{text}");
         assert_eq!(
             daemon.saw("pin/rm"),

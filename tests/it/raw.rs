@@ -7,22 +7,22 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
 /// Timeout for one request and its response.
-pub(crate) const LIMIT: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Everything that the server sent before closing the connection.
 #[derive(Debug, Default)]
-pub(crate) struct Answer {
+pub(crate) struct RawResponse {
     /// The status code, or 0 if there was no response.
     pub(crate) status: u16,
     pub(crate) head: String,
     pub(crate) body: String,
     /// Value of the `X-Stream-Error` trailer of a chunked response.
-    pub(crate) late: Option<String>,
+    pub(crate) trailer_error: Option<String>,
     /// False if a chunked body ended without its terminating chunk.
-    pub(crate) is_whole: bool,
+    pub(crate) is_complete: bool,
 }
 
-impl Answer {
+impl RawResponse {
     pub(crate) fn parse(bytes: &[u8]) -> Self {
         let Some(end) = find(bytes, b"\r\n\r\n") else {
             return Self { head: String::from_utf8_lossy(bytes).into_owned(), ..Self::default() };
@@ -32,33 +32,33 @@ impl Answer {
         let mut rest = &bytes[end + 4..];
         if !head.to_ascii_lowercase().contains("transfer-encoding: chunked") {
             let body = String::from_utf8_lossy(rest).into_owned();
-            return Self { status, head, body, late: None, is_whole: true };
+            return Self { status, head, body, trailer_error: None, is_complete: true };
         }
         let mut body = Vec::new();
-        let mut answer = Self { status, head, ..Self::default() };
+        let mut response = Self { status, head, ..Self::default() };
         while let Some(line) = find(rest, b"\r\n") {
             let size = std::str::from_utf8(&rest[..line]).ok();
             let Some(size) = size.and_then(|size| usize::from_str_radix(size, 16).ok()) else { break };
             rest = &rest[line + 2..];
             if size == 0 {
                 let trailers = String::from_utf8_lossy(rest);
-                let late = trailers.lines().find_map(|line| line.strip_prefix("X-Stream-Error: "));
-                answer.late = late.map(str::to_owned);
-                answer.is_whole = true;
+                let trailer_error = trailers.lines().find_map(|line| line.strip_prefix("X-Stream-Error: "));
+                response.trailer_error = trailer_error.map(str::to_owned);
+                response.is_complete = true;
                 break;
             }
             body.extend_from_slice(&rest[..size.min(rest.len())]);
             rest = rest.get(size + 2..).unwrap_or_default();
         }
-        answer.body = String::from_utf8_lossy(&body).into_owned();
-        answer
+        response.body = String::from_utf8_lossy(&body).into_owned();
+        response
     }
 
     /// Returns the error from the body of a failed response or from the trailer, or `None` on success.
     pub(crate) fn failure(&self) -> Option<&str> {
-        match (self.status, &self.late) {
+        match (self.status, &self.trailer_error) {
             (400.., _) => Some(&self.body),
-            (_, late) => late.as_deref(),
+            (_, trailer_error) => trailer_error.as_deref(),
         }
     }
 }
@@ -70,7 +70,7 @@ fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
 /// A request body and its framing.
 pub(crate) enum Body {
     /// Bytes sent with a `Content-Length` header.
-    Whole(Vec<u8>),
+    Fixed(Vec<u8>),
     /// Bytes sent in chunks of the given size.
     Chunks(Vec<u8>, usize),
     /// A chunked body generated while it is sent: `start`, then `piece(n)` for each `n` below `times`, then `end`.
@@ -80,20 +80,20 @@ pub(crate) enum Body {
 }
 
 /// Sends a `POST` request while concurrently reading the response, until the connection closes.
-pub(crate) async fn exchange(socket: &Path, target: &str, kind: &str, body: &Body) -> Answer {
+pub(crate) async fn exchange(socket: &Path, target: &str, content_type: &str, body: &Body) -> RawResponse {
     let stream = UnixStream::connect(socket).await.unwrap();
     let (mut read, mut write) = stream.into_split();
     let lines = match body {
-        Body::Whole(bytes) => format!("Content-Length: {}\r\n", bytes.len()),
+        Body::Fixed(bytes) => format!("Content-Length: {}\r\n", bytes.len()),
         Body::Chunks(..) | Body::Repeated { .. } => "Transfer-Encoding: chunked\r\n".into(),
         Body::Framed { lines, .. } => (*lines).into(),
     };
-    let kind = if kind.is_empty() { String::new() } else { format!("Content-Type: {kind}\r\n") };
-    let head = format!("POST {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{kind}{lines}\r\n");
+    let content_type = if content_type.is_empty() { String::new() } else { format!("Content-Type: {content_type}\r\n") };
+    let head = format!("POST {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{content_type}{lines}\r\n");
     let send = async {
         write.write_all(head.as_bytes()).await?;
         match body {
-            Body::Whole(bytes) | Body::Framed { bytes, .. } => write.write_all(bytes).await?,
+            Body::Fixed(bytes) | Body::Framed { bytes, .. } => write.write_all(bytes).await?,
             Body::Chunks(bytes, size) => {
                 for piece in bytes.chunks(*size) {
                     write.write_all(&chunk(piece)).await?;
@@ -125,8 +125,8 @@ pub(crate) async fn exchange(socket: &Path, target: &str, kind: &str, body: &Bod
         let (_, bytes) = tokio::join!(send, receive);
         bytes
     };
-    let bytes = tokio::time::timeout(LIMIT, both).await.unwrap_or_else(|_| panic!("no end of {target}"));
-    Answer::parse(&bytes)
+    let bytes = tokio::time::timeout(TIMEOUT, both).await.unwrap_or_else(|_| panic!("{target} timed out"));
+    RawResponse::parse(&bytes)
 }
 
 fn chunk(bytes: &[u8]) -> Vec<u8> {

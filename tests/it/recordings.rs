@@ -25,7 +25,7 @@ const KEY: &str =
     "CAESQCir5YnWrLIplhuoC5fAOK1ZvBUYRcJqgv66s3aw8Cj8W4xZF3tcN/MAO5FnnymGO2iZagbZMD4HcB3K9TWbuGE=";
 
 /// Steps, by recording and number, that differ on purpose as documented in `compat/DEVIATIONS.md`.
-const DEPARTURES: [(&str, usize); 9] = [
+const DEVIATIONS: [(&str, usize); 9] = [
     ("state-crdt-tools", 4),
     ("config-init-environment", 9),
     ("config-source", 32),
@@ -56,7 +56,7 @@ struct Run {
     /// Ports by placeholder name, allocated on first use.
     ports: Mutex<BTreeMap<String, u16>>,
     /// Content of each edited JSON file before its first edit.
-    originals: BTreeMap<PathBuf, Value>,
+    unedited: BTreeMap<PathBuf, Value>,
     served: Arc<Mutex<Vec<String>>>,
 }
 
@@ -64,7 +64,7 @@ impl Run {
     fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir(root.path().join("work")).unwrap();
-        Self { root, ports: Mutex::default(), originals: BTreeMap::new(), served: Arc::default() }
+        Self { root, ports: Mutex::default(), unedited: BTreeMap::new(), served: Arc::default() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -99,16 +99,16 @@ impl Run {
     }
 
     /// Returns the directory that a step works in; by default, the peer's configuration directory.
-    fn folder(&self, step: &Value) -> PathBuf {
+    fn dir(&self, step: &Value) -> PathBuf {
         self.path(step["in"].as_str().unwrap_or("cluster0"))
     }
 
     fn file(&self, step: &Value) -> PathBuf {
-        self.folder(step).join(step["path"].as_str().unwrap())
+        self.dir(step).join(step["path"].as_str().unwrap())
     }
 
     /// Executes a step and returns its result, if the step has one.
-    fn take(&mut self, step: &Value) -> Option<Value> {
+    fn execute(&mut self, step: &Value) -> Option<Value> {
         match step["do"].as_str().unwrap() {
             "cli" => return Some(self.cli(step)),
             "init" => self.init(),
@@ -172,28 +172,28 @@ impl Run {
             child.stdin.take().unwrap().write_all(step["stdin"]["text"].as_str().unwrap_or("").as_bytes());
         let output = child.wait_with_output().unwrap();
         let out = |bytes: &[u8]| self.unfill(&String::from_utf8_lossy(bytes));
-        let mut answer = json!({
+        let mut result = json!({
             "exit": output.status.code(),
             "stdout": out(&output.stdout),
             "stderr": without_log(&out(&output.stderr)),
         });
         if step["help"] == true {
-            let page = answer["stdout"].as_str().unwrap_or_default().to_owned();
-            answer["first"] = page.lines().next().into();
-            answer["offers"] = json!(offers(&page));
-            answer.as_object_mut().unwrap().remove("stdout");
+            let page = result["stdout"].as_str().unwrap_or_default().to_owned();
+            result["first"] = page.lines().next().into();
+            result["offers"] = json!(offers(&page));
+            result.as_object_mut().unwrap().remove("stdout");
         }
-        answer
+        result
     }
 
     /// Creates the peer configuration with which the recordings start.
     fn init(&self) {
-        let folder = self.path("cluster0");
+        let dir = self.path("cluster0");
         let done = self.cli(&json!({ "program": "ipfs-cluster-service", "args": ["init"] }));
         assert_eq!(done["exit"], 0, "{done}");
         let identity = json!({ "id": IDS[0], "private_key": KEY });
-        std::fs::write(folder.join("identity.json"), identity.to_string()).unwrap();
-        let path = folder.join("service.json");
+        std::fs::write(dir.join("identity.json"), identity.to_string()).unwrap();
+        let path = dir.join("service.json");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         let addr = |name| json!(format!("/ip4/127.0.0.1/tcp/{}", self.port(name)));
         let cluster = json!({
@@ -216,9 +216,9 @@ impl Run {
         let path = self.file(step);
         let read = || serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         if step["anew"] == true {
-            self.originals.remove(&path);
+            self.unedited.remove(&path);
         }
-        let mut document = self.originals.entry(path.clone()).or_insert_with(read).clone();
+        let mut document = self.unedited.entry(path.clone()).or_insert_with(read).clone();
         for (key, value) in step["set"].as_object().into_iter().flatten() {
             let value: Value = serde_json::from_str(&self.fill(&value.to_string())).unwrap();
             let place = key.split('/').fold(&mut document, |at, part| &mut at[part]);
@@ -247,22 +247,22 @@ impl Run {
 
     /// Lists the files below the step's directory, with their modes if the step records them.
     fn tree(&self, step: &Value) -> Vec<String> {
-        fn walk(top: &Path, at: &Path, with_folders: bool, found: &mut Vec<String>) {
+        fn walk(top: &Path, at: &Path, with_dirs: bool, found: &mut Vec<String>) {
             for entry in std::fs::read_dir(at).into_iter().flatten() {
                 let path = entry.unwrap().path();
                 let name = path.strip_prefix(top).unwrap().display().to_string();
                 match path.is_dir() {
                     false => found.push(name),
                     true => {
-                        if with_folders {
+                        if with_dirs {
                             found.push(format!("{name}/"));
                         }
-                        walk(top, &path, with_folders, found);
+                        walk(top, &path, with_dirs, found);
                     }
                 }
             }
         }
-        let (top, with_modes) = (self.folder(step), step["modes"] == true);
+        let (top, with_modes) = (self.dir(step), step["modes"] == true);
         let mut found = Vec::new();
         walk(&top, &top, with_modes, &mut found);
         found.sort();
@@ -345,7 +345,7 @@ fn offers(page: &str) -> BTreeSet<String> {
 }
 
 /// Formats a step's result as lines of text, masking the values that vary between runs.
-fn comparable(answer: &Value, step: &Value) -> Vec<String> {
+fn comparable(result: &Value, step: &Value) -> Vec<String> {
     let masks: Vec<(Regex, String)> = step["mask"]
         .as_array()
         .into_iter()
@@ -353,7 +353,7 @@ fn comparable(answer: &Value, step: &Value) -> Vec<String> {
         .map(|mask| (regex(mask[0].as_str().unwrap()), mask[1].as_str().unwrap().replace("\\1", "${1}")))
         .collect();
     let mut lines = Vec::new();
-    for (key, value) in answer.as_object().unwrap() {
+    for (key, value) in result.as_object().unwrap() {
         let text = match value {
             Value::String(text) => text.clone(),
             Value::Object(body) => body["text"].as_str().unwrap().to_owned(),
@@ -377,12 +377,12 @@ fn comparable(answer: &Value, step: &Value) -> Vec<String> {
 }
 
 /// Drops commands and flags that are not in the recording, because the Rust programs' help pages may list more.
-fn without_more(mut answer: Value, expected: &Value) -> Value {
-    let offers = answer.get_mut("offers").and_then(Value::as_array_mut);
+fn without_extra_offers(mut result: Value, expected: &Value) -> Value {
+    let offers = result.get_mut("offers").and_then(Value::as_array_mut);
     if let (Some(offers), Some(recorded)) = (offers, expected["offers"].as_array()) {
         offers.retain(|offer| recorded.contains(offer));
     }
-    answer
+    result
 }
 
 fn replay(name: &str) {
@@ -391,12 +391,12 @@ fn replay(name: &str) {
     let mut run = Run::new();
     let mut wrong = String::new();
     for (number, step) in recording["steps"].as_array().unwrap().iter().enumerate() {
-        let answer = run.take(step);
-        let (Some(answer), expected) = (answer, &step["answer"]) else { continue };
-        if expected.is_null() || DEPARTURES.contains(&(name, number)) {
+        let result = run.execute(step);
+        let (Some(result), expected) = (result, &step["answer"]) else { continue };
+        if expected.is_null() || DEVIATIONS.contains(&(name, number)) {
             continue;
         }
-        let got = comparable(&without_more(answer, expected), step);
+        let got = comparable(&without_extra_offers(result, expected), step);
         let wanted = comparable(expected, step);
         if got != wanted {
             wrong.push_str(&format!("step {number}: {} {}\n", step["do"], step["args"]));
@@ -419,8 +419,8 @@ macro_rules! recordings {
 
         #[test]
         fn every_recording_is_replayed() {
-            let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/cli");
-            let names = std::fs::read_dir(folder).unwrap().map(|entry| {
+            let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/cli");
+            let names = std::fs::read_dir(dir).unwrap().map(|entry| {
                 let name = entry.unwrap().file_name().into_string().unwrap();
                 name.strip_suffix(".json").unwrap().to_owned()
             });

@@ -10,7 +10,7 @@ use store::{Db, Table, kv};
 use test_support::{Members, Peer, SECRET, cid, eventually};
 
 use crate::backup::{MODES, exported, import, peer_of, pins_file, run};
-use crate::raft::three;
+use crate::raft::start_three;
 
 type Damage = fn(&mut Vec<u8>);
 
@@ -65,37 +65,37 @@ fn put(peer: &Peer, directory: &str, table: Table, key: &[u8], value: &[u8]) {
 }
 
 /// Starts a peer and asserts that it exits with one log line that names the damage and the remedy.
-async fn start_is_refused(peer: &mut Peer, names: &str) {
+async fn assert_start_fails(peer: &mut Peer, names: &str) {
     let _ = fs::remove_file(peer.path("log"));
     peer.spawn(&[]);
-    assert_eq!(peer.ended().await.code(), Some(1), "{}", peer.log());
+    assert_eq!(peer.wait_for_exit().await.code(), Some(1), "{}", peer.log());
     let lines = peer.logged("state cleanup");
     assert!(lines.len() == 1 && lines[0].contains(names) && lines[0].contains("damaged"), "{}", peer.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_kind_of_damage_is_named_and_then_set_aside_by_cleanup_and_import() {
+async fn corruption_is_reported_and_backed_up_by_cleanup_and_import() {
     let daemon = FakeKubo::start().await.unwrap();
     for mode in MODES {
         let mut peer = peer_of(mode, &daemon, |_| {});
-        let kept = peer.path(&format!("{mode}.old.0/data.mdb"));
+        let backup = peer.path(&format!("{mode}.old.0/data.mdb"));
         for (what, change) in DAMAGES {
             import(&peer, "old", 3);
             let file = damage(&peer, mode, change);
-            start_is_refused(&mut peer, &format!("{mode}/data.mdb")).await;
+            assert_start_fails(&mut peer, &format!("{mode}/data.mdb")).await;
             assert!(!peer.service(&["state", "export"]).status.success(), "{mode}: {what}");
             let new = import(&peer, "new", 2);
             assert_eq!(exported(&peer), new, "{mode}: {what}");
-            assert!(fs::read(&kept).unwrap() == file, "{mode}: {what}");
+            assert!(fs::read(&backup).unwrap() == file, "{mode}: {what}");
 
             let file = damage(&peer, mode, change);
             run(&peer, &["state", "cleanup", "-f"]);
             assert!(exported(&peer).is_empty(), "{mode}: {what}");
-            assert!(fs::read(&kept).unwrap() == file, "{mode}: {what}");
+            assert!(fs::read(&backup).unwrap() == file, "{mode}: {what}");
         }
         import(&peer, "old", 3);
         put(&peer, mode, Table::Meta, b"format", b"\0");
-        start_is_refused(&mut peer, "table meta").await;
+        assert_start_fails(&mut peer, "table meta").await;
         import(&peer, "backup", 2);
         peer.start().await;
         assert_eq!(peer.pins().await.len(), 2);
@@ -103,7 +103,7 @@ async fn every_kind_of_damage_is_named_and_then_set_aside_by_cleanup_and_import(
 }
 
 #[tokio::test]
-async fn a_failure_that_is_no_damage_sets_nothing_aside() {
+async fn errors_other_than_corruption_leave_the_database_in_place() {
     let daemon = FakeKubo::start().await.unwrap();
     let failures: [fn(&Peer, &str); 4] = [
         |peer, mode| put(peer, mode, Table::Meta, b"format", b"2"),
@@ -130,7 +130,7 @@ async fn a_failure_that_is_no_damage_sets_nothing_aside() {
         }
         let other = peer_of("raft", &daemon, |_| {});
         peer.spawn(&["--bootstrap", &other.addr()]);
-        assert_eq!(peer.ended().await.code(), Some(1), "{}", peer.log());
+        assert_eq!(peer.wait_for_exit().await.code(), Some(1), "{}", peer.log());
         assert!(peer.logged("damaged").is_empty(), "{}", peer.log());
         assert!(peer.path(mode).join("data.mdb").exists() && !peer.path(&format!("{mode}.old.0")).exists());
     }
@@ -153,7 +153,7 @@ fn interrupt_burst(peer: &Peer, directory: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_single_peer_rescues_its_pins_if_the_damage_is_elsewhere() {
+async fn single_peer_exports_its_pins_if_only_a_log_is_corrupt() {
     let daemon = FakeKubo::start().await.unwrap();
     for (mode, is_wal) in [("lmdb", true), ("raft", true), ("raft", false)] {
         let mut peer = peer_of(mode, &daemon, |_| {});
@@ -161,11 +161,11 @@ async fn a_single_peer_rescues_its_pins_if_the_damage_is_elsewhere() {
         if is_wal {
             interrupt_burst(&peer, mode);
             fs::write(peer.path(mode).join("wal"), "truncated").unwrap();
-            start_is_refused(&mut peer, "write-ahead log").await;
+            assert_start_fails(&mut peer, "write-ahead log").await;
             fs::rename(peer.path(mode).join("wal"), peer.path("wal.damaged")).unwrap();
         } else {
             put(&peer, mode, Table::RaftLog, &3u64.to_be_bytes(), b"an entry with a wrong checksum");
-            start_is_refused(&mut peer, "raft log").await;
+            assert_start_fails(&mut peer, "raft log").await;
         }
         let file = peer.path("pins.json").display().to_string();
         run(&peer, &["state", "export", "-f", &file]);
@@ -180,29 +180,29 @@ async fn recover_from_others(mut members: Members, mode: &str, cleans_up: bool) 
     let first = members.peers[0].addr();
     assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
     let peer = members.peers.last_mut().unwrap();
-    eventually("it has the pin", async || peer.pins().await.len() == 1).await.unwrap();
+    eventually("the peer has the pin", async || peer.pins().await.len() == 1).await.unwrap();
     assert!(peer.stop().await.success());
     let file = damage(peer, mode, |file| zero_meta_pages(file));
-    start_is_refused(peer, "(header)").await;
+    assert_start_fails(peer, "(header)").await;
     if cleans_up {
         run(peer, &["state", "cleanup", "-f"]);
     }
     peer.start_with(&["--bootstrap", &first]).await;
-    eventually("it has the pin again", async || peer.pins().await.len() == 1).await.unwrap();
+    eventually("the peer has the pin again", async || peer.pins().await.len() == 1).await.unwrap();
     assert!(fs::read(peer.path(&format!("{mode}.old.0/data.mdb"))).unwrap() == file);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_crdt_peer_gets_its_pins_from_the_others() {
+async fn corrupt_crdt_peer_recovers_from_other_peers() {
     let mut members = Members::init(2, |_, daemon| crate::backup::crdt_member(daemon)).await;
     members.join(&[0, 1]).await;
     recover_from_others(members, "lmdb", true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_raft_member_gets_its_pins_from_the_others() {
+async fn corrupt_raft_member_recovers_from_other_members() {
     for cleans_up in [true, false] {
-        recover_from_others(three().await, "raft", cleans_up).await;
+        recover_from_others(start_three().await, "raft", cleans_up).await;
     }
 }
 
@@ -226,12 +226,12 @@ async fn commands_that_read_or_fail_create_no_data_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_knows_nobody_writes_an_empty_peerstore() {
+async fn peer_without_known_peers_writes_an_empty_peerstore() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init_member(&daemon, SECRET, |_| {});
     fs::remove_file(peer.path("peerstore")).unwrap();
     peer.start().await;
-    eventually("it is ready", async || !peer.logged("IPFS Cluster is READY").is_empty()).await.unwrap();
+    eventually("the peer is ready", async || !peer.logged("IPFS Cluster is READY").is_empty()).await.unwrap();
     assert!(peer.stop().await.success());
     assert_eq!(fs::read_to_string(peer.path("peerstore")).unwrap(), "");
 }

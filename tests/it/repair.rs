@@ -27,30 +27,30 @@ pub(crate) async fn init(n: usize, disable_repinning: bool) -> Members {
 
 pub(crate) async fn start(n: usize, disable_repinning: bool) -> Members {
     let mut members = init(n, disable_repinning).await;
-    members.bring(&(0..n).collect::<Vec<_>>()).await;
+    members.start_and_wait_for_metrics(&(0..n).collect::<Vec<_>>()).await;
     members
 }
 
 /// Starts members that know each other's addresses and have automatic repinning disabled.
 pub(crate) async fn start_connected(n: usize) -> Members {
     let mut members = init(n, true).await;
-    members.introduce();
-    members.bring(&(0..n).collect::<Vec<_>>()).await;
+    members.exchange_addresses();
+    members.start_and_wait_for_metrics(&(0..n).collect::<Vec<_>>()).await;
     members
 }
 
 
 /// Waits until each of the given members has `n_pins` pins, each allocated to three of those members.
-async fn hold_three_each(members: &Members, which: &[usize], n_pins: usize) {
+async fn wait_for_three_replicas(members: &Members, which: &[usize], n_pins: usize) {
     let ids: BTreeSet<&str> = which.iter().map(|n| members.ids[*n].as_str()).collect();
     for at in which {
         eventually("every pin has three copies on working peers", async || {
             let pins = members.pins(*at).await;
-            let is_whole = |pin: &Value| {
+            let has_three_replicas = |pin: &Value| {
                 let peers = pin["allocations"].as_array().unwrap();
                 peers.iter().filter(|peer| ids.contains(peer.as_str().unwrap())).count() == 3
             };
-            pins.len() == n_pins && pins.iter().all(is_whole)
+            pins.len() == n_pins && pins.iter().all(has_three_replicas)
         })
         .await
         .unwrap();
@@ -59,17 +59,17 @@ async fn hold_three_each(members: &Members, which: &[usize], n_pins: usize) {
 
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_stays_away_after_a_restart_of_all_is_missed_and_replaced() {
+async fn member_missing_after_a_full_restart_is_detected_and_replaced() {
     let mut members = start(4, false).await;
     for n in 0..40 {
         assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}?name=n{n}", cid(n))).await.status, 200);
     }
-    hold_three_each(&members, &[0, 1, 2, 3], 40).await;
+    wait_for_three_replicas(&members, &[0, 1, 2, 3], 40).await;
     for peer in &mut members.peers {
         peer.stop().await;
     }
-    members.bring(&[0, 1, 2]).await;
-    hold_three_each(&members, &[0, 1, 2], 40).await;
+    members.start_and_wait_for_metrics(&[0, 1, 2]).await;
+    wait_for_three_replicas(&members, &[0, 1, 2], 40).await;
 
     // A late ping makes a working member look missing for a moment, so the rows are found by id.
     let row_of_absent = async |at: usize| {
@@ -79,7 +79,7 @@ async fn a_member_that_stays_away_after_a_restart_of_all_is_missed_and_replaced(
     let row = row_of_absent(1).await.expect("the absent member is listed");
     assert!(row["missing_since"].as_str().unwrap().starts_with("20"), "{row}");
     for n in 0..3 {
-        eventually("every member misses it", async || row_of_absent(n).await.is_some()).await.unwrap();
+        eventually("every member lists the absent member as missing", async || row_of_absent(n).await.is_some()).await.unwrap();
     }
     // Removing a permanently lost member removes it on every peer.
     let target = format!("/peers/{}", members.ids[3]);
@@ -97,12 +97,12 @@ async fn a_member_that_stays_away_after_a_restart_of_all_is_missed_and_replaced(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_unpinned_while_a_dead_member_is_replaced_stays_unpinned() {
+async fn unpin_during_repair_is_not_undone() {
     let mut members = start(4, false).await;
     for n in 0..200 {
         assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
     }
-    hold_three_each(&members, &[0, 1, 2, 3], 200).await;
+    wait_for_three_replicas(&members, &[0, 1, 2, 3], 200).await;
     members.peers[3].kill();
     eventually("the repair has begun", async || {
         members.peers[..3].iter().any(|peer| !peer.logged("repinned").is_empty())
@@ -112,23 +112,23 @@ async fn what_is_unpinned_while_a_dead_member_is_replaced_stays_unpinned() {
     for n in 0..150 {
         assert_eq!(members.peers[n % 3].rest("DELETE", &format!("/pins/{}", cid(n))).await.status, 200);
     }
-    hold_three_each(&members, &[0, 1, 2], 50).await;
+    wait_for_three_replicas(&members, &[0, 1, 2], 50).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_leave_a_peer_whose_daemon_is_dead_or_cannot_take_them() {
+async fn replicas_move_off_a_peer_whose_daemon_is_down() {
     let mut members = start(4, false).await;
     for n in 0..20 {
         assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
     }
-    hold_three_each(&members, &[0, 1, 2, 3], 20).await;
+    wait_for_three_replicas(&members, &[0, 1, 2, 3], 20).await;
     // Stop only the daemon; its cluster peer continues to ping.
     members.daemons.remove(3).stop().await;
-    hold_three_each(&members, &[0, 1, 2], 20).await;
+    wait_for_three_replicas(&members, &[0, 1, 2], 20).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_stays_in_error_moves_if_another_peer_has_the_content() {
+async fn failed_replica_moves_only_if_another_peer_has_the_content() {
     let members = start(4, false).await;
     let refusal = r#"{"Message":"no space left on device","Code":0,"Type":"error"}"#;
     members.daemons[1].set_rules(vec![Rule::reply("/api/v0/pin/add", "500 Internal Server Error", refusal)]);
@@ -153,7 +153,7 @@ async fn a_copy_that_stays_in_error_moves_if_another_peer_has_the_content() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_audit_names_the_members_that_lack_copies() {
+async fn audit_names_the_members_that_lack_replicas() {
     let mut members = start(3, true).await;
     for n in 0..3 {
         assert_eq!(members.peers[0].rest("POST", &format!("/pins/{}?name=n{n}", cid(n))).await.status, 200);
@@ -167,7 +167,7 @@ async fn an_audit_names_the_members_that_lack_copies() {
     assert_eq!(members.peers[0].rest("GET", "/health/audit").await.status, 204);
 
     members.peers[2].stop().await;
-    eventually("the member that is away is named in every row", async || {
+    eventually("the offline member is named in every row", async || {
         let rows = members.peers[0].rest("GET", "/health/audit").await.documents();
         let names_it = |row: &Value| {
             let peer = &row["peers"][0];

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 const N_PEERS: usize = 5;
 
 /// The measurement ends if the repair makes no progress for this long.
-const PATIENCE: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns the CPU time of the peer process in seconds, assuming clock ticks of 10 ms.
 fn cpu(peer: &Peer) -> f64 {
@@ -29,7 +29,7 @@ fn cpu(peer: &Peer) -> f64 {
 }
 
 /// Returns a histogram of pins by their number of replicas, not counting replicas on the peer `lost`.
-async fn copies(peer: &Peer, lost: &str) -> BTreeMap<usize, usize> {
+async fn replica_histogram(peer: &Peer, lost: &str) -> BTreeMap<usize, usize> {
     let mut n_pins = BTreeMap::new();
     for pin in peer.rest("GET", "/allocations").await.documents() {
         let n = pin["allocations"].as_array().unwrap().iter().filter(|peer| **peer != lost).count();
@@ -74,7 +74,7 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
         peer.start_with(&["--bootstrap", &addr]).await;
     }
     let lost = ids[N_PEERS - 1].clone();
-    while copies(&peers[N_PEERS - 2], "").await.get(&3) != Some(&n_pins) {
+    while replica_histogram(&peers[N_PEERS - 2], "").await.get(&3) != Some(&n_pins) {
         sleep(Duration::from_secs(2)).await;
     }
     let requests = |text: &str| daemons.iter().map(|daemon| daemon.n_requests(text)).sum::<usize>();
@@ -92,15 +92,15 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
     peers[N_PEERS - 1].kill();
     let died_at = Instant::now();
     let (mut last, mut changed_at) = (BTreeMap::new(), Instant::now());
-    let copies = loop {
+    let replica_histogram = loop {
         sleep(Duration::from_secs(5)).await;
-        let now = copies(&peers[0], &lost).await;
+        let now = replica_histogram(&peers[0], &lost).await;
         if now.get(&3) == Some(&n_pins) {
             break now;
         }
         if now != last {
             (last, changed_at) = (now, Instant::now());
-        } else if changed_at.elapsed() > PATIENCE {
+        } else if changed_at.elapsed() > STALL_TIMEOUT {
             break now;
         }
     };
@@ -108,18 +108,18 @@ async fn measure(name: &str, program: Option<&OsString>, n_pins: usize) {
     let cpu: f64 = peers[..N_PEERS - 1].iter().map(cpu).sum::<f64>() - cpu_before;
     let (n_added, n_all) = (requests("/api/v0/pin/add") - n_before, requests("") - n_all_before);
     println!(
-        "{name}: pins by live copies {copies:?} after {took} s; CPU {cpu:.1} s; requests to daemons {n_all}, of them \
+        "{name}: pins by live copies {replica_histogram:?} after {took} s; CPU {cpu:.1} s; requests to daemons {n_all}, of them \
          pin/add {n_added}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_of_many_pins_dies() {
+async fn repair_after_losing_a_peer_with_many_pins() {
     let Some(n_pins) = std::env::var("REPAIR_PINS").ok().and_then(|n| n.parse().ok()) else {
         return skip("REPAIR_PINS is not set");
     };
-    measure("ours", None, n_pins).await;
+    measure("Rust", None, n_pins).await;
     if let Some(program) = std::env::var_os("IPFS_CLUSTER_GO") {
-        measure("original", Some(&program), n_pins).await;
+        measure("Go", Some(&program), n_pins).await;
     }
 }

@@ -19,7 +19,7 @@ use test_support::{Members, Peer, SECRET, cid, eventually_within, keep_requestin
 use tokio::sync::{Mutex, RwLock};
 use tokio::time::Instant;
 
-use crate::lab::{original, tail};
+use crate::go_cluster::{go_service, tail};
 
 const N_PEERS: usize = 3;
 
@@ -36,15 +36,15 @@ const N_BETWEEN: usize = 60;
 const REBROADCAST_EVERY: Duration = Duration::from_secs(5);
 
 /// Timeout for every wait in this module.
-const LIMIT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The record of which requests were acknowledged.
 #[derive(Default)]
-struct Book {
+struct Ledger {
     /// Pins that are never unpinned, as a map from CID to name.
-    kept: BTreeMap<String, String>,
+    permanent: BTreeMap<String, String>,
     /// CIDs and names of the pins that will be unpinned, oldest first.
-    passing: VecDeque<(String, String)>,
+    temporary: VecDeque<(String, String)>,
     unpinned: BTreeSet<String>,
     /// Number of acknowledged requests per peer.
     n_by_peer: [usize; N_PEERS],
@@ -56,8 +56,8 @@ struct Book {
 struct Load {
     clients: Vec<reqwest::Client>,
     /// Whether each peer receives requests. Requests hold the read lock, so a writer waits for those in flight.
-    is_asked: [RwLock<bool>; N_PEERS],
-    book: Mutex<Book>,
+    in_rotation: [RwLock<bool>; N_PEERS],
+    ledger: Mutex<Ledger>,
     next: AtomicUsize,
     is_over: AtomicBool,
 }
@@ -66,8 +66,8 @@ impl Load {
     fn new(peers: &[Peer]) -> Self {
         Self {
             clients: peers.iter().map(|peer| peer.client("rest")).collect(),
-            is_asked: std::array::from_fn(|_| RwLock::new(true)),
-            book: Mutex::default(),
+            in_rotation: std::array::from_fn(|_| RwLock::new(true)),
+            ledger: Mutex::default(),
             next: AtomicUsize::new(0),
             is_over: AtomicBool::new(false),
         }
@@ -81,41 +81,41 @@ impl Load {
     async fn request(&self) {
         let n = self.next.fetch_add(1, Ordering::Relaxed);
         if n % 4 == 3 {
-            let oldest = self.book.lock().await.passing.pop_front();
+            let oldest = self.ledger.lock().await.temporary.pop_front();
             let Some((cid, name)) = oldest else { return };
-            if self.ask(n / 4, "DELETE", &cid, "").await {
-                self.book.lock().await.unpinned.insert(cid);
+            if self.send_to_available_peer(n / 4, "DELETE", &cid, "").await {
+                self.ledger.lock().await.unpinned.insert(cid);
             } else {
                 // A peer that has not yet received the pin rejects the unpin, so it is retried later.
-                self.book.lock().await.passing.push_back((cid, name));
+                self.ledger.lock().await.temporary.push_back((cid, name));
             }
             return;
         }
         let (cid, name) = (cid(n).to_string(), format!("n{n}"));
         let factors = if n.is_multiple_of(2) { "" } else { "&replication-min=2&replication-max=2" };
-        if self.ask(n, "POST", &cid, &format!("?name={name}{factors}")).await {
-            let mut book = self.book.lock().await;
+        if self.send_to_available_peer(n, "POST", &cid, &format!("?name={name}{factors}")).await {
+            let mut ledger = self.ledger.lock().await;
             if n % 4 == 2 || n % 8 == 1 {
-                book.passing.push_back((cid, name));
+                ledger.temporary.push_back((cid, name));
             } else {
-                book.kept.insert(cid, name);
+                ledger.permanent.insert(cid, name);
             }
         }
     }
 
     /// Sends a request to peer `n`, or to the next peer that is in rotation. Returns whether it was acknowledged.
-    async fn ask(&self, n: usize, method: &str, cid: &str, query: &str) -> bool {
+    async fn send_to_available_peer(&self, n: usize, method: &str, cid: &str, query: &str) -> bool {
         for at in (n..n + N_PEERS).map(|n| n % N_PEERS) {
             // While a peer is being replaced, its flag is write-locked or false.
-            let Ok(is_asked) = self.is_asked[at].try_read() else { continue };
-            if !*is_asked {
+            let Ok(in_rotation) = self.in_rotation[at].try_read() else { continue };
+            if !*in_rotation {
                 continue;
             }
             let reply = send(&self.clients[at], method, &format!("/pins/{cid}{query}")).await;
-            let mut book = self.book.lock().await;
+            let mut ledger = self.ledger.lock().await;
             let why = match reply {
                 Ok(reply) if reply.status == 200 => {
-                    book.n_by_peer[at] += 1;
+                    ledger.n_by_peer[at] += 1;
                     return true;
                 }
                 Ok(reply) => format!("peer {at}: {} {}", reply.status, reply.text()),
@@ -124,7 +124,7 @@ impl Load {
             let is_early = method == "DELETE" && why.contains("404");
             if !is_early {
                 eprintln!("not acknowledged: {method} {cid}{query}: {why}");
-                book.refused.insert(cid.to_owned(), why);
+                ledger.refused.insert(cid.to_owned(), why);
             }
             return false;
         }
@@ -133,7 +133,7 @@ impl Load {
 }
 
 /// Starts Go peers that know each other's addresses.
-async fn start_originals(go: &OsString) -> Members {
+async fn start_go_peers(go: &OsString) -> Members {
     let make = |_, daemon: &_| {
         Peer::init_program(go.clone(), daemon, |config| {
             set_member(config, SECRET);
@@ -141,16 +141,16 @@ async fn start_originals(go: &OsString) -> Members {
                 format!("{}s", REBROADCAST_EVERY.as_secs()).into();
         })
     };
-    let mut originals = Members::init(N_PEERS, make).await;
-    originals.introduce();
-    originals.start().await;
-    originals
+    let mut go_peers = Members::init(N_PEERS, make).await;
+    go_peers.exchange_addresses();
+    go_peers.start().await;
+    go_peers
 }
 
 /// Waits until `holds` succeeds and returns the time taken. On timeout, panics with the last error and the peer's log.
 async fn wait(what: &str, peer: &Peer, mut holds: impl AsyncFnMut() -> Result<(), String>) -> Duration {
     let (started, mut missing) = (Instant::now(), String::new());
-    let outcome = eventually_within(LIMIT, what, async || match holds().await {
+    let outcome = eventually_within(TIMEOUT, what, async || match holds().await {
         Ok(()) => true,
         Err(found) => {
             missing = found;
@@ -166,20 +166,20 @@ async fn wait(what: &str, peer: &Peer, mut holds: impl AsyncFnMut() -> Result<()
 /// Checks that the peer's pinset contains all permanent pins and none of the unpinned CIDs.
 async fn has_all(
     peer: &Peer,
-    kept: &BTreeMap<String, String>,
+    permanent: &BTreeMap<String, String>,
     unpinned: &BTreeSet<String>,
 ) -> Result<(), String> {
     let listed = peer.pins().await;
-    let n_missing = kept.iter().filter(|(cid, name)| listed.get(*cid) != Some(*name)).count();
+    let n_missing = permanent.iter().filter(|(cid, name)| listed.get(*cid) != Some(*name)).count();
     let n_stale = unpinned.iter().filter(|cid| listed.contains_key(*cid)).count();
-    let counts = format!("{n_missing} of {} pins missing, {n_stale} unpinned ones there", kept.len());
+    let counts = format!("{n_missing} of {} pins missing, {n_stale} unpinned ones there", permanent.len());
     if n_missing + n_stale == 0 { Ok(()) } else { Err(counts) }
 }
 
 /// Waits until a peer has the `ping` and `freespace` metrics of every peer, which it needs to allocate pins.
-async fn sees_all(peer: &Peer, ids: &[String]) {
+async fn wait_for_metrics(peer: &Peer, ids: &[String]) {
     for metric in ["ping", "freespace"] {
-        wait(&format!("it has a {metric} of each"), peer, async || {
+        wait(&format!("the peer has the {metric} metric of every peer"), peer, async || {
             let metrics = peer.rest("GET", &format!("/monitor/metrics/{metric}")).await.text();
             let n_missing = ids.iter().filter(|id| !metrics.contains(*id)).count();
             if n_missing == 0 { Ok(()) } else { Err(format!("{n_missing} missing")) }
@@ -191,64 +191,64 @@ async fn sees_all(peer: &Peer, ids: &[String]) {
 /// Takes a Go peer out of rotation and starts a Rust peer in its place.
 async fn replace(load: &Load, peers: &mut [Peer], ids: &[String], at: usize) {
     // Taking the write lock waits for the requests in flight to this peer.
-    *load.is_asked[at].write().await = false;
-    let (kept, unpinned) = {
-        let book = load.book.lock().await;
-        (book.kept.clone(), book.unpinned.clone())
+    *load.in_rotation[at].write().await = false;
+    let (permanent, unpinned) = {
+        let ledger = load.ledger.lock().await;
+        (ledger.permanent.clone(), ledger.unpinned.clone())
     };
     for (other, peer) in peers.iter().enumerate().filter(|(other, _)| *other != at) {
         let what = format!("{other} has what {at} acknowledged");
-        let took = wait(&what, peer, async || has_all(peer, &kept, &unpinned).await).await;
+        let took = wait(&what, peer, async || has_all(peer, &permanent, &unpinned).await).await;
         eprintln!("{what}: after {took:.2?}");
     }
     let started = Instant::now();
     let peer = &mut peers[at];
     let status = peer.stop().await;
-    eprintln!("original {at} stopped after {:.2?}: {status}", started.elapsed());
+    eprintln!("Go peer {at} stopped after {:.2?}: {status}", started.elapsed());
 
-    let (kept, unpinned) = {
-        let book = load.book.lock().await;
-        (book.kept.clone(), book.unpinned.clone())
+    let (permanent, unpinned) = {
+        let ledger = load.ledger.lock().await;
+        (ledger.permanent.clone(), ledger.unpinned.clone())
     };
     let started = Instant::now();
-    peer.becomes_ours();
+    peer.use_tested_program();
     peer.start().await;
-    eprintln!("ours in place of {at} answers after {:.2?}", started.elapsed());
-    wait("ours has caught up", peer, async || has_all(peer, &kept, &unpinned).await).await;
-    eprintln!("ours in place of {at} has {} pins after {:.2?}", kept.len(), started.elapsed());
+    eprintln!("the Rust peer {at} responds after {:.2?}", started.elapsed());
+    wait("the Rust peer has caught up", peer, async || has_all(peer, &permanent, &unpinned).await).await;
+    eprintln!("the Rust peer {at} has {} pins after {:.2?}", permanent.len(), started.elapsed());
     for peer in peers.iter() {
-        sees_all(peer, ids).await;
+        wait_for_metrics(peer, ids).await;
     }
     eprintln!("all peers see each other after {:.2?}", started.elapsed());
-    *load.is_asked[at].write().await = true;
+    *load.in_rotation[at].write().await = true;
 }
 
 /// Waits until peer `at` has acknowledged [`N_BETWEEN`] more requests.
 async fn use_peer(load: &Load, peer: &Peer, at: usize) {
-    let before = load.book.lock().await.n_by_peer[at];
+    let before = load.ledger.lock().await.n_by_peer[at];
     wait(&format!("{at} acknowledges {N_BETWEEN} requests"), peer, async || {
-        let n = load.book.lock().await.n_by_peer[at] - before;
+        let n = load.ledger.lock().await.n_by_peer[at] - before;
         if n >= N_BETWEEN { Ok(()) } else { Err(format!("{n} of them")) }
     })
     .await;
 }
 
 /// Returns the peer's pins with all their fields, by CID.
-async fn whole_set(peer: &Peer) -> BTreeMap<String, Value> {
+async fn full_pinset(peer: &Peer) -> BTreeMap<String, Value> {
     let pins = peer.rest("GET", "/allocations").await.documents();
     pins.into_iter().map(|pin| (pin["cid"].as_str().unwrap().to_owned(), pin)).collect()
 }
 
 /// Checks that all pinsets equal each other and the acknowledged writes, that each daemon has its allocated pins, and
 /// that every peer reports them as pinned.
-async fn check_all(book: &Book, daemons: &[FakeKubo], peers: &[Peer], ids: &[String]) {
-    let mut expected = book.kept.clone();
-    expected.extend(book.passing.iter().cloned());
+async fn check_all(ledger: &Ledger, daemons: &[FakeKubo], peers: &[Peer], ids: &[String]) {
+    let mut expected = ledger.permanent.clone();
+    expected.extend(ledger.temporary.iter().cloned());
     for (at, peer) in peers.iter().enumerate() {
         let what = format!("the set of {at}");
         let took = wait(&what, peer, async || {
             let listed = peer.pins().await;
-            let is_open = |cid: &String| book.refused.contains_key(cid);
+            let is_open = |cid: &String| ledger.refused.contains_key(cid);
             let missing = expected.iter().filter(|(cid, name)| {
                 let is_unsure = is_open(cid) && !listed.contains_key(*cid);
                 listed.get(*cid) != Some(*name) && !is_unsure
@@ -260,9 +260,9 @@ async fn check_all(book: &Book, daemons: &[FakeKubo], peers: &[Peer], ids: &[Str
         });
         eprintln!("the set of {at} is what was acknowledged after {:.2?}", took.await);
     }
-    let first = whole_set(&peers[0]).await;
+    let first = full_pinset(&peers[0]).await;
     for peer in &peers[1..] {
-        let set = whole_set(peer).await;
+        let set = full_pinset(peer).await;
         let differ = first.iter().find(|(cid, pin)| set.get(*cid) != Some(*pin));
         assert_eq!((set.len(), differ.map(|(cid, pin)| (pin, set.get(cid)))), (first.len(), None));
     }
@@ -289,10 +289,10 @@ async fn check_all(book: &Book, daemons: &[FakeKubo], peers: &[Peer], ids: &[Str
     for (at, peer) in peers.iter().enumerate() {
         wait(&format!("the states that {at} reports"), peer, async || {
             let rows = peer.rest("GET", "/pins").await.documents();
-            let is_well = |row: &Value| ["pinned", "remote"].iter().any(|state| row["status"] == *state);
+            let is_healthy = |row: &Value| ["pinned", "remote"].iter().any(|state| row["status"] == *state);
             let bad = rows.iter().find_map(|row| {
                 let states = row["peer_map"].as_object().unwrap();
-                (states.len() != N_PEERS || !states.values().all(is_well)).then(|| row.to_string())
+                (states.len() != N_PEERS || !states.values().all(is_healthy)).then(|| row.to_string())
             });
             match bad {
                 None if rows.len() == first.len() => Ok(()),
@@ -304,11 +304,11 @@ async fn check_all(book: &Book, daemons: &[FakeKubo], peers: &[Peer], ids: &[Str
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn originals_are_replaced_one_by_one_under_load_and_nothing_acknowledged_is_lost() {
-    let Some(go) = original() else { return };
-    let Members { daemons, mut peers, ids } = start_originals(&go).await;
+async fn rolling_migration_under_load_loses_no_acknowledged_write() {
+    let Some(go) = go_service() else { return };
+    let Members { daemons, mut peers, ids } = start_go_peers(&go).await;
     for peer in &peers {
-        sees_all(peer, &ids).await;
+        wait_for_metrics(peer, &ids).await;
     }
     let load = Load::new(&peers);
     let replaced = async {
@@ -322,20 +322,20 @@ async fn originals_are_replaced_one_by_one_under_load_and_nothing_acknowledged_i
         load.is_over.store(true, Ordering::Relaxed);
     };
     tokio::join!(load.run(), replaced);
-    let book = load.book.into_inner();
+    let ledger = load.ledger.into_inner();
     eprintln!(
         "acknowledged: {} pins that stay, {} that would have gone, {} unpins; by peer {:?}; {} refused",
-        book.kept.len(),
-        book.passing.len(),
-        book.unpinned.len(),
-        book.n_by_peer,
-        book.refused.len()
+        ledger.permanent.len(),
+        ledger.temporary.len(),
+        ledger.unpinned.len(),
+        ledger.n_by_peer,
+        ledger.refused.len()
     );
-    check_all(&book, &daemons, &peers, &ids).await;
+    check_all(&ledger, &daemons, &peers, &ids).await;
     for peer in &mut peers {
         assert!(peer.stop().await.success(), "{}", peer.log());
     }
     // On an overloaded machine, metrics expire and allocation fails. No other failure is acceptable.
-    let odd = book.refused.values().find(|why| !why.contains("not enough peers to allocate CID"));
-    assert_eq!(odd, None);
+    let unexpected = ledger.refused.values().find(|why| !why.contains("not enough peers to allocate CID"));
+    assert_eq!(unexpected, None);
 }

@@ -28,7 +28,7 @@ async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
         let writers: Vec<_> = (0..N_WRITERS)
             .map(|_| {
                 let (client, acknowledged, next) = (peer.client("rest"), acknowledged.clone(), next.clone());
-                #[allow(clippy::disallowed_methods, reason = "a test waits for its own tasks below")]
+                #[allow(clippy::disallowed_methods, reason = "the test joins these tasks itself")]
                 tokio::spawn(async move {
                     loop {
                         let n = next.fetch_add(1, Ordering::Relaxed);
@@ -61,7 +61,7 @@ async fn stream_and_kill(peer: &mut Peer) -> BTreeSet<String> {
     acknowledged.clone()
 }
 
-async fn listed(peer: &Peer) -> BTreeSet<String> {
+async fn pinned_cids(peer: &Peer) -> BTreeSet<String> {
     let reply = peer.rest("GET", "/allocations").await;
     assert!(matches!(reply.status, 200 | 204), "{}", reply.text());
     reply.documents().iter().map(|pin| pin["cid"].as_str().unwrap().to_owned()).collect()
@@ -74,7 +74,7 @@ async fn every_pin_acknowledged_before_a_kill_is_listed_and_gets_pinned() {
     let acknowledged = stream_and_kill(&mut peer).await;
     peer.kill();
     peer.start().await;
-    let missing: Vec<_> = acknowledged.difference(&listed(&peer).await).cloned().collect();
+    let missing: Vec<_> = acknowledged.difference(&pinned_cids(&peer).await).cloned().collect();
     assert!(
         missing.is_empty(),
         "{} of {} acknowledged pins are lost: {missing:?}",
@@ -90,7 +90,7 @@ async fn every_pin_acknowledged_before_a_kill_is_listed_and_gets_pinned() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_batching_too_nothing_acknowledged_is_lost_by_a_kill() {
+async fn acknowledged_batched_pins_survive_a_kill() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["consensus"]["crdt"]["batching"]["max_batch_size"] = 300.into();
@@ -99,13 +99,13 @@ async fn with_batching_too_nothing_acknowledged_is_lost_by_a_kill() {
     let acknowledged = stream_and_kill(&mut peer).await;
     peer.kill();
     peer.start().await;
-    eventually("every acknowledged pin is listed", async || listed(&peer).await.is_superset(&acknowledged))
+    eventually("every acknowledged pin is listed", async || pinned_cids(&peer).await.is_superset(&acknowledged))
         .await
         .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_takes_seconds_commits_the_batch_and_leaves_a_folder_that_opens_again() {
+async fn clean_stop_commits_the_batch_and_releases_the_directory() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         config["consensus"]["crdt"]["batching"]["max_batch_size"] = 1000.into();
@@ -115,7 +115,7 @@ async fn a_stop_takes_seconds_commits_the_batch_and_leaves_a_folder_that_opens_a
     for n in 0..10 {
         assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(n))).await.status, 200);
     }
-    assert!(listed(&peer).await.is_empty(), "reads do not see a batch that is not committed");
+    assert!(pinned_cids(&peer).await.is_empty(), "reads do not see a batch that is not committed");
     let began = std::time::Instant::now();
     assert!(peer.stop().await.success());
     assert!(began.elapsed().as_secs() < 10, "stopping took {:?}", began.elapsed());
@@ -124,7 +124,7 @@ async fn a_stop_takes_seconds_commits_the_batch_and_leaves_a_folder_that_opens_a
     let lines = String::from_utf8_lossy(&export.stdout).lines().count();
     assert_eq!(lines, 10, "{}", String::from_utf8_lossy(&export.stderr));
     peer.start().await;
-    assert_eq!(listed(&peer).await.len(), 10);
+    assert_eq!(pinned_cids(&peer).await.len(), 10);
     let id: Value = peer.rest("GET", "/id").await.documents().remove(0);
     assert_eq!(id["version"], "1.1.6");
 }

@@ -40,7 +40,7 @@ fn find_program() -> Result<PathBuf, String> {
 }
 
 /// A scripted Go peer process. Dropping it kills the process.
-pub(crate) struct Scripted {
+pub(crate) struct ScriptedPeer {
     child: Child,
     input: ChildStdin,
     events: Arc<Mutex<Vec<Value>>>,
@@ -49,20 +49,20 @@ pub(crate) struct Scripted {
     topic: String,
 }
 
-impl Drop for Scripted {
+impl Drop for ScriptedPeer {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-impl Scripted {
+impl ScriptedPeer {
     /// Starts a peer with extra flags. If it cannot be built, records the test as skipped and returns `None`.
     pub(crate) async fn start(flags: &[&str]) -> Option<Self> {
         Self::start_on("/ip4/127.0.0.1/tcp/0", SECRET, flags).await
     }
 
-    /// Like [`Scripted::start`], with a given listen address and secret.
+    /// Like [`ScriptedPeer::start`], with a given listen address and secret.
     pub(crate) async fn start_on(listen: &str, secret: &str, flags: &[&str]) -> Option<Self> {
         let program = program().map_err(skip).ok()?;
         let mut child = Command::new(program)
@@ -85,7 +85,7 @@ impl Scripted {
         let no_id = PeerId::random();
         let mut peer =
             Self { child, input, events, id: no_id, addr: Multiaddr::empty(), topic: String::new() };
-        let started = peer.event("it starts", |event| event["event"] == "started").await;
+        let started = peer.event("the Go peer starts", |event| event["event"] == "started").await;
         peer.id = started["id"].as_str().unwrap().parse().unwrap();
         peer.addr = started["addresses"][0].as_str().unwrap().parse().unwrap();
         peer.topic = started["crdt_topic"].as_str().unwrap().to_owned();
@@ -97,26 +97,26 @@ impl Scripted {
         self.events.lock().len()
     }
 
-    fn find(&self, from: usize, is_it: impl Fn(&Value) -> bool) -> Option<Value> {
+    fn find(&self, from: usize, matches: impl Fn(&Value) -> bool) -> Option<Value> {
         let events = self.events.lock();
-        events.get(from..)?.iter().find(|event| is_it(event)).cloned()
+        events.get(from..)?.iter().find(|event| matches(event)).cloned()
     }
 
     /// Returns the first event that matches the predicate, waiting for it if necessary.
-    pub(crate) async fn event(&self, what: &str, is_it: impl Fn(&Value) -> bool) -> Value {
-        self.event_after(0, what, is_it).await
+    pub(crate) async fn event(&self, what: &str, matches: impl Fn(&Value) -> bool) -> Value {
+        self.event_after(0, what, matches).await
     }
 
-    /// Like [`Scripted::event`], but ignores the first `n_events` events.
+    /// Like [`ScriptedPeer::event`], but ignores the first `n_events` events.
     pub(crate) async fn event_after(
         &self,
         n_events: usize,
         what: &str,
-        is_it: impl Fn(&Value) -> bool,
+        matches: impl Fn(&Value) -> bool,
     ) -> Value {
         let mut found = None;
         let ended = eventually(what, async || {
-            found = self.find(n_events, &is_it);
+            found = self.find(n_events, &matches);
             found.is_some()
         })
         .await;
@@ -149,9 +149,9 @@ impl Scripted {
 
     /// Runs a command, asserts that it succeeds, and returns its `done` event.
     pub(crate) async fn run(&mut self, line: &str) -> Value {
-        let answer = self.try_run(line).await;
-        assert_eq!(answer["error"], "", "{line}");
-        answer
+        let response = self.try_run(line).await;
+        assert_eq!(response["error"], "", "{line}");
+        response
     }
 
     /// Returns the peer's CRDT set as a map from key to value.
@@ -161,8 +161,8 @@ impl Scripted {
 
     /// Returns the CIDs of the peer's DAG heads, sorted.
     pub(crate) async fn heads(&mut self) -> Vec<String> {
-        let answer = self.run("heads").await;
-        let heads = answer["heads"].as_array().unwrap().iter();
+        let response = self.run("heads").await;
+        let heads = response["heads"].as_array().unwrap().iter();
         let mut heads: Vec<_> = heads.map(|head| head.as_str().unwrap().to_owned()).collect();
         heads.sort();
         heads

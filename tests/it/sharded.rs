@@ -85,7 +85,7 @@ async fn shards_of_two_roots_stay_until_both_are_unpinned() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_root_added_again_in_other_shards_loses_the_old_ones() {
+async fn re_adding_with_another_shard_size_removes_the_old_shards() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
@@ -98,7 +98,7 @@ async fn a_root_added_again_in_other_shards_loses_the_old_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_leaves_a_sharded_upload_leaves_nothing_pinned() {
+async fn aborted_sharded_upload_leaves_nothing_pinned() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;

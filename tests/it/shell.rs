@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster_compat::client::{Options, RestClient};
 use cluster_compat::testing::kubo::FakeKubo;
-use cluster_compat::types::{TrackerStatus, parse_cid};
+use cluster_compat::send_keys::{TrackerStatus, parse_cid};
 use futures::FutureExt as _;
 use ipfs_cluster::daemon::demo::Demo;
 use portable_pty::CommandBuilder;
@@ -36,9 +36,9 @@ fn text(output: &Output) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_peers_answer_the_shell_and_explain_a_pin() {
-    let folder = tempfile::tempdir().unwrap();
-    let demo = Demo::start(folder.path().join("demo"), 3).await.unwrap();
+async fn shell_queries_three_peers_and_explains_a_pin() {
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::start(dir.path().join("demo"), 3).await.unwrap();
     let host = demo.peers()[0].rest.clone();
     let client = RestClient::new(Options { hosts: vec![host.clone()], ..Options::default() }).await.unwrap();
     let see_each_other = async || {
@@ -50,11 +50,11 @@ async fn three_peers_answer_the_shell_and_explain_a_pin() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/repl/real.txt");
     let expected = std::fs::read_to_string(&path).unwrap();
     let nowhere = Arc::new(|_| async { Err("nobody is connected to".to_owned()) }.boxed());
-    let answered = replay(&expected, &Head::of(&expected), client.clone(), nowhere).await;
+    let actual = replay(&expected, &Head::of(&expected), client.clone(), nowhere).await;
     if std::env::var_os("BLESS").is_some() {
-        std::fs::write(&path, &answered).unwrap();
+        std::fs::write(&path, &actual).unwrap();
     } else {
-        assert!(answered == expected, "{}{}", path.display(), difference(&expected, &answered));
+        assert!(actual == expected, "{}{}", path.display(), difference(&expected, &actual));
     }
 
     // Check the details that only Rust peers report: the metrics behind the allocation, which daemons hold the content,
@@ -79,8 +79,8 @@ async fn three_peers_answer_the_shell_and_explain_a_pin() {
 fn programs(host: &str) {
     let repl = env!("CARGO_BIN_EXE_ipfs-cluster-repl");
     let ctl = env!("CARGO_BIN_EXE_ipfs-cluster-ctl");
-    let folder = tempfile::tempdir().unwrap();
-    let script = folder.path().join("script");
+    let dir = tempfile::tempdir().unwrap();
+    let script = dir.path().join("script");
     std::fs::write(&script, "version\npins where name~$1 | count\n").unwrap();
     let script = script.to_str().unwrap();
     for (program, args, input, code, expected) in [
@@ -112,7 +112,7 @@ fn programs(host: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_daemon_has_a_shell_on_its_terminal_and_stops_with_it() {
+async fn daemon_with_shell_flag_stops_when_the_shell_exits() {
     let daemon = FakeKubo::start().await.unwrap();
     let peer = Peer::init(&daemon, |_| {});
     let mut command = CommandBuilder::new(env!("CARGO_BIN_EXE_ipfs-cluster-service"));
@@ -121,16 +121,16 @@ async fn a_daemon_has_a_shell_on_its_terminal_and_stops_with_it() {
     command.env("XDG_STATE_HOME", peer.path("state"));
     command.env_remove("GOLOG_FILE");
     let mut service = Terminal::run(command);
-    service.shows("cluster> ").await;
-    service.types("version\r");
-    service.shows("1.1.6\r\n").await;
+    service.wait_for_text("cluster> ").await;
+    service.send_keys("version\r");
+    service.wait_for_text("1.1.6\r\n").await;
     // The shell calls its peer in-process, and Ctrl-C must interrupt only the shell's command, not the peer.
-    service.types("watch version\r");
+    service.send_keys("watch version\r");
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-    service.types("\x03");
-    service.shows("stopped").await;
-    service.types("exit\r");
-    assert!(service.ended().await.success());
+    service.send_keys("\x03");
+    service.wait_for_text("stopped").await;
+    service.send_keys("exit\r");
+    assert!(service.wait_for_exit().await.success());
     assert!(!peer.path("cluster.lock").exists());
     let log = std::fs::read_to_string(peer.path("daemon.log")).unwrap();
     assert!(log.contains("IPFS Cluster is READY") || log.contains("shutting down Cluster"), "{log}");

@@ -159,7 +159,7 @@ fn check(at: usize, samples: &[Sample]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_do_not_grow_while_one_restarts_again_and_again() {
+async fn resource_usage_is_stable_while_a_peer_restarts_repeatedly() {
     let Some(minutes) = std::env::var("SOAK_MINUTES").ok().and_then(|text| text.parse::<u64>().ok()) else {
         skip("SOAK_MINUTES is not set");
         return;
@@ -170,7 +170,7 @@ async fn peers_do_not_grow_while_one_restarts_again_and_again() {
         peer
     };
     let mut members = Members::init(N_PEERS, make).await;
-    members.introduce();
+    members.exchange_addresses();
     members.start().await;
     let mut peers = members.peers;
     let load = Load {

@@ -37,7 +37,7 @@ impl Terminal {
     }
 
     /// Sends keystrokes to the program.
-    pub(crate) fn types(&mut self, keys: &str) {
+    pub(crate) fn send_keys(&mut self, keys: &str) {
         self.keys.write_all(keys.as_bytes()).unwrap();
     }
 
@@ -47,13 +47,13 @@ impl Terminal {
     }
 
     /// Waits until the program's output contains `text`.
-    pub(crate) async fn shows(&self, text: &str) {
+    pub(crate) async fn wait_for_text(&self, text: &str) {
         let shown = eventually(text, async || self.text().contains(text)).await;
         shown.unwrap_or_else(|missing| panic!("{missing}\n{}", self.text()));
     }
 
     /// Waits for the program to exit by itself.
-    pub(crate) async fn ended(&mut self) -> ExitStatus {
+    pub(crate) async fn wait_for_exit(&mut self) -> ExitStatus {
         let mut status = None;
         let ends = async || {
             status = self.child.try_wait().unwrap();

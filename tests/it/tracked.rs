@@ -6,7 +6,7 @@ use test_support::{Peer, cid, eventually};
 const N_PINS: usize = 40;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unpins_that_a_kill_interrupted_are_done_after_the_next_start() {
+async fn unpins_interrupted_by_a_kill_resume_after_restart() {
     // Each of these commands runs between the kill and the restart; neither may lose the pending unpins.
     let commands: [&[&str]; 2] = [&["version"], &["state", "cleanup", "--force"]];
     for command in commands {
@@ -34,29 +34,29 @@ async fn unpins_that_a_kill_interrupted_are_done_after_the_next_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_over_another_shows_how_far_that_one_is() {
+async fn outer_cluster_reports_the_pin_status_of_the_inner_one() {
     let daemon = FakeKubo::start().await.unwrap();
-    let mut below = Peer::init(&daemon, |_| {});
-    below.start().await;
-    let mut above = Peer::init(&daemon, |config| {
-        let proxy = format!("/unix{}", below.path("proxy").display());
+    let mut inner = Peer::init(&daemon, |_| {});
+    inner.start().await;
+    let mut outer = Peer::init(&daemon, |config| {
+        let proxy = format!("/unix{}", inner.path("proxy").display());
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = proxy.into();
     });
-    above.start().await;
+    outer.start().await;
     let status = async |filter: &str| {
-        let items = above.rest("GET", &format!("/pins?filter={filter}")).await.documents();
+        let items = outer.rest("GET", &format!("/pins?filter={filter}")).await.documents();
         let rows = items.iter().flat_map(|item| item["peer_map"].as_object().unwrap().values().cloned());
         rows.map(|row| row["status"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
     };
     daemon.set_rules(vec![Rule::new("POST /api/v0/pin/add", vec![Part::Hang])]);
-    assert_eq!(above.rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
+    assert_eq!(outer.rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
     daemon.wait_for("pin/add", 1).await;
-    let pinning = eventually("it is pinning above", async || {
-        above.rest("GET", &format!("/pins/{}", cid(1))).await.text().contains("\"pinning\"")
-            && below.rest("GET", &format!("/pins/{}", cid(1))).await.text().contains("\"pinning\"")
-            && above.rest("GET", "/pins?filter=pinning").await.text().contains("\"pinning\"")
+    let pinning = eventually("the outer peer reports pinning", async || {
+        outer.rest("GET", &format!("/pins/{}", cid(1))).await.text().contains("\"pinning\"")
+            && inner.rest("GET", &format!("/pins/{}", cid(1))).await.text().contains("\"pinning\"")
+            && outer.rest("GET", "/pins?filter=pinning").await.text().contains("\"pinning\"")
     });
-    pinning.await.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", above.log(), below.log()));
+    pinning.await.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", outer.log(), inner.log()));
     assert_eq!(status("pinned").await, Vec::<String>::new());
 
     daemon.set_rules(vec![Rule::reply(
@@ -64,12 +64,12 @@ async fn a_cluster_over_another_shows_how_far_that_one_is() {
         "500 Internal Server Error",
         "{\"Message\":\"no\"}",
     )]);
-    above.rest("DELETE", &format!("/pins/{}", cid(1))).await;
-    assert_eq!(above.rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
-    let failed = eventually("it failed above", async || status("pin_error").await == ["pin_error"]).await;
-    failed.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", above.log(), below.log()));
+    outer.rest("DELETE", &format!("/pins/{}", cid(1))).await;
+    assert_eq!(outer.rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
+    let failed = eventually("the outer peer reports the error", async || status("pin_error").await == ["pin_error"]).await;
+    failed.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", outer.log(), inner.log()));
 
     daemon.set_rules(Vec::new());
-    below.rest("POST", &format!("/pins/{}/recover", cid(2))).await;
-    eventually("it is pinned above", async || status("pinned").await == ["pinned"]).await.unwrap();
+    inner.rest("POST", &format!("/pins/{}/recover", cid(2))).await;
+    eventually("the outer peer reports pinned", async || status("pinned").await == ["pinned"]).await.unwrap();
 }

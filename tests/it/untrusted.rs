@@ -16,7 +16,7 @@ async fn cluster(change: impl FnOnce(&mut Value)) -> Members {
         peer.reconfigure(|config| config["consensus"]["crdt"]["trusted_peers"] = json!(members.ids[..2]));
     }
     members.peers[2].reconfigure(change);
-    members.introduce();
+    members.exchange_addresses();
     members
 }
 
@@ -28,9 +28,9 @@ async fn sees_ping_of(members: &Members, other: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_untrusted_member_with_a_frozen_daemon_costs_only_its_own_rows() {
+async fn untrusted_member_with_a_frozen_daemon_affects_only_its_own_rows() {
     let mut members = cluster(|_| {}).await;
-    members.bring(&[0, 1, 2]).await;
+    members.start_and_wait_for_metrics(&[0, 1, 2]).await;
     let (peer, frozen) = (&members.peers[0], members.ids[2].as_str());
     assert_eq!(peer.rest("POST", &format!("/pins/{}", cid(1))).await.status, 200);
     eventually("the pin arrives", async || !members.daemons[2].pins().is_empty()).await.unwrap();
@@ -56,14 +56,14 @@ async fn an_untrusted_member_with_a_frozen_daemon_costs_only_its_own_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_untrusted_member_can_neither_fill_the_metrics_nor_take_the_name_of_a_trusted_one() {
+async fn untrusted_member_cannot_flood_metrics_or_take_a_trusted_name() {
     let mut members = cluster(|config| {
         config["cluster"]["peername"] = "peer1".into();
         config["informer"]["tags"]["metric_ttl"] = "4s".into();
         config["informer"]["tags"]["tags"] = (0..100).map(|n| (format!("t{n}"), json!("x"))).collect();
     })
     .await;
-    members.bring(&[0, 1]).await;
+    members.start_and_wait_for_metrics(&[0, 1]).await;
     members.peers[2].start().await;
     let peer = &members.peers[0];
     let is_refused = async || !peer.logged("an untrusted peer may keep").is_empty();
@@ -76,11 +76,11 @@ async fn an_untrusted_member_can_neither_fill_the_metrics_nor_take_the_name_of_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_does_not_reveal_the_pins_of_its_owner() {
+async fn follower_does_not_reveal_its_private_pins() {
     let mut members = cluster(|config| config["cluster"]["follower_mode"] = true.into()).await;
     let private = cid(7).to_string();
     members.daemons[2].set_pinned(&private, "recursive");
-    members.bring(&[0, 2]).await;
+    members.start_and_wait_for_metrics(&[0, 2]).await;
     let (operator, follower) = (&members.peers[0], &members.peers[2]);
     assert_eq!(operator.rest("GET", "/ipfs/orphans").await.text(), "");
     assert_eq!(operator.rest("DELETE", &format!("/ipfs/orphans/{private}")).await.text(), "");

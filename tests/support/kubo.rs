@@ -12,12 +12,12 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
 /// Timeout for a Kubo daemon to start; generous because the machine may be busy.
-const START_LIMIT: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A running Kubo daemon with a temporary repository.
 pub struct Kubo {
     child: Child,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     pub rpc: Rpc,
     pub peer: PeerId,
     pub addrs: Vec<Multiaddr>,
@@ -38,10 +38,10 @@ pub fn program() -> Option<PathBuf> {
 impl Kubo {
     /// Starts a daemon that listens on `ip` with TCP and QUIC. `change` edits its configuration before the start.
     pub async fn start(program: &Path, ip: &str, change: impl FnOnce(&mut Value)) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let init = Command::new(program).arg("init").env("IPFS_PATH", folder.path()).output().await.unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let init = Command::new(program).arg("init").env("IPFS_PATH", dir.path()).output().await.unwrap();
         assert!(init.status.success(), "{}", String::from_utf8_lossy(&init.stderr));
-        let path = folder.path().join("config");
+        let path = dir.path().join("config");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         config["Bootstrap"] = json!([]);
         config["AutoConf"] = json!({ "Enabled": false });
@@ -61,10 +61,10 @@ impl Kubo {
             json!([format!("/{family}/{ip}/tcp/0"), format!("/{family}/{ip}/udp/0/quic-v1")]);
         change(&mut config);
         std::fs::write(&path, config.to_string()).unwrap();
-        let child = Self::run(program, folder.path()).await;
-        let api = std::fs::read_to_string(folder.path().join("api")).unwrap();
+        let child = Self::run(program, dir.path()).await;
+        let api = std::fs::read_to_string(dir.path().join("api")).unwrap();
         let rpc = Rpc::new(&api.trim().parse().unwrap());
-        let mut kubo = Self { child, folder, rpc, peer: PeerId::random(), addrs: Vec::new() };
+        let mut kubo = Self { child, dir, rpc, peer: PeerId::random(), addrs: Vec::new() };
         let id: Value = kubo.rpc.call("id", &[]).await;
         kubo.peer = id["ID"].as_str().unwrap().parse().unwrap();
         let addrs = id["Addresses"].as_array().unwrap();
@@ -91,7 +91,7 @@ impl Kubo {
                 }
             }
         };
-        tokio::time::timeout(START_LIMIT, ready).await.expect("a daemon that is ready");
+        tokio::time::timeout(START_TIMEOUT, ready).await.expect("a daemon that is ready");
         // Kubo dies if it prints to a closed pipe.
         child.stdout = Some(lines.into_inner().into_inner());
         child
@@ -99,7 +99,7 @@ impl Kubo {
 
     /// Changes the configuration for the next start.
     pub fn reconfigure(&self, change: impl FnOnce(&mut Value)) {
-        let path = self.folder.path().join("config");
+        let path = self.dir.path().join("config");
         let mut config: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         change(&mut config);
         std::fs::write(&path, config.to_string()).unwrap();
@@ -113,12 +113,12 @@ impl Kubo {
     /// Restarts the daemon after [`Kubo::kill`]. The RPC address stays valid only if the configuration has a fixed
     /// port.
     pub async fn restart(&mut self, program: &Path) {
-        self.child = Self::run(program, self.folder.path()).await;
+        self.child = Self::run(program, self.dir.path()).await;
     }
 
     /// Returns the directory of the daemon's blockstore.
     pub fn blocks(&self) -> PathBuf {
-        self.folder.path().join("blocks")
+        self.dir.path().join("blocks")
     }
 
     /// Returns the first swarm address that contains `transport`.
@@ -135,7 +135,7 @@ impl Rpc {
     }
 
     /// Wraps an HTTP client that is bound to one server, for example through a Unix socket.
-    pub fn behind(client: reqwest::Client) -> Self {
+    pub fn with_client(client: reqwest::Client) -> Self {
         Self { client, api: "http://node/api/v0".into() }
     }
 
@@ -146,7 +146,7 @@ impl Rpc {
     }
 
     /// Calls an endpoint. Returns the response body, as an error if the status is not a success.
-    pub async fn ask(&self, endpoint: &str, args: &[(&str, &str)]) -> Result<Vec<u8>, String> {
+    pub async fn call_raw(&self, endpoint: &str, args: &[(&str, &str)]) -> Result<Vec<u8>, String> {
         let request = self.client.post(self.url(endpoint, args));
         Self::body(request.send().await.unwrap()).await
     }
@@ -154,7 +154,7 @@ impl Rpc {
     /// Calls an endpoint and parses the response as one JSON value (`Null` if it is not JSON). Panics if the call
     /// fails.
     pub async fn call(&self, endpoint: &str, args: &[(&str, &str)]) -> Value {
-        let body = self.ask(endpoint, args).await.unwrap_or_else(|e| panic!("{endpoint}: {e}"));
+        let body = self.call_raw(endpoint, args).await.unwrap_or_else(|e| panic!("{endpoint}: {e}"));
         serde_json::from_slice(&body).unwrap_or(Value::Null)
     }
 

@@ -34,7 +34,7 @@ impl Members {
     }
 
     /// Sets each peer's `peer_addresses` to the addresses of all other peers.
-    pub fn introduce(&self) {
+    pub fn exchange_addresses(&self) {
         let addrs: Vec<String> = self.peers.iter().map(Peer::addr).collect();
         for (peer, own) in self.peers.iter().zip(&addrs) {
             let others: Vec<&String> = addrs.iter().filter(|addr| *addr != own).collect();
@@ -50,10 +50,10 @@ impl Members {
     }
 
     /// Starts the given peers as in [`Members::join`], then waits until each can allocate pins to all of them.
-    pub async fn bring(&mut self, which: &[usize]) {
+    pub async fn start_and_wait_for_metrics(&mut self, which: &[usize]) {
         self.join(which).await;
         for n in which {
-            self.has_metrics(*n, which).await;
+            self.wait_for_metrics(*n, which).await;
         }
     }
 
@@ -68,7 +68,7 @@ impl Members {
 
     /// Waits until peer `at` has every metric that it needs to allocate pins to the peers in `of`. The metrics are
     /// published separately, so each one is awaited.
-    pub async fn has_metrics(&self, at: usize, of: &[usize]) {
+    pub async fn wait_for_metrics(&self, at: usize, of: &[usize]) {
         for name in ["ping", "freespace", "tag:group"] {
             eventually("all metrics of all are known", async || {
                 let metrics = self.peers[at].rest("GET", &format!("/monitor/metrics/{name}")).await.text();
@@ -80,7 +80,7 @@ impl Members {
     }
 
     /// Waits until every peer lists all members without errors and knows the ids of their IPFS daemons.
-    pub async fn know_each_other(&self) {
+    pub async fn wait_until_connected(&self) {
         let n = self.peers.len();
         for peer in &self.peers {
             let knows_all = async || {
@@ -95,7 +95,7 @@ impl Members {
     }
 
     /// Waits until all members of a Raft cluster respond and agree on a leader, and returns the leader's index.
-    pub async fn settled(&self) -> usize {
+    pub async fn wait_for_leader(&self) -> usize {
         let mut leader = None;
         let agreed = async || {
             let mut leaders = BTreeSet::new();

@@ -41,15 +41,15 @@ pub fn program() -> OsString {
     std::env::var_os("IPFS_CLUSTER_SERVICE").unwrap_or_else(|| built_service().into())
 }
 
-fn on_folder(program: impl AsRef<OsStr>, folder: &Path, args: &[&str]) -> Command {
+fn in_config_dir(program: impl AsRef<OsStr>, dir: &Path, args: &[&str]) -> Command {
     let mut command = Command::new(program);
-    command.arg("--config").arg(folder).args(args).stdin(Stdio::null());
+    command.arg("--config").arg(dir).args(args).stdin(Stdio::null());
     command
 }
 
 /// Builds a command that runs this workspace's `ipfs-cluster-service` with `args` on a configuration directory.
-pub fn service(folder: &Path, args: &[&str]) -> Command {
-    on_folder(built_service(), folder, args)
+pub fn service(dir: &Path, args: &[&str]) -> Command {
+    in_config_dir(built_service(), dir, args)
 }
 
 /// Spawns a command and discards its output.
@@ -84,7 +84,7 @@ pub fn set_member(config: &mut Value, secret: &str) {
 pub struct Peer {
     program: OsString,
     loglevel: Option<&'static str>,
-    folder: TempDir,
+    dir: TempDir,
     child: Option<Child>,
 }
 
@@ -92,11 +92,11 @@ pub struct Peer {
 pub async fn keep_requesting(
     n_clients: usize,
     pause: Duration,
-    is_over: &AtomicBool,
+    stop_flag: &AtomicBool,
     request: impl AsyncFn(),
 ) {
     let client = async || {
-        while !is_over.load(Ordering::Relaxed) {
+        while !stop_flag.load(Ordering::Relaxed) {
             request().await;
             tokio::time::sleep(pause).await;
         }
@@ -139,7 +139,7 @@ impl Peer {
     }
 
     fn init_with(program: OsString, args: &[&str]) -> Self {
-        let peer = Self { program, loglevel: None, folder: tempfile::tempdir().unwrap(), child: None };
+        let peer = Self { program, loglevel: None, dir: tempfile::tempdir().unwrap(), child: None };
         let output = peer.service(&[&["init"], args].concat());
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         peer
@@ -201,17 +201,17 @@ impl Peer {
     }
 
     /// Makes the peer run the binary under test from its next start.
-    pub fn becomes_ours(&mut self) {
-        self.becomes(program());
+    pub fn use_tested_program(&mut self) {
+        self.set_program(program());
     }
 
     /// Makes the peer run `program` from its next start.
-    pub fn becomes(&mut self, program: OsString) {
+    pub fn set_program(&mut self, program: OsString) {
         self.program = program;
     }
 
     /// Returns whether the peer runs the binary under test.
-    pub fn is_ours(&self) -> bool {
+    pub fn runs_tested_program(&self) -> bool {
         self.program == program()
     }
 
@@ -255,7 +255,7 @@ impl Peer {
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     fn socket(&self, name: &str) -> String {
@@ -264,7 +264,7 @@ impl Peer {
 
     /// Runs a subcommand of the service and waits for it to exit.
     pub fn service(&self, args: &[&str]) -> Output {
-        on_folder(&self.program, self.folder.path(), args).output().unwrap()
+        in_config_dir(&self.program, self.dir.path(), args).output().unwrap()
     }
 
     /// Starts the peer and waits until its REST API responds.
@@ -277,9 +277,9 @@ impl Peer {
         self.spawn(args);
         let client = self.client("rest");
         // A Go peer crashes if it is queried before it is ready.
-        let is_ours = self.is_ours();
+        let runs_tested_program = self.runs_tested_program();
         let up = async || {
-            (is_ours || self.log().contains("IPFS Cluster is READY"))
+            (runs_tested_program || self.log().contains("IPFS Cluster is READY"))
                 && client.get("http://peer/id").send().await.is_ok()
         };
         eventually("the REST API answers", up)
@@ -294,7 +294,7 @@ impl Peer {
             let _ = std::fs::remove_file(self.path(name));
         }
         let log = std::fs::File::options().create(true).append(true).open(self.path("log")).unwrap();
-        let child = on_folder(&self.program, self.folder.path(), &["daemon"])
+        let child = in_config_dir(&self.program, self.dir.path(), &["daemon"])
             .args(args)
             .envs(self.loglevel.map(|levels| ("IPFS_CLUSTER_LOG_LEVEL", levels)))
             .stdout(Stdio::null())
@@ -340,11 +340,11 @@ impl Peer {
     pub async fn stop(&mut self) -> ExitStatus {
         let pid = rustix::process::Pid::from_child(self.child.as_ref().unwrap());
         rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
-        self.ended().await
+        self.wait_for_exit().await
     }
 
     /// Waits for the process to exit by itself.
-    pub async fn ended(&mut self) -> ExitStatus {
+    pub async fn wait_for_exit(&mut self) -> ExitStatus {
         let mut child = self.child.take().unwrap();
         let mut status = None;
         let ended = eventually("the process ends", async || {

@@ -51,7 +51,7 @@ const SHORT: usize = 334;
 
 impl GoRand {
     pub fn new(seed: u64) -> Self {
-        let mut words = scattered(seed, 40, 20);
+        let mut words = expand_seed(seed, 40, 20);
         words.iter_mut().zip(cooked()).for_each(|(word, cooked)| *word ^= cooked);
         Self { words, tap: 0, feed: SHORT, value: 0, n_left: 0 }
     }
@@ -86,7 +86,7 @@ impl GoRand {
 }
 
 /// Expands a seed into the state words, using three steps of a Lehmer generator per word.
-fn scattered(seed: u64, high: u32, middle: u32) -> Vec<u64> {
+fn expand_seed(seed: u64, high: u32, middle: u32) -> Vec<u64> {
     let modulus = (1 << 31) - 1;
     let mut x = match seed % modulus {
         0 => 89_482_311,
@@ -110,7 +110,7 @@ fn cooked() -> &'static [u64] {
         const N_DRAWS: u64 = 7_800_000_000_000;
         // This maps a draw's number to its index in the state. The seed supplies the draws before the first.
         let place = |draw: u64| (SHORT as u64 - 1 + N_DRAWS * N_WORDS as u64 - draw) as usize % N_WORDS;
-        let words = scattered(1, 20, 10);
+        let words = expand_seed(1, 20, 10);
         let mut draws: Vec<u64> = (0..N_WORDS as u64).map(|n| words[place(n)]).collect();
         for n in N_WORDS..2 * N_WORDS {
             draws.push(draws[n - N_WORDS].wrapping_add(draws[n - N_WORDS + SHORT]));
@@ -196,12 +196,12 @@ pub fn names(count: usize, len: usize, last_len: usize, seed: &str) -> Vec<Strin
 
 /// Reads a file from the directory named by `JS_UNIXFS_FIXTURES` and verifies its checksum. If the variable is unset,
 /// records the test as skipped and returns `None`.
-fn outside(name: &str, sha256: &str) -> Option<Bytes> {
-    let Some(folder) = std::env::var_os("JS_UNIXFS_FIXTURES") else {
+fn read_external_file(name: &str, sha256: &str) -> Option<Bytes> {
+    let Some(dir) = std::env::var_os("JS_UNIXFS_FIXTURES") else {
         skip(format_args!("{name}, for JS_UNIXFS_FIXTURES names no folder of js-ipfs-unixfs"));
         return None;
     };
-    let bytes = std::fs::read(Path::new(&folder).join(name)).unwrap();
+    let bytes = std::fs::read(Path::new(&dir).join(name)).unwrap();
     assert_eq!(hex::encode(Sha256::digest(&bytes)), sha256, "{name}");
     Some(bytes.into())
 }
@@ -216,7 +216,7 @@ fn content(kind: &str, value: &Value, data: &mut Data) -> Option<Bytes> {
         "chacha" => data.chacha(number(0), value[1].as_str().unwrap()),
         "gorand" => data.gorand(value[0].as_u64().unwrap(), number(1), number(2)),
         "zeros" => vec![0; value.as_u64().unwrap() as usize].into(),
-        "outside" => outside(&text(&value[0]), &text(&value[1]))?,
+        "outside" => read_external_file(&text(&value[0]), &text(&value[1]))?,
         other => panic!("unknown content {other}"),
     })
 }

@@ -48,8 +48,8 @@ static MASKS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     masks.map(|(pattern, with)| (Regex::new(pattern).unwrap(), with)).into()
 });
 
-fn masked(text: &str, folder: &Path) -> String {
-    let text = text.replace(folder.to_str().unwrap(), "{folder}");
+fn masked(text: &str, dir: &Path) -> String {
+    let text = text.replace(dir.to_str().unwrap(), "{folder}");
     MASKS.iter().fold(text, |text, (pattern, with)| pattern.replace_all(&text, *with).into_owned())
 }
 
@@ -60,11 +60,11 @@ pub async fn replay(transcript: &str, head: &Head, client: RestClient, connector
         out.push_str(line);
         out.push('\n');
     }
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("hello.txt"), "hello\n").unwrap();
-    std::fs::write(folder.path().join("two.script"), "# two lines\nstatus $1 | count\nset seen $1\n")
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("hello.txt"), "hello\n").unwrap();
+    std::fs::write(dir.path().join("two.script"), "# two lines\nstatus $1 | count\nset seen $1\n")
         .unwrap();
-    std::fs::write(folder.path().join("bad.script"), "version\npins 'open\n").unwrap();
+    std::fs::write(dir.path().join("bad.script"), "version\npins 'open\n").unwrap();
     let (screen, memory) = Screen::memory(head.columns);
     let mut session = Session::new(SessionArgs {
         client,
@@ -76,11 +76,11 @@ pub async fn replay(transcript: &str, head: &Head, client: RestClient, connector
     });
     for line in transcript.lines().filter_map(|line| line.strip_prefix("> ")) {
         memory.lock().clear();
-        let code = session.run(&line.replace("{folder}", folder.path().to_str().unwrap())).await;
+        let code = session.run(&line.replace("{folder}", dir.path().to_str().unwrap())).await;
         writeln!(out, "> {line}").unwrap();
         let shown = contents(&memory);
         assert!(!shown.contains('\x1b') && !shown.contains('\u{202e}'), "{line}: {shown:?}");
-        out.push_str(&masked(&shown.replace("\r\n", "\n"), folder.path()));
+        out.push_str(&masked(&shown.replace("\r\n", "\n"), dir.path()));
         match code {
             None => out.push_str("(left)\n"),
             Some(0) => {}
@@ -91,9 +91,9 @@ pub async fn replay(transcript: &str, head: &Head, client: RestClient, connector
 }
 
 /// Formats the first line at which two transcripts differ, with six lines of each from that point.
-pub fn difference(expected: &str, answered: &str) -> String {
-    let first = expected.lines().zip(answered.lines()).position(|(old, new)| old != new);
-    let at = first.unwrap_or_else(|| expected.lines().count().min(answered.lines().count()));
+pub fn difference(expected: &str, actual: &str) -> String {
+    let first = expected.lines().zip(actual.lines()).position(|(old, new)| old != new);
+    let at = first.unwrap_or_else(|| expected.lines().count().min(actual.lines().count()));
     let of = |text: &str| text.lines().skip(at).take(6).collect::<Vec<_>>().join("\n");
-    format!(":{}\nwas:\n{}\nis:\n{}", at + 1, of(expected), of(answered))
+    format!(":{}\nwas:\n{}\nis:\n{}", at + 1, of(expected), of(actual))
 }

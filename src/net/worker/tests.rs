@@ -208,7 +208,7 @@ async fn a_kubo_that_reads_or_is_wanted_is_not_one_too_many() {
         daemon.rpc.call("swarm/connect", &[("arg", &addr)]).await;
     }
     let cid = Cid::new_v1(0x55, Code::Sha2_256.digest(b"a block")).to_string();
-    assert_eq!(reader.rpc.ask("block/get", &[("arg", &cid)]).await.unwrap(), b"a block");
+    assert_eq!(reader.rpc.call_raw("block/get", &[("arg", &cid)]).await.unwrap(), b"a block");
     let mut kept = vec![reader.peer, wanted.peer];
     kept.sort_unstable();
     // each of these is one too many

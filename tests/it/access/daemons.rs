@@ -8,7 +8,7 @@ use test_support::kubo::{self, Kubo};
 use super::*;
 
 #[tokio::test]
-async fn the_api_token_of_the_embedded_node_applies_at_the_proxy() {
+async fn embedded_node_api_token_is_enforced_by_the_proxy() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         embed(config);
@@ -55,7 +55,7 @@ async fn behind_kubo(program: &Path, change: impl FnOnce(&mut Value)) -> (Kubo, 
 }
 
 #[tokio::test]
-async fn the_proxy_refuses_whom_kubo_refuses_even_while_kubo_is_down() {
+async fn proxy_enforces_kubo_authorization_even_while_kubo_is_down() {
     let Some(program) = kubo::program() else { return };
     let (mut kubo, peer) = behind_kubo(&program, |_| ()).await;
     let added = upload(&peer, "proxy", "/api/v0/add", "Bearer sesame", b"content").await;
@@ -79,7 +79,7 @@ async fn the_proxy_refuses_whom_kubo_refuses_even_while_kubo_is_down() {
 }
 
 #[tokio::test]
-async fn kubos_command_line_adds_through_a_tls_proxy_with_an_add_token_and_cannot_unpin() {
+async fn kubo_cli_with_add_token_can_add_but_not_unpin_through_tls_proxy() {
     let Some(program) = kubo::program() else { return };
     let (port, tls) = (free_port(), Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls"));
     let (_kubo, peer) = behind_kubo(&program, |config| {
@@ -107,7 +107,7 @@ async fn kubos_command_line_adds_through_a_tls_proxy_with_an_add_token_and_canno
 }
 
 #[tokio::test]
-async fn an_api_that_other_machines_could_reach_without_credentials_is_named_in_the_log() {
+async fn exposed_api_without_credentials_logs_a_warning() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |config| {
         let api = &mut config["api"];

@@ -9,10 +9,10 @@ use super::*;
 const TOO_LARGE: &str = "the limit is 1048576 bytes";
 
 #[tokio::test]
-async fn a_pin_above_the_size_limit_is_refused_on_every_way_in() {
+async fn oversized_pin_is_rejected_by_every_api_and_by_import() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer =
-        closed_peer(&daemon, |config| config["api"]["restapi"]["max_header_bytes"] = 100_000.into());
+        protected_peer(&daemon, |config| config["api"]["restapi"]["max_header_bytes"] = 100_000.into());
     start(&mut peer).await;
     // Each invalid UTF-8 byte is decoded to a three-byte replacement character.
     let body =
@@ -43,9 +43,9 @@ async fn a_pin_above_the_size_limit_is_refused_on_every_way_in() {
 }
 
 #[tokio::test]
-async fn clients_that_never_read_their_lists_do_not_keep_the_memory_from_others() {
+async fn stalled_list_readers_do_not_exhaust_the_memory_budget() {
     let daemon = FakeKubo::start().await.unwrap();
-    let mut peer = closed_peer(&daemon, |config| config["cluster"]["memory_limit"] = "64MiB".into());
+    let mut peer = protected_peer(&daemon, |config| config["cluster"]["memory_limit"] = "64MiB".into());
     start(&mut peer).await;
     for n in 0..4 {
         let body = json!({ "cid": cid(n).to_string(), "meta": { "k": "x".repeat(500_000) } });

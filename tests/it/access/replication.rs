@@ -8,7 +8,7 @@ use super::*;
 const READS: [(&str, &str); 3] =
     [("rest", "GET /version"), ("proxy", "POST /api/v0/pin/ls"), ("pinsvc", "GET /pins")];
 
-async fn becomes(peer: &Peer, authorization: &str, status: u16) {
+async fn wait_for_status(peer: &Peer, authorization: &str, status: u16) {
     for (socket, line) in READS {
         let has_status = async || call(peer, socket, line, authorization).await.status == status;
         eventually(&format!("{socket} responds with {status}"), has_status).await.unwrap();
@@ -16,19 +16,19 @@ async fn becomes(peer: &Peer, authorization: &str, status: u16) {
 }
 
 async fn tokens_reach_all_members(mut members: Members) {
-    members.peers.iter().for_each(close_all_apis);
+    members.peers.iter().for_each(require_credentials);
     members.join(&[0, 1, 2]).await;
     let (kept, revoked) = (
         bearer(&members.peers[0], "name=kept&scope=read").await,
         bearer(&members.peers[1], "name=gone&scope=read").await,
     );
     for peer in &members.peers {
-        becomes(peer, &kept, 200).await;
-        becomes(peer, &revoked, 200).await;
+        wait_for_status(peer, &kept, 200).await;
+        wait_for_status(peer, &revoked, 200).await;
     }
     members.peers[2].kill();
     assert_eq!(call(&members.peers[0], "rest", "DELETE /tokens/gone", ADMIN).await.status, 200);
-    becomes(&members.peers[1], &revoked, 401).await;
+    wait_for_status(&members.peers[1], &revoked, 401).await;
     let data = ["lmdb/data.mdb", "raft/data.mdb"]
         .map(|name| std::fs::read(members.peers[2].path(name)).unwrap_or_default())
         .concat();
@@ -41,8 +41,8 @@ async fn tokens_reach_all_members(mut members: Members) {
     std::fs::remove_file(members.peers[2].path("pinsvc")).unwrap();
     let addr = members.peers[0].addr();
     members.peers[2].start_with(&["--bootstrap", &addr]).await;
-    becomes(&members.peers[2], &revoked, 401).await;
-    becomes(&members.peers[2], &kept, 200).await;
+    wait_for_status(&members.peers[2], &revoked, 401).await;
+    wait_for_status(&members.peers[2], &kept, 200).await;
 }
 
 #[tokio::test]
@@ -58,9 +58,9 @@ async fn tokens_and_revocations_reach_raft_members() {
 }
 
 #[tokio::test]
-async fn an_untrusted_member_issues_no_token_for_others_and_a_follower_grants_only_reads() {
+async fn untrusted_member_cannot_issue_tokens_and_follower_grants_only_reads() {
     let mut members = Members::init(3, |n, daemon| {
-        closed_peer(daemon, |config| config["cluster"]["follower_mode"] = (n == 2).into())
+        protected_peer(daemon, |config| config["cluster"]["follower_mode"] = (n == 2).into())
     })
     .await;
     for peer in &members.peers {
@@ -70,11 +70,11 @@ async fn an_untrusted_member_issues_no_token_for_others_and_a_follower_grants_on
     let [trusted, untrusted, follower] = &members.peers[..] else { unreachable!() };
     let forged = bearer(untrusted, "name=forged&scope=admin").await;
     let admin = bearer(trusted, "name=admin&scope=admin").await;
-    becomes(untrusted, &admin, 200).await;
+    wait_for_status(untrusted, &admin, 200).await;
     let revocation = call(untrusted, "rest", "DELETE /tokens/admin", ADMIN).await.text();
     assert!(revocation.contains("no other peer has stored this change"), "{revocation}");
     // Once the untrusted peer knows a later token, another token exchange has taken place.
-    becomes(untrusted, &bearer(trusted, "name=later&scope=read").await, 200).await;
+    wait_for_status(untrusted, &bearer(trusted, "name=later&scope=read").await, 200).await;
     assert_eq!(call(trusted, "rest", "GET /version", &forged).await.status, 401);
     assert_eq!(call(trusted, "rest", "GET /tokens", &admin).await.status, 200);
 

@@ -28,7 +28,7 @@ fn all_routes() -> Vec<(&'static str, String, Permission)> {
 }
 
 #[test]
-fn only_health_checks_are_public_and_a_read_token_changes_nothing() {
+fn only_health_checks_are_public_and_read_scope_cannot_write() {
     for (socket, line, permission) in all_routes() {
         assert_eq!(permission == Permission::Public, line == "GET /health", "{socket} {line}");
         let is_write = socket != "proxy" && !line.starts_with("GET ");
@@ -42,7 +42,7 @@ fn only_health_checks_are_public_and_a_read_token_changes_nothing() {
 #[tokio::test]
 async fn every_route_admits_exactly_the_scopes_that_it_declares() {
     let daemon = FakeKubo::start().await.unwrap();
-    let mut peer = closed_peer(&daemon, |_| ());
+    let mut peer = protected_peer(&daemon, |_| ());
     start(&mut peer).await;
     let mut callers = vec![(None, String::new()), (None, "Bearer ipfsc_0_0".to_owned())];
     for scope in Scope::ALL {
@@ -73,9 +73,9 @@ async fn every_route_admits_exactly_the_scopes_that_it_declares() {
 }
 
 #[tokio::test]
-async fn an_add_token_can_repeat_an_add_but_changes_no_pin() {
+async fn add_token_can_repeat_an_add_but_cannot_modify_a_pin() {
     let daemon = FakeKubo::start().await.unwrap();
-    let mut peer = closed_peer(&daemon, embed);
+    let mut peer = protected_peer(&daemon, embed);
     start(&mut peer).await;
     let ci = bearer(&peer, "name=ci&scope=add").await;
     let added = upload(&peer, "rest", "/add?name=site&meta-owner=web", ADMIN, b"content").await;
@@ -110,11 +110,11 @@ async fn an_add_token_can_repeat_an_add_but_changes_no_pin() {
 }
 
 #[tokio::test]
-async fn a_refused_add_leaves_a_direct_pin_direct_in_the_daemon() {
+async fn rejected_add_keeps_a_direct_pin_direct_in_the_daemon() {
     let daemon = FakeKubo::start().await.unwrap();
     let port = test_support::free_port();
     let api = format!("/ip4/127.0.0.1/tcp/{port}");
-    let mut peer = closed_peer(&daemon, |config| {
+    let mut peer = protected_peer(&daemon, |config| {
         embed(config);
         config["ipfs_connector"]["embedded"]["api_listen_multiaddress"] = json!([api]);
     });
@@ -123,7 +123,7 @@ async fn a_refused_add_leaves_a_direct_pin_direct_in_the_daemon() {
     let stored = upload(&peer, "rest", "/add?no-pin=true", ADMIN, b"content").await;
     let cid = stored.documents()[0]["cid"].as_str().unwrap().to_owned();
     assert_eq!(call(&peer, "rest", &format!("POST /pins/{cid}?mode=direct"), ADMIN).await.status, 200);
-    let is_direct = async || node.ask("pin/ls", &[("arg", &cid), ("type", "direct")]).await.is_ok();
+    let is_direct = async || node.call_raw("pin/ls", &[("arg", &cid), ("type", "direct")]).await.is_ok();
     eventually("the daemon has the direct pin", is_direct).await.unwrap();
     let ci = bearer(&peer, "name=ci&scope=add").await;
     assert_eq!(upload(&peer, "rest", "/add?stream-channels=false", &ci, b"content").await.status, 403);
@@ -131,10 +131,10 @@ async fn a_refused_add_leaves_a_direct_pin_direct_in_the_daemon() {
 }
 
 #[tokio::test]
-async fn an_add_token_does_not_change_a_pin_that_waits_in_a_batch() {
+async fn add_token_cannot_modify_a_pin_in_an_uncommitted_batch() {
     let daemon = FakeKubo::start().await.unwrap();
     let batching = json!({ "max_batch_size": 100, "max_batch_age": "1h" });
-    let mut peer = closed_peer(&daemon, |config| config["consensus"]["crdt"]["batching"] = batching);
+    let mut peer = protected_peer(&daemon, |config| config["consensus"]["crdt"]["batching"] = batching);
     start(&mut peer).await;
     let ci = bearer(&peer, "name=ci&scope=add").await;
     assert_eq!(call(&peer, "rest", &format!("POST /pins/{}?name=site", cid(1)), ADMIN).await.status, 200);
@@ -144,10 +144,10 @@ async fn an_add_token_does_not_change_a_pin_that_waits_in_a_batch() {
 }
 
 #[tokio::test]
-async fn the_access_log_and_the_events_name_the_token_and_its_subscription_ends_with_it() {
+async fn access_log_and_events_name_the_token_and_revocation_ends_subscriptions() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer =
-        closed_peer(&daemon, |config| config["api"]["restapi"]["http_log_file"] = "access.log".into());
+        protected_peer(&daemon, |config| config["api"]["restapi"]["http_log_file"] = "access.log".into());
     start(&mut peer).await;
     let deploy = bearer(&peer, "name=deploy&scope=write").await;
     let mut events =
@@ -189,7 +189,7 @@ async fn the_access_log_and_the_events_name_the_token_and_its_subscription_ends_
 }
 
 #[tokio::test]
-async fn ctl_creates_lists_and_revokes_a_token_and_an_open_api_checks_it_too() {
+async fn ctl_manages_tokens_and_an_open_api_still_validates_them() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = Peer::init(&daemon, |_| ());
     peer.start().await;

@@ -108,7 +108,7 @@ impl Machines {
         });
         let kubo_program = std::env::var_os("KUBO_BIN").map(PathBuf::from);
         let mut machines = Self { members: members.await, kubos: Vec::new(), kubo_program };
-        machines.members.introduce();
+        machines.members.exchange_addresses();
         let mut endpoints = Vec::new();
         for n in 0..n_peers {
             endpoints.push(machines.set_up(n, is_raft).await);

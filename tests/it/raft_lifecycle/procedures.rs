@@ -18,7 +18,7 @@ async fn back_up_and_stop(cluster: &mut Deployment) -> String {
     file
 }
 
-async fn assert_later_pin_is_gone(cluster: &mut Deployment, n_in_backup: usize) {
+async fn assert_later_pin_is_absent(cluster: &mut Deployment, n_in_backup: usize) {
     let later = test_support::cid(n_in_backup + 1).to_string();
     for n in ALL {
         assert!(
@@ -44,21 +44,21 @@ async fn restore(style: Style, importer: usize) {
     .await
     .unwrap();
     cluster.heal(&ALL).await;
-    assert_later_pin_is_gone(&mut cluster, n_in_backup).await;
+    assert_later_pin_is_absent(&mut cluster, n_in_backup).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_is_restored_with_bootstrap_command_lines() {
+async fn backup_is_restored_with_bootstrap_command_lines() {
     restore(Style::Bootstrap, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_is_restored_with_init_peerset() {
+async fn backup_is_restored_with_init_peerset() {
     restore(Style::InitPeerset, 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_is_restored_on_new_machines_through_a_peer_that_has_bootstrap() {
+async fn backup_is_restored_on_new_machines_through_a_peer_with_bootstrap() {
     let mut cluster = Deployment::start(Style::Bootstrap).await;
     let file = back_up_and_stop(&mut cluster).await;
     for n in ALL {
@@ -69,7 +69,7 @@ async fn a_backup_is_restored_on_new_machines_through_a_peer_that_has_bootstrap(
     }
     cluster.state(2, &["import", "--force", &file]);
     cluster.spawn(2);
-    eventually("it waits", async || !cluster.peer(2).logged("waiting for other peers").is_empty())
+    eventually("the importer waits for other peers", async || !cluster.peer(2).logged("waiting for other peers").is_empty())
         .await
         .unwrap();
     cluster.spawn(0);
@@ -84,7 +84,7 @@ async fn a_backup_is_restored_on_new_machines_through_a_peer_that_has_bootstrap(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_is_restored_on_the_last_peer_of_a_cluster_that_leaves_on_shutdown() {
+async fn backup_is_restored_on_the_last_peer_with_leave_on_shutdown() {
     let mut cluster = Deployment::init(Style::Bootstrap).await;
     cluster.lines.iter_mut().for_each(|line| line.push("--leave".to_owned()));
     cluster.heal(&ALL).await;
@@ -93,11 +93,11 @@ async fn a_backup_is_restored_on_the_last_peer_of_a_cluster_that_leaves_on_shutd
     cluster.state(2, &["import", "--force", &file]);
     [0, 1].into_iter().for_each(|n| cluster.state(n, &["cleanup", "--force"]));
     cluster.heal(&ALL).await;
-    assert_later_pin_is_gone(&mut cluster, n_in_backup).await;
+    assert_later_pin_is_absent(&mut cluster, n_in_backup).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_pins_of_a_state_that_was_set_aside_are_exported() {
+async fn pins_can_be_exported_from_a_raft_backup_directory() {
     let mut cluster = Deployment::init(Style::Bootstrap).await;
     cluster.heal(&[0]).await;
     cluster.stop(&[0]).await;
@@ -109,7 +109,7 @@ async fn the_pins_of_a_state_that_was_set_aside_are_exported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_import_beside_the_old_cluster_is_refused_and_the_same_import_on_all_peers_works() {
+async fn import_on_one_member_is_rejected_and_import_on_all_works() {
     let mut cluster = Deployment::start(Style::InitPeerset).await;
     let n_in_backup = cluster.n_pins;
     let file = back_up_and_stop(&mut cluster).await;
@@ -124,11 +124,11 @@ async fn an_import_beside_the_old_cluster_is_refused_and_the_same_import_on_all_
     cluster.stop(&ALL).await;
     [1, 2].into_iter().for_each(|n| cluster.state(n, &["import", "--force", &file]));
     cluster.heal(&ALL).await;
-    assert_later_pin_is_gone(&mut cluster, n_in_backup).await;
+    assert_later_pin_is_absent(&mut cluster, n_in_backup).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_member_continues_after_the_majority_is_lost() {
+async fn last_member_continues_after_quorum_is_lost() {
     let mut cluster = Deployment::start(Style::Bootstrap).await;
     cluster.stop(&ALL).await;
     let file = cluster.peer(2).path("pins.json").display().to_string();
@@ -146,7 +146,7 @@ async fn the_last_member_continues_after_the_majority_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_empty_cluster_starts_after_a_cleanup_of_all_peers() {
+async fn empty_cluster_starts_after_cleanup_of_all_peers() {
     let mut cluster = Deployment::start(Style::Bootstrap).await;
     cluster.stop(&ALL).await;
     ALL.into_iter().for_each(|n| cluster.state(n, &["cleanup", "--force"]));
@@ -156,7 +156,7 @@ async fn a_new_empty_cluster_starts_after_a_cleanup_of_all_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_from_before_the_directory_was_replaced_is_set_aside() {
+async fn directory_of_an_earlier_incarnation_is_moved_to_a_backup() {
     let mut cluster = Deployment::start(Style::InitPeerset).await;
     let [directory, copy] = ["raft", "raft-copy"].map(|name| cluster.peer(1).path(name));
     cluster.stop(&[1]).await;
@@ -169,7 +169,7 @@ async fn a_copy_from_before_the_directory_was_replaced_is_set_aside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_member_elects_no_member_that_missed_its_pins() {
+async fn restored_member_cannot_help_elect_a_member_that_lacks_its_pins() {
     let mut cluster = Deployment::start(Style::InitPeerset).await;
     let [directory, copy] = ["raft", "raft-copy"].map(|name| cluster.peer(1).path(name));
     cluster.stop(&[1, 2]).await;
@@ -199,16 +199,16 @@ async fn copies_of_all_directories_are_restored_together() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_peer_with_a_members_identity_and_no_bootstrap_stops() {
+async fn peer_with_a_duplicate_identity_and_no_bootstrap_stops() {
     let mut cluster = Deployment::start(Style::Bootstrap).await;
-    let member = (cluster.members.settled().await + 1) % ALL.len();
+    let member = (cluster.members.wait_for_leader().await + 1) % ALL.len();
     let mut twin = Peer::init_raft(&cluster.members.daemons[0], SECRET, |_| {});
     std::fs::copy(cluster.peer(member).path("identity.json"), twin.path("identity.json")).unwrap();
     let others: Vec<String> =
         ALL.into_iter().filter(|n| *n != member).map(|n| cluster.peer(n).addr()).collect();
     std::fs::write(twin.path("peerstore"), others.join("\n")).unwrap();
     twin.spawn(&[]);
-    assert_eq!(twin.ended().await.code(), Some(1), "{}", twin.log());
+    assert_eq!(twin.wait_for_exit().await.code(), Some(1), "{}", twin.log());
     assert_eq!(twin.logged("the same identity.json").len(), 1, "{}", twin.log());
     cluster.heal(&ALL).await;
     assert!(!cluster.peer(member).path("raft.old.0").exists());
@@ -218,7 +218,7 @@ async fn a_second_peer_with_a_members_identity_and_no_bootstrap_stops() {
     std::fs::copy(fresh.path("identity.json"), twin.path("identity.json")).unwrap();
     assert!(twin.service(&["state", "cleanup", "--force"]).status.success());
     twin.start_with(&["--bootstrap", suggested_address(&twin.log()).unwrap()]).await;
-    eventually("it has the pinset", async || twin.pins().await.len() >= cluster.acknowledged.len())
+    eventually("the peer has the pinset", async || twin.pins().await.len() >= cluster.acknowledged.len())
         .await
         .unwrap();
 }

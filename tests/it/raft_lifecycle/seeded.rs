@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster_compat::testing::chance::Chance;
+use cluster_compat::testing::rng::Chance;
 use test_support::{cid, send};
 use tokio::time::sleep;
 
@@ -39,13 +39,13 @@ const FAULTS: [Fault; 7] = [
     Fault::RemoveWhileOffline,
 ];
 
-fn shuffled<T, const N: usize>(mut items: [T; N], chance: &mut Chance) -> [T; N] {
-    (1..N).for_each(|i| items.swap(i, chance.below(i + 1)));
+fn shuffled<T, const N: usize>(mut items: [T; N], rng: &mut Chance) -> [T; N] {
+    (1..N).for_each(|i| items.swap(i, rng.below(i + 1)));
     items
 }
 
-async fn halt(deployment: &mut Deployment, n: usize, chance: &mut Chance) {
-    if chance.one_in(2) {
+async fn halt(deployment: &mut Deployment, n: usize, rng: &mut Chance) {
+    if rng.one_in(2) {
         deployment.stop(&[n]).await;
     } else if deployment.peer(n).is_running() {
         deployment.peer(n).kill();
@@ -66,11 +66,11 @@ async fn readmit(deployment: &mut Deployment, n: usize) {
     deployment.lines[n] = usual;
 }
 
-async fn inject(deployment: &mut Deployment, fault: Fault, chance: &mut Chance) {
-    let [victim, second, third] = shuffled(ALL, chance);
+async fn inject(deployment: &mut Deployment, fault: Fault, rng: &mut Chance) {
+    let [victim, second, third] = shuffled(ALL, rng);
     let [directory, copy] = ["raft", "raft-copy"].map(|name| deployment.peer(victim).path(name));
     if !matches!(fault, Fault::Remove) {
-        halt(deployment, victim, chance).await;
+        halt(deployment, victim, rng).await;
     }
     match fault {
         Fault::Restart => copy_directory(&directory, &copy),
@@ -92,21 +92,21 @@ async fn inject(deployment: &mut Deployment, fault: Fault, chance: &mut Chance) 
         }
     }
     // The hardest case is that the damaged member starts while one or both of the others are offline.
-    for other in [second, third].into_iter().take(chance.below(3)) {
-        halt(deployment, other, chance).await;
+    for other in [second, third].into_iter().take(rng.below(3)) {
+        halt(deployment, other, rng).await;
     }
     for n in [victim, third, second] {
         deployment.spawn(n);
-        sleep(Duration::from_millis(chance.below(2500) as u64)).await;
+        sleep(Duration::from_millis(rng.below(2500) as u64)).await;
     }
 }
 
 async fn run(style: Style, default_seed: u64) {
     let seed = number("LIFECYCLE_SEED").unwrap_or(default_seed);
     let n_steps = number("LIFECYCLE_STEPS").map_or(FAULTS.len(), |n| usize::try_from(n).unwrap());
-    let mut chance = Chance::new(seed);
+    let mut rng = Chance::new(seed);
     let mut deployment = Deployment::init(style).await;
-    deployment.members.introduce();
+    deployment.members.exchange_addresses();
     deployment.heal(&ALL).await;
     for n in ALL {
         deployment.stop(&[n]).await;
@@ -128,11 +128,11 @@ async fn run(style: Style, default_seed: u64) {
         let mut deck: Vec<Fault> = Vec::new();
         for step in 0..n_steps {
             if deck.is_empty() {
-                deck.extend(shuffled(FAULTS, &mut chance));
+                deck.extend(shuffled(FAULTS, &mut rng));
             }
             let fault = deck.pop().unwrap();
             eprintln!("LIFECYCLE_SEED={seed}, {style:?}, step {step}: {fault:?}");
-            inject(&mut deployment, fault, &mut chance).await;
+            inject(&mut deployment, fault, &mut rng).await;
             deployment.acknowledged.extend(acknowledged.take());
             deployment.heal(&ALL).await;
         }

@@ -17,7 +17,7 @@ async fn members_keep_their_state_after_their_bootstrap_peer_is_retired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_peer_founds_no_cluster_while_its_former_members_are_offline() {
+async fn first_peer_founds_no_cluster_while_its_former_members_are_offline() {
     let mut cluster = Deployment::start(Style::Bootstrap).await;
     cluster.stop(&ALL).await;
     remove_directory(&cluster.peer(0).path("raft"));
@@ -27,7 +27,7 @@ async fn the_first_peer_founds_no_cluster_while_its_former_members_are_offline()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_founded_a_cluster_by_mistake_stops_when_its_real_one_returns() {
+async fn accidental_founder_stops_when_its_real_cluster_returns() {
     let mut cluster = Deployment::start(Style::Bootstrap).await;
     cluster.stop(&ALL).await;
     remove_directory(&cluster.peer(0).path("raft"));
@@ -35,14 +35,14 @@ async fn a_peer_that_founded_a_cluster_by_mistake_stops_when_its_real_one_return
         std::fs::remove_file(cluster.peer(0).path(file)).unwrap();
     }
     cluster.spawn(0);
-    eventually("it runs alone", async || cluster.has_voters(0, &[0]).await).await.unwrap();
+    eventually("the peer runs alone", async || cluster.has_voters(0, &[0]).await).await.unwrap();
     cluster.heal(&ALL).await;
     assert_eq!(cluster.peer(0).logged("Start it again").len(), 1, "{}", cluster.members.logs());
     assert!(!cluster.peer(1).path("raft.old.0").exists() && !cluster.peer(2).path("raft.old.0").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_whose_peers_all_leave_on_shutdown_starts_again() {
+async fn cluster_restarts_after_all_peers_leave_on_shutdown() {
     let mut cluster = Deployment::init(Style::Bootstrap).await;
     cluster.lines.iter_mut().for_each(|line| line.push("--leave".to_owned()));
     cluster.heal(&ALL).await;
@@ -54,7 +54,7 @@ async fn a_cluster_whose_peers_all_leave_on_shutdown_starts_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_leave_keeps_the_state() {
+async fn failed_leave_keeps_the_state() {
     let mut cluster = Deployment::init(Style::InitPeerset).await;
     cluster.lines[2].push("--leave".to_owned());
     cluster.heal(&ALL).await;
@@ -66,7 +66,7 @@ async fn a_failed_leave_keeps_the_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_only_ever_ran_alone_joins_with_bootstrap() {
+async fn peer_that_only_ran_alone_joins_with_bootstrap() {
     let mut cluster = Deployment::init(Style::Bootstrap).await;
     let line = std::mem::take(&mut cluster.lines[1]);
     cluster.heal(&[1]).await;
@@ -79,15 +79,15 @@ async fn a_peer_that_only_ever_ran_alone_joins_with_bootstrap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_an_earlier_release_upgrades_one_peer_at_a_time() {
+async fn rolling_upgrade_from_an_earlier_release_keeps_the_cluster() {
     let Some(released) = program_of("IPFS_CLUSTER_RELEASED") else { return };
     for style in [Style::Bootstrap, Style::InitPeerset] {
         let mut cluster = Deployment::init(style).await;
-        ALL.into_iter().for_each(|n| cluster.peer(n).becomes(released.clone()));
+        ALL.into_iter().for_each(|n| cluster.peer(n).set_program(released.clone()));
         cluster.heal(&ALL).await;
         for n in [1, 0, 2] {
             cluster.stop(&[n]).await;
-            cluster.peer(n).becomes_ours();
+            cluster.peer(n).use_tested_program();
             cluster.heal(&ALL).await;
             assert!(!cluster.peer(n).path("raft.old.0").exists());
             // An upgraded peer that loses its directory finds its cluster, even among older peers.

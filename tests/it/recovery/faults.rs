@@ -24,13 +24,13 @@ fn fault_library(directory: &Path) -> PathBuf {
 }
 
 /// Returns the names of the pins in a backup directory of a Raft peer.
-fn kept_in(peer: &Peer, backup: &str) -> Vec<String> {
+fn pins_in_backup(peer: &Peer, backup: &str) -> Vec<String> {
     let mut export = service(&peer.path(""), &["state", "export"]);
     names(&succeeded(export.env("CLUSTER_RAFT_DATAFOLDER", peer.path(backup)).output().unwrap()))
 }
 
 #[tokio::test]
-async fn a_kill_before_any_step_leaves_the_old_state_or_the_new_one() {
+async fn crash_at_any_step_leaves_the_old_or_the_new_state() {
     let (daemon, directory) = (FakeKubo::start().await.unwrap(), tempfile::tempdir().unwrap());
     let library = fault_library(directory.path());
     for (mode, is_import) in MODES.into_iter().flat_map(|mode| [(mode, true), (mode, false)]) {
@@ -57,7 +57,7 @@ async fn a_kill_before_any_step_leaves_the_old_state_or_the_new_one() {
             }
             assert_eq!(after, new, "{mode} {args:?}, step {step}");
             if mode == "raft" {
-                assert_eq!(kept_in(&peer, "raft.old.0"), old, "{args:?}, step {step}");
+                assert_eq!(pins_in_backup(&peer, "raft.old.0"), old, "{args:?}, step {step}");
             }
             if !is_killed {
                 succeeded(output);
@@ -70,7 +70,7 @@ async fn a_kill_before_any_step_leaves_the_old_state_or_the_new_one() {
 }
 
 #[tokio::test]
-async fn the_data_directory_may_be_a_link_and_end_in_a_slash() {
+async fn data_directory_may_be_a_symlink_with_a_trailing_slash() {
     let (daemon, volume) = (FakeKubo::start().await.unwrap(), tempfile::tempdir().unwrap());
     let peer = peer_of("raft", &daemon, |_| {});
     symlink(volume.path(), peer.path("linked")).unwrap();
@@ -81,11 +81,11 @@ async fn the_data_directory_may_be_a_link_and_end_in_a_slash() {
     assert_eq!(exported(&peer), second);
     run(&peer, &["state", "cleanup", "-f"]);
     assert!(exported(&peer).is_empty() && peer.path("linked").is_symlink());
-    assert_eq!([kept_in(&peer, "linked.old.0"), kept_in(&peer, "linked.old.1")], [second, first]);
+    assert_eq!([pins_in_backup(&peer, "linked.old.0"), pins_in_backup(&peer, "linked.old.1")], [second, first]);
 }
 
 #[tokio::test]
-async fn the_data_directory_may_be_a_mount_point() {
+async fn data_directory_may_be_a_mount_point() {
     const SCRIPT: &str = r#"
         state() { "$SERVICE" -c . state "$@"; }
         has() { test "$(state export | wc -l)" = "$1"; }
@@ -124,7 +124,7 @@ async fn the_data_directory_may_be_a_mount_point() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_that_cannot_write_any_more_stops_the_process() {
+async fn unrecoverable_write_failure_stops_the_process() {
     let (daemon, directory) = (FakeKubo::start().await.unwrap(), tempfile::tempdir().unwrap());
     let (library, trigger) = (fault_library(directory.path()), directory.path().join("trigger"));
     for database in ["lmdb", "raft", "blocks"] {
@@ -163,7 +163,7 @@ async fn a_database_that_cannot_write_any_more_stops_the_process() {
             "blocks" => drop(add(&peer, b"lost").await),
             _ => drop(send(&peer.client("rest"), "POST", &format!("/pins/{}", cid(1))).await),
         }
-        assert_eq!(peer.ended().await.code(), Some(1), "{}", peer.log());
+        assert_eq!(peer.wait_for_exit().await.code(), Some(1), "{}", peer.log());
         let line = format!("{database} cannot write any more (MDB_PANIC)");
         assert!(
             !peer.logged(&line).is_empty() && peer.logged("attempting to leave").is_empty(),
@@ -172,11 +172,11 @@ async fn a_database_that_cannot_write_any_more_stops_the_process() {
         );
 
         fs::remove_file(&trigger).unwrap();
-        peer.becomes_ours();
+        peer.use_tested_program();
         peer.start().await;
         let after = peer.pins().await;
         assert!(before.keys().all(|cid| after.contains_key(cid)), "{after:?}");
         let target = format!("/pins/{}", cid(2));
-        eventually("it writes again", async || peer.rest("POST", &target).await.status == 200).await.unwrap();
+        eventually("the peer accepts writes again", async || peer.rest("POST", &target).await.status == 200).await.unwrap();
     }
 }

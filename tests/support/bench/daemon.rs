@@ -22,7 +22,7 @@ const ID: &str = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
 /// A stub daemon that listens on a loopback port until it is dropped.
 pub struct Daemon {
     multiaddr: String,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
     _tasks: JoinSet<()>,
 }
 
@@ -34,8 +34,8 @@ impl Daemon {
 
     /// Starts a daemon that lists `pins`. It accepts every new pin except CIDs with [`REFUSED_CODEC`].
     pub async fn start(pins: impl Iterator<Item = Cid>) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let list = folder.path().join("pin-ls");
+        let dir = tempfile::tempdir().unwrap();
+        let list = dir.path().join("pin-ls");
         write_list(&list, pins);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let multiaddr = format!("/ip4/127.0.0.1/tcp/{}", listener.local_addr().unwrap().port());
@@ -49,7 +49,7 @@ impl Daemon {
                 connections.spawn(async move { serve(socket, &list).await.ok() });
             }
         });
-        Self { multiaddr, _folder: folder, _tasks: tasks }
+        Self { multiaddr, _dir: dir, _tasks: tasks }
     }
 }
 

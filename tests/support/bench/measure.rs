@@ -9,7 +9,7 @@ use tokio::net::UnixStream;
 use crate::{Peer, eventually};
 
 /// The id of a peer outside the cluster. Pins allocated to this id cause no work on any daemon.
-pub const ELSEWHERE: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
+pub const FOREIGN_PEER_ID: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
 
 /// A peer counts as idle once it has used less than 5 % of a core for this long.
 const IDLE_FOR: Duration = Duration::from_secs(2);
@@ -34,13 +34,13 @@ pub async fn until_idle(peer: &Peer) -> Duration {
 }
 
 /// Returns the peer's anonymous resident memory in MiB.
-pub fn anonymous(peer: &Peer) -> f64 {
+pub fn anonymous_mib(peer: &Peer) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).unwrap();
     let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse::<f64>().unwrap() / 1024.0
 }
 
-pub async fn is_ready(peer: &Peer) {
+pub async fn wait_until_ready(peer: &Peer) {
     let ready = async || !peer.logged("IPFS Cluster is READY").is_empty();
     eventually("the peer is ready", ready)
         .await
@@ -80,7 +80,7 @@ impl Client {
 }
 
 /// Counts the pins that a peer lists, without buffering the response.
-pub async fn n_listed(peer: &Peer) -> usize {
+pub async fn count_pins(peer: &Peer) -> usize {
     let Ok(mut reply) = peer.client("rest").get("http://peer/allocations").send().await else { return 0 };
     let mut n_lines = 0;
     while let Ok(Some(chunk)) = reply.chunk().await {

@@ -29,10 +29,10 @@ F25 F26: src/adder/shard_dag.rs large_indexes_have_leaves_under_a_root
 E03: src/adder/tests/cars.rs a_single_raw_block_is_a_car
 F01 F02 F03 F04 F05 F06 F07 F08 F09 F10 F11 F12 F13 F14 F15 F16 F17 F18 F19 F20 F21 F22: vectors
 T01 T04 T05 T06: src/adder/tests/vectors.rs small_inputs_and_directories_have_their_known_cids
-T02 T20: tests/it/add.rs known_inputs_have_their_known_cids_through_both_apis
+T02 T20: tests/it/add.rs known_inputs_yield_known_cids_through_both_apis
 T03: src/adder/tests/kubo.rs what_the_originals_tests_compare_with_kubo_is_equal
-T07 T08 T09 T11: tests/it/add.rs a_lone_destination_that_fails_fails_the_add_at_its_end
-T10: tests/it/add.rs one_destination_of_three_that_fails_is_made_up_for_later
+T07 T08 T09 T11: tests/it/add.rs add_fails_if_its_only_destination_fails
+T10: tests/it/add.rs add_survives_one_failed_destination_which_pins_later
 T12: compat/src/types/add.rs the_first_bad_parameter_is_named_with_the_references_message
 T13: src/adder/chunker.rs bad_chunkers_get_the_text_of_the_reference
 T14 T43: compat/src/types/add.rs parameters_are_read_with_the_references_defaults
@@ -40,19 +40,19 @@ T15: src/ipld/cids.rs unknown_versions_and_hashes_are_named_in_this_order
 T16: src/ipld/cids.rs version_zero_is_raised_for_other_hashes
 T17 T18: src/adder/tests/behaviour.rs events_name_files_as_they_come_and_directories_at_the_end
 T19: src/adder/tests/behaviour.rs progress_counts_bytes_as_the_reference_does
-T21 T24 T25: tests/it/add_pins.rs attributes_of_files_change_no_cid
+T21 T24 T25: tests/it/add_pins.rs file_attributes_do_not_change_the_cid
 T22: compat/src/http/multipart/tests.rs names_are_unescaped_and_cleaned
 T23: src/adder/files.rs directories_may_be_announced_or_implied
 T27: src/adder/tests/cars.rs cars_are_checked_written_and_pinned_as_the_reference_does
-T28: tests/it/add_pins.rs a_car_in_two_halves_is_pinned_with_the_second
+T28: tests/it/add_pins.rs car_uploaded_in_two_parts_is_pinned_by_the_second
 T29 T30: src/adder/tests/behaviour.rs local_sends_blocks_to_this_peer_and_makes_it_an_allocation
-T31: tests/it/add_pins.rs an_upload_that_cannot_be_allocated_is_refused
-T32: tests/it/add_pins.rs a_follower_refuses_uploads
-T33 T34 T35 T36: tests/it/add_pins.rs the_options_of_an_upload_are_those_of_its_pin
-T38: tests/it/add.rs the_daemon_sees_the_codec_and_hash_of_the_first_block
+T31: tests/it/add_pins.rs upload_is_rejected_if_allocation_fails
+T32: tests/it/add_pins.rs follower_rejects_uploads
+T33 T34 T35 T36: tests/it/add_pins.rs upload_options_are_applied_to_the_pin
+T38: tests/it/add.rs block_put_uses_codec_and_hash_of_the_first_block
 T40: src/adder/tests/shards.rs events_and_pins_of_a_sharded_file_are_as_recorded
 T42: src/adder/shard_dag.rs small_indexes_are_one_node
-T45: tests/it/add_hostile.rs a_client_that_leaves_leaves_nothing
+T45: tests/it/add_hostile.rs client_disconnect_leaks_no_pins_or_descriptors
 T46: src/adder/tests/behaviour.rs an_upload_without_parts_is_the_callers_fault
 ";
 
