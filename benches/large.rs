@@ -20,7 +20,7 @@ use cluster_compat::go::time::{self, Time};
 use cluster_compat::testing::kubo::FakeKubo;
 use cluster_compat::types::Cid;
 use test_support::bench::daemon::{Daemon, REFUSED_CODEC};
-use test_support::bench::measure::{Client, anonymous_mib, cpu, wait_until_ready, until_idle};
+use test_support::bench::measure::{Client, anonymous_mib, cpu, until_idle, wait_until_ready};
 use test_support::{Peer, SECRET, cid};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;

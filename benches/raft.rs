@@ -18,7 +18,9 @@ use std::time::{Duration, Instant};
 use cluster_compat::testing::kubo::FakeKubo;
 use futures::future::join_all;
 use test_support::bench::daemon::Daemon;
-use test_support::bench::measure::{Client, FOREIGN_PEER_ID, anonymous_mib, cpu, wait_until_ready, count_pins, until_idle};
+use test_support::bench::measure::{
+    Client, FOREIGN_PEER_ID, anonymous_mib, count_pins, cpu, until_idle, wait_until_ready,
+};
 use test_support::{Peer, SECRET, cid};
 
 /// Pairs of the number of concurrent connections and the number of pins written over them.

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use test_support::recipes::{self, Data, Recipe};
 use test_support::{Peer, SECRET, eventually};
 
-use crate::attacks::{form, named, part};
-use crate::raw::{RawResponse, Body, exchange};
+use crate::multipart_attacks::{form, named, part};
+use crate::raw_http::{Body, RawResponse, exchange};
 
 const CONTENT_TYPE: &str = "multipart/form-data; boundary=b";
 
@@ -73,7 +73,8 @@ async fn known_inputs_yield_known_cids_through_both_apis() {
         params.stream_channels = !params.stream_channels;
         let trickle = if vector["params"]["layout"] == "trickle" { "&trickle=true" } else { "" };
         let options = params.to_query().encode().replace("&layout=trickle", trickle);
-        let response = exchange(&peer.path("proxy"), &format!("/api/v0/add?{options}"), CONTENT_TYPE, &body).await;
+        let response =
+            exchange(&peer.path("proxy"), &format!("/api/v0/add?{options}"), CONTENT_TYPE, &body).await;
         let last = documents(&response).last().unwrap().clone();
         assert_eq!(last["Hash"], vector["cid"], "{id} through the proxy");
         // The proxy omits `Size` for empty content.
@@ -127,8 +128,9 @@ async fn add_fails_if_its_only_destination_fails() {
     let mut peer = Peer::init(&daemon, |_| {});
     peer.start().await;
     let rest = peer.path("rest");
-    let list =
-        documents(&exchange(&rest, "/add?stream-channels=false&no-pin=true", CONTENT_TYPE, &three_files()).await);
+    let list = documents(
+        &exchange(&rest, "/add?stream-channels=false&no-pin=true", CONTENT_TYPE, &three_files()).await,
+    );
     assert_eq!(list.iter().map(|event| &event["name"]).collect::<Vec<_>>(), ["a", "b", "c"]);
     let truncated =
         Rule::new("block/put", vec![Part::Bytes(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{".to_vec())]);

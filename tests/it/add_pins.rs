@@ -4,8 +4,8 @@ use cluster_compat::testing::kubo::FakeKubo;
 use serde_json::{Value, json};
 use test_support::{Peer, eventually};
 
-use crate::attacks::{form, named, part};
-use crate::raw::{RawResponse, Body, exchange};
+use crate::multipart_attacks::{form, named, part};
+use crate::raw_http::{Body, RawResponse, exchange};
 
 const CONTENT_TYPE: &str = "multipart/form-data; boundary=b";
 
@@ -113,7 +113,7 @@ async fn follower_rejects_uploads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn car_uploaded_in_two_parts_is_pinned_by_the_second() {
     let (daemon, mut peer) = started(|_| {}).await;
-    let (root, first, second) = crate::attack_cars::two_halves();
+    let (root, first, second) = crate::car_attacks::two_halves();
     let response = send(&peer, "rest", "/add?format=car&no-pin=true", &named("x.car"), &first).await;
     assert!(response.failure().is_none() && response.body.contains(&root), "{response:?}");
     assert_eq!(pin_of(&peer, &json!({"cid": root})).await, None);

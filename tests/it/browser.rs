@@ -27,9 +27,7 @@ fn program() -> Option<PathBuf> {
         return Some(path.into());
     }
     let dirs = std::env::var_os("PATH")?;
-    std::env::split_paths(&dirs)
-        .flat_map(|dir| NAMES.map(|name| dir.join(name)))
-        .find(|path| path.is_file())
+    std::env::split_paths(&dirs).flat_map(|dir| NAMES.map(|name| dir.join(name))).find(|path| path.is_file())
 }
 
 /// A Chromium process with one open page.
@@ -91,16 +89,8 @@ impl Browser {
             }
         });
         let (requests, errors) = (Vec::new(), Vec::new());
-        let mut browser = Self {
-            child,
-            commands,
-            messages,
-            session: None,
-            n_commands: 0,
-            requests,
-            errors,
-            _dir: dir,
-        };
+        let mut browser =
+            Self { child, commands, messages, session: None, n_commands: 0, requests, errors, _dir: dir };
         let target = browser.call("Target.createTarget", json!({ "url": "about:blank" }));
         let attached =
             browser.call("Target.attachToTarget", json!({ "targetId": target["targetId"], "flatten": true }));

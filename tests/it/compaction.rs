@@ -117,7 +117,7 @@ async fn documented_rollback_to_go_works_after_compaction() {
         let pinned = daemons[1].pins();
         pinned.len() == expected.len() && expected.iter().all(|cid| pinned.contains_key(cid))
     };
-    eventually_within(TIMEOUT, "its IPFS daemon has the pins, and no others", is_in_sync).await.unwrap();
+    eventually_within(TIMEOUT, "the IPFS daemon has exactly the pins", is_in_sync).await.unwrap();
 
     // Removing a pin on either peer must not resurrect an old version of that pin.
     unpin(&first, 2).await;

@@ -144,7 +144,9 @@ async fn follower_starts_from_cached_template_while_the_server_is_offline() {
     is_over.store(true, Ordering::Relaxed);
     let authority = url.trim_start_matches("http://").trim_end_matches("/template.json");
     drop(std::net::TcpStream::connect(authority));
-    eventually("the server is offline", async || std::net::TcpStream::connect(authority).is_err()).await.unwrap();
+    eventually("the server is offline", async || std::net::TcpStream::connect(authority).is_err())
+        .await
+        .unwrap();
     follower.start(&[]).await;
     assert!(follower.log().contains("going on with the configuration that http://"), "{}", follower.log());
     let id = follower.rest("GET", "/id").await.documents().remove(0);
@@ -302,7 +304,10 @@ async fn check_follower_lifecycle(
 async fn check_follower_with_fake_daemon(program: Option<OsString>) {
     let daemon = FakeKubo::start().await.unwrap();
     let pins = [1, 2, 3].map(|n| cid(n).to_string());
-    check_follower_lifecycle(program, daemon.multiaddr().to_owned(), pins, async |cid| daemon.pins().contains_key(cid)).await;
+    check_follower_lifecycle(program, daemon.multiaddr().to_owned(), pins, async |cid| {
+        daemon.pins().contains_key(cid)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

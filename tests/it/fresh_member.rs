@@ -18,7 +18,8 @@ async fn new_member_pins_its_share_of_a_snapshot_and_builds_the_index() {
     let mut fresh = Peer::init_raft(&fresh_daemon, SECRET, |_| {});
     let (id, path) = (fresh.id(), holder.path("pins.json"));
     let pin = |n: usize| {
-        let (name, peer) = if n.is_multiple_of(EVERY) { ("own", id.as_str()) } else { ("other", FOREIGN_PEER_ID) };
+        let (name, peer) =
+            if n.is_multiple_of(EVERY) { ("own", id.as_str()) } else { ("other", FOREIGN_PEER_ID) };
         json!({"cid": cid(n).to_string(), "type": "pin", "name": name, "allocations": [peer], "max_depth": -1,
                "replication_factor_min": 1, "replication_factor_max": 1})
     };
@@ -32,7 +33,7 @@ async fn new_member_pins_its_share_of_a_snapshot_and_builds_the_index() {
         .await
         .unwrap_or_else(|missing| panic!("{missing}\n{}", fresh.log()));
     assert_eq!(fresh.rest("GET", "/allocations?name=own").await.documents().len(), N_PINS / EVERY);
-    eventually("its daemon has its share", async || fresh_daemon.pins().len() == N_PINS / EVERY)
+    eventually("the new daemon has its share", async || fresh_daemon.pins().len() == N_PINS / EVERY)
         .await
         .unwrap();
     let pinned = fresh_daemon.pins();

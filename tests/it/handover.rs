@@ -4,7 +4,7 @@ use cluster_compat::testing::kubo::{FakeKubo, Rule};
 use serde_json::{Value, json};
 use test_support::{Members, Peer, cid, eventually, with_file};
 
-use crate::go_cluster::{PeerKind, MixedCluster, go_service};
+use crate::go_cluster::{MixedCluster, PeerKind, go_service};
 use crate::moves::pin;
 use crate::repair::{init, start_connected};
 
@@ -73,9 +73,11 @@ async fn local_content_is_pinned_before_its_pin_is_acknowledged() {
     pin(&members.peers[0], 0, &on(&members, &[1])).await;
     assert!(holds(&members.daemons[0], 0));
     assert!(members.daemons[0].saw("pin/add").iter().all(|request| request.contains("offline=true")));
-    eventually("the replica is retained", async || !retained(&members.peers[0], 0, &members.ids[0]).await.is_null())
-        .await
-        .unwrap();
+    eventually("the replica is retained", async || {
+        !retained(&members.peers[0], 0, &members.ids[0]).await.is_null()
+    })
+    .await
+    .unwrap();
     // Pinning again must not send a second `pin/add`, because Kubo would drop the pin in order to recreate it.
     pin(&members.peers[0], 0, &on(&members, &[1])).await;
     assert_eq!(members.daemons[0].n_requests("pin/add"), 1);
@@ -139,8 +141,9 @@ async fn add_allocated_to_go_peers_is_retained_until_they_pin_it() {
         eventually("the Go peer can be chosen", is_known).await.unwrap();
     }
     refuse_pins(&cluster.daemons[1]);
-    let request =
-        rust.client("rest").post(format!("http://peer/add?replication=1&user-allocations={}", cluster.ids[1]));
+    let request = rust
+        .client("rest")
+        .post(format!("http://peer/add?replication=1&user-allocations={}", cluster.ids[1]));
     let added: Value =
         serde_json::from_str(&with_file(request, b"new").send().await.unwrap().text().await.unwrap())
             .unwrap();

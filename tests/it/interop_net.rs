@@ -13,7 +13,7 @@ use test_support::SECRET;
 use tokio::sync::mpsc;
 use wire::crdt_pb::node_cid;
 
-use crate::scripted::ScriptedPeer;
+use crate::scripted_peer::ScriptedPeer;
 
 const TOPIC: &str = "monitor.metrics";
 

@@ -15,7 +15,6 @@ async fn two(args: &[&str], change: impl Fn(usize, &mut Value)) -> Members {
     two
 }
 
-
 /// Sends a request to both members, asserts that the responses match apart from times and row order, and returns one.
 async fn request_from_both(members: &Members, method: &str, target: &str) -> Vec<Value> {
     let mut responses = Vec::new();
@@ -30,7 +29,6 @@ async fn request_from_both(members: &Members, method: &str, target: &str) -> Vec
     assert_eq!(responses[0], responses[1], "{method} {target}");
     responses.remove(0)
 }
-
 
 fn clear_timestamps(value: &mut Value) {
     match value {

@@ -8,7 +8,7 @@ use cluster_compat::testing::kubo::{Part, Rule};
 use serde_json::Value;
 use test_support::{Members, Peer, SECRET, cid, eventually};
 
-use crate::go_cluster::{PeerKind, MixedCluster, go_service};
+use crate::go_cluster::{MixedCluster, PeerKind, go_service};
 use crate::raft::start_three;
 use crate::repair::start_connected;
 
@@ -72,7 +72,11 @@ async fn drained_peer_hands_over_its_pins_and_gets_no_new_ones() {
     // Drain the peer by its name, through another peer.
     let response = post(&members.peers[0], "/peers/n4/drain").await;
     assert_eq!((&response["id"], &response["moved_by"]), (&members.ids[4].as_str().into(), &response["id"]));
-    assert_eq!((&response["everywhere"], response["left"].as_u64().unwrap() > 0), (&1.into(), true), "{response}");
+    assert_eq!(
+        (&response["everywhere"], response["left"].as_u64().unwrap() > 0),
+        (&1.into(), true),
+        "{response}"
+    );
     // The drain resumes after the drained peer is killed and restarted.
     members.peers[4].kill();
     let addr = members.peers[0].addr();
@@ -133,7 +137,7 @@ async fn offline_peer_is_drained_to_a_named_peer() {
     assert_eq!((&response["moved_by"], &response["left"]), (&members.ids[1].as_str().into(), &20.into()));
     let mut expected = vec![members.ids[0].clone(), members.ids[2].clone()];
     expected.sort();
-    eventually("its pins are on the new peer", async || {
+    eventually("the pins are on the new peer", async || {
         for n in 0..20 {
             if allocations(&members.peers[0], n).await != expected {
                 return false;
@@ -383,13 +387,16 @@ async fn count_allocated_to(peer: &Peer, id: &str) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn go_peers_can_be_drained_and_do_not_allocate_to_drained_peers() {
     let Some(go) = go_service() else { return };
-    let cluster = MixedCluster::start(go, &[PeerKind::Rust, PeerKind::Rust, PeerKind::Go, PeerKind::Go]).await;
-    let metrics_of = async |at: usize| cluster.peers[at].1.rest("GET", "/monitor/metrics/freespace").await.text();
+    let cluster =
+        MixedCluster::start(go, &[PeerKind::Rust, PeerKind::Rust, PeerKind::Go, PeerKind::Go]).await;
+    let metrics_of =
+        async |at: usize| cluster.peers[at].1.rest("GET", "/monitor/metrics/freespace").await.text();
     for at in 0..4 {
         eventually("all metrics of all are known", async || {
             let mut is_known = true;
             for name in ["tag:group", "freespace", "pinqueue"] {
-                let metrics = cluster.peers[at].1.rest("GET", &format!("/monitor/metrics/{name}")).await.text();
+                let metrics =
+                    cluster.peers[at].1.rest("GET", &format!("/monitor/metrics/{name}")).await.text();
                 is_known &= cluster.ids.iter().all(|id| metrics.contains(id));
             }
             is_known
@@ -400,14 +407,24 @@ async fn go_peers_can_be_drained_and_do_not_allocate_to_drained_peers() {
     for (drained, queried) in [(1, 2), (3, 2)] {
         let id = &cluster.ids[drained];
         for n in 0..8 {
-            pin(&cluster.peers[queried].1, n + drained * 100, &format!("replication=1&user-allocations={id}"))
-                .await;
+            pin(
+                &cluster.peers[queried].1,
+                n + drained * 100,
+                &format!("replication=1&user-allocations={id}"),
+            )
+            .await;
         }
-        eventually("the Rust peer has the pins", async || count_allocated_to(&cluster.peers[0].1, id).await >= 8)
-            .await
-            .unwrap_or_else(|missing| panic!("{missing}\n{id}\n{}", cluster.peers[0].1.log()));
+        eventually("the Rust peer has the pins", async || {
+            count_allocated_to(&cluster.peers[0].1, id).await >= 8
+        })
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}\n{id}\n{}", cluster.peers[0].1.log()));
         let response = post(&cluster.peers[0].1, &format!("/peers/{id}/drain")).await;
-        assert_eq!(response["moved_by"], cluster.ids[if drained == 1 { 1 } else { 0 }].as_str(), "{response}");
+        assert_eq!(
+            response["moved_by"],
+            cluster.ids[if drained == 1 { 1 } else { 0 }].as_str(),
+            "{response}"
+        );
         eventually("a Go peer sees no pin on the drained peer", async || {
             count_allocated_to(&cluster.peers[2].1, id).await == 0
         })
@@ -417,7 +434,8 @@ async fn go_peers_can_be_drained_and_do_not_allocate_to_drained_peers() {
         });
         for n in 0..8 {
             let cid = cid(n + drained * 100).to_string();
-            let n_holders = || cluster.daemons.iter().filter(|daemon| daemon.pins().contains_key(&cid)).count();
+            let n_holders =
+                || cluster.daemons.iter().filter(|daemon| daemon.pins().contains_key(&cid)).count();
             assert!(n_holders() >= 1);
             eventually("the old replica is released", async || n_holders() == 1).await.unwrap();
         }

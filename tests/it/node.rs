@@ -180,7 +180,8 @@ async fn mfs_and_keys_survive_gc_and_a_kill() {
 async fn sharded_mfs_directory_keeps_its_cid_after_add_and_remove() {
     let mut node = NodeProcess::new();
     let client = node.start().await;
-    let call_ok = async |path: &str| call(&client, path, None).await.unwrap_or_else(|| panic!("{path} failed"));
+    let call_ok =
+        async |path: &str| call(&client, path, None).await.unwrap_or_else(|| panic!("{path} failed"));
     // 4,000 names of 100 bytes each are far more than an unsharded directory node holds.
     let name = |n: usize| format!("{n:0>100}");
     let form: String = (0..4000)

@@ -35,7 +35,6 @@ pub(crate) async fn start_with(change: impl Fn(usize, &mut Value)) -> Members {
     members
 }
 
-
 /// Calls the RPC API of a member's node and returns the status code and body.
 async fn call_node(members: &Members, at: usize, path: &str) -> (u16, Vec<u8>) {
     let request = members.peers[at].client("node-socket").post(format!("http://node/api/v0/{path}"));
@@ -58,7 +57,6 @@ async fn connect_node(members: &Members, at: usize, other: usize) {
     let (status, response) = call_node(members, at, &format!("swarm/connect?arg={addr}")).await;
     assert_eq!(status, 200, "{}", String::from_utf8_lossy(&response));
 }
-
 
 /// Returns `n_bytes` of pseudo-random content.
 fn content(n_bytes: usize) -> Vec<u8> {

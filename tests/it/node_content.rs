@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use reqwest::Method;
 use serde_json::Value;
 
-use crate::nodes::{LocalNode, within};
+use crate::local_node::{LocalNode, within};
 
 fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers().get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()
@@ -133,11 +133,11 @@ async fn range_request_needs_only_the_blocks_in_its_range() {
     let bytes: Vec<u8> = (0..3000u32).map(|at| (at / 1000) as u8 + b'a').collect();
     let args = [("chunker", "size-1000"), ("raw-leaves", "true"), ("pin", "false")];
     let root = node.rpc.send("add", &args, vec![bytes.clone()]).await[0]["Hash"].as_str().unwrap().to_owned();
-    let refs = node.rpc.request("refs", &[("arg", &root)]).await.unwrap();
+    let refs = node.rpc.call_raw("refs", &[("arg", &root)]).await.unwrap();
     let refs: Vec<Value> =
         serde_json::Deserializer::from_slice(&refs).into_iter().map(Result::unwrap).collect();
     let (middle, path) = (refs[1]["Ref"].as_str().unwrap(), format!("/ipfs/{root}"));
-    node.rpc.request("block/rm", &[("arg", middle)]).await.unwrap();
+    node.rpc.call_raw("block/rm", &[("arg", middle)]).await.unwrap();
     for (range, expected) in [("bytes=990-999", &bytes[990..1000]), ("bytes=-5,0-3", &bytes[2995..])] {
         let part = within(range, node.get(&path, &[("range", range)])).await;
         assert_eq!((part.status().as_u16(), part.bytes().await.unwrap().to_vec()), (206, expected.to_vec()));

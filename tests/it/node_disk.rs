@@ -132,7 +132,9 @@ async fn node_starts_on_a_full_disk_and_gc_frees_space() {
     assert!(reported > 0 && reported <= disk.free_bytes() + (24 << 20), "{reported}");
 
     let _ = disk.call("shutdown", None).await;
-    eventually("the node starts with an empty repository", async || disk.call("id", None).await.is_ok()).await.unwrap();
+    eventually("the node starts with an empty repository", async || disk.call("id", None).await.is_ok())
+        .await
+        .unwrap();
     let cid = disk.add(99).await.unwrap();
     assert_eq!(disk.call(&format!("cat?arg={cid}"), None).await.map(|text| text.len() > 1000), Ok(true));
 }

@@ -4,7 +4,7 @@ use cid::Cid;
 use multihash_codetable::{Code, MultihashDigest as _};
 use serde_json::Value;
 
-use crate::nodes::LocalNode;
+use crate::local_node::LocalNode;
 
 fn section(cid: &[u8], data: &[u8]) -> Vec<u8> {
     let mut buffer = unsigned_varint::encode::usize_buffer();

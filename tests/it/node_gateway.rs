@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use test_support::eventually;
 
-use crate::nodes::{LocalNode, within};
+use crate::local_node::{LocalNode, within};
 
 fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers().get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()

@@ -113,7 +113,9 @@ async fn compare(from: &Rpc, to: &Rpc, roots: &[String]) {
     let mut done = futures::stream::iter(roots)
         .map(|root| async move {
             let args = [("arg", root.as_str()), ("progress", "false")];
-            within(root, to.call_raw("pin/add", &[("arg", root)])).await.unwrap_or_else(|e| panic!("{root}: {e}"));
+            within(root, to.call_raw("pin/add", &[("arg", root)]))
+                .await
+                .unwrap_or_else(|e| panic!("{root}: {e}"));
             let got = to.call_raw("dag/export", &args).await.unwrap_or_else(|e| panic!("{root}: {e}"));
             assert!(got == from.call_raw("dag/export", &args).await.unwrap(), "{root} is another DAG");
         })
@@ -128,7 +130,8 @@ async fn random_dags_transfer_intact_in_both_directions() {
     let seed = number("NODE_SEED", 8);
     println!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed as u64);
-    let (kubo, embedded) = (Kubo::start(&program, "127.0.0.1", |_| {}).await, EmbeddedNode::start("127.0.0.1").await);
+    let (kubo, embedded) =
+        (Kubo::start(&program, "127.0.0.1", |_| {}).await, EmbeddedNode::start("127.0.0.1").await);
     embedded.rpc.call("swarm/connect", &[("arg", &kubo.addr("/quic-v1").to_string())]).await;
     let (began, roots) = (Instant::now(), add_random_dags(&kubo.rpc, n_dags, &mut random).await);
     println!("planted in Kubo: {:?}", began.elapsed());
@@ -183,7 +186,8 @@ async fn large_file_transfers_in_both_directions() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn request_for_an_unavailable_block_times_out_and_clears_the_wantlist() {
     let Some(program) = kubo::program() else { return };
-    let (kubo, embedded) = (Kubo::start(&program, "127.0.0.1", |_| {}).await, EmbeddedNode::start("127.0.0.1").await);
+    let (kubo, embedded) =
+        (Kubo::start(&program, "127.0.0.1", |_| {}).await, EmbeddedNode::start("127.0.0.1").await);
     embedded.rpc.call("swarm/connect", &[("arg", &kubo.addr("/tcp/").to_string())]).await;
     let missing = Cid::new_v1(0x55, Code::Sha2_256.digest(b"nobody has this")).to_string();
     for (from, other) in [(&embedded.rpc, &kubo.rpc), (&kubo.rpc, &embedded.rpc)] {
@@ -260,7 +264,8 @@ async fn lying_peer_is_disconnected_and_stalled_peer_is_bypassed() {
     embedded.rpc.call("swarm/connect", &[("arg", &full_addr(&liar).to_string())]).await;
     assert!(is_connected(&embedded.rpc, &liar.local_peer()).await);
     let cid_text = cid.to_string();
-    let failed = embedded.rpc.call_raw("block/get", &[("arg", &cid_text), ("timeout", "3s")]).await.unwrap_err();
+    let failed =
+        embedded.rpc.call_raw("block/get", &[("arg", &cid_text), ("timeout", "3s")]).await.unwrap_err();
     assert!(failed.contains("context deadline exceeded"), "{failed}");
     let is_dropped = async || !is_connected(&embedded.rpc, &liar.local_peer()).await;
     eventually("the lying peer is disconnected", is_dropped).await.unwrap();
@@ -341,7 +346,8 @@ async fn providers_are_found_through_the_dht_in_both_directions() {
     let put = kubos[3].rpc.send("block/put", &[], vec![b"somewhere in the DHT".to_vec()]).await;
     let cid = put[0]["Key"].as_str().unwrap();
     within("provide", kubos[3].rpc.call_raw("routing/provide", &[("arg", cid)])).await.unwrap();
-    let found = within("providers", embedded.rpc.call_raw("routing/findprovs", &[("arg", cid)])).await.unwrap();
+    let found =
+        within("providers", embedded.rpc.call_raw("routing/findprovs", &[("arg", cid)])).await.unwrap();
     let found = String::from_utf8(found).unwrap();
     assert!(found.contains(&kubos[3].peer.to_base58()) && found.contains(r#""Type":4"#), "{found}");
     embedded.rpc.call("swarm/disconnect", &[("arg", &format!("/p2p/{}", kubos[3].peer))]).await;

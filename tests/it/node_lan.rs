@@ -5,13 +5,14 @@ use std::time::Duration;
 use serde_json::json;
 use test_support::{ON_LOOPBACK, eventually, service};
 
-use crate::nodes::{LocalNode, within};
+use crate::local_node::{LocalNode, within};
 
 const FIRST: &str = "/ipfs/QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn";
 const SECOND: &str = "/ipfs/bafkqaaa";
 
 async fn resolve(node: &LocalNode, name: &str) -> Result<String, String> {
-    let path = within("resolve", node.rpc.call_raw("name/resolve", &[("arg", name), ("nocache", "true")])).await?;
+    let path =
+        within("resolve", node.rpc.call_raw("name/resolve", &[("arg", name), ("nocache", "true")])).await?;
     let path: serde_json::Value = serde_json::from_slice(&path).unwrap();
     Ok(path["Path"].as_str().unwrap().to_owned())
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use test_support::kubo::Rpc;
 use test_support::{ON_LOOPBACK, eventually};
 
-use crate::nodes::{LocalNode, within};
+use crate::local_node::{LocalNode, within};
 
 const DAG_PB: u64 = 0x70;
 const DAG_CBOR: u64 = 0x71;
@@ -112,8 +112,7 @@ impl NodeProcess {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let client =
-            reqwest::Client::builder().unix_socket(dir.path().join("node-socket")).build().unwrap();
+        let client = reqwest::Client::builder().unix_socket(dir.path().join("node-socket")).build().unwrap();
         let rpc = Rpc::with_client(client.clone());
         let mut node = Self { process, client, rpc, gateway: String::new(), _dir: dir };
         let is_up = async || node.client.post("http://node/api/v0/version").send().await.is_ok();

@@ -4,7 +4,7 @@ use cluster_compat::config::PublicGateway;
 use reqwest::Method;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::nodes::{LocalNode, within};
+use crate::local_node::{LocalNode, within};
 
 fn header(response: &reqwest::Response, name: &str) -> String {
     response.headers().get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()
@@ -67,7 +67,7 @@ async fn subdomain_gateway_applies_redirects_rules() {
 async fn configured_dnslink_domain_is_served_as_a_website() {
     let first = start(|_| ()).await;
     let root = first.add_directory(&[("docs/index.html", b"<p>docs</p>"), ("docs/a/b.txt", b"b")]).await;
-    let car = first.rpc.request("dag/export", &[("arg", &root)]).await.unwrap();
+    let car = first.rpc.call_raw("dag/export", &[("arg", &root)]).await.unwrap();
     first.stop().await;
     let node = start(|config| {
         config.dnslinks.insert("docs.example.org".into(), format!("/ipfs/{root}/docs"));

@@ -172,13 +172,13 @@ fn debian_package_contains_binaries_unit_and_scripts() {
         write_program(&path, "#!/bin/sh\necho \"$*\" of $(basename \"$0\")\n");
     }
     let build = repo_root().join("packaging/debian/build");
-    let made =
-        Command::new("sh").arg(build).args([dir.path(), dir.path()]).arg("0.1.0").output().unwrap();
+    let made = Command::new("sh").arg(build).args([dir.path(), dir.path()]).arg("0.1.0").output().unwrap();
     assert!(made.status.success(), "{}", text(&made.stderr));
     let mut package = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
     let is_package = |path: &PathBuf| path.extension().is_some_and(|end| end == "deb");
     let package = package.find(is_package).unwrap();
-    let dpkg_deb = |what: &str| text(&Command::new("dpkg-deb").arg(what).arg(&package).output().unwrap().stdout);
+    let dpkg_deb =
+        |what: &str| text(&Command::new("dpkg-deb").arg(what).arg(&package).output().unwrap().stdout);
     let (contents, info) = (dpkg_deb("--contents"), dpkg_deb("--info"));
     for path in [
         "usr/bin/ipfs-cluster-service",
@@ -263,5 +263,8 @@ fn first_compose_service_needs_no_kubo() {
     assert!(first.starts_with("  cluster0:\n") && first.contains("[\"daemon\", \"--embedded\"]"), "{first}");
     assert!(!first.contains("depends_on"), "{first}");
     let ignored = std::fs::read_to_string(repo_root().join(".gitignore")).unwrap();
-    assert!(ignored.lines().any(|line| line == "/packaging/compose/"), "the directory holds the peers' secrets");
+    assert!(
+        ignored.lines().any(|line| line == "/packaging/compose/"),
+        "the directory holds the peers' secrets"
+    );
 }

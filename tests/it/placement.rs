@@ -9,11 +9,10 @@ use crate::moves::{allocations, pin, post};
 use crate::raft::start_three;
 use crate::repair::{init, start, start_connected};
 
-
 /// Pins CID `n` on the given members through the first peer, and waits until their daemons have it.
 async fn store(members: &Members, n: usize, which: &[usize]) {
-    pin(members: &Members.peers[0], n, &on(members, which)).await;
-    eventually("the daemons have the pin", async || which.iter().all(|at| holds(members: &Members.daemons[*at], n)))
+    pin(&members.peers[0], n, &on(members, which)).await;
+    eventually("the daemons have the pin", async || which.iter().all(|at| holds(&members.daemons[*at], n)))
         .await
         .unwrap();
 }
@@ -23,14 +22,14 @@ async fn wait_for_allocations(members: &Members, n: usize, which: &[usize]) {
     let mut expected: Vec<String> = which.iter().map(|at| members.ids[*at].clone()).collect();
     expected.sort();
     let found =
-        eventually("the pin has its peers", async || allocations(members: &Members.peers[0], n).await == expected)
+        eventually("the pin has its peers", async || allocations(&members.peers[0], n).await == expected)
             .await;
     found.unwrap_or_else(|missing| panic!("{missing}: {which:?}\n{}", members.logs()));
 }
 
 async fn wait_until_missing(members: &Members, at: usize) {
     let is_missing =
-        async || members.peers[0].rest("GET", "/peers/missing").await.text().contains(members: &Members.ids[at]);
+        async || members.peers[0].rest("GET", "/peers/missing").await.text().contains(&members.ids[at]);
     eventually("the peer is listed as missing", is_missing).await.unwrap();
 }
 
@@ -38,7 +37,6 @@ async fn wait_until_missing(members: &Members, at: usize) {
 fn stall(members: &Members, at: usize) {
     members.daemons[at].set_rules(vec![Rule::new("/api/v0/pin/add", vec![Part::Hang])]);
 }
-
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offline_holder_stays_allocated_until_its_replacement_has_the_content() {
@@ -70,7 +68,7 @@ async fn full_peer_still_counts_as_a_holder() {
     let is_full = async || {
         !members.peers[0].rest("GET", "/monitor/metrics/freespace").await.text().contains(&members.ids[1])
     };
-    eventually("its metric has expired", is_full).await.unwrap();
+    eventually("the freespace metric has expired", is_full).await.unwrap();
     pin(&members.peers[0], 0, "replication=1&name=again").await;
     assert_eq!(allocations(&members.peers[0], 0).await, [members.ids[1].clone()]);
 }

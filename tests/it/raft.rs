@@ -46,29 +46,6 @@ pub(crate) async fn start_three_with(program: &OsStr) -> Members {
     three
 }
 
-
-
-
-
-
-
-
-
-
-
-
-
-
-
-
-
-
-
-
-
-
-
-
 pub(crate) async fn pinned_cids(peer: &Peer) -> BTreeSet<String> {
     let pins = peer.rest("GET", "/allocations").await.documents();
     pins.iter().map(|pin| pin["cid"].as_str().unwrap().to_owned()).collect()
@@ -134,7 +111,9 @@ async fn acknowledged_pins_survive_crashes_under_load() {
         three.peers[victim].kill();
         let before = load.n();
         if n_kills.is_multiple_of(3) {
-            eventually("writes continue with two of three members", async || load.n() > before + 20).await.unwrap();
+            eventually("writes continue with two of three members", async || load.n() > before + 20)
+                .await
+                .unwrap();
         }
         three.peers[victim].start().await;
         n_kills += 1;
@@ -146,8 +125,11 @@ async fn acknowledged_pins_survive_crashes_under_load() {
         let has_all = async || pinned_cids(peer).await.is_superset(&acknowledged);
         eventually(&format!("member {n} lists all that was acknowledged"), has_all).await.unwrap();
     }
-    let pinsets =
-        [pinned_cids(&three.peers[0]).await, pinned_cids(&three.peers[1]).await, pinned_cids(&three.peers[2]).await];
+    let pinsets = [
+        pinned_cids(&three.peers[0]).await,
+        pinned_cids(&three.peers[1]).await,
+        pinned_cids(&three.peers[2]).await,
+    ];
     assert!(pinsets[0] == pinsets[1] && pinsets[1] == pinsets[2], "the members differ");
 }
 
@@ -224,7 +206,9 @@ async fn members_can_join_leave_and_be_removed_except_the_last() {
     eventually("all three are members", async || n_members().await == 3).await.unwrap();
 
     // Stop the member that has `leave_on_shutdown`. It must be ready first, or it would exit without leaving.
-    eventually("the peer is ready", async || !joiners[1].logged("IPFS Cluster is READY").is_empty()).await.unwrap();
+    eventually("the peer is ready", async || !joiners[1].logged("IPFS Cluster is READY").is_empty())
+        .await
+        .unwrap();
     assert!(joiners[1].stop().await.success());
     let has_left = eventually("the peer has left the cluster", async || n_members().await == 2).await;
     has_left.unwrap_or_else(|missing| panic!("{missing}\n{}\n---\n{}", joiners[1].log(), first.log()));

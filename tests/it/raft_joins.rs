@@ -10,7 +10,9 @@ async fn joined() -> Members {
     let init = |_, daemon: &FakeKubo| Peer::init_raft(daemon, SECRET, |_| {});
     let mut three = Members::init(3, init).await;
     three.peers[0].start().await;
-    eventually("the peer is the leader", async || health(&three.peers[0]).await["state"] == "leader").await.unwrap();
+    eventually("the peer is the leader", async || health(&three.peers[0]).await["state"] == "leader")
+        .await
+        .unwrap();
     start_others(&mut three);
     three.wait_for_leader().await;
     let n_voters = async || {
@@ -39,7 +41,9 @@ async fn concurrently_joined_members_keep_quorum_without_the_first() {
     eventually("the remaining members accept a write", is_pinned)
         .await
         .unwrap_or_else(|missing| panic!("{missing}\n{}", three.logs()));
-    eventually("both members have the pin", async || pinned_cids(&three.peers[2]).await.len() == 1).await.unwrap();
+    eventually("both members have the pin", async || pinned_cids(&three.peers[2]).await.len() == 1)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,7 +85,9 @@ async fn member_removed_while_offline_exits_and_can_rejoin() {
     let addr = three.peers[0].addr();
     three.peers[2].spawn(&["--bootstrap", &addr]);
     three.wait_for_leader().await;
-    eventually("the peer has the pinset", async || pinned_cids(&three.peers[2]).await.len() == 1).await.unwrap();
+    eventually("the peer has the pinset", async || pinned_cids(&three.peers[2]).await.len() == 1)
+        .await
+        .unwrap();
     assert!(three.peers[2].path("raft.old.0").exists());
 }
 
@@ -99,5 +105,7 @@ async fn imported_pinset_can_be_joined_while_a_founder_is_offline() {
     assert!(three.peers[1].service(&["state", "cleanup", "-f"]).status.success());
     three.peers[0].spawn(&[]);
     three.peers[1].start_with(&["--bootstrap", &addr]).await;
-    eventually("the peer has the pinset", async || pinned_cids(&three.peers[1]).await.len() == 1).await.unwrap();
+    eventually("the peer has the pinset", async || pinned_cids(&three.peers[1]).await.len() == 1)
+        .await
+        .unwrap();
 }

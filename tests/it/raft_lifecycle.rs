@@ -119,7 +119,8 @@ impl Deployment {
         let is_voter =
             |id: &String| listed.iter().any(|member| member["peer"] == **id && member["voter"] == true);
         let remembered = std::fs::read_to_string(peer.path("raft-member.json")).unwrap_or_default();
-        let is_remembered = |id: &String| remembered.contains(id) || !self.members.peers[n].runs_tested_program();
+        let is_remembered =
+            |id: &String| remembered.contains(id) || !self.members.peers[n].runs_tested_program();
         is_ready
             && health["leader"] != Value::Null
             && listed.len() == voters.len()

@@ -39,7 +39,6 @@ pub(crate) async fn start_connected(n: usize) -> Members {
     members
 }
 
-
 /// Waits until each of the given members has `n_pins` pins, each allocated to three of those members.
 async fn wait_for_three_replicas(members: &Members, which: &[usize], n_pins: usize) {
     let ids: BTreeSet<&str> = which.iter().map(|n| members.ids[*n].as_str()).collect();
@@ -56,7 +55,6 @@ async fn wait_for_three_replicas(members: &Members, which: &[usize], n_pins: usi
         .unwrap();
     }
 }
-
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_missing_after_a_full_restart_is_detected_and_replaced() {
@@ -79,7 +77,11 @@ async fn member_missing_after_a_full_restart_is_detected_and_replaced() {
     let row = row_of_absent(1).await.expect("the absent member is listed");
     assert!(row["missing_since"].as_str().unwrap().starts_with("20"), "{row}");
     for n in 0..3 {
-        eventually("every member lists the absent member as missing", async || row_of_absent(n).await.is_some()).await.unwrap();
+        eventually("every member lists the absent member as missing", async || {
+            row_of_absent(n).await.is_some()
+        })
+        .await
+        .unwrap();
     }
     // Removing a permanently lost member removes it on every peer.
     let target = format!("/peers/{}", members.ids[3]);

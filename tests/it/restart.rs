@@ -99,9 +99,11 @@ async fn acknowledged_batched_pins_survive_a_kill() {
     let acknowledged = stream_and_kill(&mut peer).await;
     peer.kill();
     peer.start().await;
-    eventually("every acknowledged pin is listed", async || pinned_cids(&peer).await.is_superset(&acknowledged))
-        .await
-        .unwrap();
+    eventually("every acknowledged pin is listed", async || {
+        pinned_cids(&peer).await.is_superset(&acknowledged)
+    })
+    .await
+    .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

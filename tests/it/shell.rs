@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster_compat::client::{Options, RestClient};
 use cluster_compat::testing::kubo::FakeKubo;
-use cluster_compat::send_keys::{TrackerStatus, parse_cid};
+use cluster_compat::types::{TrackerStatus, parse_cid};
 use futures::FutureExt as _;
 use ipfs_cluster::daemon::demo::Demo;
 use portable_pty::CommandBuilder;

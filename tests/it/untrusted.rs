@@ -1,4 +1,5 @@
-//! Collaborative clusters: an untrusted member cannot hurt a trusted one, and a follower keeps its owner's pins private.
+//! Tests collaborative clusters: an untrusted member cannot harm a trusted one, and a follower does not reveal the
+//! private pins of its daemon.
 
 use std::time::Duration;
 

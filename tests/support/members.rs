@@ -70,7 +70,7 @@ impl Members {
     /// published separately, so each one is awaited.
     pub async fn wait_for_metrics(&self, at: usize, of: &[usize]) {
         for name in ["ping", "freespace", "tag:group"] {
-            eventually("all metrics of all are known", async || {
+            eventually("the peer has all metrics of the given peers", async || {
                 let metrics = self.peers[at].rest("GET", &format!("/monitor/metrics/{name}")).await.text();
                 of.iter().all(|other| metrics.contains(&self.ids[*other]))
             })
@@ -109,7 +109,7 @@ impl Members {
             leader = self.ids.iter().position(|id| first.contains(id));
             leaders.is_empty() && leader.is_some()
         };
-        eventually("one leader is followed", agreed)
+        eventually("all members follow one leader", agreed)
             .await
             .unwrap_or_else(|missing| panic!("{missing}\n{}", self.logs()));
         leader.unwrap()

@@ -282,7 +282,7 @@ impl Peer {
             (runs_tested_program || self.log().contains("IPFS Cluster is READY"))
                 && client.get("http://peer/id").send().await.is_ok()
         };
-        eventually("the REST API answers", up)
+        eventually("the REST API responds", up)
             .await
             .unwrap_or_else(|missing| panic!("{missing}\n{}", self.log()));
     }
@@ -347,7 +347,7 @@ impl Peer {
     pub async fn wait_for_exit(&mut self) -> ExitStatus {
         let mut child = self.child.take().unwrap();
         let mut status = None;
-        let ended = eventually("the process ends", async || {
+        let ended = eventually("the process exits", async || {
             status = child.try_wait().unwrap();
             status.is_some()
         })

@@ -198,7 +198,7 @@ pub fn names(count: usize, len: usize, last_len: usize, seed: &str) -> Vec<Strin
 /// records the test as skipped and returns `None`.
 fn read_external_file(name: &str, sha256: &str) -> Option<Bytes> {
     let Some(dir) = std::env::var_os("JS_UNIXFS_FIXTURES") else {
-        skip(format_args!("{name}, for JS_UNIXFS_FIXTURES names no folder of js-ipfs-unixfs"));
+        skip(format_args!("{name}: JS_UNIXFS_FIXTURES does not name a js-ipfs-unixfs directory"));
         return None;
     };
     let bytes = std::fs::read(Path::new(&dir).join(name)).unwrap();

@@ -62,8 +62,7 @@ pub async fn replay(transcript: &str, head: &Head, client: RestClient, connector
     }
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("hello.txt"), "hello\n").unwrap();
-    std::fs::write(dir.path().join("two.script"), "# two lines\nstatus $1 | count\nset seen $1\n")
-        .unwrap();
+    std::fs::write(dir.path().join("two.script"), "# two lines\nstatus $1 | count\nset seen $1\n").unwrap();
     std::fs::write(dir.path().join("bad.script"), "version\npins 'open\n").unwrap();
     let (screen, memory) = Screen::memory(head.columns);
     let mut session = Session::new(SessionArgs {

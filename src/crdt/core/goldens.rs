@@ -165,7 +165,7 @@ fn three_recorded_datastores_hold_the_same_rows() {
     assert_eq!(stores.len(), 3);
 }
 
-/// Histories made by chance and the rows of go-ds-crdt after them; `tests/it/oracle.rs` makes the file.
+/// Histories made by chance and the rows of go-ds-crdt after them; `tests/it/crdt_oracle.rs` makes the file.
 #[test]
 fn histories_by_chance_end_as_in_go() {
     let mut n_histories = 0;

@@ -69,14 +69,17 @@ async fn backup_is_restored_on_new_machines_through_a_peer_with_bootstrap() {
     }
     cluster.state(2, &["import", "--force", &file]);
     cluster.spawn(2);
-    eventually("the importer waits for other peers", async || !cluster.peer(2).logged("waiting for other peers").is_empty())
-        .await
-        .unwrap();
+    eventually("the importer waits for other peers", async || {
+        !cluster.peer(2).logged("waiting for other peers").is_empty()
+    })
+    .await
+    .unwrap();
     cluster.spawn(0);
     let is_decided = async || cluster.has_voters(0, &[0, 2]).await || !cluster.peer(2).is_running();
     eventually("the first peer joins the import, or the import stops", is_decided).await.unwrap();
     if !cluster.peer(2).is_running() {
-        // On an overloaded machine the first peer can found a cluster before it is contacted. The import must survive that.
+        // On an overloaded machine, the first peer can found a cluster before it is contacted. The imported state must
+        // survive that.
         assert!(!cluster.peer(2).path("raft.old.0").exists(), "{}", cluster.members.logs());
         return;
     }

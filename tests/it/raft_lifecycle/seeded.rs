@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster_compat::testing::rng::Chance;
+use cluster_compat::testing::chance::Chance;
 use test_support::{cid, send};
 use tokio::time::sleep;
 

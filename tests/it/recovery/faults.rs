@@ -81,7 +81,10 @@ async fn data_directory_may_be_a_symlink_with_a_trailing_slash() {
     assert_eq!(exported(&peer), second);
     run(&peer, &["state", "cleanup", "-f"]);
     assert!(exported(&peer).is_empty() && peer.path("linked").is_symlink());
-    assert_eq!([pins_in_backup(&peer, "linked.old.0"), pins_in_backup(&peer, "linked.old.1")], [second, first]);
+    assert_eq!(
+        [pins_in_backup(&peer, "linked.old.0"), pins_in_backup(&peer, "linked.old.1")],
+        [second, first]
+    );
 }
 
 #[tokio::test]
@@ -177,6 +180,8 @@ async fn unrecoverable_write_failure_stops_the_process() {
         let after = peer.pins().await;
         assert!(before.keys().all(|cid| after.contains_key(cid)), "{after:?}");
         let target = format!("/pins/{}", cid(2));
-        eventually("the peer accepts writes again", async || peer.rest("POST", &target).await.status == 200).await.unwrap();
+        eventually("the peer accepts writes again", async || peer.rest("POST", &target).await.status == 200)
+            .await
+            .unwrap();
     }
 }

@@ -52,7 +52,7 @@ T33 T34 T35 T36: tests/it/add_pins.rs upload_options_are_applied_to_the_pin
 T38: tests/it/add.rs block_put_uses_codec_and_hash_of_the_first_block
 T40: src/adder/tests/shards.rs events_and_pins_of_a_sharded_file_are_as_recorded
 T42: src/adder/shard_dag.rs small_indexes_are_one_node
-T45: tests/it/add_hostile.rs client_disconnect_leaks_no_pins_or_descriptors
+T45: tests/it/add_faults.rs client_disconnect_leaks_no_pins_or_descriptors
 T46: src/adder/tests/behaviour.rs an_upload_without_parts_is_the_callers_fault
 ";
 

@@ -11,8 +11,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 
-use crate::attacks::named;
-use crate::raw::RawResponse;
+use crate::multipart_attacks::named;
+use crate::raw_http::RawResponse;
 use crate::sharded;
 
 /// Timeout for operations that must not hang.
@@ -302,7 +302,10 @@ async fn received_blocks_are_temporarily_pinned_until_their_pin_completes() {
     let root = added["cid"].as_str().unwrap();
     assert_eq!(here.pins().get(root), Some(&"recursive"), "pinned before the response");
     let temporary: Vec<String> = there.pins().into_keys().collect();
-    assert!(temporary.len() == 1 && temporary[0] != root, "a temporary pin before the response: {temporary:?}");
+    assert!(
+        temporary.len() == 1 && temporary[0] != root,
+        "a temporary pin before the response: {temporary:?}"
+    );
     there.wait_for(&format!("pin/add?arg={root}"), 1).await;
     assert!(there.pins().contains_key(&temporary[0]));
     there.set_pinned(root, "recursive");
@@ -347,7 +350,12 @@ async fn add_is_not_blocked_by_a_stuck_pin_and_a_waiting_gc() {
             fixture.daemon.send("dag/put", &[], vec![node]).await[0]["Cid"]["/"].as_str().unwrap().to_owned();
         assert_eq!(fixture.peer.rest("POST", &format!("/pins/{stuck}")).await.status, 200);
         let is_fetching = async || {
-            fixture.peer.rest("GET", &format!("/pins/{stuck}/fetching")).await.text().contains(r#""blocks":1"#)
+            fixture
+                .peer
+                .rest("GET", &format!("/pins/{stuck}/fetching"))
+                .await
+                .text()
+                .contains(r#""blocks":1"#)
         };
         eventually("the pin is stuck", is_fetching).await.unwrap();
         let add = async {

@@ -11,7 +11,7 @@ use test_support::{Peer, SECRET, cid, eventually};
 use tokio::time::Instant;
 use wire::{key, pin_pb};
 
-use crate::scripted::ScriptedPeer;
+use crate::scripted_peer::ScriptedPeer;
 
 /// Maximum time for a write to reach the other peer, once both are in each other's gossip mesh.
 const PROMPT: Duration = Duration::from_secs(2);
@@ -60,7 +60,9 @@ impl Pair {
 
     /// Waits until the Rust peer's pinset equals `expected`, a map from CID to pin name.
     async fn wait_for_rust_pinset(&self, expected: &BTreeMap<String, String>) {
-        rust_pinset_becomes(&self.rust, expected).await.unwrap_or_else(|missing| panic!("{missing}\n{}", self.state()));
+        rust_pinset_becomes(&self.rust, expected)
+            .await
+            .unwrap_or_else(|missing| panic!("{missing}\n{}", self.state()));
     }
 
     /// Waits until the Go peer's pinset equals `expected`, a map from CID to pin name.
@@ -195,7 +197,8 @@ async fn malformed_nodes_and_gossip_are_tolerated() {
     // Send a block that is not a DAG node, then a node with an invalid height and a duplicate parent.
     let junk = pair.go.run("block ffffffff").await["cid"].as_str().unwrap().to_owned();
     pair.go.run(&format!("announce {junk}")).await;
-    let node = json!({ "parents": [first, first], "priority": 0, "elements": [element(height_zero, "height 0")] });
+    let node =
+        json!({ "parents": [first, first], "priority": 0, "elements": [element(height_zero, "height 0")] });
     let odd = pair.go.run(&format!("node {node}")).await["cid"].as_str().unwrap().to_owned();
     pair.go.run(&format!("announce {odd} {junk} {first} {odd}")).await;
     expected.insert(height_zero.to_string(), "height 0".to_owned());
@@ -295,7 +298,9 @@ async fn empty_rust_and_go_peers_sync_from_each_other() {
         config["cluster"]["peer_addresses"] = json!([addr]);
     });
     third.start().await;
-    rust_pinset_becomes(&third, &expected).await.unwrap_or_else(|missing| panic!("{missing}\n{}", third.log()));
+    rust_pinset_becomes(&third, &expected)
+        .await
+        .unwrap_or_else(|missing| panic!("{missing}\n{}", third.log()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -329,7 +334,7 @@ async fn peer_with_a_different_secret_is_rejected() {
     let addr = pair.rust.id_and_addr().await.1;
     let outsider =
         ScriptedPeer::start_on("/ip4/127.0.0.1/tcp/0", &"11".repeat(32), &["--bootstrap", &addr]).await;
-    let mut outsider = outsider.expect("it started before");
+    let mut outsider = outsider.expect("the Go peer is available");
     let refused = outsider.event("it is refused", |event| event["event"] == "unreachable").await;
     assert!(refused["error"].as_str().unwrap().contains("failed to negotiate"), "{refused}");
     put(&mut outsider, 1).await;

@@ -1,6 +1,6 @@
 //! A corpus of truncated, corrupt and malicious multipart bodies.
 
-use crate::raw::Body;
+use crate::raw_http::Body;
 
 /// The expected outcome of an attack.
 #[derive(Debug, Clone, Copy)]
@@ -91,7 +91,11 @@ fn boundaries() -> Vec<Attack> {
                 Refused("buffer full"),
             )
         },
-        attack("a boundary in the data", complete(&[file("a", "x\r\n--bx\r\n--\r\n--bb--")]), Accepted("\"a\"")),
+        attack(
+            "a boundary in the data",
+            complete(&[file("a", "x\r\n--bx\r\n--\r\n--bb--")]),
+            Accepted("\"a\""),
+        ),
         attack("an end in the data", complete(&[file("a", "x\r\n--b--\r\ny")]), Accepted("\"a\"")),
         plain("an empty body", "", Refused("NextPart: EOF")),
         plain("an end alone", "--b--\r\n", Refused("no file parts")),
@@ -406,11 +410,18 @@ fn truncations() -> Vec<Attack> {
         .map(|n| end * n / 20)
         .chain([end - 1, end, end + 1, end + 4])
         .map(|at| {
-            attack(format!("cut after {at} bytes"), Body::Fixed(complete[..at].to_vec()), Refused("multipart"))
+            attack(
+                format!("cut after {at} bytes"),
+                Body::Fixed(complete[..at].to_vec()),
+                Refused("multipart"),
+            )
         })
         .collect()
 }
 
 pub(crate) fn all() -> Vec<Attack> {
-    [boundaries(), part_headers(), names(), framing(), options(), truncations()].into_iter().flatten().collect()
+    [boundaries(), part_headers(), names(), framing(), options(), truncations()]
+        .into_iter()
+        .flatten()
+        .collect()
 }

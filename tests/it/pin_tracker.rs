@@ -66,7 +66,9 @@ async fn outer_cluster_reports_the_pin_status_of_the_inner_one() {
     )]);
     outer.rest("DELETE", &format!("/pins/{}", cid(1))).await;
     assert_eq!(outer.rest("POST", &format!("/pins/{}", cid(2))).await.status, 200);
-    let failed = eventually("the outer peer reports the error", async || status("pin_error").await == ["pin_error"]).await;
+    let failed =
+        eventually("the outer peer reports the error", async || status("pin_error").await == ["pin_error"])
+            .await;
     failed.unwrap_or_else(|missing| panic!("{missing}\n{}\n{}", outer.log(), inner.log()));
 
     daemon.set_rules(Vec::new());

@@ -129,7 +129,10 @@ async fn check_gossip(go_dials: bool) {
         network.dial(go_peer.peer).await.unwrap();
     }
     let mut subscribers = network.subscribers(TOPIC).unwrap();
-    tokio::time::timeout(TIMEOUT, subscribers.wait_for(|n| *n == 1)).await.expect("the Go peer subscribes").unwrap();
+    tokio::time::timeout(TIMEOUT, subscribers.wait_for(|n| *n == 1))
+        .await
+        .expect("the Go peer subscribes")
+        .unwrap();
 
     // The Go peer's metrics must reach the Rust swarm.
     let message = tokio::time::timeout(TIMEOUT, messages.recv()).await.expect("a metric arrives").unwrap();

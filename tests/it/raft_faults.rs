@@ -178,7 +178,7 @@ async fn removing_a_dead_member_forgets_its_addresses() {
     let mut three = start_three().await;
     // Wait for the third member's metrics, or the pin would be allocated to another member.
     three.wait_until_connected().await;
-    eventually("its metrics are known", async || {
+    eventually("the metrics are known", async || {
         three.peers[0].rest("GET", "/monitor/metrics/freespace").await.text().contains(&three.ids[2])
     })
     .await

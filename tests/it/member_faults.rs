@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use wire::call::{Response, ServiceId};
 use wire::{id, metric};
 
-use crate::scripted::ScriptedPeer;
+use crate::scripted_peer::ScriptedPeer;
 
 /// Maximum response time: 15 s for an unresponsive member, plus 5 s of slack for a busy machine.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15 + 5);
@@ -232,7 +232,8 @@ async fn faulty_members_affect_only_their_own_rows_within_the_timeout() {
 async fn untrusted_caller_may_use_only_open_methods() {
     let Some(member) = ScriptedPeer::start(&[]).await else { return };
     let mut members = [member];
-    let fixture = Fixture::start(&members, |config| config["consensus"]["crdt"]["trusted_peers"] = json!([])).await;
+    let fixture =
+        Fixture::start(&members, |config| config["consensus"]["crdt"]["trusted_peers"] = json!([])).await;
     for (service, method, argument, error_type) in [
         ("PinTracker", "Status", "c0", 3),
         ("PinTracker", "StatusAll", "00", 3),
@@ -245,7 +246,8 @@ async fn untrusted_caller_may_use_only_open_methods() {
         ("Cluster", "Version", "80", 0),
     ] {
         let call = ServiceId { service: service.into(), method: method.into() }.encode();
-        let response = members[0].run(&format!("ask {} {}{argument}", fixture.rust_id, hex::encode(call))).await;
+        let response =
+            members[0].run(&format!("ask {} {}{argument}", fixture.rust_id, hex::encode(call))).await;
         let reply = hex::decode(response["reply"].as_str().unwrap()).unwrap();
         let head = Response::decode(&reply).unwrap();
         assert_eq!(head.error_type, error_type, "{service}.{method}: {head:?}");

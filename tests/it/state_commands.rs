@@ -129,9 +129,7 @@ fn killed_cleanup_leaves_the_old_or_an_empty_state() {
         dir.import(&old);
         let before = dir.state();
         let mut cleaning = dir.piped(&["state", "cleanup", "-f"]);
-        wait_for("a beginning, or the end", || {
-            dir.next().exists() || cleaning.try_wait().unwrap().is_some()
-        });
+        wait_for("a beginning, or the end", || dir.next().exists() || cleaning.try_wait().unwrap().is_some());
         cleaning.kill().unwrap();
         cleaning.wait().unwrap();
         let after = dir.state();

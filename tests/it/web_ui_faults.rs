@@ -13,7 +13,7 @@ use http::StatusCode;
 use test_support::cid;
 
 use crate::browser::Browser;
-use crate::page::{check_accessible_names, check_width, served, served_behind};
+use crate::web_ui::{check_accessible_names, check_width, served, served_behind};
 
 const N_ERRORS: usize = 10_000;
 

@@ -87,7 +87,8 @@ async fn upload_pin_and_unpin_work_while_a_peer_is_down() {
     browser.wait_for("2 added and pinned.");
     eventually("the pins arrive", async || members.peers[1].pins().await.len() == 2).await.unwrap();
     let pins = members.peers[1].pins().await;
-    let root = pins.iter().find(|(_, name)| *name == "photos").expect("the directory is pinned under its name").0;
+    let root =
+        pins.iter().find(|(_, name)| *name == "photos").expect("the directory is pinned under its name").0;
     assert!(pins.values().any(|name| name == "alone.bin") && pins.len() == 2, "{pins:?}");
 
     // The gateway that the UI links to serves the directory's files under their original paths.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use test_support::{Peer, cid, eventually_within, send};
 use tokio::time::{Duration, Instant, timeout};
 
-use crate::go_cluster::{PeerKind, TIMEOUT, MixedCluster, kinds, go_service};
+use crate::go_cluster::{MixedCluster, PeerKind, TIMEOUT, go_service, kinds};
 
 /// Timeout after which a peer is reported as hanging; longer than any legitimate response takes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
@@ -133,7 +133,8 @@ impl<'a> Comparison<'a> {
     async fn compare_eventually(&mut self, situation: &str, requests: &[(&'static str, String)]) {
         for (method, target) in requests {
             let _ = eventually_within(Duration::from_secs(20), "identical responses", async || {
-                let responses = self.queried.iter().map(|at| response(&self.cluster.peers[*at].1, method, target));
+                let responses =
+                    self.queried.iter().map(|at| response(&self.cluster.peers[*at].1, method, target));
                 join_all(responses).await.windows(2).all(|pair| pair[0] == pair[1])
             })
             .await;
@@ -254,7 +255,8 @@ async fn check_last_peer_frozen_and_killed(letters: &str) {
     let killed = &cluster.ids[last];
     // A Go peer reports no further alerts after its first ping alert.
     for (kind, peer) in &cluster.peers[..last] {
-        let names: &[&str] = if *kind == PeerKind::Rust { &["ping", "freespace", "pinqueue"] } else { &["ping"] };
+        let names: &[&str] =
+            if *kind == PeerKind::Rust { &["ping", "freespace", "pinqueue"] } else { &["ping"] };
         let mut alerts = Vec::new();
         let alerted = eventually_within(Duration::from_secs(40), "alerts", async || {
             alerts = peer.rest("GET", "/health/alerts").await.documents();

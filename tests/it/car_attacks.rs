@@ -3,9 +3,9 @@
 use cluster_compat::types::Cid;
 use multihash_codetable::{Code, MultihashDigest as _};
 
-use crate::attacks::Expect::{Accepted, Refused};
-use crate::attacks::{Attack, Expect, form, named, part};
-use crate::raw::Body;
+use crate::multipart_attacks::Expect::{Accepted, Refused};
+use crate::multipart_attacks::{Attack, Expect, form, named, part};
+use crate::raw_http::Body;
 
 const RAW: u64 = 0x55;
 const DAG_PB: u64 = 0x70;

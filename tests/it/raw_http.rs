@@ -88,7 +88,8 @@ pub(crate) async fn exchange(socket: &Path, target: &str, content_type: &str, bo
         Body::Chunks(..) | Body::Repeated { .. } => "Transfer-Encoding: chunked\r\n".into(),
         Body::Framed { lines, .. } => (*lines).into(),
     };
-    let content_type = if content_type.is_empty() { String::new() } else { format!("Content-Type: {content_type}\r\n") };
+    let content_type =
+        if content_type.is_empty() { String::new() } else { format!("Content-Type: {content_type}\r\n") };
     let head = format!("POST {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{content_type}{lines}\r\n");
     let send = async {
         write.write_all(head.as_bytes()).await?;

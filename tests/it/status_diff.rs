@@ -66,5 +66,10 @@ async fn diff_lists_exactly_the_pins_whose_status_differs() {
     );
     let unknown = "12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3";
     let response = one.rest("GET", &format!("/pins?differ={unknown}")).await;
-    assert!(response.text().contains("is no member of the cluster"), "{} {}", response.status, response.text());
+    assert!(
+        response.text().contains("is no member of the cluster"),
+        "{} {}",
+        response.status,
+        response.text()
+    );
 }

@@ -15,7 +15,7 @@ use prost::Message as _;
 use serde_json::Value;
 use tokio::sync::mpsc;
 
-use crate::net::{Peer, config, try_start};
+use crate::swarm::{Peer, config, try_start};
 
 const TOPIC: &str = "monitor.metrics";
 
@@ -351,7 +351,8 @@ async fn identify_advertises_the_same_protocols_as_go_peers() {
         file["peers"][0]["protocols"].as_array().unwrap().iter().map(|id| id.as_str().unwrap()).collect();
     // Bitswap and the cluster protocols are left out, because a bare `Network` does not serve them.
     let is_core_protocol = |id: &&str| !id.starts_with("/ipfs/bitswap") && !id.starts_with("/ipfscluster/");
-    let spoken: HashSet<&str> = identify.protocols.iter().map(String::as_str).filter(is_core_protocol).collect();
+    let spoken: HashSet<&str> =
+        identify.protocols.iter().map(String::as_str).filter(is_core_protocol).collect();
     assert_eq!(spoken, go_protocols.into_iter().filter(|id| is_core_protocol(id)).collect());
     assert_eq!(identify.protocol_version.as_deref(), Some(""));
     let envelope = SignedEnvelope::from_protobuf_encoding(&identify.signed_peer_record.unwrap()).unwrap();

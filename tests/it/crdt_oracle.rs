@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use cluster_compat::testing::rng::Chance;
+use cluster_compat::testing::chance::Chance;
 use cluster_compat::testing::skip;
 use cluster_compat::types::Cid;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use test_support::{cid, eventually};
 use wire::crdt_pb::{Delta, Element};
 use wire::{crdt_pb, key};
 
-use crate::scripted::ScriptedPeer;
+use crate::scripted_peer::ScriptedPeer;
 
 /// Number of random histories in the fixture. Together with the Go implementation's own histories there are 39.
 const N_HISTORIES: u64 = 11;

@@ -185,14 +185,22 @@ async fn pins_and_unpins(letters: &str) {
     let mut expected = BTreeMap::new();
     for (at, kind) in kinds.iter().enumerate() {
         expected.extend([cluster.pin(at, at).await]);
-        assert_within(&format!("{letters}: pin by {at} ({kind:?})"), &cluster.wait_for_pinset(&expected).await, PROMPT);
+        assert_within(
+            &format!("{letters}: pin by {at} ({kind:?})"),
+            &cluster.wait_for_pinset(&expected).await,
+            PROMPT,
+        );
     }
     for (at, kind) in kinds.iter().enumerate() {
         let cid = cid((at + 1) % kinds.len()).to_string();
         let reply = cluster.peers[at].1.rest("DELETE", &format!("/pins/{cid}")).await;
         assert_eq!(reply.status, 200, "{}", reply.text());
         expected.remove(&cid);
-        assert_within(&format!("{letters}: unpin by {at} ({kind:?})"), &cluster.wait_for_pinset(&expected).await, PROMPT);
+        assert_within(
+            &format!("{letters}: unpin by {at} ({kind:?})"),
+            &cluster.wait_for_pinset(&expected).await,
+            PROMPT,
+        );
     }
     // A pin must also reach the IPFS daemon of every peer.
     expected.extend([cluster.pin(0, 100).await]);
@@ -240,7 +248,11 @@ async fn burst_among_rust_peers_replicates_promptly() {
     let mut expected = BTreeMap::new();
     for at in 0..3 {
         expected.extend(cluster.burst(at, at * 1000, 200).await);
-        assert_within(&format!("burst of 200 by {at}"), &cluster.wait_for_pinset(&expected).await, Duration::from_secs(1));
+        assert_within(
+            &format!("burst of 200 by {at}"),
+            &cluster.wait_for_pinset(&expected).await,
+            Duration::from_secs(1),
+        );
     }
     let (first, second) = futures::join!(cluster.burst(0, 5000, 200), cluster.burst(1, 6000, 200));
     expected.extend(first);
@@ -270,7 +282,11 @@ async fn empty_peer_syncs_5000_dag_nodes_from_either_implementation() {
         let started = Instant::now();
         cluster.join(kinds[1]).await;
         cluster.wait_for_pinset(&expected).await;
-        assert_within(&format!("{letters}: 5000 nodes since the start of the second"), &[started.elapsed()], TIMEOUT);
+        assert_within(
+            &format!("{letters}: 5000 nodes since the start of the second"),
+            &[started.elapsed()],
+            TIMEOUT,
+        );
     }
 }
 

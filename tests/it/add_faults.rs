@@ -8,9 +8,9 @@ use test_support::{Peer, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-use crate::attacks::{self, Attack, Expect, form, named, part};
-use crate::raw::{RawResponse, Body, exchange};
-use crate::{attack_cars, raw};
+use crate::multipart_attacks::{self, Attack, Expect, form, named, part};
+use crate::raw_http::{Body, RawResponse, exchange};
+use crate::{car_attacks, raw_http};
 
 /// Maximum growth of the peer's memory under attack. Allows for a debug build and several copies of a 32 MiB section.
 const MAX_GROWTH_KIB: u64 = 384 << 10;
@@ -125,7 +125,7 @@ async fn assert_uploads_work(peer: &Peer, daemon: &FakeKubo) {
 async fn malicious_forms_are_rejected_with_a_message() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
-    attack(&peer, &daemon, &attacks::all()).await;
+    attack(&peer, &daemon, &multipart_attacks::all()).await;
     assert_uploads_work(&peer, &daemon).await;
     assert!(peer.stop().await.success());
 }
@@ -134,7 +134,7 @@ async fn malicious_forms_are_rejected_with_a_message() {
 async fn malicious_cars_are_rejected_with_a_message() {
     let daemon = FakeKubo::start().await.unwrap();
     let mut peer = started(&daemon, |_| {}).await;
-    attack(&peer, &daemon, &attack_cars::all()).await;
+    attack(&peer, &daemon, &car_attacks::all()).await;
     assert_uploads_work(&peer, &daemon).await;
     assert!(peer.stop().await.success());
 }
@@ -142,7 +142,7 @@ async fn malicious_cars_are_rejected_with_a_message() {
 #[test]
 fn attack_corpus_is_large_and_has_unique_names() {
     let mut names: Vec<_> =
-        attacks::all().into_iter().chain(attack_cars::all()).map(|attack| attack.name).collect();
+        multipart_attacks::all().into_iter().chain(car_attacks::all()).map(|attack| attack.name).collect();
     let n = names.len();
     names.sort();
     names.dedup();
@@ -182,7 +182,7 @@ async fn client_disconnect_leaks_no_pins_or_descriptors() {
         stream.write_all(&form[..at]).await.unwrap();
         if at > 0 && at.is_multiple_of(2) && path.ends_with("true") {
             // Disconnect in the middle of the response.
-            let _ = tokio::time::timeout(raw::TIMEOUT, stream.read(&mut [0; 64])).await.unwrap();
+            let _ = tokio::time::timeout(raw_http::TIMEOUT, stream.read(&mut [0; 64])).await.unwrap();
         }
     };
     // Connections to the daemon are pooled, so a first round establishes the baseline number of open files.
@@ -241,7 +241,7 @@ async fn stalled_upload_times_out_but_slow_upload_succeeds() {
             write.write_all(&form[form.len() / 2..]).await.unwrap();
         }
         let mut bytes = Vec::new();
-        let ended = tokio::time::timeout(raw::TIMEOUT, read.read_to_end(&mut bytes)).await;
+        let ended = tokio::time::timeout(raw_http::TIMEOUT, read.read_to_end(&mut bytes)).await;
         let _ = ended.unwrap_or_else(|_| panic!("{api} {path} never times out"));
         RawResponse::parse(&bytes)
     };
