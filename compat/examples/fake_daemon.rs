@@ -1,5 +1,5 @@
-//! The fake Kubo daemon as a program, for runs against a peer without a daemon of its own: prints where it listens and
-//! stays until its standard input ends.
+//! Runs the fake Kubo daemon as a program, to test a peer that has no IPFS daemon. Prints the listen address and exits
+//! when standard input is closed.
 
 use cluster_compat::testing::kubo::FakeKubo;
 use tokio::io::AsyncReadExt;

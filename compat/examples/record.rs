@@ -1,12 +1,12 @@
-//! Takes new fixtures from a running daemon or cluster, or holds one against fixtures.
+//! Records fixtures from a running IPFS daemon or cluster, or compares its responses with existing fixtures.
 //!
 //! ```text
 //! record --rest 127.0.0.1:9094 --proxy 127.0.0.1:9095 --pinsvc 127.0.0.1:9097 requests.json > fixture.json
 //! record --check --rest 127.0.0.1:9094 fixture.json …
 //! ```
 //!
-//! `--port 9096=cluster` writes `{cluster}` for a port that differs from run to run. `--whole` replays the steps too
-//! that a fake cluster cannot answer.
+//! `--port 9096=cluster` writes `{cluster}` in place of a port that differs between runs. `--whole` also replays the
+//! steps that a fake cluster cannot serve.
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ use cluster_compat::testing::golden::{Api, Recording, Replay};
 const USAGE: &str = "usage: record [--check] [--whole] [--rest ADDR] [--proxy ADDR] [--pinsvc ADDR] \
                      [--port NUMBER=NAME]... FILE...";
 
-/// What was typed.
+/// The parsed command line.
 #[derive(Default)]
 struct Args {
     checks: bool,

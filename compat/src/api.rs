@@ -1,8 +1,8 @@
-//! The calls of a cluster peer, and how they fail.
+//! The [`ClusterApi`] trait and its error type.
 //!
-//! [`ClusterApi`] is the one seam between the HTTP APIs, the command lines and the shell on one side and a
-//! peer on the other. It is implemented by the peer in the process, by the REST client and by the fake
-//! cluster of the tests. Long answers are streams of items; an error after the first item is an item too.
+//! [`ClusterApi`] is the only interface between a peer and its front ends: the HTTP APIs, the command-line tools and
+//! the shell. It is implemented by the in-process peer, by [`RestClient`](crate::client::RestClient) and by the fake
+//! cluster of the tests. Long results are streams ([`Items`]), which yield errors as items.
 
 use std::sync::Arc;
 
@@ -20,27 +20,27 @@ use crate::types::{
     Version, Why,
 };
 
-/// Text of the error that stands for "no such pin"; HTTP APIs answer it with 404. (Go: `state/interface.go`)
+/// Error message for a CID that is not in the pinset. The HTTP APIs return it with 404. Go: `state/interface.go`.
 pub const PIN_NOT_FOUND: &str = "pin is not part of the pinset";
 
-/// What the message of [`Error::forbidden`] begins with.
+/// Prefix of the message of [`Error::forbidden`].
 const FORBIDDEN: &str = "forbidden: ";
 
-/// Which side made the mistake, as far as an HTTP API needs it to choose a status.
+/// The category of an [`Error`], which determines the HTTP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
-    /// The caller requested something that cannot be: 400.
+    /// The request is invalid (400).
     BadRequest,
-    /// The caller is not allowed: 401.
+    /// The caller is not authenticated or lacks permission (401).
     Unauthorized,
-    /// [`PIN_NOT_FOUND`], or a question that has no answer here: 404.
+    /// The pin does not exist ([`PIN_NOT_FOUND`]), or the request does not apply to this cluster (404).
     NotFound,
-    /// The peer could not do it: 500.
+    /// The peer failed to carry out the request (500).
     Internal,
 }
 
 impl ErrorKind {
-    /// The status with which the HTTP APIs answer.
+    /// Returns the HTTP status for this kind of error.
     pub const fn status(self) -> StatusCode {
         match self {
             Self::BadRequest => StatusCode::BAD_REQUEST,
@@ -51,28 +51,28 @@ impl ErrorKind {
     }
 }
 
-/// A failed call. The message is the reference's text wherever a client can see it.
+/// The error of a [`ClusterApi`] call. Messages that clients can see match those of the Go implementation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// Who is to blame.
+    /// The category of the error.
     pub kind: ErrorKind,
-    /// What a client reads.
+    /// The message shown to the client.
     pub message: String,
 }
 
 impl Error {
-    /// The caller's fault.
+    /// Creates an error for an invalid request.
     pub fn bad_request(message: impl Into<String>) -> Self {
         Self { kind: ErrorKind::BadRequest, message: message.into() }
     }
 
-    /// The caller is known, but may not do this.
+    /// Creates an error for an authenticated caller that lacks the required permission.
     pub fn forbidden(reason: impl std::fmt::Display) -> Self {
         Self { kind: ErrorKind::Unauthorized, message: format!("{FORBIDDEN}{reason}") }
     }
 
-    /// The status with which the HTTP APIs respond: 403 for [`Error::forbidden`], otherwise that of its kind.
+    /// Returns the HTTP status: 403 for [`Error::forbidden`], otherwise [`ErrorKind::status`].
     pub fn status(&self) -> StatusCode {
         match self.kind {
             ErrorKind::Unauthorized if self.message.starts_with(FORBIDDEN) => StatusCode::FORBIDDEN,
@@ -80,89 +80,92 @@ impl Error {
         }
     }
 
-    /// A pin that is not in the pinset.
+    /// Creates the error for a CID that is not in the pinset.
     pub fn not_found() -> Self {
         Self { kind: ErrorKind::NotFound, message: PIN_NOT_FOUND.into() }
     }
 
-    /// A question about the replicated log of a cluster that has none.
+    /// Creates the error for a Raft request to a cluster that does not use Raft.
     pub fn not_raft() -> Self {
         let message = "this cluster has no raft log: its consensus is another one";
         Self { kind: ErrorKind::NotFound, message: message.into() }
     }
 
-    /// Anything from the cluster's core; the text [`PIN_NOT_FOUND`] is recognised, as the reference does.
+    /// Creates an internal error. As in Go, the message [`PIN_NOT_FOUND`] gets the kind [`ErrorKind::NotFound`].
     pub fn internal(message: impl Into<String>) -> Self {
         let message = message.into();
         let kind = if message == PIN_NOT_FOUND { ErrorKind::NotFound } else { ErrorKind::Internal };
         Self { kind, message }
     }
 
-    /// This error, for a request that has made other writes before the one that failed.
+    /// Replaces [`NOT_APPLIED`] with [`PARTLY_APPLIED`], for a request whose earlier writes succeeded.
     #[must_use]
     pub(crate) fn after_other_writes(self) -> Self {
         Self { message: self.message.replace(NOT_APPLIED, PARTLY_APPLIED), ..self }
     }
 }
 
-/// How the error of a write begins if a Raft cluster has no quorum. (Go: `consensus/raft/consensus.go`)
+/// Prefix of the error of a write to a Raft cluster that has no quorum. Go: `consensus/raft/consensus.go`.
 pub const NO_LEADER: &str = "timed out waiting for leader: context deadline exceeded";
 
-/// How the error of a write ends if it is certain that the write will never take effect.
+/// Suffix of the error of a write that is guaranteed never to take effect.
 pub const NOT_APPLIED: &str = "the write was not applied";
 
-/// Takes the place of [`NOT_APPLIED`] if the same request has made other writes before.
+/// Replaces [`NOT_APPLIED`] if an earlier write of the same request succeeded.
 pub const PARTLY_APPLIED: &str = "the request may have been applied in part";
 
-/// The error of an add whose blocks no peer stored. (Go: `adder/util.go`)
+/// Error message of an add request whose blocks no peer stored. Go: `adder/util.go`.
 pub const NO_DESTINATION: &str = "failed to put block on all destinations";
 
-/// The preference (RFC 7240) of clients that want the reason after [`NO_DESTINATION`]; others get the text alone.
+/// Value of the `Prefer` header (RFC 7240) with which a client requests the reason after [`NO_DESTINATION`]. Other
+/// clients get the message without a reason.
 pub const PREFERS_REASONS: &str = "reasons";
 
-/// A text of the reference, and the reason behind it if there is one.
+/// Appends `reason`, unless it is empty, to an error message of the Go implementation.
 pub fn with_reason(text: &str, reason: &str) -> String {
     if reason.is_empty() { text.to_owned() } else { format!("{text}: {reason}") }
 }
 
-/// The opposite of [`with_reason`]: the text of the reference, and the reason or nothing.
+/// Splits the result of [`with_reason`] into message and reason. The reason is empty unless the message is
+/// [`NO_DESTINATION`].
 pub fn split_reason(message: &str) -> (&str, &str) {
     let reason = message.strip_prefix(NO_DESTINATION).and_then(|rest| rest.strip_prefix(": "));
     reason.map_or((message, ""), |reason| (NO_DESTINATION, reason))
 }
 
-/// Takes the reasons out of the errors of an add: the reference sends none.
+/// Strips the reasons from the errors of an add request, because the Go implementation sends none.
 pub fn without_reasons<T: Send + 'static>(items: Items<T>) -> Items<T> {
     let shorten = |error: Error| Error { message: split_reason(&error.message).0.to_owned(), ..error };
     items.map(move |item| item.map_err(shorten)).boxed()
 }
 
-/// The result of a call.
+/// The result of a [`ClusterApi`] call.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// A long answer: items as they are found, errors as items.
+/// A streamed result. Errors are yielded as items.
 pub type Items<T> = BoxStream<'static, Result<T>>;
 
 fn not_offered<T: Send + 'static>(what: &str) -> Items<T> {
     stream::iter([Err(Error::internal(format!("{what} is not offered by this peer")))]).boxed()
 }
 
-/// Events as they come.
+/// A subscription to a peer's events, returned by [`ClusterApi::events`].
 pub struct EventFeed {
-    /// It begins after the event with this id.
+    /// The feed starts after the event with this ID.
     pub after: u64,
-    /// Whether events are lost that came after the id that was requested. It begins with what comes next then.
+    /// Whether events after the requested ID are no longer available. If so, the feed starts with the next new event.
     pub is_gone: bool,
-    /// Ends with the peer. A reader that is too slow gets an event that names what it has missed.
+    /// Batches of events, until the peer stops. A reader that falls behind gets an event that reports the gap.
     pub batches: BoxStream<'static, Arc<EventBatch>>,
 }
 
-/// A client that has shown a valid scoped token.
+/// A client that has authenticated with a scoped token.
 #[derive(Clone)]
 pub struct Session {
-    /// The token, with the scope that it has on this peer.
+    /// The client's token, with the scope that the token has on this peer.
     pub token: Token,
-    /// The peer, acting for that token. It keeps an `add` token from changing existing pins, and names the token in events.
+    /// The API to use for this client. It stops an `add` token from changing existing pins and attributes events to the
+    /// token.
     pub api: Arc<dyn ClusterApi>,
 }
 
@@ -170,39 +173,40 @@ fn no_tokens<T>() -> Result<T> {
     Err(Error::internal("scoped tokens are not offered by this peer"))
 }
 
-/// What stands at one place of an uploaded tree.
+/// The type of an entry in an uploaded file tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EntryKind {
     /// A file; its content is read with [`Upload::read`].
     File,
-    /// A directory, announced by a part of its own.
+    /// A directory, which is sent as a separate part of the upload.
     Directory,
     /// A symbolic link and its target.
     Symlink(Vec<u8>),
 }
 
-/// One entry of an upload.
+/// A file, directory or symbolic link in an [`Upload`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Path as sent, without a leading slash: `dir/sub/file`. Names may be any bytes.
+    /// The path as sent, without a leading slash: `dir/sub/file`. It need not be valid UTF-8.
     pub path: Vec<u8>,
-    /// File, directory or link.
+    /// Whether the entry is a file, a directory or a symbolic link.
     pub kind: EntryKind,
-    /// `abspath` of the part, for `nocopy`.
+    /// The file's absolute path on the client (the `abspath` header), used by the `nocopy` option.
     pub abspath: Option<String>,
 }
 
-/// Files as they arrive. The content of an entry is read before the next entry is requested; what is left
-/// unread is skipped.
+/// A streamed file tree, the input of [`ClusterApi::add`].
+///
+/// Read a file's content before requesting the next entry; unread content is skipped.
 #[async_trait]
 pub trait Upload: Send {
-    /// The next entry, or `None` at the end of the upload.
+    /// Returns the next entry, or `None` at the end of the upload.
     async fn next_entry(&mut self) -> Result<Option<Entry>>;
-    /// The next piece of the current file, or `None` at its end. Pieces have any length.
+    /// Returns the next chunk of the current file, or `None` at the end of the file. Chunks may have any length.
     async fn read(&mut self) -> Result<Option<Bytes>>;
 }
 
-/// [`ClusterApi::why`] from the other answers of a peer, which every peer has.
+/// Implements [`ClusterApi::why`] using only calls that Go peers support too.
 pub(crate) async fn composed_why<A: ClusterApi + ?Sized>(api: &A, cid: Cid) -> Result<Why> {
     let pin = match api.allocation(cid).await {
         Ok(pin) => Some(pin),
@@ -218,7 +222,8 @@ pub(crate) async fn composed_why<A: ClusterApi + ?Sized>(api: &A, cid: Cid) -> R
     Ok(Why::compose(cid, pin, &status, &members, metrics))
 }
 
-/// The page of a query among pins that come in any order. All of them are looked at, one page is kept.
+/// Selects the requested page of `query` from unordered pins. Reads the entire stream but holds only about one page in
+/// memory.
 pub async fn page_among(mut pins: Items<Pin>, query: &PinQuery) -> Result<Page<Pin>> {
     let mut shortlist = Shortlist::new(query).map_err(Error::bad_request)?;
     while let Some(pin) = pins.next().await {
@@ -227,7 +232,8 @@ pub async fn page_among(mut pins: Items<Pin>, query: &PinQuery) -> Result<Page<P
     Ok(shortlist.finish())
 }
 
-/// An add whose pin cannot be stored, as its texts are no UTF-8: everything is done but that, then it fails.
+/// Handles an add request whose pin options are not valid UTF-8. As in Go, the files are imported and the request then
+/// fails at the pinning step.
 pub(crate) fn add_unpinnable(
     api: &dyn ClusterApi,
     mut params: AddParams,
@@ -238,7 +244,7 @@ pub(crate) fn add_unpinnable(
     }
     let end = stream::once(async { Err(Error::internal(NOT_UTF8)) });
     let outputs = api.add(params, upload).chain(end);
-    // the first failure is the last word
+    // The stream ends after the first error.
     outputs
         .scan(false, |has_failed, output| {
             let output = (!*has_failed).then_some(output);
@@ -248,164 +254,172 @@ pub(crate) fn add_unpinnable(
         .boxed()
 }
 
-/// A cluster peer, as its clients call it.
+/// The operations of a cluster peer.
+///
+/// Write code against this trait to make it work with a remote peer ([`RestClient`](crate::client::RestClient)), an
+/// in-process peer or a test double. Methods with a default implementation are extensions that the Go implementation
+/// lacks. Unless stated otherwise, the default returns an error or an empty result.
 #[async_trait]
 pub trait ClusterApi: Send + Sync + 'static {
-    /// This peer: addresses, known peers, its daemon. Never fails because of the daemon.
+    /// Returns this peer's identity, addresses, known peers and IPFS daemon. Succeeds even if the daemon is down.
     async fn id(&self) -> Result<Id>;
-    /// The version clients compare with.
+    /// Returns the version that the peer reports to clients.
     async fn version(&self) -> Result<Version>;
-    /// Every member of the cluster, in order of arrival; members that fail are items with `error` set.
+    /// Lists all cluster members in the order in which they respond. A member that fails to respond has `error` set.
     fn peers(&self) -> Items<Id>;
-    /// Adds a peer to the consensus and returns who it is.
+    /// Adds a peer to the cluster and returns its identity.
     async fn peer_add(&self, peer: PeerId) -> Result<Id>;
-    /// Removes a peer from the consensus.
+    /// Removes a peer from the cluster.
     async fn peer_rm(&self, peer: PeerId) -> Result<()>;
 
-    /// Writes a pin to the pinset; returns it as submitted. Success means accepted, not pinned by a daemon.
+    /// Writes a pin to the pinset and returns the pin as submitted. IPFS daemons fetch the content afterwards.
     async fn pin(&self, pin: Pin) -> Result<Pin>;
-    /// Removes a pin from the pinset; returns it as it was.
+    /// Removes a pin from the pinset and returns the removed pin.
     async fn unpin(&self, cid: Cid) -> Result<Pin>;
-    /// Resolves an IPFS path through the daemon, then pins its root. `path` starts with `/ipfs/`, `/ipns/` or `/ipld/`.
+    /// Resolves an IPFS path with the IPFS daemon and pins the resulting CID. `path` must start with `/ipfs/`, `/ipns/`
+    /// or `/ipld/`.
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin>;
-    /// As [`ClusterApi::pin`], for a block that a client has just stored in this peer's daemon. It fails if the block
-    /// is no longer there.
+    /// Like [`ClusterApi::pin`], for a block that a client has just stored in this peer's IPFS daemon. Fails if the
+    /// daemon no longer has the block. The default implementation calls `pin`.
     async fn pin_stored_block(&self, pin: Pin) -> Result<Pin> {
         self.pin(pin).await
     }
-    /// Resolves an IPFS path through the daemon, then unpins its root.
+    /// Resolves an IPFS path with the IPFS daemon and unpins the resulting CID.
     async fn unpin_path(&self, path: &str) -> Result<Pin>;
-    /// The CID a path leads to, as the daemon resolves it.
+    /// Resolves an IPFS path to a CID with the IPFS daemon.
     async fn resolve(&self, path: &str) -> Result<Cid>;
 
-    /// The pinset, filtered by type, in the order of the store.
+    /// Lists the pins of the given types in storage order.
     fn allocations(&self, types: PinTypes) -> Items<Pin>;
-    /// A page of the pins that a query asks for, of [`MAX_PAGE_PINS`](crate::types::MAX_PAGE_PINS) without a limit. By
-    /// itself the whole pinset is read for each page.
+    /// Returns one page of the pins that match `query`. The default page size is
+    /// [`MAX_PAGE_PINS`](crate::types::MAX_PAGE_PINS). The default implementation scans the entire pinset for each
+    /// page.
     async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
         page_among(self.allocations(query.types), &query).await
     }
-    /// One stored pin, or [`Error::not_found`].
+    /// Returns the pin of `cid`, or [`Error::not_found`].
     async fn allocation(&self, cid: Cid) -> Result<Pin>;
-    /// As [`ClusterApi::allocation`], for a write that depends on the result. A Raft member never answers this from an
-    /// outdated pinset, so it fails without a quorum.
+    /// Like [`ClusterApi::allocation`], for a write that depends on the result. A Raft member never serves this read
+    /// from a stale pinset, so the call fails without a quorum. The default implementation calls `allocation`.
     async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
         self.allocation(cid).await
     }
 
-    /// Status of one CID on every peer, or on this one (`local`). An unknown CID is no error.
+    /// Returns the status of `cid` on every peer, or only on this peer if `local` is set. An unknown CID is not an
+    /// error.
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo>;
-    /// The same for some dozens of CIDs at a time, in their order.
+    /// Returns [`ClusterApi::status`] for each of `cids`, in the same order. Intended for a few dozen CIDs per call.
     async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
         future::join_all(cids.iter().map(|cid| self.status(*cid, local))).await
     }
-    /// Status of all CIDs whose status matches `filter` (0 matches all).
+    /// Lists the status of every pin that matches `filter`. [`TrackerStatus::UNDEFINED`] matches all pins.
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo>;
-    /// Pins whose status on another peer differs from that on this one, with both.
+    /// Lists the pins whose status on the given peer differs from their status on this peer, with both statuses.
     fn differing(&self, _peer: PeerId) -> Items<GlobalPinInfo> {
         not_offered("comparing peers")
     }
-    /// Retries one CID where its operation failed.
+    /// Retries the failed pin or unpin operation of `cid` on every peer, or only on this peer if `local` is set.
     async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo>;
-    /// Retries all failed CIDs; yields those that were queued again.
+    /// Retries all failed pin and unpin operations, and lists the pins that were queued again.
     fn recover_all(&self, local: bool) -> Items<GlobalPinInfo>;
 
-    /// Garbage-collects the daemons' repositories.
+    /// Runs garbage collection on all IPFS daemons, or only on this peer's daemon if `local` is set.
     async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc>;
-    /// Repository sizes, summed over the cluster's daemons.
+    /// Returns the repository sizes, summed over the cluster's IPFS daemons.
     async fn repo_stat(&self) -> Result<IpfsRepoStat>;
-    /// Who is connected to whom.
+    /// Returns the connections among cluster peers and among their IPFS daemons.
     async fn connect_graph(&self) -> Result<ConnectGraph>;
-    /// Alerts this peer has seen, newest first.
+    /// Returns the alerts that this peer has recorded, newest first.
     async fn alerts(&self) -> Result<Vec<Alert>>;
-    /// Bytes by libp2p protocol.
+    /// Returns this peer's network traffic per libp2p protocol.
     async fn bandwidth(&self) -> Result<Bandwidths>;
-    /// Latest valid metrics of a name.
+    /// Returns each peer's latest valid metric with the given name.
     async fn metrics(&self, name: &str) -> Result<Vec<Metric>>;
-    /// Names of all metrics ever seen.
+    /// Returns the names of all metrics that this peer has received.
     async fn metric_names(&self) -> Result<Vec<String>>;
-    /// How the replicated log stands, or [`Error::not_raft`] where the cluster has none.
+    /// Returns the state of the Raft log, or [`Error::not_raft`] if the cluster does not use Raft.
     async fn raft_health(&self) -> Result<RaftHealth> {
         Err(Error::not_raft())
     }
 
-    /// All that is known of one CID. By itself it is put together from the other answers, without what only a peer
-    /// knows: when it tries again, and how peers were chosen.
+    /// Explains the state of one CID. The default implementation combines the results of other calls, so it cannot
+    /// report retry times or how the peers were chosen.
     async fn why(&self, cid: Cid) -> Result<Why> {
         composed_why(self, cid).await
     }
 
-    /// Changes some options of a pin and keeps the others; returns it as it stands afterwards. By itself the pin is
-    /// submitted again.
+    /// Changes selected options of a pin and returns the updated pin. The default implementation submits the pin again.
     async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {
         let mut pin = self.allocation(cid).await?;
         edit.apply(&mut pin.options);
         self.pin(Pin::with_options(cid, pin.options)).await
     }
 
-    /// How far the peers are that fetch a CID for a pin. By itself none is known.
+    /// Returns the download progress of the peers that are fetching a CID.
     async fn fetching(&self, _cid: Cid) -> Result<Vec<Fetching>> {
         Ok(Vec::new())
     }
 
-    /// Members that do not ping, until they are removed.
+    /// Lists the members that have stopped sending pings and have not been removed.
     async fn missing_peers(&self) -> Result<Vec<MissingPeer>> {
         Ok(Vec::new())
     }
 
-    /// This peer and its cluster in a few figures.
+    /// Returns key figures about this peer and its cluster.
     async fn summary(&self) -> Result<Summary> {
         Err(Error::internal("a summary is not offered by this peer"))
     }
 
-    /// The copies of each pin, compared with those it should have; with `is_whole` also of pins that have them.
+    /// Compares the actual replicas of each pin with the required ones. Fully replicated pins are listed only if
+    /// `include_healthy` is set.
     fn audit(&self, _is_whole: bool) -> Items<AuditRow> {
         not_offered("an audit")
     }
 
-    /// What the members' daemons are fetching, and what waits for them; of one member, where `peer` names it, by name or
-    /// id.
+    /// Lists the running and queued pin operations of the peer with the given name or ID, or of all members if the
+    /// string is empty.
     fn activity(&self, _peer: String) -> Items<Activity> {
         not_offered("activity")
     }
 
-    /// Pins of the members' daemons that the pinset does not have there; with `local` of the contacted one alone.
+    /// Lists orphans: pins on IPFS daemons that the pinset does not allocate to the daemon's peer. With `local`, only
+    /// this peer's daemon is checked.
     fn orphans(&self, _local: bool) -> Items<Orphan> {
         not_offered("a list of orphans")
     }
 
-    /// Removes those that the cluster has left behind: all, or one. Yields what was removed, and what was not with the
-    /// reason.
+    /// Unpins the orphans that the cluster left behind, either all or only the given CID. Lists each orphan, with the
+    /// reason if it was not removed.
     fn remove_orphans(&self, _cid: Option<Cid>, _local: bool) -> Items<Orphan> {
         not_offered("removing orphans")
     }
 
-    /// Lets the pins of a peer, given by its name or id, move to other peers, or to one of them, and gives it no new ones.
+    /// Drains the peer with the given name or ID: it gets no new pins, and its pins move to other peers, or to `to`.
     async fn drain(&self, _peer: &str, _to: Option<&str>) -> Result<Drain> {
         Err(Error::internal("draining peers is not offered by this peer"))
     }
 
-    /// Ends [`ClusterApi::drain`]: the peer keeps what it still has, and gets new pins.
+    /// Cancels [`ClusterApi::drain`]. The peer keeps its remaining pins and can be allocated new ones.
     async fn undrain(&self, _peer: &str) -> Result<()> {
         Err(Error::internal("draining peers is not offered by this peer"))
     }
 
-    /// The drained peers. By itself there is none.
+    /// Lists the drained peers.
     async fn drains(&self) -> Result<Vec<Drain>> {
         Ok(Vec::new())
     }
 
-    /// Lets a copy of a pin change its peer; peers are given by name or id. Without `from` the peer chooses whose copy.
+    /// Moves one replica of a pin between peers, given by name or ID. Without `from`, the cluster chooses the source.
     async fn move_pin(&self, _cid: Cid, _to: &str, _from: Option<&str>) -> Result<PinMove> {
         Err(Error::internal("moving pins is not offered by this peer"))
     }
 
-    /// Moves copies from full peers to empty ones, `max_bytes` at most. A dry run only lists them.
+    /// Moves up to `max_bytes` of replicas from fuller peers to emptier ones. A dry run only lists the moves.
     fn rebalance(&self, _is_dry_run: bool, _max_bytes: Option<u64>) -> Items<PinMove> {
         stream::iter([Err(Error::internal("rebalancing is not offered by this peer"))]).boxed()
     }
 
-    /// The progress of `pin move` and `rebalance` on each member that has had moves.
+    /// Returns the progress of `pin move` and `rebalance` on each member that has had moves.
     async fn moves(&self) -> Result<Vec<MoveProgress>> {
         Err(Error::internal("moving pins is not offered by this peer"))
     }
@@ -415,33 +429,34 @@ pub trait ClusterApi: Send + Sync + 'static {
         Err(Error::internal("moving pins is not offered by this peer"))
     }
 
-    /// Begins or ends the maintenance of a peer, given by its name or id.
+    /// Turns maintenance mode on or off for the peer with the given name or ID.
     async fn set_maintenance(&self, _peer: &str, _is_on: bool) -> Result<Maintenance> {
         Err(Error::internal("maintenance is not offered by this peer"))
     }
 
-    /// The peers that are in maintenance.
+    /// Lists the peers that are in maintenance mode.
     async fn maintenance(&self) -> Result<Vec<Maintenance>> {
         Ok(Vec::new())
     }
 
-    /// The pins that would fall below their minimum if a peer, given by its name or id, stopped now.
+    /// Lists the pins that would fall below their minimum replication if the peer with the given name or ID stopped
+    /// now.
     fn safe_to_stop(&self, _peer: String) -> Items<PinAtRisk> {
         not_offered("checking whether a peer can stop")
     }
 
-    /// The lines of a [backup](crate::backup): the pinset at one point in time.
+    /// Streams a [backup](crate::backup), which is a point-in-time snapshot of the pinset.
     fn backup(&self) -> Items<crate::backup::Line> {
         not_offered("a backup")
     }
 
-    /// What happens after the event with the id `after`, or from now on.
+    /// Subscribes to the events after the ID `after`, or to new events only if `after` is `None`.
     async fn events(&self, _after: Option<u64>) -> Result<EventFeed> {
         let message = "events are not offered by this peer";
         Err(Error { kind: ErrorKind::NotFound, message: message.into() })
     }
 
-    /// What to know of this peer before anything is offered to a user.
+    /// Returns facts about this peer that a user interface needs to decide which actions to offer.
     async fn about(&self) -> Result<About> {
         Ok(About::default())
     }
@@ -451,24 +466,25 @@ pub trait ClusterApi: Send + Sync + 'static {
         no_tokens()
     }
 
-    /// All scoped tokens, including revoked and recently expired ones.
+    /// Lists all scoped tokens, including revoked and recently expired ones.
     async fn tokens(&self) -> Result<Vec<Token>> {
         no_tokens()
     }
 
-    /// Revokes the tokens with a name, an id or a secret.
+    /// Revokes the tokens that have the given name, ID or secret.
     async fn revoke_token(&self, _name_or_id: &str) -> Result<Revocation> {
         no_tokens()
     }
 
-    /// Checks the secret of a scoped token.
+    /// Verifies the secret of a scoped token and returns a session for the token.
     async fn authenticate(&self, _secret: &str) -> Result<Session> {
         no_tokens()
     }
 
-    /// Records that a [`Session`] has sent a request that may change something, given by its method and path.
+    /// Records that a [`Session`] sent a request that may change state. The argument is the HTTP method and path.
     fn record_write(&self, _request: &str) {}
 
-    /// Imports files and pins their root. Outputs come while the upload is read; dropping the stream aborts.
+    /// Imports files and pins their root. Results are yielded while the upload is read. Dropping the stream aborts the
+    /// import.
     fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput>;
 }

@@ -1,4 +1,4 @@
-//! The format of a backup: a header line, one line for each pin as in an export, and a trailer line.
+//! The backup format: a header line, one line per pin (as in `state export`), and a trailer line.
 //!
 //! ```text
 //! {"ipfs_cluster_backup":1,"peer":"12D3Koo…","created_at":"2026-01-01T00:00:00Z","warning":""}
@@ -6,7 +6,7 @@
 //! {"end_of_backup":true,"pins":1,"sha256":"…"}
 //! ```
 //!
-//! The checksum covers every byte before the trailer. Every line, the trailer too, ends with a line feed.
+//! The checksum covers every byte before the trailer. Every line, including the trailer, ends with a line feed.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -18,19 +18,19 @@ use crate::types::{Document, PeerId, Pin};
 /// The first bytes of every backup.
 pub const MAGIC: &[u8] = b"{\"ipfs_cluster_backup\":";
 
-/// The first bytes of a trailer.
+/// The first bytes of the trailer line.
 const TRAILER: &[u8] = b"{\"end_of_backup\":";
 
-/// The version of the format.
+/// Version of the backup format.
 const VERSION: u64 = 1;
 
-/// One line of a backup, byte for byte, without its line feed.
+/// One line of a backup, verbatim and without the line feed.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Line(Box<RawValue>);
 
 impl Line {
-    /// Its bytes.
+    /// Returns the bytes of the line.
     pub fn as_bytes(&self) -> &[u8] {
         self.0.get().as_bytes()
     }
@@ -60,7 +60,7 @@ struct Trailer {
     sha256: String,
 }
 
-/// The count and the checksum of the lines so far.
+/// Running pin count and checksum of a backup.
 #[derive(Default)]
 struct Totals {
     n_pins: u64,
@@ -82,11 +82,11 @@ impl Totals {
     }
 }
 
-/// Makes the lines of a backup.
+/// Produces the lines of a backup.
 pub struct Encoder(Totals);
 
 impl Encoder {
-    /// Returns the header too. `warning` says why the backup may lack pins, and is empty otherwise.
+    /// Returns an encoder and the header line. `warning` explains why the backup may lack pins, or is empty.
     pub fn begin(peer: PeerId, created_at: Time, warning: String) -> serde_json::Result<(Self, Line)> {
         let (peer, created_at) = (peer.to_string(), created_at.truncate_to_secs().to_string());
         let header = Header { ipfs_cluster_backup: VERSION, peer, created_at, warning };
@@ -95,7 +95,7 @@ impl Encoder {
         Ok((Self(totals), header))
     }
 
-    /// The line of a pin.
+    /// Returns the line for `pin` and adds it to the checksum.
     pub fn pin(&mut self, pin: &Pin) -> serde_json::Result<Line> {
         let mut json = Vec::new();
         pin.write_json(&mut json);
@@ -104,38 +104,38 @@ impl Encoder {
         serde_json::from_slice(&json)
     }
 
-    /// The trailer.
+    /// Returns the trailer line.
     pub fn finish(self) -> serde_json::Result<Line> {
         serde_json::value::to_raw_value(&self.0.trailer()).map(Line)
     }
 }
 
-/// Why some lines are not a complete backup.
+/// The reason why a backup failed verification.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The trailer is missing.
+    /// The trailer is missing. Holds the number of pins read.
     #[error("the backup is incomplete: it ends after {0} pins, without its last line")]
     Incomplete(u64),
-    /// The lines are not those that were written.
+    /// The backup is malformed, or does not match the pin count or checksum in its trailer.
     #[error("the backup is damaged: {0}")]
     Damaged(String),
-    /// A newer program wrote it.
+    /// The backup has a format version that this release cannot read.
     #[error("the backup has format {0}, and this program reads format {VERSION}; use a newer release")]
     Version(u64),
 }
 
-/// What a complete backup contains.
+/// Information about a verified backup.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Summary {
-    /// The number of its pins.
+    /// Number of pins in the backup.
     pub n_pins: u64,
-    /// Why it may lack pins; empty if there is no such reason.
+    /// Explains why the backup may lack pins. Empty if there is no such warning.
     pub warning: String,
 }
 
-/// Checks the lines of a backup.
+/// Verifies a backup line by line.
 #[derive(Default)]
 pub struct Verifier {
     totals: Totals,
@@ -144,7 +144,7 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Takes the next line without its line feed, and returns whether it is that of a pin.
+    /// Checks the next line, given without its line feed. Returns `true` if the line holds a pin.
     pub fn check(&mut self, line: &[u8]) -> Result<bool, Error> {
         if self.has_ended {
             return Err(Error::Damaged("more text follows its last line".into()));
@@ -174,7 +174,7 @@ impl Verifier {
         Ok(false)
     }
 
-    /// Checks that the lines so far are the whole backup.
+    /// Checks that the backup is complete. Call this after the last line.
     pub fn finish(&self) -> Result<Summary, Error> {
         let n_pins = self.totals.n_pins;
         let header = self.header.as_ref().filter(|_| self.has_ended).ok_or(Error::Incomplete(n_pins))?;

@@ -1,14 +1,14 @@
-//! Files that are replaced in one durable step.
+//! Atomic and durable replacement of files.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-/// Bytes that are written at once.
+/// Size of the write buffer.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The new content of a file. It is written under a temporary name, so the file keeps its old content until
-/// [`AtomicFile::commit`]. Dropping it removes the temporary file. All methods perform blocking I/O.
+/// A writer that replaces a file atomically. Data goes to a temporary file, so the target keeps its old content until
+/// [`AtomicFile::commit`]. Dropping the writer removes the temporary file. All methods perform blocking I/O.
 pub struct AtomicFile {
     file: BufWriter<File>,
     temporary: PathBuf,
@@ -16,7 +16,7 @@ pub struct AtomicFile {
 }
 
 impl AtomicFile {
-    /// Begins to replace `path`. A symbolic link is followed, and an existing file keeps its permissions.
+    /// Starts replacing `path`. A symbolic link is followed, and an existing file keeps its permissions.
     pub fn create(path: &Path) -> io::Result<Self> {
         let target = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
         let existing = fs::metadata(&target).ok();
@@ -35,7 +35,7 @@ impl AtomicFile {
         Ok(this)
     }
 
-    /// Replaces the file. The new content survives a power cut once this has returned.
+    /// Replaces the file. Once this method has returned, the new content survives a power failure.
     pub fn commit(mut self) -> io::Result<()> {
         self.file.flush()?;
         self.file.get_ref().sync_all()?;
@@ -56,12 +56,12 @@ impl Write for AtomicFile {
 
 impl Drop for AtomicFile {
     fn drop(&mut self) {
-        // After a commit there is no such file.
+        // After a commit the temporary file no longer exists, so errors are ignored.
         let _ = fs::remove_file(&self.temporary);
     }
 }
 
-/// Makes the names in a directory durable, if its file system can do that. Performs blocking I/O.
+/// Syncs a directory's entries to disk, if the file system supports that. Performs blocking I/O.
 pub fn sync_directory(directory: &Path) -> io::Result<()> {
     match File::open(directory)?.sync_all() {
         Err(cause) if matches!(cause.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),

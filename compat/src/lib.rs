@@ -1,22 +1,50 @@
-//! What ipfs-cluster looks like from outside: its types and their JSON, its HTTP APIs, its configuration.
+//! The public interface of IPFS Cluster in Rust: a REST client, the API types, the HTTP servers and the configuration
+//! files. Everything is compatible with ipfs-cluster 1.1.6 (Go).
 //!
-//! This crate knows no swarm and no consensus. Its HTTP servers are functions of a listener, a
-//! [`api::ClusterApi`], a configuration and a stop token, so they run as well over a fake cluster.
+//! # Where to start
 //!
-//! | room | owns |
+//! - To talk to a running peer, whether Rust or Go, create a [`client::RestClient`].
+//! - Requests and responses use the types in [`types`], such as [`Pin`](types::Pin), [`PinOptions`](types::PinOptions)
+//!   and [`GlobalPinInfo`](types::GlobalPinInfo).
+//! - To write code that works with a remote peer, an in-process peer or a test double, use the [`api::ClusterApi`]
+//!   trait.
+//!
+//! ```no_run
+//! use cluster_compat::client::{Options, RestClient};
+//! use cluster_compat::types::{PinOptions, parse_cid, parse_multiaddr};
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let hosts = vec![parse_multiaddr("/ip4/127.0.0.1/tcp/9094")?];
+//! let client = RestClient::new(Options { hosts, ..Options::default() }).await?;
+//!
+//! let cid = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN")?;
+//! client.pin(cid, &PinOptions { name: "example".into(), ..PinOptions::default() }).await?;
+//! for (peer, info) in client.status(cid, false).await?.peer_map {
+//!     println!("{peer}: {}", info.status);
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Modules
+//!
+//! This crate contains no libp2p networking and no consensus. Each HTTP server needs only a listener, a
+//! [`api::ClusterApi`], a configuration and a cancellation token, so the servers also run on top of a fake cluster.
+//!
+//! | module | contents |
 //! | --- | --- |
-//! | [`go`] | the habits of Go's standard library that clients can see: JSON, times, query strings, sizes |
-//! | [`text`] | files that people write, in whatever encoding they are saved |
-//! | [`file`](mod@file) | files that are replaced in one durable step |
-//! | [`backup`] | the format of a backup |
-//! | [`types`] | CIDs, peers, pins, statuses, metrics and their JSON |
-//! | [`api`] | the calls of a cluster peer, and how they fail |
-//! | [`config`] | `service.json`, `identity.json`, the peerstore file |
-//! | [`http`] | HTTP/1.1 with the habits of Go's net/http |
-//! | [`access`] | who may call which route of the HTTP APIs |
-//! | [`rest`], [`proxy`], [`pinsvc`] | the REST API (9094), the IPFS proxy (9095), the pinning service (9097) |
-//! | [`client`] | [`api::ClusterApi`] over HTTP |
-//! | `testing` | a fake cluster, a fake daemon and golden replay (feature `testing`) |
+//! | [`client`] | the REST client |
+//! | [`types`] | CIDs, peers, pins, statuses and metrics, with their JSON encoding |
+//! | [`api`] | the [`api::ClusterApi`] trait and its error type |
+//! | [`config`] | `service.json`, `identity.json` and the peerstore file |
+//! | [`backup`] | the backup format |
+//! | [`rest`], [`proxy`], [`pinsvc`] | servers: REST API (port 9094), IPFS proxy (9095), Pinning Service API (9097) |
+//! | [`access`] | authentication and per-route permissions of the HTTP APIs |
+//! | [`http`] | HTTP/1.1 that behaves like Go's `net/http` |
+//! | [`go`] | Go's formats that clients can observe: JSON, times, query strings, sizes |
+//! | [`text`] | decoding of user-edited text files in various encodings |
+//! | [`file`](mod@file) | atomic replacement of files |
+//! | `testing` | a fake cluster, a fake IPFS daemon and replay of recorded requests (feature `testing`) |
 
 pub mod access;
 pub mod api;

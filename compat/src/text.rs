@@ -1,7 +1,7 @@
-//! The text of files that people write. Editors and Windows save them in more encodings than UTF-8.
+//! Decoding of user-edited text files, which may be UTF-16, and escaping of untrusted text for terminals.
 //!
-//! A byte-order mark shows the encoding and is no part of the text. Without one, a text whose first character has a
-//! zero byte beside it is UTF-16. Everything else is taken as it is: UTF-8, or the bytes of a binary file.
+//! A byte-order mark selects the encoding and is removed. Without one, a file is UTF-16 if exactly one of its first two
+//! bytes is zero. Anything else is passed through unchanged, whether it is UTF-8 or binary.
 
 use std::borrow::Cow;
 use std::io::{self, Read};
@@ -9,16 +9,16 @@ use std::path::Path;
 
 use crate::go::system::go_error;
 
-/// Largest configuration that is read, from a file or a URL; a full one has ten thousand bytes.
+/// Maximum size of a configuration read from a file or URL. A complete configuration has about 10 kB.
 pub(crate) const MAX_FILE_BYTES: u64 = 16 << 20;
 
-/// Bytes that name the encoding.
+/// Number of leading bytes needed to detect the encoding.
 const MARK_BYTES: usize = 3;
 
-/// How much UTF-16 is read at once.
+/// Number of UTF-16 bytes read at a time.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// The bytes of a text as UTF-8, without a byte-order mark. Halves of UTF-16 characters become U+FFFD.
+/// Converts UTF-16 to UTF-8 and removes a byte-order mark. Unpaired surrogates become U+FFFD.
 pub fn to_utf8(mut bytes: Vec<u8>) -> Vec<u8> {
     let (encoding, mark) = detect(&bytes);
     let Some(mut utf16) = encoding else {
@@ -31,8 +31,8 @@ pub fn to_utf8(mut bytes: Vec<u8>) -> Vec<u8> {
     text
 }
 
-/// Whether a character can control a terminal, end a line or change the writing direction: C0 and C1 controls, Unicode's
-/// line separators and its bidirectional controls. Joiners are not among them, because emoji and Persian need them.
+/// Returns whether a character can control a terminal, end a line or change the writing direction: C0 and C1 controls,
+/// Unicode line separators and bidirectional controls. Joiners are excluded, because emoji and Persian need them.
 pub fn is_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -48,7 +48,7 @@ pub fn multiline(text: &str) -> Cow<'_, str> {
     escaped(text, |c| is_control(c) && !matches!(c, '\n' | '\t'))
 }
 
-/// A text for a terminal, with the harmful characters written as `\u{1b}` or `\n`.
+/// Escapes the characters selected by `is_harmful` in Rust syntax, such as `\u{1b}` or `\n`.
 pub fn escaped(text: &str, is_harmful: fn(char) -> bool) -> Cow<'_, str> {
     if !text.contains(is_harmful) {
         return Cow::Borrowed(text);
@@ -63,8 +63,8 @@ pub fn escaped(text: &str, is_harmful: fn(char) -> bool) -> Cow<'_, str> {
     }))
 }
 
-/// The text of a file. Bytes that are no UTF-8 become U+FFFD, as they do in Go's JSON, and the log names `file` and the
-/// line of the first.
+/// Decodes the content of a text file. Invalid UTF-8 becomes U+FFFD, as in Go's JSON decoder, and a warning with `file`
+/// and the first affected line is logged.
 pub fn decode(bytes: Vec<u8>, file: &str) -> String {
     String::from_utf8(to_utf8(bytes)).unwrap_or_else(|cause| {
         let before = &cause.as_bytes()[..cause.utf8_error().valid_up_to()];
@@ -77,7 +77,7 @@ pub fn decode(bytes: Vec<u8>, file: &str) -> String {
     })
 }
 
-/// The encoding of a text by its first bytes, if it is UTF-16, and the length of its mark.
+/// Detects the encoding from the first bytes. Returns a decoder if it is UTF-16, and the length of the byte-order mark.
 fn detect(start: &[u8]) -> (Option<Utf16>, usize) {
     match start {
         [0xef, 0xbb, 0xbf, ..] => (None, 3),
@@ -89,13 +89,13 @@ fn detect(start: &[u8]) -> (Option<Utf16>, usize) {
     }
 }
 
-/// Turns UTF-16 into UTF-8, piece by piece.
+/// Incremental converter from UTF-16 to UTF-8.
 #[derive(Debug)]
 struct Utf16 {
     unit: fn([u8; 2]) -> u16,
-    /// The first byte of a unit whose second one has not come.
+    /// The first byte of an incomplete code unit.
     byte: Option<u8>,
-    /// The first half of a character whose second one has not come.
+    /// A high surrogate whose low surrogate has not arrived yet.
     high: Option<u16>,
 }
 
@@ -137,24 +137,24 @@ fn write(character: char, text: &mut Vec<u8>) {
     text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
 }
 
-/// Reads a text as [`to_utf8`] does, however long it is.
+/// A reader that applies [`to_utf8`] incrementally, for input of any size.
 #[derive(Debug)]
 pub struct Utf8Reader<R> {
     reader: R,
     encoding: Option<Utf16>,
     has_begun: bool,
-    /// Text that has been read and not been given, from `at`.
+    /// Converted text. The bytes from `at` onwards have not been returned yet.
     ready: Vec<u8>,
     at: usize,
 }
 
 impl<R: Read> Utf8Reader<R> {
-    /// Reads what `reader` gives.
+    /// Wraps `reader`.
     pub fn new(reader: R) -> Self {
         Self { reader, encoding: None, has_begun: false, ready: Vec::new(), at: 0 }
     }
 
-    /// Reads the first bytes, which name the encoding.
+    /// Reads the first bytes and detects the encoding.
     fn begin(&mut self) -> io::Result<()> {
         let mut start = Vec::with_capacity(MARK_BYTES);
         self.reader.by_ref().take(MARK_BYTES as u64).read_to_end(&mut start)?;
@@ -194,7 +194,7 @@ impl<R: Read> Read for Utf8Reader<R> {
     }
 }
 
-/// Reads a file of bounded size that a person may have written: UTF-16 becomes UTF-8, a byte-order mark goes.
+/// Reads a user-edited file of at most [`MAX_FILE_BYTES`] and converts it with [`to_utf8`].
 pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     let file = std::fs::File::open(path).map_err(|reason| go_error("open", path, &reason))?;
     let mut bytes = Vec::new();
@@ -211,7 +211,7 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 mod tests {
     use super::*;
 
-    /// A text as each kind of editor saves it.
+    /// Returns `text` in every supported encoding.
     fn saved(text: &str) -> Vec<Vec<u8>> {
         let units =
             |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
@@ -226,7 +226,7 @@ mod tests {
         ]
     }
 
-    /// Gives one byte at a time.
+    /// A reader that returns one byte per call.
     struct Slow<'a>(&'a [u8]);
 
     impl Read for Slow<'_> {
@@ -262,7 +262,7 @@ mod tests {
         assert_eq!(to_utf8(vec![b'/', 0xff, 0, 1]), [b'/', 0xff, 0, 1]);
         assert_eq!(to_utf8(vec![0, 0, 1]), [0, 0, 1]);
         assert_eq!(decode(b"B\xfcro".to_vec(), "x"), "B\u{fffd}ro");
-        // a half without its other one, before, between and behind
+        // The input has unpaired surrogates at the start, in the middle and at the end.
         let halves = [0xfeff, 0xd83d, u16::from(b'a'), 0xdccc, 0xd83d, 0xd83d, 0xdccc, 0xd83d];
         let bytes: Vec<u8> = halves.into_iter().flat_map(u16::to_le_bytes).collect();
         assert_eq!(decode(bytes, "x"), "\u{fffd}a\u{fffd}\u{fffd}\u{1f4cc}\u{fffd}");

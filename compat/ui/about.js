@@ -1,5 +1,5 @@
 // @ts-check
-// What the peer reported about itself when the page loaded.
+// The peer's `/about` response, fetched once when the web UI loads.
 
 /** @typedef {import('./types.js').About} About */
 
@@ -11,7 +11,7 @@ export function setAbout(about) {
   known = { ...about, gateways: Array.isArray(about.gateways) ? about.gateways.map(String) : [] };
 }
 
-/** Whether the peer refuses to change the pinset. */
+/** Returns whether the peer rejects changes to the pinset. */
 export function isReadOnly() {
   return known.read_only;
 }
@@ -22,7 +22,7 @@ function isLoopback(host) {
 }
 
 /**
- * Where the peer's own node serves a CID, if this browser can reach that.
+ * Returns the URL of a CID on the embedded node's gateway, or null if this browser cannot reach a gateway.
  * @param {string} cid
  * @returns {string | null}
  */

@@ -1,5 +1,5 @@
 // @ts-check
-// Alerts, and what has happened since the page was opened.
+// The Activity view: alerts, and the events received since the web UI was opened.
 
 import { get, parse } from './api.js';
 import { badge, cidLink, el, fill, named, renewing, short, time } from './dom.js';
@@ -7,10 +7,10 @@ import { badge, cidLink, el, fill, named, renewing, short, time } from './dom.js
 /** @typedef {import('./types.js').ClusterEvent} ClusterEvent */
 /** @typedef {import('./types.js').View} View */
 
-/** Events that are kept. */
+/** Maximum number of events kept in memory. */
 const MAX_EVENTS = 200;
 
-/** Newest first. @type {ClusterEvent[]} */
+/** The received events, newest first. @type {ClusterEvent[]} */
 const events = [];
 
 /** @param {ClusterEvent} event */
@@ -56,7 +56,7 @@ function nameOf({ peer, value }) {
   }
 }
 
-/** An event as a sentence. @param {ClusterEvent} event @returns {import('./dom.js').Child[]} */
+/** Formats an event as a sentence. @param {ClusterEvent} event @returns {import('./dom.js').Child[]} */
 function describe(event) {
   const pin = event.cid ? [event.name && named(event.name), ' ', cidLink(event.cid)] : [];
   const peer = event.peername || short(event.peer ?? '');

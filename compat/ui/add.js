@@ -1,5 +1,5 @@
 // @ts-check
-// Adding files and folders, and pinning what others have.
+// The Add view: uploading files and directories, and pinning existing CIDs.
 
 import { isReadOnly } from './about.js';
 import { request } from './api.js';
@@ -47,7 +47,7 @@ export function add({ root, signal }) {
   draw();
   watchUploads(draw, signal);
 
-  // wherever on the page it is dropped: a browser would leave the page and show the file
+  // Accept drops anywhere in the window. Otherwise the browser would navigate to the dropped file.
   /** @param {boolean} isOver */
   const mark = (isOver) => drop.classList.toggle('over', isOver);
   document.addEventListener('dragover', () => mark(true), { signal });

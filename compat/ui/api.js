@@ -1,11 +1,11 @@
 // @ts-check
-// Requests to the peer that serves this page, and to no other host.
+// The REST API client. It contacts only the peer that serves the web UI.
 
 /** @typedef {import('./types.js').ClusterEvent} ClusterEvent */
 
 const KEPT = 'ipfs-cluster authorization';
 
-/** A request that the peer refused. */
+/** An error response from the peer. */
 export class Refused extends Error {
   /** @param {number} code @param {string} message */
   constructor(code, message) {
@@ -14,7 +14,7 @@ export class Refused extends Error {
   }
 }
 
-/** The peer did not answer, or stopped in the middle of it. */
+/** A network failure: the peer did not respond, or the response was cut off. */
 export class Unreachable extends Error {
   constructor() {
     super('The peer cannot be reached.');
@@ -27,7 +27,7 @@ export function isAbort(error) {
   return error instanceof DOMException && error.name === 'AbortError';
 }
 
-/** What a broken connection makes a browser throw, as an error of ours. @param {unknown} error @returns {never} */
+/** Rethrows a browser's network error as `Unreachable`. @param {unknown} error @returns {never} */
 function broken(error) {
   throw error instanceof TypeError ? new Unreachable() : error;
 }
@@ -40,7 +40,7 @@ function visible(_key, value) {
   return typeof value === 'string' ? value.replace(BIDI_CONTROLS, (one) => `\\u{${one.charCodeAt(0).toString(16)}}`) : value;
 }
 
-/** A document of the peer, with its strings ready to be shown. @param {string} text @returns {any} */
+/** Parses JSON from the peer and makes its strings safe to display. @param {string} text @returns {any} */
 export function parse(text) {
   try {
     return JSON.parse(text, visible);
@@ -49,7 +49,10 @@ export function parse(text) {
   }
 }
 
-/** Asks the user who they are; set by the page. @type {(reason: string) => Promise<{ user: string, password: string }>} */
+/**
+ * Prompts the user for credentials. Set by app.js.
+ * @type {(reason: string) => Promise<{ user: string, password: string }>}
+ */
 let ask = () => Promise.reject(new Refused(401, 'unauthorized'));
 
 /** @type {Promise<void> | null} */
@@ -77,13 +80,13 @@ async function refusal(response) {
   try {
     return new Refused(response.status, parse(text).message || response.statusText);
   } catch {
-    // a proxy before the peer, perhaps
+    // The body is not JSON, so it may come from a reverse proxy.
     return new Refused(response.status, `The answer is ${response.status}. ${text.trim().slice(0, 200) || response.statusText}`);
   }
 }
 
 /**
- * The browser keeps no password and adds none: requests of other pages are never signed in.
+ * Sends a request with `credentials: 'omit'`, so the browser never stores a password that other sites could use.
  * @param {string} method
  * @param {string} path
  * @param {Record<string, string>} headers
@@ -93,12 +96,12 @@ function send(method, path, headers, signal) {
   return fetch(address(path), { method, headers, signal, credentials: 'omit', cache: 'no-store' }).catch(broken);
 }
 
-/** Gets a token for a user, so that the password need not be kept. */
+/** Exchanges the user's password for a token, so that the password need not be stored. */
 async function signIn() {
   let reason = '';
   for (;;) {
     const { user, password } = await ask(reason);
-    // A scoped token is its own credential. If it is wrong, the next request asks again.
+    // A scoped token is used as it is. If it is invalid, the next request prompts again.
     if (/^ipfsc_\w+$/.test(password)) {
       sessionStorage.setItem(KEPT, `Bearer ${password}`);
       return;
@@ -114,7 +117,7 @@ async function signIn() {
   }
 }
 
-/** Signs in, once for all requests that wait for it. */
+/** Signs in. Concurrent callers share one prompt. */
 export function signedIn() {
   asking ??= signIn().finally(() => {
     asking = null;
@@ -133,7 +136,7 @@ export async function request(method, path, signal) {
     const response = await send(method, path, sent, signal);
     if (response.ok) return response;
     if (response.status !== 401) throw await refusal(response);
-    // another request may have signed in meanwhile
+    // Prompt only if no other request has signed in since this one was sent.
     if (sent.Authorization === authorization().Authorization) {
       sessionStorage.removeItem(KEPT);
       await signedIn();
@@ -152,7 +155,7 @@ export async function get(path, signal) {
 }
 
 /**
- * The documents of a page of a list, and the cursor of the next one.
+ * Fetches one page of a list, with the cursor of the next page.
  * @param {string} path
  * @param {AbortSignal} [signal]
  * @returns {Promise<{ items: any[], next: string | null }>}
@@ -165,7 +168,7 @@ export async function page(path, signal) {
 }
 
 /**
- * The documents of a long answer, as they come. Who stops reading stops the answer.
+ * Streams the JSON documents of a response. Stopping the iteration cancels the response.
  * @template T
  * @param {string} path
  * @param {AbortSignal} [signal]
@@ -188,20 +191,20 @@ export async function* lines(path, signal, method = 'GET') {
       if (done) return;
     }
   } finally {
-    // an answer that was aborted is cancelled already
+    // Cancelling fails if the request was already aborted, which is harmless.
     reader.cancel().catch(() => {});
   }
 }
 
-/** Longest pause before the next attempt to follow the events, in milliseconds. */
+/** Maximum backoff between attempts to reconnect to the event stream, in milliseconds. */
 const MAX_PAUSE = 15000;
 
-/** The events of the peer from now on, or from where a break was. @param {number | undefined} after */
+/** Returns the path of the event stream, resuming after an ID if one is given. @param {number | undefined} after */
 const eventsAfter = (after) => (after === undefined ? '/events' : `/events?after=${after}`);
 
 /**
- * Follows the events of the peer for as long as the page is open. A hidden tab follows nothing, as browsers give
- * all tabs of a host six connections together; it goes on where it was.
+ * Subscribes to the peer's events while the web UI is open. A hidden tab disconnects and later resumes, because
+ * browsers allow only six connections per host across all tabs.
  * @param {(event: ClusterEvent) => void} onEvent
  * @param {(isLive: boolean) => void} onLive
  */
@@ -229,7 +232,7 @@ export async function follow(onEvent, onLive) {
         onEvent({ id: 0, type: 'missed', at: new Date().toISOString() });
         continue;
       }
-      // a peer of an earlier version has none, and will not have any soon
+      // An older peer has no event stream, so retry at the slowest rate.
       if (error instanceof Refused && error.code === 404) pause = MAX_PAUSE;
     } finally {
       document.removeEventListener('visibilitychange', hide);
@@ -242,7 +245,7 @@ export async function follow(onEvent, onLive) {
   }
 }
 
-/** Resolves when the page is visible. */
+/** Resolves when the tab is visible. */
 function seen() {
   return new Promise((resolve) => {
     if (!document.hidden) return resolve(undefined);

@@ -1,5 +1,5 @@
 // @ts-check
-// The frame of the page: which part is shown, who is signed in, whether events come.
+// The application shell: routing between views, signing in, and the connection indicator.
 
 import { follow, get, whenUnauthorized } from './api.js';
 import { el, errorText, note, set } from './dom.js';
@@ -56,7 +56,7 @@ function show(isFirst) {
       signal.addEventListener('abort', () => listeners.delete(run));
     },
   });
-  // a screen reader announces the new page; on the first load it reads the whole document
+  // Moving the focus makes a screen reader announce the new view. On first load it reads everything anyway.
   if (!isFirst) main.focus();
 }
 
@@ -72,7 +72,7 @@ whenUnauthorized((reason) => {
       const data = new FormData(form);
       const user = String(data.get('user') ?? '');
       const password = String(data.get('password') ?? '');
-      // Escape closes it, and without a user there is nothing to show
+      // Reopen the dialog if it was closed with Escape, because nothing can be shown without credentials.
       if (!user || !password) return dialog.showModal();
       dialog.removeEventListener('close', closed);
       form.reset();
@@ -94,7 +94,7 @@ function dispatch(event) {
   for (const listener of [...listeners]) listener(event);
 }
 
-/** Whether events come; null before anything is known. @type {boolean | null} */
+/** Whether the event stream is connected; null until known. @type {boolean | null} */
 let wasLive = null;
 
 /** @param {boolean} isLive */
@@ -105,12 +105,12 @@ function showLive(isLive) {
   if (isLive === wasLive) return;
   const until = wasLive ? ` This is what it said until ${new Date().toLocaleTimeString()}.` : '';
   lost.textContent = isLive ? '' : `The peer does not answer.${until} The page tries again by itself.`;
-  // other peers have gone on meanwhile
+  // The cluster may have changed while disconnected, so the views must reload.
   if (isLive && wasLive === false) dispatch({ id: 0, type: 'missed', at: new Date().toISOString() });
   wasLive = isLive;
 }
 
-/** How long the page waits for the peer to introduce itself before it shows what needs no introduction, in milliseconds. */
+/** How long to wait for `/about` before rendering without it, in milliseconds. */
 const PATIENCE = 500;
 
 async function start() {
@@ -120,7 +120,7 @@ async function start() {
   isLate = true;
   show(true);
   window.addEventListener('hashchange', () => show(false));
-  // a file that is dropped beside the place for it would take the place of the page
+  // Stop the browser from navigating to a file that is dropped outside the drop zone.
   for (const type of ['dragover', 'drop']) window.addEventListener(type, (event) => event.preventDefault());
   follow((event) => {
     if (event.type === 'alive') return;

@@ -1,5 +1,5 @@
 // @ts-check
-// Building the page. What peers and users have written becomes text, never markup.
+// DOM helpers. Strings from peers and users are always inserted as text, never as markup.
 
 import { Unreachable, isAbort } from './api.js';
 
@@ -8,7 +8,7 @@ import { Unreachable, isAbort } from './api.js';
 /**
  * @template {keyof HTMLElementTagNameMap} T
  * @param {T} tag
- * @param {Record<string, any>} [attributes] functions are listeners: `onclick`
+ * @param {Record<string, any>} [attributes] Function values such as `onclick` are added as event listeners.
  * @param {...(Child | Child[])} children
  * @returns {HTMLElementTagNameMap[T]}
  */
@@ -24,8 +24,8 @@ export function el(tag, attributes = {}, ...children) {
 }
 
 /**
- * Replaces what a node holds, unless it looks the same already: what is selected or focused in it stays, with its
- * listeners. So a listener knows what it is about by a key, and looks the rest up when it is called.
+ * Replaces a node's children unless they are unchanged, which preserves selection, focus and listeners.
+ * Because old listeners can survive, they must capture only a key and look up current data when called.
  * @param {Element} node
  * @param {...(Child | Child[])} children
  */
@@ -38,19 +38,25 @@ export function fill(node, ...children) {
   if (!isSame) node.replaceChildren(...next.childNodes);
 }
 
-/** One attribute more or less. @param {Element} node @param {string} name @param {string | null} value */
+/**
+ * Sets an attribute, or removes it for null.
+ * @param {Element} node
+ * @param {string} name
+ * @param {string | null} value
+ */
 export function set(node, name, value) {
   if (value === null) node.removeAttribute(name);
   else if (node.getAttribute(name) !== value) node.setAttribute(name, value);
 }
 
 /**
- * A table whose rows stay where they are when it is drawn again. Its roles are named, since a narrow screen shows it as cards.
+ * Creates a table that reuses its rows by key when redrawn. ARIA roles are explicit, because narrow screens restyle the
+ * rows as cards.
  * @template T
  * @param {string} caption
  * @param {string[]} heads
  * @param {(item: T) => string} key
- * @param {(item: T) => (Child | Child[])[]} cells the first one is the row's heading
+ * @param {(item: T) => (Child | Child[])[]} cells The first cell is the row's heading.
  */
 export function table(caption, heads, key, cells) {
   const body = el('tbody', { role: 'rowgroup' });
@@ -62,7 +68,7 @@ export function table(caption, heads, key, cells) {
   const empty = el('p', { class: 'empty' });
   /** @type {Map<string, HTMLTableRowElement>} */
   let rows = new Map();
-  /** @param {T[]} items @param {string} nothing the text to show where there are none */
+  /** @param {T[]} items @param {string} nothing The text to show if there are no items. */
   const draw = (items, nothing) => {
     /** @type {typeof rows} */
     const next = new Map();
@@ -105,7 +111,7 @@ const STATES = {
 };
 
 /**
- * Where a pin stands: a colour, a sign and a word.
+ * Renders a pin status as a badge with a colour, a symbol and a label.
  * @param {string} state
  * @param {number} [count]
  */
@@ -126,7 +132,7 @@ export function cidLink(cid) {
   return el('a', { href: `#/pin/${cid}`, class: 'cid', title: cid }, short(cid));
 }
 
-/** What people call something, in its own direction. @param {string} name */
+/** Renders a user-supplied name, isolating its writing direction. @param {string} name */
 export function named(name) {
   return el('bdi', { class: 'name' }, name);
 }
@@ -156,7 +162,7 @@ const relative = new Intl.RelativeTimeFormat(undefined, { numeric: 'auto' });
 const SPANS = [['year', 31557600], ['month', 2629800], ['day', 86400], ['hour', 3600], ['minute', 60], ['second', 1]];
 
 /**
- * A time from now, the date behind it. Go's zero time is none.
+ * Renders a relative time with the full date as a tooltip. Go's zero time is shown as a dash.
  * @param {string | null | undefined} text
  */
 export function time(text) {
@@ -169,17 +175,17 @@ export function time(text) {
     relative.format(Math.round(seconds / span), unit));
 }
 
-/** The message of an error. @param {unknown} error */
+/** Returns the message to display for an error. @param {unknown} error */
 export function errorText(error) {
-  // a document whose fields are of other types than a peer sends
+  // A TypeError means that a response had fields of unexpected types.
   if (error instanceof TypeError) return 'The peer has sent what this page cannot read.';
   return error instanceof Error ? error.message : String(error);
 }
 
-/** When messages go. @type {WeakMap<Element, number>} */
+/** The removal timer of each notification. @type {WeakMap<Element, number>} */
 const ends = new WeakMap();
 
-/** A message that stays until it is closed, or for ten seconds after it was last shown. @param {string} text */
+/** Shows a notification for ten seconds. Repeating it restarts the timer. @param {string} text */
 export function note(text) {
   const notes = document.getElementById('notes');
   const shown = [...notes?.children ?? []].find((one) => one.firstChild?.textContent === text);
@@ -190,7 +196,7 @@ export function note(text) {
 }
 
 /**
- * Answers the last question.
+ * Resolves the most recent confirmation dialog.
  * @type {(isSure: boolean) => void}
  */
 let answer = () => {};
@@ -198,7 +204,7 @@ let answer = () => {};
 /**
  * @param {string} title
  * @param {string} text
- * @param {string} yes the word on the button that does it
+ * @param {string} yes The label of the confirm button.
  * @returns {Promise<boolean>}
  */
 export function sure(title, text, yes) {
@@ -215,7 +221,7 @@ export function sure(title, text, yes) {
   dialog.returnValue = 'no';
   dialog.showModal();
   return new Promise((resolve) => {
-    // the browser may report the end of the previous question when this one is open already
+    // The previous dialog's close event can arrive after this one has opened, and must be ignored.
     const closed = () => {
       if (!dialog.open) answer(dialog.returnValue === 'yes');
     };
@@ -227,14 +233,14 @@ export function sure(title, text, yes) {
   });
 }
 
-/** Longest pause between two looks at what takes a peer long, in milliseconds. */
+/** Maximum interval between refreshes of a slow request, in milliseconds. */
 const MAX_PAUSE = 30000;
 
 /**
- * Runs something when it is called: never twice at a time, at most once in a while, and the more seldom the
- * longer it takes the peer. Whether the peer can be reached at all is shown by the frame of the page.
+ * Returns a throttled version of `run`. Runs never overlap, and the pause between them grows with their duration.
+ * Network failures are not reported here, because the application shell shows them.
  * @param {AbortSignal} signal
- * @param {number} every milliseconds
+ * @param {number} every The minimum pause between runs, in milliseconds.
  * @param {() => Promise<void>} run
  */
 export function renewing(signal, every, run) {

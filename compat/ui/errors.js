@@ -1,5 +1,5 @@
 // @ts-check
-// What has failed, by cause, and trying it again.
+// The Errors view: failed pins grouped by cause, with buttons to retry them.
 
 import { lines, request } from './api.js';
 import { badge, cidLink, el, errorText, fill, named, note, number, renewing } from './dom.js';
@@ -9,13 +9,13 @@ import { troubles } from './troubles.js';
 /** @typedef {import('./types.js').View} View */
 /** @typedef {import('./troubles.js').Group} Group */
 
-/** Causes that are shown, those of most pins first. */
+/** Maximum number of causes shown. Causes with the most pins come first. */
 const MAX_CAUSES = 50;
 
-/** Pins and peers of a cause that are named. */
+/** Maximum number of pins, and of peers, listed for one cause. */
 const MAX_NAMED = 8;
 
-/** Pins that are tried again at a time. */
+/** Number of concurrent retry requests. */
 const AT_ONCE = 4;
 
 /** @param {number} n */
@@ -66,7 +66,7 @@ export function errors({ root, signal, onEvent }) {
         el('span', { class: 'hidden' }, ` what failed by: ${group.reason}`))));
   }
 
-  /** @param {() => Promise<string>} work returns a report of what it has done */
+  /** @param {() => Promise<string>} work Resolves to a summary for the user. */
   async function alone(work) {
     if (isRetrying) return;
     isRetrying = all.disabled = true;

@@ -1,5 +1,5 @@
 // @ts-check
-// Pages of the pinset: the peer finds and sorts, the browser holds what is shown.
+// Pagination of the pinset. The peer searches and sorts, so the browser usually holds only the visible page.
 
 import { Refused, get, lines, page } from './api.js';
 
@@ -12,31 +12,35 @@ import { Refused, get, lines, page } from './api.js';
  * @property {string} cid
  * @property {string} name
  * @property {string} created
- * @property {string} wanted how many copies
+ * @property {string} wanted The replication factor, formatted for display.
  * @property {Record<string, PinInfo> | null} peers
  */
 
 /**
  * @typedef {object} Query
- * @property {string} text a part of a name, `key=value` of the metadata, or a CID
- * @property {string} state statuses, empty for all
- * @property {'' | 'name' | '-created' | 'created'} order empty is that of the store
+ * @property {string} text A substring of the name, a `key=value` metadata pair, or a CID.
+ * @property {string} state Comma-separated statuses, or empty for all.
+ * @property {'' | 'name' | '-created' | 'created'} order The sort order. Empty means storage order.
  */
 
-/** `total` is how many pins all pages have, where that is known. @typedef {{ rows: Row[], isLast: boolean, total?: number }} Page */
+/**
+ * One page of rows. `total` counts all pages, if known.
+ * @typedef {{ rows: Row[], isLast: boolean, total?: number }} Page
+ */
 
 /**
- * Gives a page by its number; those before it have been requested. `isTurn` is whether the pages are as they were.
+ * Loads page `n`; earlier pages must have been loaded before. `isTurn` is true if the user only turned the page, so
+ * cached results can be reused.
  * @typedef {(n: number, signal: AbortSignal, isTurn: boolean) => Promise<Page>} Pages
  */
 
-/** Pins of a page. */
+/** Number of pins per page. */
 export const PAGE_ROWS = 50;
 
-/** Pins that wait or have failed are read whole, up to so many. */
+/** Maximum number of queued or failed pins, which are loaded all at once. */
 export const MAX_LISTED = 10000;
 
-/** CIDs of one question: the address of a request has room for some 4,000 characters. */
+/** Number of CIDs per status request. A URL is limited to about 4,000 characters. */
 const CIDS_PER_REQUEST = 25;
 
 /** @type {Record<string, (a: Row, b: Row) => number>} */
@@ -58,7 +62,7 @@ function toRow(pin) {
   return { cid, name, created: pin.timestamp, wanted, peers: null };
 }
 
-/** Whether a text is a whole CID. @param {string} text */
+/** Returns whether the text looks like a complete CID. @param {string} text */
 function isCid(text) {
   return /^(Qm[1-9A-HJ-NP-Za-km-z]{44}|[bzkfFuB][0-9A-Za-z_-]{40,})$/.test(text);
 }
@@ -66,11 +70,11 @@ function isCid(text) {
 /** @param {Query} query @returns {Pages} */
 export function pages(query) {
   if (isCid(query.text)) return one(query);
-  // the peer knows at once which pins are not pinned; any other pin may be in any state
+  // The peer can list queued and failed pins cheaply. Other searches use server-side pagination.
   return /error|queued/.test(query.state) ? few(query) : many(query);
 }
 
-/** A pin by its CID. @param {Query} query @returns {Pages} */
+/** Looks up a single pin by its CID. @param {Query} query @returns {Pages} */
 function one({ text: cid, state }) {
   return async (_, signal) => {
     if (state) {
@@ -89,7 +93,7 @@ function one({ text: cid, state }) {
   };
 }
 
-/** Pins in a state that few are in. @param {Query} query @returns {Pages} */
+/** Loads all pins with a rare status and paginates in the browser. @param {Query} query @returns {Pages} */
 function few({ text, state, order }) {
   const part = text.toLowerCase();
   /** @param {GlobalPinInfo} pin */
@@ -115,7 +119,7 @@ function few({ text, state, order }) {
   };
 }
 
-/** Pins of a set of any size. @param {Query} query @returns {Pages} */
+/** Paginates on the server, for results of any size. @param {Query} query @returns {Pages} */
 function many({ text, state, order }) {
   const conditions = new URLSearchParams({ filter: state || 'pin,meta-pin', limit: String(PAGE_ROWS) });
   if (order) conditions.set('sort', order);
@@ -125,7 +129,7 @@ function many({ text, state, order }) {
     conditions.set('name', text);
     conditions.set('match', 'ipartial');
   }
-  /** Where each page begins. @type {string[]} */
+  /** The cursor of each page. @type {string[]} */
   const cursors = [''];
   return async (n, signal) => {
     for (;;) {
@@ -136,7 +140,7 @@ function many({ text, state, order }) {
       const { items, next } = await page(`${state ? '/pins' : '/allocations'}?${conditions}`, signal);
       cursors.length = n + 1;
       if (next && !items.length) {
-        // the peer has looked at many pins and goes on with the next ones
+        // The peer reached its scan limit without a match, so continue from its cursor.
         cursors[n] = next;
         continue;
       }
@@ -147,7 +151,7 @@ function many({ text, state, order }) {
 }
 
 /**
- * Where pins stand on all peers.
+ * Fetches the status of the given pins on all peers.
  * @param {string[]} cids
  * @param {AbortSignal} signal
  * @param {(info: GlobalPinInfo) => void} onInfo

@@ -1,5 +1,5 @@
 // @ts-check
-// The members of the cluster, and who sees whom.
+// The Peers view: the cluster's members and their connections.
 
 import { isReadOnly } from './about.js';
 import { Unreachable, get, isAbort, lines } from './api.js';
@@ -18,17 +18,17 @@ import { el, fill, named, number, renewing, size, table, time } from './dom.js';
  * @property {string} error
  * @property {string | null} since
  * @property {number | null} room
- * @property {number | null} queue null where the peer does not report it
+ * @property {number | null} queue Number of pending operations, or null if the peer does not report it.
  * @property {number | null} errors
  * @property {{ id: string, name: string }[]} links
  */
 
-/** Peers that a drawing can show. */
+/** Maximum number of peers for which the connection graph is drawn. */
 const MAX_DRAWN = 24;
 
 const SVG = 'http://www.w3.org/2000/svg';
 
-/** What is known of the cluster; each part comes when the peer has it. */
+/** The view's initial data. Each field is filled in when its request completes. */
 const nothing = {
   /** @type {Id[]} */ ids: [],
   /** @type {Metric[] | null} */ spaces: null,
@@ -64,14 +64,14 @@ export function peers({ root, signal, onEvent }) {
     fill(others, rows.length === 1 && !isReadOnly() && invitation(known.ids[0]?.addresses ?? []));
   }
 
-  // a peer that does not answer holds up its own figures alone
+  // The requests are independent, so an unresponsive peer delays only the figures that depend on it.
   const renew = renewing(signal, 2000, async () => {
     /** @template {keyof typeof known} K @param {K} key @param {Promise<typeof known[K]>} answer */
     const take = async (key, answer) => {
       known[key] = await answer;
       draw();
     };
-    /** @param {keyof typeof known} key @param {string} path a peer of another version may lack it */
+    /** @param {keyof typeof known} key @param {string} path A route that other versions may lack. */
     const optional = (key, path) => take(key, get(path, signal).catch((error) => {
       if (isAbort(error) || error instanceof Unreachable) throw error;
       return nothing[key];
@@ -100,7 +100,7 @@ export function peers({ root, signal, onEvent }) {
   signal.addEventListener('abort', () => clearInterval(timer));
 }
 
-/** How a cluster of one gets its second peer. @param {string[]} addresses */
+/** Shows how to add a second peer to a single-peer cluster. @param {string[]} addresses */
 function invitation(addresses) {
   const isTcp = (/** @type {string} */ address) => /^\/(ip4|ip6|dns)[^/]*\/[^/]+\/tcp\/\d+\/p2p\//.test(address);
   const known = addresses.filter(isTcp);
@@ -190,7 +190,7 @@ async function activities(signal) {
   return found;
 }
 
-/** The connections as a picture, beside the table that lists them. @param {Row[]} rows */
+/** Draws the connections between peers as an SVG graph. @param {Row[]} rows */
 function picture(rows) {
   if (rows.length < 2 || rows.length > MAX_DRAWN) return [];
   /** @param {string} tag @param {Record<string, string | number>} attributes */

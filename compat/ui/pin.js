@@ -1,5 +1,5 @@
 // @ts-check
-// One pin: what it is, where it stands on each peer, and why.
+// The Pin view: one pin's options, its status on each peer, and how its peers were chosen.
 
 import { fileAddress, isReadOnly } from './about.js';
 import { Refused, Unreachable, get, isAbort, request } from './api.js';
@@ -70,7 +70,7 @@ export function pin({ root, signal, argument: cid, onEvent }) {
       await navigator.clipboard.writeText(cid);
       note('The CID is in the clipboard.');
     } catch {
-      // only pages on this machine or over HTTPS may write there
+      // The clipboard is available only on localhost or over HTTPS, so show the CID instead.
       note(cid);
     }
   }
@@ -133,7 +133,7 @@ function cells(peer) {
   ];
 }
 
-/** By what the peers were chosen. @param {Why} why */
+/** Renders the metrics by which the pin's peers were chosen. @param {Why} why */
 function choice({ choice: made, peers, pin }) {
   if (!made || !pin?.allocations?.length) return [];
   const names = new Map(peers.map((peer) => [peer.peer, peer.peername]));

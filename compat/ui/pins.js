@@ -1,5 +1,5 @@
 // @ts-check
-// The pinset: search, filters, order, pages.
+// The Pins view: searching, filtering, sorting and paging through the pinset.
 
 import { fileAddress, isReadOnly } from './about.js';
 import { get, isAbort } from './api.js';
@@ -20,7 +20,7 @@ const STATES = [
 /** @type {[string, string][]} */
 const ORDERS = [['', 'As stored'], ['name', 'Name'], ['-created', 'Newest first'], ['created', 'Oldest first']];
 
-/** What was requested last: who comes back from a pin finds the list as it was. */
+/** The most recent query, so that returning from a pin restores the list. */
 let last = { text: '', state: '', order: /** @type {import('./listing.js').Query['order']} */ (''), page: 0 };
 let pageOf = pages(last);
 
@@ -49,7 +49,7 @@ export function pins({ root, signal, onEvent }) {
   /** @type {Row[]} */
   let rows = [];
   let isLast = true;
-  /** Pins of all pages, where that is known. @type {number | null} */
+  /** Number of pins on all pages, if known. @type {number | null} */
   let total = null;
   let reading = new AbortController();
   signal.addEventListener('abort', () => reading.abort());
@@ -60,12 +60,12 @@ export function pins({ root, signal, onEvent }) {
     load();
   }
 
-  /** Reads the page that is to be shown. */
+  /** Loads and draws the current page. */
   async function load(isTurn = false) {
     reading.abort();
     reading = new AbortController();
     const own = reading.signal;
-    // what is quick needs no word
+    // Show a loading message only if the request is slow.
     const slow = setTimeout(() => { status.textContent = 'Looking'; }, 300);
     try {
       let found = await pageOf(last.page, own, isTurn);
@@ -140,7 +140,7 @@ export function pins({ root, signal, onEvent }) {
     if (['pinned', 'unpinned', 'missed', 'started'].includes(event.type)) renewList();
     else if (isShown) renewStates();
   });
-  // other peers send events only to their own clients, so the page polls pins that are under way
+  // Events cover only the contacted peer's statuses, so pins that are in progress are polled.
   const timer = setInterval(() => {
     const isMoving = (/** @type {Row} */ row) => Object.values(row.peers ?? {}).some((info) => /queued|pinning/.test(info.status));
     if (!document.hidden && rows.some(isMoving)) renewStates();

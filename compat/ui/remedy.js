@@ -1,10 +1,10 @@
 // @ts-check
-// What helps where a pin has failed.
+// Advice for the user on how to fix a failed pin.
 
 /**
  * @param {string} status
  * @param {string} error
- * @returns {string} nothing where trying again is all there is
+ * @returns {string} The advice, or an empty string if there is none beyond retrying.
  */
 export function remedy(status, error) {
   const text = error.toLowerCase();

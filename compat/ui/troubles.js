@@ -1,25 +1,29 @@
 // @ts-check
-// What has failed on any peer, by cause.
+// Collects the failed pins of all peers and groups them by cause.
 
 import { lines } from './api.js';
 import { isBad } from './dom.js';
 
 /** @typedef {import('./types.js').GlobalPinInfo} GlobalPinInfo */
 
-/** Pins that are looked at; a cluster in greater trouble shows the first of them. */
+/** Maximum number of failed pins that are read. Any further ones are not shown. */
 export const MAX_LOOKED_AT = 20000;
 
 /**
- * A cause, and where it is.
+ * The pins and peers that share one cause of failure.
  * @typedef {object} Group
  * @property {string} key
  * @property {string} status
  * @property {string} reason
- * @property {Set<string>} peers names
- * @property {Map<string, string>} pins names by CID
+ * @property {Set<string>} peers The names of the affected peers.
+ * @property {Map<string, string>} pins The names of the affected pins, by CID.
  */
 
-/** The same cause, whenever, however often and for whatever pin it was met. @param {string} error @param {string} cid */
+/**
+ * Strips CIDs, attempt counts and times from an error, so that equal causes group together.
+ * @param {string} error
+ * @param {string} cid
+ */
 function cause(error, cid) {
   return error.replaceAll(cid, '…').replace(/, attempt \d+/g, '').replace(/, next at [\d:]+/g, '').replace(/\s+/g, ' ').trim();
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// What the REST API sends, as far as the page reads it.
+// JSDoc types for the fields of REST API responses that the web UI uses.
 
 /**
  * @typedef {object} Id
@@ -123,12 +123,12 @@
  */
 
 /**
- * What a page of this page gets.
+ * The context that the application shell passes to a view.
  * @typedef {object} View
- * @property {HTMLElement} root where it draws
- * @property {AbortSignal} signal ends with it
- * @property {string} argument what the address has behind its name
- * @property {(run: (event: ClusterEvent) => void) => void} onEvent calls for every event until it ends
+ * @property {HTMLElement} root The element that the view renders into.
+ * @property {AbortSignal} signal Aborted when the user leaves the view.
+ * @property {string} argument The part of the URL fragment after the view's name.
+ * @property {(run: (event: ClusterEvent) => void) => void} onEvent Registers a listener until the user leaves.
  */
 
 export {};

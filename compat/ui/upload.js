@@ -1,5 +1,5 @@
 // @ts-check
-// Uploads: they go on while another part of the page is shown.
+// The upload queue. Uploads continue while the user switches views.
 
 import { Unreachable, address, authorization, isAbort, request, signedIn } from './api.js';
 import { errorText, note, number, size } from './dom.js';
@@ -7,16 +7,16 @@ import { errorText, note, number, size } from './dom.js';
 /** @typedef {import('./types.js').Added} Added */
 /** @typedef {{ path: string, file: File }} Item */
 
-/** What becomes one pin. @typedef {{ title: string, isWrapped: boolean, items: Item[], bytes: number }} Job */
+/** The files that become one pin. @typedef {{ title: string, isWrapped: boolean, items: Item[], bytes: number }} Job */
 
 /** @typedef {{ title: string, cid: string | null, error: string }} Outcome */
 
-/** Files of one upload: the browser holds a name and a handle of each. */
+/** Maximum number of files per upload. The browser keeps a name and a handle for each. */
 export const MAX_FILES = 20000;
 
 const STOPPED = 'Stopped; it is not pinned.';
 
-/** Outcomes that are listed. */
+/** Maximum number of finished uploads that are listed. */
 const MAX_OUTCOMES = 200;
 
 /** @type {Job[]} */
@@ -24,13 +24,13 @@ const waiting = [];
 let total = 0;
 let sent = 0;
 let isRunning = false;
-/** Of the upload under way. */
+/** Aborts the running upload. */
 let stopped = new AbortController();
 let n = { added: 0, failed: 0 };
 
-/** How it stands; the newest outcome comes first. */
+/** The state of the upload queue. Outcomes are ordered newest first. */
 export const uploads = {
-  /** @type {number | null} what part of it is sent; null where nothing is under way */
+  /** @type {number | null} The fraction sent so far, or null if no upload is running. */
   part: null,
   text: '',
   /** @type {Outcome[]} */
@@ -40,7 +40,11 @@ export const uploads = {
 /** @type {Set<() => void>} */
 const watchers = new Set();
 
-/** Calls something whenever the uploads stand otherwise. @param {() => void} run @param {AbortSignal} signal */
+/**
+ * Calls `run` whenever the upload state changes, until `signal` is aborted.
+ * @param {() => void} run
+ * @param {AbortSignal} signal
+ */
 export function watchUploads(run, signal) {
   watchers.add(run);
   signal.addEventListener('abort', () => watchers.delete(run));
@@ -52,14 +56,14 @@ function show(change) {
   for (const run of [...watchers]) run();
 }
 
-/** Gives up what is not pinned yet. */
+/** Aborts the running upload and clears the queue. */
 export function stopUploads() {
   waiting.length = 0;
   stopped.abort();
 }
 
 /**
- * What stands beside each other gets a pin each, unless it shall be one folder.
+ * Queues files for upload. Each top-level entry becomes its own pin, unless `isWrapped` puts all into one directory.
  * @param {Item[]} items
  * @param {string} name
  * @param {boolean} isWrapped
@@ -99,7 +103,7 @@ async function work() {
         const how = now < bytes ? `${size(all)} of ${size(total)} sent` : 'sent; the peers take it in';
         show({ part: total ? all / total : 1, text: `${title ? `${title}: ` : ''}${how}${more}` });
       });
-      // the root comes last
+      // The root is the last entry of the response.
       outcome.cid = added[added.length - 1]?.cid ?? null;
       n.added += 1;
     } catch (error) {
@@ -119,13 +123,13 @@ async function work() {
   show({ part: null, text: stopped.signal.aborted ? 'Stopped.' : n.failed ? `${n.added ? `${done} ` : ''}${number(n.failed)} failed.` : done });
 }
 
-/** A browser asks before it leaves the page. @param {BeforeUnloadEvent} event */
+/** Makes the browser ask for confirmation before leaving. @param {BeforeUnloadEvent} event */
 function ask(event) {
   event.preventDefault();
 }
 
 /**
- * One upload with its progress, which fetch does not report.
+ * Sends one upload. It uses XMLHttpRequest, because fetch does not report upload progress.
  * @param {Job} job
  * @param {(bytes: number) => void} onProgress
  * @returns {Promise<Added[]>}
@@ -134,11 +138,11 @@ async function send({ title, isWrapped, items }, onProgress) {
   const query = new URLSearchParams({ 'stream-channels': 'false', 'cid-version': '1', 'raw-leaves': 'true', name: title });
   if (isWrapped) query.set('wrap-with-directory', 'true');
   const form = new FormData();
-  // the peer takes names as they stand in a URL
+  // The peer expects URL-encoded file names.
   for (const { path, file } of items) form.append('file', file, path.split('/').map(encodeURIComponent).join('/'));
   const { signal } = stopped;
   onProgress(0);
-  // one small question first: a large upload must not end in a question for the password
+  // Check the credentials with a small request first, so that a large upload does not end in a 401.
   await request('GET', '/id', signal);
   for (;;) {
     const { status, text } = await new Promise((resolve, reject) => {
@@ -161,17 +165,17 @@ async function send({ title, isWrapped, items }, onProgress) {
     try {
       message = JSON.parse(text).message || message;
     } catch {
-      // a proxy before the peer has an answer of its own
+      // The body is not JSON, so it may come from a reverse proxy.
     }
     throw new Error(message);
   }
 }
 
-/** The files of a drop, with those of its folders. @param {DataTransfer} transfer @returns {Promise<Item[]>} */
+/** Collects the dropped files, recursing into directories. @param {DataTransfer} transfer @returns {Promise<Item[]>} */
 export async function dropped(transfer) {
   /** @type {Item[]} */
   const items = [];
-  // entries are gone once the listener of the drop has ended
+  // The entries must be read synchronously, because they become invalid once the drop listener returns.
   const entries = [...transfer.items].map((item) => item.webkitGetAsEntry());
   /** @param {FileSystemEntry | null} entry */
   const take = async (entry) => {

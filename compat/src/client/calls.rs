@@ -1,4 +1,4 @@
-//! Every call of the REST API: its path, its query, its types.
+//! One typed [`RestClient`] method for each route of the REST API.
 
 use futures::StreamExt as _;
 use futures::future::ready;
@@ -17,75 +17,76 @@ use crate::types::{
 };
 
 impl RestClient {
-    /// `GET /id`
+    /// Returns the peer's identity, addresses and IPFS daemon (`GET /id`).
     pub async fn id(&self) -> Result<Id> {
         self.document(Method::GET, "/id").await
     }
 
-    /// `GET /version`
+    /// Returns the peer's version (`GET /version`).
     pub async fn version(&self) -> Result<Version> {
         self.document(Method::GET, "/version").await
     }
 
-    /// `GET /peers`
+    /// Lists the cluster members (`GET /peers`).
     pub fn peers(&self) -> Items<Id> {
         self.stream(Method::GET, "/peers".into(), Payload::None)
     }
 
-    /// `POST /peers`
+    /// Adds a peer to the cluster (`POST /peers`).
     pub async fn peer_add(&self, peer: PeerId) -> Result<Id> {
         let document = json!({ "peer_id": peer.to_string() }).to_string();
         let id = self.optional(Method::POST, "/peers", Payload::Document(document.into_bytes())).await?;
         Ok(id.unwrap_or_default())
     }
 
-    /// `DELETE /peers/{id}`
+    /// Removes a peer from the cluster (`DELETE /peers/{id}`).
     pub async fn peer_rm(&self, peer: PeerId) -> Result<()> {
         let target = format!("/peers/{peer}");
         self.optional::<serde_json::Value>(Method::DELETE, &target, Payload::None).await.map(|_| ())
     }
 
-    /// `POST /pins/{cid}`
+    /// Adds a CID to the pinset (`POST /pins/{cid}`). Use [`RestClient::wait`] to wait until the content is pinned.
     pub async fn pin(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
         self.document(Method::POST, &format!("/pins/{cid}?{}", options.to_query().encode())).await
     }
 
-    /// `PATCH /pins/{cid}`
+    /// Changes selected options of a pin (`PATCH /pins/{cid}`).
     pub async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
         self.document(Method::PATCH, &format!("/pins/{cid}?{}", edit.to_query().encode())).await
     }
 
-    /// `DELETE /pins/{cid}`
+    /// Removes a CID from the pinset (`DELETE /pins/{cid}`).
     pub async fn unpin(&self, cid: Cid) -> Result<Pin> {
         self.document(Method::DELETE, &format!("/pins/{cid}")).await
     }
 
-    /// `POST /pins/ipfs/…`; the path comes from [`parse_path`](super::parse_path).
+    /// Pins the CID that an IPFS path resolves to (`POST /pins/ipfs/…`). Build `path` with
+    /// [`parse_path`](super::parse_path).
     pub async fn pin_path(&self, path: &str, options: &PinOptions) -> Result<Pin> {
         let target = format!("/pins{}?{}", escape_path(path), options.to_query().encode());
         self.document(Method::POST, &target).await
     }
 
-    /// `DELETE /pins/ipfs/…`
+    /// Unpins the CID that an IPFS path resolves to (`DELETE /pins/ipfs/…`).
     pub async fn unpin_path(&self, path: &str) -> Result<Pin> {
         self.document(Method::DELETE, &format!("/pins{}", escape_path(path))).await
     }
 
-    /// `GET /allocations`; the filter is a comma-separated list of pin types.
+    /// Lists the pinset (`GET /allocations`). `filter` is a comma-separated list of pin types.
     pub fn allocations(&self, filter: &str) -> Items<Pin> {
         self.stream(Method::GET, format!("/allocations?filter={}", escape(filter)), Payload::None)
     }
 
-    /// `GET /allocations` with a query: a page, or all of it without a limit.
+    /// Returns one page of the pins that match `query`, or all of them if it has no limit (`GET /allocations`).
     pub async fn find_pins(&self, query: &PinQuery) -> Result<Page<Pin>> {
         let mut page: Page<Pin> =
             self.page(&query_target("/allocations", query, &query.types.to_string())).await?;
-        // an original peer knows no queries and answers with all pins
+        // A Go peer ignores the query and returns all pins, so the client filters too.
         page.items.retain(|pin| query.matches(pin));
         Ok(page)
     }
 
-    /// `GET /allocations` with a query that has no limit.
+    /// Streams the pins that match `query`, which should have no limit (`GET /allocations`).
     pub fn every_pin(&self, query: &PinQuery) -> Items<Pin> {
         let target = query_target("/allocations", query, &query.types.to_string());
         let query = query.clone();
@@ -93,7 +94,7 @@ impl RestClient {
         self.stream(Method::GET, target, Payload::None).filter(move |pin| ready(is_asked(pin))).boxed()
     }
 
-    /// `GET /pins` with a query: a page, or all of it without a limit.
+    /// Returns one page of statuses of the pins that match `query`, or all of them if it has no limit (`GET /pins`).
     pub async fn find_statuses(
         &self,
         query: &PinQuery,
@@ -106,7 +107,7 @@ impl RestClient {
         Ok(page)
     }
 
-    /// `GET /pins` with a query that has no limit.
+    /// Streams the statuses of the pins that match `query`, which should have no limit (`GET /pins`).
     pub fn every_status(&self, query: &PinQuery, filter: &str, local: bool) -> Items<GlobalPinInfo> {
         let target = format!("{}&local={local}", query_target("/pins", query, filter));
         let query = query.clone();
@@ -115,157 +116,158 @@ impl RestClient {
         self.stream(Method::GET, target, Payload::None).filter(move |info| ready(is_asked(info))).boxed()
     }
 
-    /// `GET /allocations/{cid}`
+    /// Returns the pinset entry of a CID (`GET /allocations/{cid}`).
     pub async fn allocation(&self, cid: Cid) -> Result<Pin> {
         self.document(Method::GET, &format!("/allocations/{cid}")).await
     }
 
-    /// `GET /pins/{cid}`
+    /// Returns the status of a CID on all peers, or with `local` on the contacted peer only (`GET /pins/{cid}`).
     pub async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
         self.document(Method::GET, &format!("/pins/{cid}?local={local}")).await
     }
 
-    /// `GET /pins`; the filter is a comma-separated list of statuses, empty for all.
+    /// Lists pin statuses (`GET /pins`). `filter` is a comma-separated list of statuses; an empty filter matches all.
     pub fn status_all(&self, filter: &str, local: bool) -> Items<GlobalPinInfo> {
         let target = format!("/pins?local={local}&filter={}&cids=", escape(filter));
         self.stream(Method::GET, target, Payload::None)
     }
 
-    /// `GET /pins?differ=…`
+    /// Lists the pins whose status differs between `peer` and the contacted peer (`GET /pins?differ=…`).
     pub fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
         self.stream(Method::GET, format!("/pins?differ={peer}&local=false&filter=&cids="), Payload::None)
     }
 
-    /// `GET /pins?cids=…`
+    /// Lists the statuses of the given CIDs (`GET /pins?cids=…`).
     pub fn status_cids(&self, cids: &[Cid], local: bool) -> Items<GlobalPinInfo> {
         let cids: Vec<String> = cids.iter().map(Cid::to_string).collect();
         let target = format!("/pins?local={local}&filter=&cids={}", cids.join(","));
         self.stream(Method::GET, target, Payload::None)
     }
 
-    /// `GET /pins/{cid}/why`
+    /// Explains the state of a CID (`GET /pins/{cid}/why`).
     pub async fn why(&self, cid: Cid) -> Result<Why> {
         self.document(Method::GET, &format!("/pins/{cid}/why")).await
     }
 
-    /// `GET /pins/{cid}/fetching`
+    /// Returns the download progress of the peers that are fetching a CID (`GET /pins/{cid}/fetching`).
     pub async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
         self.document(Method::GET, &format!("/pins/{cid}/fetching")).await
     }
 
-    /// `GET /peers/missing`
+    /// Lists the members that have stopped sending pings (`GET /peers/missing`).
     pub async fn missing_peers(&self) -> Result<Vec<MissingPeer>> {
         self.document(Method::GET, "/peers/missing").await
     }
 
-    /// `GET /health/summary`
+    /// Returns key figures about the peer and its cluster (`GET /health/summary`).
     pub async fn summary(&self) -> Result<Summary> {
         self.document(Method::GET, "/health/summary").await
     }
 
-    /// `POST /pins/{cid}/recover`
+    /// Retries the failed pin or unpin operation of a CID (`POST /pins/{cid}/recover`).
     pub async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
         self.document(Method::POST, &format!("/pins/{cid}/recover?local={local}")).await
     }
 
-    /// `POST /pins/recover`
+    /// Retries all failed pin and unpin operations (`POST /pins/recover`).
     pub fn recover_all(&self, local: bool) -> Items<GlobalPinInfo> {
         self.stream(Method::POST, format!("/pins/recover?local={local}"), Payload::None)
     }
 
-    /// `POST /ipfs/gc`
+    /// Runs garbage collection on the IPFS daemons (`POST /ipfs/gc`).
     pub async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
         self.document(Method::POST, &format!("/ipfs/gc?local={local}")).await
     }
 
-    /// `GET /health/graph`
+    /// Returns the connections among cluster peers and among their IPFS daemons (`GET /health/graph`).
     pub async fn connect_graph(&self) -> Result<ConnectGraph> {
         self.document(Method::GET, "/health/graph").await
     }
 
-    /// `GET /health/alerts`
+    /// Returns the peer's alerts, or `None` if the response is JSON `null` (`GET /health/alerts`).
     pub async fn alerts(&self) -> Result<Option<Vec<Alert>>> {
         self.document(Method::GET, "/health/alerts").await
     }
 
-    /// `GET /health/bandwidth`
+    /// Returns traffic per libp2p protocol, or `None` if the response is JSON `null` (`GET /health/bandwidth`).
     pub async fn bandwidth(&self) -> Result<Option<Bandwidths>> {
         self.document(Method::GET, "/health/bandwidth").await
     }
 
-    /// `GET /health/raft`
+    /// Returns the state of the Raft log (`GET /health/raft`).
     pub async fn raft_health(&self) -> Result<RaftHealth> {
         self.document(Method::GET, "/health/raft").await
     }
 
-    /// `GET /health/audit`
+    /// Compares the actual replicas of each pin with the required ones (`GET /health/audit`). Fully replicated pins are
+    /// listed only if `include_healthy` is set.
     pub fn audit(&self, is_whole: bool) -> Items<AuditRow> {
         self.stream(Method::GET, format!("/health/audit?all={is_whole}"), Payload::None)
     }
 
-    /// `GET /health/activity`; an empty name is every member.
+    /// Lists the running and queued operations of `peer`, or of all members if it is empty (`GET /health/activity`).
     pub fn activity(&self, peer: &str) -> Items<Activity> {
         self.stream(Method::GET, format!("/health/activity?peer={}", escape(peer)), Payload::None)
     }
 
-    /// `GET /ipfs/orphans`
+    /// Lists pins on IPFS daemons that the pinset does not allocate to the daemon's peer (`GET /ipfs/orphans`).
     pub fn orphans(&self, local: bool) -> Items<Orphan> {
         self.stream(Method::GET, format!("/ipfs/orphans?local={local}"), Payload::None)
     }
 
-    /// `DELETE /ipfs/orphans`, or `/ipfs/orphans/{cid}`
+    /// Unpins the orphans that the cluster left behind, either all or only `cid` (`DELETE /ipfs/orphans[/{cid}]`).
     pub fn remove_orphans(&self, cid: Option<Cid>, local: bool) -> Items<Orphan> {
         let one = cid.map(|cid| format!("/{cid}")).unwrap_or_default();
         self.stream(Method::DELETE, format!("/ipfs/orphans{one}?local={local}"), Payload::None)
     }
 
-    /// `POST /peers/{peer}/drain`; peers go by name or id.
+    /// Moves all pins off a peer (`POST /peers/{peer}/drain`). Peers are given by name or ID.
     pub async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
         let to = to.map(|to| format!("?to={}", escape(to))).unwrap_or_default();
         self.document(Method::POST, &format!("/peers/{}/drain{to}", path_escape(peer))).await
     }
 
-    /// `DELETE /peers/{peer}/drain`
+    /// Cancels the drain of a peer (`DELETE /peers/{peer}/drain`).
     pub async fn undrain(&self, peer: &str) -> Result<()> {
         let target = format!("/peers/{}/drain", path_escape(peer));
         self.optional::<serde_json::Value>(Method::DELETE, &target, Payload::None).await.map(|_| ())
     }
 
-    /// `GET /peers/drained`
+    /// Lists the drained peers (`GET /peers/drained`).
     pub async fn drains(&self) -> Result<Vec<Drain>> {
         self.document(Method::GET, "/peers/drained").await
     }
 
-    /// `POST /pins/{cid}/move`; peers go by name or id.
+    /// Moves one replica of a pin to another peer (`POST /pins/{cid}/move`). Peers are given by name or ID.
     pub async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
         let from = from.map(|from| format!("&from={}", escape(from))).unwrap_or_default();
         self.document(Method::POST, &format!("/pins/{cid}/move?to={}{from}", escape(to))).await
     }
 
-    /// `POST /peers/rebalance`
+    /// Moves replicas from fuller peers to emptier ones (`POST /peers/rebalance`).
     pub fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
         let limit = max_bytes.map(|limit| format!("&max-bytes={limit}")).unwrap_or_default();
         self.stream(Method::POST, format!("/peers/rebalance?dry-run={is_dry_run}{limit}"), Payload::None)
     }
 
-    /// `GET /moves`
+    /// Returns the progress of replica moves on each member (`GET /moves`).
     pub async fn moves(&self) -> Result<Vec<MoveProgress>> {
         self.document(Method::GET, "/moves").await
     }
 
-    /// `DELETE /moves`, or `/moves/{cid}`
+    /// Cancels all replica moves, or only the move of `cid` (`DELETE /moves[/{cid}]`).
     pub async fn cancel_moves(&self, cid: Option<Cid>) -> Result<Vec<MoveProgress>> {
         let one = cid.map(|cid| format!("/{cid}")).unwrap_or_default();
         self.document(Method::DELETE, &format!("/moves{one}")).await
     }
 
-    /// `POST` or `DELETE /peers/{peer}/maintenance`
+    /// Turns a peer's maintenance mode on or off (`POST` or `DELETE /peers/{peer}/maintenance`).
     pub async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
         let method = if is_on { Method::POST } else { Method::DELETE };
         self.document(method, &format!("/peers/{}/maintenance", path_escape(peer))).await
     }
 
-    /// `POST /tokens`
+    /// Creates a scoped token (`POST /tokens`).
     pub async fn create_token(&self, request: &TokenRequest) -> Result<CreatedToken> {
         let TokenRequest { name, scope, expire_in } = request;
         let expiry =
@@ -273,32 +275,34 @@ impl RestClient {
         self.document(Method::POST, &format!("/tokens?name={}&scope={scope}{expiry}", escape(name))).await
     }
 
-    /// `GET /tokens`
+    /// Lists the scoped tokens (`GET /tokens`).
     pub async fn tokens(&self) -> Result<Vec<Token>> {
         self.document(Method::GET, "/tokens").await
     }
 
-    /// `DELETE /tokens/{token}`
+    /// Revokes the tokens with the given name or ID (`DELETE /tokens/{token}`).
     pub async fn revoke_token(&self, name_or_id: &str) -> Result<Revocation> {
         self.document(Method::DELETE, &format!("/tokens/{}", path_escape(name_or_id))).await
     }
 
-    /// `GET /peers/maintenance`
+    /// Lists the peers that are in maintenance mode (`GET /peers/maintenance`).
     pub async fn maintenance(&self) -> Result<Vec<Maintenance>> {
         self.document(Method::GET, "/peers/maintenance").await
     }
 
-    /// `GET /peers/{peer}/safe-to-stop`
+    /// Lists the pins that would fall below their minimum replication if `peer` stopped (`GET
+    /// /peers/{peer}/safe-to-stop`).
     pub fn safe_to_stop(&self, peer: &str) -> Items<PinAtRisk> {
         self.stream(Method::GET, format!("/peers/{}/safe-to-stop", path_escape(peer)), Payload::None)
     }
 
-    /// `GET /backup`. A [`Verifier`](crate::backup::Verifier) tells whether the lines are complete.
+    /// Streams a backup of the pinset (`GET /backup`). Check it with a [`Verifier`](crate::backup::Verifier).
     pub fn backup(&self) -> Items<crate::backup::Line> {
         self.stream(Method::GET, "/backup".to_owned(), Payload::None)
     }
 
-    /// `GET /events`, after the event with an id or from now on. The first one has the id after which the others come.
+    /// Streams the events after the ID `after`, or only new events (`GET /events`). The first item carries the ID after
+    /// which the stream starts.
     pub fn events(&self, after: Option<u64>, filter: &EventFilter) -> Items<Event> {
         let mut query = Query::default();
         query.set("after", after.map(|after| after.to_string()).unwrap_or_default());
@@ -308,22 +312,23 @@ impl RestClient {
         self.stream(Method::GET, format!("/events?{}", query.encode()), Payload::None)
     }
 
-    /// `GET /about`
+    /// Returns facts about the peer that a user interface needs to decide which actions to offer (`GET /about`).
     pub async fn about(&self) -> Result<About> {
         self.document(Method::GET, "/about").await
     }
 
-    /// `GET /monitor/metrics/{name}`
+    /// Returns each peer's latest metric with the given name (`GET /monitor/metrics/{name}`).
     pub async fn metrics(&self, name: &str) -> Result<Option<Vec<Metric>>> {
         self.document(Method::GET, &format!("/monitor/metrics/{}", path_escape(name))).await
     }
 
-    /// `GET /monitor/metrics`
+    /// Returns the names of the known metrics (`GET /monitor/metrics`).
     pub async fn metric_names(&self) -> Result<Option<Vec<String>>> {
         self.document(Method::GET, "/monitor/metrics").await
     }
 
-    /// `POST /add`; the query is that of [`AddParams::to_query`](crate::types::AddParams::to_query).
+    /// Uploads files and pins their root (`POST /add`). Build `query` with
+    /// [`AddParams::to_query`](crate::types::AddParams::to_query).
     pub fn add(&self, query: &Query, upload: Box<dyn Upload>) -> Items<AddedOutput> {
         self.stream(Method::POST, format!("/add?{}", query.encode()), Payload::Files(upload))
     }
@@ -333,7 +338,7 @@ fn query_target(path: &str, query: &PinQuery, filter: &str) -> String {
     format!("{path}?{}&filter={}", query.to_query().encode(), escape(filter))
 }
 
-/// A path as it stands in a URL.
+/// Percent-encodes each segment of a path for use in a URL.
 fn escape_path(path: &str) -> String {
     path.split('/').map(path_escape).collect::<Vec<_>>().join("/")
 }

@@ -1,4 +1,4 @@
-//! A client of a cluster in this process: the same requests and answers as over a socket, without one.
+//! A REST client for a peer in the same process, connected through an in-memory pipe instead of a socket.
 
 use std::io;
 use std::path::Path;
@@ -18,13 +18,13 @@ use crate::http::conn::PeerAddr;
 use crate::http::writes_through;
 use crate::rest::Rest;
 
-/// Bytes on their way in one direction of a connection.
+/// Buffer size of the in-memory pipe, per direction.
 const PIPE_BYTES: usize = 64 * 1024;
 
-/// Longest head of a request: room for the CIDs of a long command line.
+/// Maximum size of the request line and headers. It allows for all the CIDs of a long command line.
 const MAX_HEADER_BYTES: i64 = 8 * 1024 * 1024;
 
-/// Our end of a connection; the task that serves the other one ends with it.
+/// The client's end of an in-memory connection. Dropping it aborts the server task.
 struct Served {
     ours: DuplexStream,
     _serving: JoinSet<()>,
@@ -39,8 +39,8 @@ impl AsyncRead for Served {
 writes_through!(Served, ours);
 
 impl RestClient {
-    /// Asks `api`. Each request is a connection through memory, served by a task of its own; requests and
-    /// answers are the same as over a socket, byte for byte. No other process can reach it, so it needs no credentials.
+    /// Creates a client for a peer in this process. Each request uses its own in-memory connection and server task, and
+    /// exchanges the same bytes as over a socket. No credentials are needed, because no other process can connect.
     pub fn over(api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let config = HttpApi { max_header_bytes: MAX_HEADER_BYTES, ..HttpApi::rest() };
         let rest = Rest::new(&config, Path::new("/"), api)

@@ -1,4 +1,4 @@
-//! [`ClusterApi`] over HTTP.
+//! The implementation of [`ClusterApi`] for [`RestClient`].
 
 use std::sync::Arc;
 
@@ -14,12 +14,12 @@ use crate::types::{
     PinQuery, PinTypes, RaftHealth, Revocation, Summary, Token, TokenRequest, TrackerStatus, Version, Why,
 };
 
-/// Items with the errors of the seam.
+/// Converts the errors in a stream from client errors to [`api::Error`].
 fn items<T: Send + 'static>(items: super::Items<T>) -> Items<T> {
     items.map(|item| item.map_err(api::Error::from)).boxed()
 }
 
-/// What the REST API has no route for.
+/// Returns the error for an operation that has no REST route.
 fn no_route<T>(what: &str) -> Result<T> {
     Err(Error::internal(format!("{what} is not offered by the REST API")))
 }
@@ -130,7 +130,7 @@ impl ClusterApi for RestClient {
 
     async fn why(&self, cid: Cid) -> Result<Why> {
         match RestClient::why(self, cid).await {
-            // an original peer has no such route
+            // Go peers do not have this route.
             Err(error) if matches!(error.code, 404 | 405) => api::composed_why(self, cid).await,
             answer => Ok(answer?),
         }
@@ -138,7 +138,7 @@ impl ClusterApi for RestClient {
 
     async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
         match RestClient::fetching(self, cid).await {
-            // an original peer has no such route
+            // Go peers do not have this route.
             Err(error) if matches!(error.code, 404 | 405) => Ok(Vec::new()),
             answer => Ok(answer?),
         }
@@ -146,7 +146,7 @@ impl ClusterApi for RestClient {
 
     async fn missing_peers(&self) -> Result<Vec<MissingPeer>> {
         match RestClient::missing_peers(self).await {
-            // an original peer has no such route
+            // Go peers do not have this route.
             Err(error) if matches!(error.code, 404 | 405) => Ok(Vec::new()),
             answer => Ok(answer?),
         }
@@ -244,7 +244,7 @@ impl ClusterApi for RestClient {
             events = RestClient::events(self, None, &EventFilter::default());
             first = events.next().await;
         }
-        // the first one has the id after which the others come
+        // The first event only carries the ID after which the stream starts.
         let first = first.ok_or_else(|| Error::internal("the peer has sent no events"))??;
         let batches = events.filter_map(|event| {
             future::ready(event.ok().map(|event| Arc::new(EventBatch::new(vec![event]))))
@@ -254,7 +254,7 @@ impl ClusterApi for RestClient {
 
     async fn about(&self) -> Result<About> {
         match RestClient::about(self).await {
-            // an original peer has no such route
+            // Go peers do not have this route.
             Err(error) if matches!(error.code, 404 | 405) => Ok(About::default()),
             answer => Ok(answer?),
         }
@@ -267,7 +267,8 @@ impl ClusterApi for RestClient {
     }
 }
 
-/// The statuses of a filter, each named exactly: a name of a group would widen the answer.
+/// Formats a status filter as a comma-separated list. Group names such as `error` are avoided, because they could match
+/// more statuses than `filter` does.
 pub fn status_filter(filter: TrackerStatus) -> String {
     let names: Vec<&str> = TrackerStatus::all()
         .filter(|one| one.0.is_power_of_two() && filter.0 & one.0 != 0)

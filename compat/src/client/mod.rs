@@ -1,15 +1,15 @@
-//! [`ClusterApi`](crate::api::ClusterApi) over HTTP: what `ipfs-cluster-ctl` and the shell talk through.
+//! The REST API client, which `ipfs-cluster-ctl` and the shell use too. Start with [`RestClient`].
 //!
 //! ```text
 //! methods (ClusterApi) ──► calls (paths, queries, types) ──► request (one exchange, failover) ──► transport
 //!                                         upload ──► multipart body
 //! ```
 //!
-//! - A request is one connection: nothing is kept open between calls, and nothing outlives the answer.
-//! - Endpoints are tried in order, one attempt each; the next is tried only when no HTTP answer was obtained.
-//!   Any answer, even 5xx, is final.
-//! - A failure without an answer has [`Error::code`] 0 and Go's shape `Get "<url>": <cause>`.
-//! - Long answers are read as they come; their late errors come from the trailer `X-Stream-Error`.
+//! - Each request uses a new connection, which is closed when the response is dropped. There is no pooling.
+//! - Endpoints are tried in order, once each. The client fails over only if it got no HTTP response; any response, even
+//!   a 5xx, is final.
+//! - A failure without a response has [`Error::code`] 0 and a message in Go's format, `Get "<url>": <cause>`.
+//! - Long responses are streamed. An error that occurs mid-stream arrives in the `X-Stream-Error` trailer.
 
 mod calls;
 mod local;
@@ -41,13 +41,13 @@ use crate::types::Multiaddr;
 
 use self::transport::{Endpoint, Means};
 
-/// A failed call, as `ipfs-cluster-ctl` prints it.
+/// The error of a [`RestClient`] call, in the form that `ipfs-cluster-ctl` prints.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// The HTTP status; 0 if there was no answer.
+    /// The HTTP status, or 0 if no response was received.
     pub code: u16,
-    /// The peer's answer, or why there is none.
+    /// The peer's error message, or the reason why no response was received.
     pub message: String,
 }
 
@@ -63,41 +63,45 @@ impl From<Error> for api::Error {
     }
 }
 
-/// The result of a call.
+/// The result of a [`RestClient`] call.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// A long answer: items as they arrive, an error as the last item.
+/// A streamed response. An error is always the last item.
 pub type Items<T> = futures::stream::BoxStream<'static, Result<T>>;
 
-/// Where a cluster is and how it is queried.
+/// Connection settings for [`RestClient::new`].
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// Endpoints in the order of preference. Names are looked up by [`RestClient::new`].
+    /// Addresses of REST APIs in order of preference. [`RestClient::new`] resolves DNS names.
     pub hosts: Vec<Multiaddr>,
-    /// User name for basic authentication; empty is none.
+    /// User name for basic authentication. If empty, no credentials are sent.
     pub username: String,
-    /// Its password.
+    /// Password for basic authentication.
     pub password: String,
-    /// HTTP over TLS; `None` is without.
+    /// TLS settings. `None` selects plain HTTP.
     pub tls: Option<tls::Client>,
-    /// How addresses are reached that name a peer; `None` takes them for those of its HTTP.
+    /// Connects to addresses that contain a peer ID, for HTTP over libp2p. With `None`, such addresses are treated as
+    /// ordinary HTTP endpoints.
     pub dialer: Option<Dialer>,
-    /// Longest exchange, its stream included; `None` is no limit.
+    /// Time limit for a request, including the streaming of its response. `None` means no limit.
     pub timeout: Option<Duration>,
 }
 
-/// A cluster peer, called over HTTP.
+/// A client for the REST API of a Rust or Go cluster peer.
+///
+/// It has one method per route, and also implements [`ClusterApi`](crate::api::ClusterApi). The [crate
+/// documentation](crate) has an example.
 #[derive(Debug, Clone)]
 pub struct RestClient {
     endpoints: Vec<Endpoint>,
     authorization: Option<HeaderValue>,
     timeout: Option<Duration>,
-    /// Where requests that write are noted instead of being sent.
+    /// If set, write requests are recorded here instead of being sent.
     rehearsal: Option<Rehearsal>,
 }
 
 impl RestClient {
-    /// Looks up names; sends no request yet.
+    /// Creates a client. Resolves DNS names, but sends no request.
     pub async fn new(options: Options) -> std::result::Result<Self, String> {
         let means = Means { tls: options.tls, dialer: options.dialer };
         let mut endpoints = Vec::new();
@@ -116,7 +120,7 @@ impl RestClient {
         Ok(Self { endpoints, authorization, timeout: options.timeout, rehearsal: None })
     }
 
-    /// The same with a bearer token in place of a name and a password.
+    /// Makes the client authenticate with a bearer token instead of a user name and password.
     pub fn with_token(mut self, token: &str) -> std::result::Result<Self, String> {
         let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
             .map_err(|_| "the token cannot be sent in a header".to_owned())?;
@@ -125,7 +129,7 @@ impl RestClient {
         Ok(self)
     }
 
-    /// The same without limit on the time of an exchange, or with another one.
+    /// Replaces the time limit for each request. `None` removes the limit.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Option<Duration>) -> Self {
         self.timeout = timeout;

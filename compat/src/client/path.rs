@@ -1,10 +1,10 @@
-//! IPFS paths, as boxo's `path.NewPath` reads them.
+//! Parsing of IPFS paths, compatible with boxo's `path.NewPath`.
 
 use crate::go::path::parse_below_ipfs;
 use crate::types::parse_cid;
 
-/// Reads an argument that is a CID or a path; gives the path as the API takes it. The error is Go's text, about
-/// the argument with `/ipfs/` before it, whatever it began with.
+/// Converts a CID or an IPFS path to the path form that the API expects. As in Go, the error message always quotes the
+/// argument with `/ipfs/` prepended.
 pub fn parse_path(argument: &str) -> Result<String, String> {
     parse_below_ipfs(argument, false, parse_cid)
 }
@@ -23,7 +23,7 @@ mod tests {
         assert_eq!(parse_path("/ipns/example.org").unwrap(), "/ipns/example.org");
     }
 
-    /// Recorded from 1.1.6, `ctl-bad-arguments.json`.
+    /// The messages were recorded from ipfs-cluster 1.1.6, in `ctl-bad-arguments.json`.
     #[test]
     fn errors_speak_of_the_argument_below_ipfs() {
         for (argument, error) in [

@@ -1,4 +1,4 @@
-//! Requests that are written down instead of being sent: what a command would do.
+//! Dry runs: a client mode that records write requests instead of sending them.
 
 use std::sync::Arc;
 
@@ -8,23 +8,23 @@ use parking_lot::Mutex;
 use super::request::Payload;
 use super::{Error, RestClient};
 
-/// Most requests that are kept; later ones are counted only.
+/// Maximum number of recorded requests. Further requests are dropped.
 const MAX_NOTED: usize = 10_000;
 
-/// The requests of a client that sends none that writes.
+/// The write requests recorded by a dry-run client; see [`RestClient::rehearsing`].
 #[derive(Debug, Clone, Default)]
 pub struct Rehearsal {
-    /// Taken for a push or to empty it, never over an await.
+    /// One line per request. The lock is never held across an await.
     noted: Arc<Mutex<Vec<String>>>,
 }
 
 impl Rehearsal {
-    /// What would have been sent so far, a line each; they are forgotten.
+    /// Returns the recorded requests, one line each, and clears the record.
     pub fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.noted.lock())
     }
 
-    /// Notes a request; the error that stands for its answer.
+    /// Records a request and returns the error that the caller gets instead of a response.
     pub(super) fn note(&self, method: &Method, target: &str, payload: &Payload) -> Error {
         let body = match payload {
             Payload::None => String::new(),
@@ -40,7 +40,8 @@ impl Rehearsal {
 }
 
 impl RestClient {
-    /// A client that reads as this one does and writes nothing: what it would send is noted, and answered with an error.
+    /// Returns a dry-run copy of this client and its request log. The copy sends `GET` requests normally. Any other
+    /// request is recorded in the log and fails without being sent.
     pub fn rehearsing(&self) -> (Self, Rehearsal) {
         let rehearsal = Rehearsal::default();
         (Self { rehearsal: Some(rehearsal.clone()), ..self.clone() }, rehearsal)

@@ -1,4 +1,4 @@
-//! One exchange: connect, send, and read one document or many.
+//! One HTTP exchange: connecting with failover, sending the request, and decoding one or many JSON documents.
 
 use std::time::Duration;
 
@@ -21,53 +21,53 @@ use crate::http::client::{Link, Reply};
 use crate::http::respond::X_NEXT_CURSOR;
 use crate::types::Page;
 
-/// Largest single document of an answer; the status of one CID on thousands of peers is far below.
+/// Maximum size of one JSON document in a response. The status of a CID on thousands of peers is far smaller.
 const MAX_DOCUMENT_BYTES: usize = 256 * 1024 * 1024;
 
-/// What a program of ours calls itself.
+/// Value of the `User-Agent` header.
 const AGENT: HeaderValue = HeaderValue::from_static("ipfs-cluster-rs");
 
-/// What the log calls this client. (Go: `api/rest/client/client.go`)
+/// Log facility of the client. Go: `api/rest/client/client.go`.
 const LOG: &str = "apiclient";
 
-/// Trailer of a late error. (Go: `api/common`)
+/// Name of the trailer that carries an error that occurred mid-stream. Go: `api/common`.
 const STREAM_ERROR: &str = "X-Stream-Error";
 
 type Body = UnsyncBoxBody<Bytes, api::Error>;
 
-/// What a request carries.
+/// The body of a request.
 pub(super) enum Payload {
     None,
     Document(Vec<u8>),
     Files(Box<dyn Upload>),
 }
 
-/// An answer whose head has arrived.
+/// A response whose headers have arrived and whose body is still unread.
 struct Answer {
     status: StatusCode,
-    /// Where a list goes on.
+    /// Cursor of the next page, if the response is one page of a list.
     next: Option<String>,
     body: Reply<Body>,
     what: What,
     deadline: Option<Instant>,
 }
 
-/// How an exchange is called in messages.
+/// Information about a request that its error messages need.
 struct What {
-    /// `Get "<url>"`
+    /// Prefix of error messages, such as `Get "<url>"`.
     name: String,
     failure: Failure,
 }
 
 impl What {
-    /// A failure without an answer; that of the upload comes first, as it causes the others.
+    /// Builds the error for a request without a response. An upload error replaces `cause`, since it is the root cause.
     fn failed(&self, cause: &str) -> Error {
         let cause = self.failure.get().unwrap_or_else(|| cause.to_owned());
         Error { code: 0, message: format!("{}: {cause}", self.name) }
     }
 }
 
-/// An error document.
+/// The JSON body of an error response.
 #[derive(Deserialize)]
 struct Refusal {
     code: u16,
@@ -75,7 +75,7 @@ struct Refusal {
 }
 
 impl RestClient {
-    /// One document; `None` if the answer has none (202, 204).
+    /// Sends a request and decodes one JSON document. Returns `None` for status 202 and 204.
     pub(super) async fn optional<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -93,7 +93,7 @@ impl RestClient {
         decode(&body, status).map(Some)
     }
 
-    /// One document.
+    /// Sends a request without a body and decodes one JSON document.
     pub(super) async fn document<T: DeserializeOwned>(&self, method: Method, target: &str) -> Result<T> {
         match self.optional(method, target, Payload::None).await? {
             Some(value) => Ok(value),
@@ -101,7 +101,7 @@ impl RestClient {
         }
     }
 
-    /// Documents as they come.
+    /// Sends a request and streams the JSON documents of the response.
     pub(super) fn stream<T: DeserializeOwned + Send + 'static>(
         &self,
         method: Method,
@@ -126,7 +126,7 @@ impl RestClient {
             .boxed()
     }
 
-    /// The documents of a page, and where the list goes on.
+    /// Fetches one page of a list, with the cursor of the next page.
     pub(super) async fn page<T: DeserializeOwned>(&self, target: &str) -> Result<Page<T>> {
         let mut documents = self.documents(Method::GET, target, Payload::None).await?;
         let (mut items, next) = (Vec::new(), documents.answer.next.take());
@@ -149,7 +149,7 @@ impl RestClient {
         Ok(Documents { answer, buffer: BytesMut::new(), searched: 0, trailers: None, is_at_end: false })
     }
 
-    /// Sends a request to the first endpoint that answers.
+    /// Sends a request to each endpoint in turn until one responds.
     async fn open(&self, method: Method, target: &str, payload: Payload) -> Result<Answer> {
         if let Some(rehearsal) = self.rehearsal.as_ref().filter(|_| method != Method::GET) {
             return Err(rehearsal.note(&method, target, &payload));
@@ -171,7 +171,7 @@ impl RestClient {
                 }
                 Err(late) => return Err(what.failed(late)),
             };
-            // Files can be read once; a document can be sent again.
+            // An upload can be read only once, but a JSON body can be resent to the next endpoint.
             let body = match payload.take() {
                 Some(Payload::Document(bytes)) => {
                     payload = Some(Payload::Document(bytes.clone()));
@@ -235,13 +235,13 @@ impl RestClient {
     }
 }
 
-/// `GET` as Go's errors call it.
+/// Capitalises an HTTP method as in Go's error messages: `GET` becomes `Get`.
 fn title(method: &Method) -> String {
     let name = method.as_str();
     name.chars().take(1).chain(name.chars().skip(1).map(|c| c.to_ascii_lowercase())).collect()
 }
 
-/// Waits until a deadline.
+/// Awaits `work`, or fails with Go's timeout message at `deadline`.
 async fn limited<T>(
     deadline: Option<Instant>,
     work: impl Future<Output = T>,
@@ -254,7 +254,7 @@ async fn limited<T>(
     }
 }
 
-/// The error an answer is, if it is one.
+/// Converts a 4xx or 5xx response to an error.
 fn refused(status: StatusCode, body: &[u8]) -> Result<()> {
     if !(400..600).contains(&status.as_u16()) {
         return Ok(());
@@ -273,7 +273,7 @@ fn decode<T: DeserializeOwned>(document: &[u8], status: StatusCode) -> Result<T>
 }
 
 impl Answer {
-    /// The next frame of the body.
+    /// Reads the next frame of the response body.
     async fn frame(&mut self) -> Result<Option<http_body::Frame<Bytes>>> {
         let late = "context deadline exceeded (Client.Timeout or context cancellation while reading body)";
         match limited(self.deadline, self.body.frame()).await {
@@ -287,7 +287,7 @@ impl Answer {
         }
     }
 
-    /// The whole body.
+    /// Reads the entire response body.
     async fn collect(mut self) -> Result<Vec<u8>> {
         let mut body = Vec::new();
         while let Some(frame) = self.frame().await? {
@@ -309,11 +309,11 @@ fn too_long(status: StatusCode) -> Error {
     }
 }
 
-/// A body of one document a line.
+/// Decoder for a newline-delimited JSON response body.
 struct Documents {
     answer: Answer,
     buffer: BytesMut,
-    /// How much of the buffer is known to hold no line feed.
+    /// Length of the buffer prefix that is known to contain no line feed.
     searched: usize,
     trailers: Option<HeaderMap>,
     is_at_end: bool,
@@ -321,7 +321,7 @@ struct Documents {
 
 impl Documents {
     async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>> {
-        // a fast server would leave the reader of the list no time for anything else, such as Ctrl-C
+        // Yield regularly, or a fast server would starve the caller's other work, such as handling Ctrl-C.
         tokio::task::coop::consume_budget().await;
         loop {
             if let Some(at) = self.buffer[self.searched..].iter().position(|&byte| byte == b'\n') {
@@ -355,7 +355,7 @@ impl Documents {
         }
     }
 
-    /// The error in a trailer.
+    /// Returns the upload error or the error in the response trailer, if there is one.
     fn late_error(&mut self) -> Result<()> {
         if self.answer.what.failure.get().is_some() {
             return Err(self.answer.what.failed(""));

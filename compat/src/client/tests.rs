@@ -1,4 +1,4 @@
-//! Exchanges with a server that answers as the test configures it.
+//! Tests of the REST client against scripted servers and the fake cluster.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use crate::api::{self, Entry, EntryKind, Upload};
 use crate::testing::cluster::FakeCluster;
 use crate::types::{AddParams, Cid, TrackerStatus, parse_multiaddr};
 
-/// Answers one connection with `reply` after a request that ends in `until`; gives what it read.
+/// Serves one connection: reads until the request ends with `until`, then sends `reply`. The task returns the request.
 #[allow(clippy::disallowed_methods, reason = "the test joins it")]
 async fn serve(reply: &'static str, until: &'static str) -> (SocketAddr, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -158,7 +158,7 @@ async fn files_are_sent_as_a_form() {
     let seen = served.await.unwrap();
     let (head, body) = seen.split_once("\r\n\r\n").unwrap();
     let boundary = head.split("boundary=").nth(1).unwrap().lines().next().unwrap();
-    // Chunk sizes aside.
+    // Remove the chunk-size lines of the chunked encoding.
     let body: String = body.split("\r\n").filter(|line| !line.bytes().all(|b| b.is_ascii_hexdigit())).fold(
         String::new(),
         |mut all, line| {
@@ -237,7 +237,7 @@ async fn why_is_put_together_where_a_peer_has_no_such_route() {
     let client = RestClient::over(Arc::new(cluster.clone())).unwrap();
     let cid = crate::types::parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
     cluster.insert_pin(crate::types::Pin::new(cid));
-    // as an original peer answers the path
+    // A Go peer responds to this path with a plain 404.
     cluster.fail("why", api::Error { kind: api::ErrorKind::NotFound, message: "404 page not found".into() });
     let why = api::ClusterApi::why(&client, cid).await.unwrap();
     assert!(why.pin.is_some() && why.choice.is_none());

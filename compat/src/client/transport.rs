@@ -1,4 +1,4 @@
-//! Where an endpoint is and how it is reached, with Go's error message when it is not.
+//! Resolution of endpoint addresses and opening of connections. Error messages match Go's.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -12,14 +12,15 @@ use crate::http::listen::{Duplex, Given, Stream};
 use crate::http::tls;
 use crate::types::multiaddr_peer;
 
-/// Opens a stream to an address that names a peer, for HTTP over libp2p; the error is the text after the URL.
+/// Opens a stream to an address that contains a peer ID, for HTTP over libp2p.
 #[derive(Clone)]
 pub struct Dialer(Arc<Dial>);
 
 type Dial = dyn Fn(Multiaddr) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>> + Send + Sync;
 
 impl Dialer {
-    /// Dials with `dial`.
+    /// Creates a dialer from a function. The function's error text appears after the URL in the request's error
+    /// message.
     pub fn new(
         dial: impl Fn(Multiaddr) -> BoxFuture<'static, Result<Box<dyn Duplex>, String>> + Send + Sync + 'static,
     ) -> Self {
@@ -33,20 +34,20 @@ impl fmt::Debug for Dialer {
     }
 }
 
-/// How endpoints are reached that are more than a socket.
+/// Optional transports for reaching an endpoint.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Means {
-    /// HTTP over TLS.
+    /// Settings for HTTP over TLS.
     pub(super) tls: Option<tls::Client>,
-    /// HTTP over libp2p.
+    /// Dialer for HTTP over libp2p.
     pub(super) dialer: Option<Dialer>,
 }
 
-/// One place to ask.
+/// One resolved REST API address.
 #[derive(Debug, Clone)]
 pub(super) struct Endpoint {
     scheme: &'static str,
-    /// Host and port as they stand in a URL.
+    /// Host and port as written in a URL.
     authority: String,
     target: Target,
 }
@@ -54,13 +55,13 @@ pub(super) struct Endpoint {
 #[derive(Debug, Clone)]
 enum Target {
     Socket(dial::Endpoint),
-    /// The addresses of one name.
+    /// The IP addresses that one DNS name resolved to.
     Ips(Vec<SocketAddr>),
     Given(Multiaddr, Dialer),
 }
 
 impl Endpoint {
-    /// What a multiaddress stands for.
+    /// Resolves a multiaddress to endpoints.
     pub(super) async fn resolve(address: &Multiaddr, means: &Means) -> Result<Vec<Self>, String> {
         if let (Some(peer), Some(dialer)) = (multiaddr_peer(address), &means.dialer) {
             return Ok(vec![Self {
@@ -85,7 +86,7 @@ impl Endpoint {
             (dial::Endpoint::Name(name, port, wants_v6), None) => {
                 let found = dial::addresses(&name, port, wants_v6).await;
                 let found = found.map_err(|failure| failure.reason())?;
-                // called by the first, whichever answers
+                // The URL shows the first IP address, whichever one accepts the connection.
                 (scheme, as_written(found[0].to_string()), Target::Ips(found))
             }
             (socket, tls) => {
@@ -97,7 +98,7 @@ impl Endpoint {
         Ok(vec![Self { scheme, authority, target }])
     }
 
-    /// The cluster of this process, behind `dialer`.
+    /// Returns the endpoint of an in-process peer that is reached through `dialer`.
     pub(super) fn in_process(dialer: Dialer) -> Self {
         Self {
             scheme: "cluster",
@@ -106,17 +107,17 @@ impl Endpoint {
         }
     }
 
-    /// The `Host` of requests.
+    /// Returns the value of the `Host` header.
     pub(super) fn authority(&self) -> &str {
         &self.authority
     }
 
-    /// The URL of a path and query here, for messages.
+    /// Returns the full URL of a path and query, for use in messages.
     pub(super) fn url(&self, target: &str) -> String {
         format!("{}://{}{target}", self.scheme, self.authority)
     }
 
-    /// Opens a connection; the error is Go's text.
+    /// Opens a connection. Error messages match Go's.
     pub(super) async fn connect(&self) -> Result<Stream, String> {
         let connected = match &self.target {
             Target::Socket(endpoint) => dial::connect(endpoint).await,

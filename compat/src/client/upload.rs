@@ -1,4 +1,4 @@
-//! The body of an add: files as a multipart form, in the dialect of Go's `files.MultiFileReader`.
+//! Encodes an upload as a multipart form, in the format of Go's `files.MultiFileReader`.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use crate::api::{self, EntryKind, Upload};
 use crate::go::query::{escape, escape_raw};
 
-/// Why an upload broke off, for the code that finds that the request failed. Taken by the body and by the request,
-/// never across an await.
+/// The error that aborted an upload. The request body sets it, and the request reports it as the cause of its own
+/// failure. The lock is never held across an await.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Failure(Arc<Mutex<Option<String>>>);
 
@@ -20,13 +20,13 @@ impl Failure {
         *self.0.lock() = Some(error.message.clone());
     }
 
-    /// What was set.
+    /// Returns the upload's error message, if the upload failed.
     pub(super) fn get(&self) -> Option<String> {
         self.0.lock().clone()
     }
 }
 
-/// A boundary no content contains, but by a chance of one in 2^240.
+/// Returns a random multipart boundary. With 240 bits, a collision with file content is negligible.
 pub(super) fn boundary() -> String {
     hex::encode(rand::random::<[u8; 30]>())
 }
@@ -35,13 +35,13 @@ struct State {
     upload: Box<dyn Upload>,
     boundary: String,
     failure: Failure,
-    /// Whether the current entry is a file with content to come.
+    /// Whether the current entry is a file that may have unread content.
     in_file: bool,
     is_first: bool,
     is_done: bool,
 }
 
-/// The frames of a body, read from the upload as the connection takes them.
+/// Returns the frames of the request body. The upload is read only as fast as the connection accepts data.
 pub(super) fn frames(
     upload: Box<dyn Upload>,
     boundary: String,

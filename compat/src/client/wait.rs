@@ -1,4 +1,4 @@
-//! Waiting until a pin has a status on enough peers.
+//! Polling until a pin has reached a status on enough peers.
 
 use std::time::Duration;
 
@@ -7,37 +7,37 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::{Error, RestClient};
 use crate::types::{Cid, GlobalPinInfo, TrackerStatus};
 
-/// What is waited for.
+/// Parameters of [`RestClient::wait`].
 #[derive(Debug, Clone, Copy)]
 pub struct Wait {
-    /// Whose status.
+    /// The CID whose status is polled.
     pub cid: Cid,
-    /// The status every peer shall have.
+    /// The status to wait for.
     pub target: TrackerStatus,
-    /// How many peers suffice; 0 or less is all.
+    /// Number of peers that must reach the status. Zero or less means all peers.
     pub limit: i64,
-    /// Pause before each look.
+    /// Polling interval. The first poll happens after one interval.
     pub every: Duration,
-    /// Longest wait; zero is for ever.
+    /// Maximum time to wait. Zero means no limit.
     pub timeout: Duration,
 }
 
-/// Why waiting ended without the status.
+/// The reason why [`RestClient::wait`] ended before the status was reached.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WaitError {
-    /// The peer could not be queried.
+    /// A status request failed.
     #[error(transparent)]
     Call(#[from] Error),
-    /// A peer reports an error, so the status will not come. (Go: `api/rest/client/methods.go`)
+    /// A peer reports an error or an undefined status. Holds the target status. Go: `api/rest/client/methods.go`.
     #[error("error has occurred while attempting to reach status: {0}")]
     Failed(TrackerStatus),
-    /// The time is up. (Go: `context`)
+    /// The timeout expired. The message is that of Go's `context` package.
     #[error("context deadline exceeded")]
     DeadlineExceeded,
 }
 
 impl RestClient {
-    /// Looks at the status until it is reached; the last one seen.
+    /// Polls the status of a CID until enough peers have reached the target, and returns the final status.
     pub async fn wait(&self, wait: Wait) -> Result<GlobalPinInfo, WaitError> {
         let looking = async {
             let mut ticks = tokio::time::interval_at(Instant::now() + wait.every, wait.every);
@@ -57,7 +57,7 @@ impl RestClient {
     }
 }
 
-/// Whether enough peers have the status.
+/// Returns whether enough peers have the target status. Fails if any peer reports an error.
 fn is_reached(wait: &Wait, status: &GlobalPinInfo) -> Result<bool, WaitError> {
     let errors = [
         TrackerStatus::UNDEFINED,

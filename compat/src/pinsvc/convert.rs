@@ -1,10 +1,10 @@
-//! Between the cluster's pins and statuses and the service's.
+//! Conversions between the cluster's pins and statuses and those of the Pinning Service API.
 
 use super::types::{Filters, Pin, PinStatus, Status};
 use crate::go::time::{Duration, Time};
 use crate::types::{self, Cid, GlobalPinInfo, PinOptions, TrackerStatus};
 
-/// The statuses of the cluster that a status of the service stands for, the strongest first.
+/// Maps each Pinning Service status to cluster statuses, in order of precedence.
 const STATUSES: [(Status, TrackerStatus); 4] = [
     (Status::FAILED, TrackerStatus::ERROR),
     (Status::QUEUED, TrackerStatus::PIN_QUEUED),
@@ -12,19 +12,19 @@ const STATUSES: [(Status, TrackerStatus); 4] = [
     (Status::PINNED, TrackerStatus::PINNED),
 ];
 
-/// The filter of the cluster for one of the service.
+/// Converts a Pinning Service status filter to a cluster status filter.
 pub(super) fn to_tracker(filter: Status) -> TrackerStatus {
     let wanted = STATUSES.iter().filter(|(status, _)| filter.holds(*status));
     wanted.fold(TrackerStatus::UNDEFINED, |union, (_, status)| union.union(*status))
 }
 
-/// The status of a pin whose peers report `union` altogether; `None` if it is none that users of the service see. What
-/// no peer reports has failed.
+/// Converts the union of the peers' statuses to a Pinning Service status, or `None` if the API has no equivalent. A pin
+/// that no peer reports counts as failed.
 fn from_tracker(union: TrackerStatus) -> Option<Status> {
     STATUSES.iter().find(|(_, status)| union.matches(*status)).map(|(status, _)| *status)
 }
 
-/// A pin to submit: recursive, with the cluster's factors.
+/// Builds a recursive cluster pin with the default replication factors.
 pub(super) fn to_cluster(pin: Pin, cid: Cid) -> types::Pin {
     let options = PinOptions {
         name: pin.name,
@@ -35,7 +35,7 @@ pub(super) fn to_cluster(pin: Pin, cid: Cid) -> types::Pin {
     types::Pin::with_options(cid, options)
 }
 
-/// A pin just submitted; the delegates are for the caller to fill in.
+/// Returns the status of a newly submitted pin. The caller fills in the delegates.
 pub(super) fn submitted(pin: types::Pin) -> PinStatus {
     PinStatus {
         request_id: pin.cid,
@@ -51,7 +51,7 @@ pub(super) fn submitted(pin: types::Pin) -> PinStatus {
     }
 }
 
-/// The view of all peers of `cid`; `None` if that is nothing users of the service see.
+/// Combines all peers' statuses of `cid` into one Pinning Service status, or `None` if the API has no equivalent.
 pub(super) fn stated(cid: Cid, info: GlobalPinInfo) -> Option<PinStatus> {
     let union = info.peer_map.values().fold(TrackerStatus::UNDEFINED, |union, row| union.union(row.status));
     let status = from_tracker(union)?;
@@ -65,7 +65,8 @@ pub(super) fn stated(cid: Cid, info: GlobalPinInfo) -> Option<PinStatus> {
     Some(PinStatus { request_id: cid, status, created: place(info.created, &cid), pin, delegates })
 }
 
-/// Whether a list shows a pin: it has a status that users see, and matches the filters on name, metadata and age.
+/// Returns whether a pin belongs in a list: it has a Pinning Service status and matches the name, metadata and time
+/// filters.
 pub(super) fn is_listed(info: &GlobalPinInfo, at: Time, filters: &Filters, before: Time) -> bool {
     let union = info.peer_map.values().fold(TrackerStatus::UNDEFINED, |union, row| union.union(row.status));
     from_tracker(union).is_some()
@@ -74,8 +75,8 @@ pub(super) fn is_listed(info: &GlobalPinInfo, at: Time, filters: &Filters, befor
         && filters.match_pin(&info.name, info.metadata.as_ref())
 }
 
-/// Whether a place in the list is requested by `before`. A whole second means that second too, as the reference reads
-/// it; a time with a fraction is the `created` of a pin on the page before, and means what follows it.
+/// Returns whether the list time `at` satisfies the `before` parameter. A whole second is inclusive, as in Go. A time
+/// with a fraction is the `created` value of a pin on the previous page, and is exclusive.
 fn is_before(at: Time, before: Time) -> bool {
     if before.is_zero() {
         true
@@ -86,23 +87,24 @@ fn is_before(at: Time, before: Time) -> bool {
     }
 }
 
-/// Nanoseconds in a millisecond: as much as clients' clocks keep of a time.
+/// Nanoseconds per millisecond. Some clients store times with only millisecond precision.
 pub(super) const MILLISECOND: u32 = 1_000_000;
 
-/// A pin's place in lists, newest first, and its `created` wherever it is shown. The pinset keeps whole seconds, and
-/// clients find the next page by the `created` of the last one's oldest pin: so there is a fraction that is the pin's
-/// own, the same at all peers and for ever, and never less than a millisecond, so that it is one also to clients that
-/// keep no more.
+/// Returns the `created` time that the API reports for a pin, which is also the sort key of lists.
+///
+/// Clients request the next page by the `created` time of the oldest pin received, but the pinset stores only whole
+/// seconds. To break ties, a fraction derived from the CID is added, which is the same on all peers. It is at least one
+/// millisecond, so it stays nonzero in clients that truncate to milliseconds.
 pub(super) fn place(created: Time, cid: &Cid) -> Time {
     let span = u64::from(1_000_000_000 - MILLISECOND);
     let nanos = u64::from(MILLISECOND) + hash(cid) % span;
     created.truncate_to_secs().add(Duration(nanos as i64))
 }
 
-/// FNV-1a over the bytes of a CID, with its bits mixed; part of what clients keep as a place, so it must not change.
+/// Hashes a CID with FNV-1a and a final mixing step. Clients' page cursors depend on the result, so it must not change.
 fn hash(cid: &Cid) -> u64 {
     let mut bytes = [0; 96];
-    // a CID has at most 1 + 10 + 10 + 1 + 64 bytes
+    // A binary CID has at most 1 + 10 + 10 + 1 + 64 bytes.
     let len = cid.write_bytes(&mut bytes[..]).unwrap_or(0);
     let hash = bytes[..len].iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
@@ -148,7 +150,7 @@ mod tests {
         assert_eq!(places[1].as_deref(), Ok("2023-11-14T22:13:20.871129654Z"));
         let cid = parse_cid(CIDS[0])?;
         assert_eq!(place(created.add(Duration(5)), &cid), place(created, &cid));
-        // pins without a time have places too: the zero time would be no place to go on at
+        // A pin without a timestamp gets a fraction too, because the zero time cannot serve as a page cursor.
         assert_eq!(place(Time::ZERO, &cid).to_string(), "0001-01-01T00:00:00.642751889Z");
         Ok(())
     }

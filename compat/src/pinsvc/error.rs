@@ -1,4 +1,4 @@
-//! What a client reads when a call fails, and with which status.
+//! Error responses of the Pinning Service API.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -9,7 +9,7 @@ use crate::api;
 use crate::go::json;
 use crate::http::respond::{self, Response};
 
-/// A refused or failed call.
+/// The HTTP status and reason of a rejected or failed request.
 #[derive(Debug)]
 pub(super) struct Failure {
     status: StatusCode,
@@ -17,27 +17,27 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// A request that cannot be understood: 400.
+    /// Returns the 400 error for a malformed request.
     pub(super) fn bad_request(reason: impl Into<String>) -> Self {
         Self { status: StatusCode::BAD_REQUEST, reason: reason.into() }
     }
 
-    /// A pin that has no status users see: 404.
+    /// Returns the 404 error for a pin that has no Pinning Service status.
     pub(super) fn no_pin() -> Self {
         Self { status: StatusCode::NOT_FOUND, reason: "pin not found".into() }
     }
 
-    /// `POST /token` where no client needs a token: 401.
+    /// Returns the 401 error for `POST /token` when no credentials are configured.
     pub(super) fn no_credentials() -> Self {
         Self { status: StatusCode::UNAUTHORIZED, reason: "unauthorized".into() }
     }
 
-    /// The answer; it is logged too.
+    /// Logs the error and converts it to a response.
     pub(super) fn into_response(self) -> Response {
         respond::document(self.status, document(self.status, &self.reason))
     }
 
-    /// Several failures of one request: the first decides the status, the text has all reasons.
+    /// Merges several errors of one request. The result has the status of the first error and the reasons of all.
     pub(super) fn joined(failures: Vec<Self>) -> Option<Self> {
         let reasons: Vec<&str> = failures.iter().map(|failure| failure.reason.as_str()).collect();
         let reason = reasons.join("; ");
@@ -61,7 +61,7 @@ struct Detail<'a> {
     reason: &'a str,
 }
 
-/// The error document and its line feed; the failure is logged.
+/// Logs an error and returns its JSON body, terminated by a line feed.
 pub(super) fn document(status: StatusCode, reason: &str) -> Bytes {
     error!(target: "pinsvcapi", "sending error response: {}: {reason}", status.as_u16());
     let mut document = json::to_vec(&Document { error: Detail { reason } });

@@ -1,15 +1,15 @@
-//! Lists: `GET /pins`.
+//! `GET /pins`: filtering, ordering and pagination.
 //!
 //! ```text
-//!  cid=… ───────────────────────────► status of each, if it matches
-//!  before=… of a long list that waits ► status of each pin of the page
-//!  a name, metadata or time of few pins ► status of each of them
-//!  else ── all that match the status ──┬─► count · the newest · what comes after them, to wait
-//!                                      └─► more than a page requested: once more, written as they come
+//! cid=…                               ──► look up each CID and apply the filters
+//! before=… of a cached listing        ──► look up only the pins of the next page
+//! selective name, meta or time filter ──► search the index, then look up each match
+//! otherwise, scan all statuses        ─┬► count, return the newest, cache the keys of later pages
+//!                                      └► limit above MAX_PAGE: scan again and stream the results
 //! ```
 //!
-//! - What is in memory is a page and the places behind it, never all pins.
-//! - The newest pins come first; a page never repeats those of the one before.
+//! - Memory holds one page and the sort keys of later pages, never all pins.
+//! - Pages are ordered newest first, and a page never repeats pins of the previous page.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -31,16 +31,16 @@ use crate::go::time::Time;
 use crate::http::respond::{self, Body, BodyError, Coalesce, Response};
 use crate::types::{Cid, GlobalPinInfo, MAX_PAGE_PINS, PinQuery, TrackerStatus};
 
-/// CIDs of one request whose status is queried at a time.
+/// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;
 
-/// Longest list that is made in memory, and the most the published API lets clients ask for.
+/// Maximum size of a page built in memory. It is also the largest limit that the API specification allows.
 const MAX_PAGE: usize = 1000;
 
-/// What it costs to ask about one pin, counted in pins of a look at all.
+/// Cost of looking up one pin's status, relative to the cost per pin of a full scan.
 const COST_OF_ONE: usize = 8;
 
-/// `GET /pins`
+/// Handles `GET /pins`.
 pub(super) async fn list(call: Call) -> Answer {
     let mut options = ListOptions::from_query(&call.query).map_err(Failure::bad_request)?;
     let shared = &call.shared;
@@ -51,7 +51,7 @@ pub(super) async fn list(call: Call) -> Answer {
     if (1..=MAX_PAGE).contains(&n_page)
         && let Some(waiting) = shared.lists.take(&options.filters, options.before, Instant::now())
     {
-        // as the list has it, whatever the client has kept of it
+        // Use the cached boundary, because the client may have truncated the time.
         options.before = waiting.boundary;
         let is_worth_it = waiting.n_left > (n_page * COST_OF_ONE) as u64;
         if is_worth_it && let Some(page) = next_page(shared, &options, waiting, n_page).await? {
@@ -65,8 +65,7 @@ pub(super) async fn list(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &PinList { count: found.count, results: found.results }))
 }
 
-/// Those of the pins requested that match all filters, the newest first; those without a status that users see are left
-/// out.
+/// Lists the requested CIDs that match all filters, newest first. Pins without a Pinning Service status are omitted.
 async fn of_cids(shared: &Shared, options: &ListOptions) -> Result<PinList, Failure> {
     let statuses = stream::iter(options.cids.iter().copied()).map(|cid| async move {
         let info = shared.api.status(cid, false).await?;
@@ -85,7 +84,7 @@ async fn of_cids(shared: &Shared, options: &ListOptions) -> Result<PinList, Fail
     }
     let n_page = usize::try_from(options.limit).unwrap_or(usize::MAX);
     let count = (results.len() + failures.len()) as u64;
-    // who asks for a number alone gets one
+    // A request with `limit=0` wants only the count, so failed lookups do not fail it.
     if n_page > 0
         && let Some(failure) = Failure::joined(failures)
     {
@@ -96,7 +95,7 @@ async fn of_cids(shared: &Shared, options: &ListOptions) -> Result<PinList, Fail
     Ok(PinList { count, results })
 }
 
-/// The next page of a list that has waited, for which its pins alone are looked up. `None` if they are not remembered.
+/// Builds the next page of a cached listing by looking up only its pins. Returns `None` if too few keys are cached.
 async fn next_page(
     shared: &Shared,
     options: &ListOptions,
@@ -120,7 +119,7 @@ async fn next_page(
         while let Some(status) = statuses.try_next().await? {
             match status {
                 Some(status) => results.push(status),
-                // it has left the list since
+                // The pin has stopped matching since the listing was cached.
                 None => list.n_left = list.n_left.saturating_sub(1),
             }
         }
@@ -138,7 +137,8 @@ async fn next_page(
     Ok(Some(PinList { count, results }))
 }
 
-/// A pin as a list shows it: of its peers' reports only those count that a list shows.
+/// Returns a pin's list entry if the pin still matches. As in a full scan, only peers whose status matches the filter
+/// are considered.
 fn listed_now(cid: Cid, mut info: GlobalPinInfo, filters: &Filters, boundary: Time) -> Option<PinStatus> {
     let wanted = to_tracker(filters.status).union(TrackerStatus::CLUSTER_ERROR);
     info.peer_map.retain(|_, row| row.status.matches(wanted));
@@ -147,8 +147,8 @@ fn listed_now(cid: Cid, mut info: GlobalPinInfo, filters: &Filters, boundary: Ti
     is_there.then(|| stated(cid, info)).flatten()
 }
 
-/// The pins that an index finds for the filters, and where they stand; `None` where it has nothing to go by, or finds so
-/// many that one look at all pins costs less.
+/// Finds candidate pins through the index and streams their statuses. Returns `None` if no filter can use the index, or
+/// if there are so many matches that a full scan is cheaper.
 async fn few(
     shared: &Shared,
     filters: &Filters,
@@ -173,18 +173,18 @@ async fn few(
     Ok(Some(statuses.try_filter(|info| future::ready(!info.peer_map.is_empty())).boxed()))
 }
 
-/// Whether the pinset has more pins than this.
+/// Returns whether the pinset has more than `n_pins` pins.
 async fn is_larger_than(shared: &Shared, n_pins: usize) -> Result<bool, Failure> {
     let limit = Some(n_pins.clamp(1, MAX_PAGE_PINS));
     let first = shared.api.find_pins(PinQuery { limit, ..PinQuery::default() }).await?;
     Ok(first.next.is_some())
 }
 
-/// What a look at all pins finds.
+/// The result of searching all pins for a list request.
 struct Found {
     count: u64,
     results: Vec<PinStatus>,
-    /// The place of the last result of a list that is too long to be made in memory.
+    /// List time of the oldest result. Set only if the limit exceeds [`MAX_PAGE`].
     oldest: Time,
 }
 
@@ -224,8 +224,8 @@ async fn search(shared: &Shared, options: &ListOptions, n_page: usize) -> Result
     Ok(Found { count, results, oldest })
 }
 
-/// A list longer than a page, in the order of the pinset. A failure under way cuts the connection, as the number of
-/// results has been sent.
+/// Streams a list of more than [`MAX_PAGE`] pins in pinset order. A mid-stream error aborts the connection, because the
+/// count has already been sent.
 fn written_as_they_come(shared: &Shared, options: &ListOptions, found: &Found) -> Response {
     let n_results = usize::try_from(found.count.min(options.limit)).unwrap_or(usize::MAX);
     let (oldest, options) = (found.oldest, options.clone());

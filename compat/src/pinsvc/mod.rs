@@ -1,14 +1,14 @@
-//! The pinning service API (9097): the published interface that Kubo and others pin remotely with.
+//! Server for the IPFS Pinning Service API (port 9097), which Kubo and other clients use for remote pinning.
 //!
 //! ```text
-//!  http::server ── ROUTES ─┬─ pins   one pin: add, look, replace, remove
-//!                        └─ list   many: filters, order, pages
+//!  http::server ── ROUTES ─┬─ pins   one pin: add, get, replace, remove
+//!                          └─ list   many pins: filters, order, pagination
 //! ```
 //!
-//! - A request to pin is named by its CID: there is one for each CID, whichever client sent it.
-//! - A handler reads all its parameters before it calls the cluster; a refused request has executed nothing.
-//! - Answers are whole documents; one longer than a page is written while it is made.
-//! - What is remembered between requests only spares work: see [`newest`].
+//! - The request ID of a pin is its CID, so all clients share one pin request per CID.
+//! - Handlers validate all parameters before they call the cluster, so a rejected request has no side effects.
+//! - Each response is a single JSON document. Lists of more than 1,000 pins are streamed.
+//! - The only state between requests is a cache for pagination (`page_cache`).
 
 mod convert;
 mod error;
@@ -39,26 +39,26 @@ pub use crate::http::server::Error;
 use crate::http::server::{self, Server, Site};
 use crate::types::Scope;
 
-/// What a handler gives.
+/// The result of a request handler.
 type Answer = Result<Response, Failure>;
 
-/// What all requests share.
+/// State shared by all requests.
 struct Shared {
     api: Arc<dyn ClusterApi>,
     lists: Lists,
 }
 
-/// A request that has found its route.
+/// A request that has been matched to a route.
 struct Call {
     shared: Arc<Shared>,
-    /// The peer, acting for the caller.
+    /// The cluster API, restricted to the caller's permissions.
     api: Arc<dyn ClusterApi>,
     params: Params,
     query: Query,
     request: Request,
 }
 
-/// The handlers, by what they do.
+/// Identifies the handler of a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Endpoint {
     List,
@@ -71,7 +71,7 @@ enum Endpoint {
     OpenApi,
 }
 
-/// Every route, in the order that decides between 404 and 405.
+/// All routes. Their order determines whether an unmatched request gets 404 or 405.
 const ROUTES: [(&str, &str, Endpoint); 8] = [
     ("GET", "/pins", Endpoint::List),
     ("POST", "/pins", Endpoint::Add),
@@ -80,12 +80,12 @@ const ROUTES: [(&str, &str, Endpoint); 8] = [
     ("DELETE", "/pins/{requestID}", Endpoint::Remove),
     ("POST", "/token", Endpoint::Token),
     ("GET", "/health", Endpoint::Health),
-    // last, so that every other path is answered as before
+    // This extension comes last, so that it does not affect the response for any other path.
     ("GET", "/openapi.json", Endpoint::OpenApi),
 ];
 
 impl Endpoint {
-    /// What a caller needs. The match has no default, so a new endpoint does not compile without a permission.
+    /// Returns the required permission. The match has no wildcard, so a new endpoint does not compile without one.
     const fn permission(self) -> Permission {
         Permission::Needs(match self {
             Self::Health => return Permission::Public,
@@ -112,12 +112,12 @@ impl Endpoint {
     }
 }
 
-/// The API, ready to serve.
+/// The Pinning Service API server.
 #[derive(Clone)]
 pub struct PinSvc(Server);
 
 impl PinSvc {
-    /// An API over `api`. `folder` is where relative files of `config` lie.
+    /// Creates a server on top of `api`. Relative paths in `config` are resolved against `base_dir`.
     pub fn new(config: &HttpApi, folder: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let cluster = Some(Arc::clone(&api));
         let shared = Arc::new(Shared { api, lists: Lists::default() });

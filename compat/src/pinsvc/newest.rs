@@ -1,9 +1,8 @@
-//! The newest of many, and lists that wait for their next page.
+//! Top-k selection of the newest pins, and a cache that speeds up pagination.
 //!
-//! A list of pins has an order that is stored nowhere, so a page is found by looking at all of them. What is found
-//! beside the page, places and CIDs alone, waits a moment for the client to come back: the next pages then need no
-//! further look at all pins, but only at those they show. Nothing depends on it: a page whose list is not there is
-//! found anew.
+//! The pinset is not stored in list order, so finding a page takes a full scan. The scan also yields the sort keys of
+//! the following pages, which are cached briefly. Requests for those pages then look up only the pins they return. The
+//! cache is only an optimisation: a miss causes a new scan.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -16,23 +15,23 @@ use super::types::Filters;
 use crate::go::time::Time;
 use crate::types::Cid;
 
-/// Pins that are remembered behind a page, a hundred bytes each.
+/// Maximum number of sort keys cached per listing. Each takes about 100 bytes.
 pub(super) const N_REMEMBERED: usize = 16_384;
 
-/// Lists that may wait; the one that has waited longest goes first.
+/// Maximum number of cached listings. The oldest is evicted first.
 const N_LISTS: usize = 16;
 
-/// How long a list waits for the next page.
+/// How long a listing stays cached after its last page was served.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Where a pin stands in a list: newer ones are greater, the CID decides between equals.
+/// Sort key of a pin in a list. Newer pins are greater, and the CID breaks ties.
 pub(super) type Place = (Time, Cid);
 
-/// The `limit` greatest of what is pushed; it never holds more than twice as many.
+/// Keeps the `limit` items with the greatest keys, using memory for at most twice that many.
 pub(super) struct Newest<K, T> {
     limit: usize,
     items: Vec<(K, T)>,
-    /// What is not above it is not among them.
+    /// Keys at or below this value cannot be in the result.
     floor: Option<K>,
 }
 
@@ -41,7 +40,7 @@ impl<K: Ord + Copy, T> Newest<K, T> {
         Self { limit, items: Vec::new(), floor: None }
     }
 
-    /// Whether something at `key` may be among them.
+    /// Returns whether an item with `key` could be in the result.
     pub(super) fn wants(&self, key: K) -> bool {
         self.limit > 0 && self.floor.is_none_or(|floor| key > floor)
     }
@@ -56,7 +55,7 @@ impl<K: Ord + Copy, T> Newest<K, T> {
         }
     }
 
-    /// All of them, the greatest first.
+    /// Returns the selected items in descending key order.
     pub(super) fn into_sorted(mut self) -> Vec<(K, T)> {
         self.prune();
         self.items.sort_unstable_by_key(|(key, _)| Reverse(*key));
@@ -73,21 +72,21 @@ impl<K: Ord + Copy, T> Newest<K, T> {
     }
 }
 
-/// A list whose next page is to come.
+/// The cached remainder of a paginated listing.
 #[derive(Debug)]
 pub(super) struct List {
-    /// What it shows.
+    /// The filters of the listing.
     pub(super) filters: Filters,
-    /// The `created` of the last pin of the page before.
+    /// The `created` time of the last pin of the previous page.
     pub(super) boundary: Time,
-    /// The next ones, as many as are remembered.
+    /// Sort keys of the next pins, newest first. They may not cover all remaining pins.
     pub(super) next: VecDeque<Place>,
-    /// Matches behind the boundary, remembered or not.
+    /// Number of matching pins older than `boundary`, including those whose keys are not cached.
     pub(super) n_left: u64,
 }
 
 impl List {
-    /// Whether `before` is its boundary, maybe as a client has it that keeps thousandths or millionths of a second.
+    /// Returns whether `before` equals the boundary, possibly truncated to milliseconds or microseconds by the client.
     fn goes_on_at(&self, before: Time) -> bool {
         let cut = |unit: u32| {
             let nanos = self.boundary.subsec_nanos();
@@ -97,15 +96,16 @@ impl List {
     }
 }
 
-/// Lists that wait for their next page.
+/// Cache of listings whose next page has not been requested yet.
 #[derive(Default)]
 pub(super) struct Lists {
-    /// The longest waiting first. Each page of a list takes it and puts it back; no await happens inside.
+    /// Listings with their insertion time, oldest first. The lock is never held across an await.
     waiting: Mutex<VecDeque<(Instant, List)>>,
 }
 
 impl Lists {
-    /// The list that goes on at `before`. It is taken: who asks for the same page again gets a new one.
+    /// Removes and returns the listing that continues at `before`. A repeated request for the same page misses the
+    /// cache.
     pub(super) fn take(&self, filters: &Filters, before: Time, now: Instant) -> Option<List> {
         if before.is_zero() {
             return None;
@@ -116,7 +116,7 @@ impl Lists {
         waiting.remove(at).map(|(_, list)| list)
     }
 
-    /// Lets a list wait.
+    /// Caches a listing, unless it has no keys left.
     pub(super) fn put(&self, list: List, now: Instant) {
         if list.next.is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! Single pins: add, look, replace, remove.
+//! Handlers for a single pin: add, get, replace and remove.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +17,10 @@ use crate::http::conn::{Request, body_error};
 use crate::http::respond::{self, Response};
 use crate::types::{self, Cid, Multiaddr, PeerId, parse_cid, parse_multiaddr};
 
-/// Longest body of a request to pin: metadata and a few addresses.
+/// Maximum size of a pin request body, which holds only metadata and a few addresses.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// `POST /pins`
+/// Handles `POST /pins`.
 pub(super) async fn add(call: Call) -> Answer {
     let (cid, wanted) = match body(call.request).await? {
         Body::Pin(cid, wanted) => (cid, wanted),
@@ -31,8 +31,8 @@ pub(super) async fn add(call: Call) -> Answer {
     accepted(&*call.api, pin).await
 }
 
-/// `POST /pins/{requestID}`: the new pin is a copy of the old one, but for its name. By itself a pin is replaced where
-/// it stands.
+/// Handles `POST /pins/{requestID}`. The new pin inherits the old pin's options, except for the name. If the CID is
+/// unchanged, the pin is overwritten in place.
 pub(super) async fn replace(call: Call) -> Answer {
     let id = call.params.get("requestID").to_owned();
     let (cid, wanted) = match body(call.request).await? {
@@ -51,14 +51,14 @@ pub(super) async fn replace(call: Call) -> Answer {
     let pin = api.pin(wanted).await?;
     match api.unpin(old).await {
         Ok(_) => {}
-        // another client has removed it meanwhile
+        // Another client has removed the old pin in the meantime.
         Err(failure) if failure.kind == ErrorKind::NotFound => {}
         Err(failure) => return Err(failure.after_other_writes().into()),
     }
     accepted(api, pin).await
 }
 
-/// `GET /pins/{requestID}`
+/// Handles `GET /pins/{requestID}`.
 pub(super) async fn get(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "getPin: {cid}");
@@ -67,7 +67,7 @@ pub(super) async fn get(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &status))
 }
 
-/// `DELETE /pins/{requestID}`
+/// Handles `DELETE /pins/{requestID}`.
 pub(super) async fn remove(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "removePin: {cid}");
@@ -81,7 +81,7 @@ fn request_id(text: &str) -> Result<Cid, Failure> {
 
 enum Body {
     Pin(Cid, Pin),
-    /// Where what is left of the body cannot be distinguished from a next request.
+    /// The body could not be read. The response closes the connection, so the rest is not parsed as a new request.
     Refused(Response),
 }
 
@@ -110,7 +110,7 @@ async fn accepted(api: &dyn ClusterApi, pin: types::Pin) -> Answer {
     Ok(respond::json(StatusCode::ACCEPTED, &status))
 }
 
-/// Addresses of the daemons that should hold a pin, as far as their peers' pings have them.
+/// Returns the addresses of the IPFS daemons that a pin is allocated to, as announced in their peers' ping metrics.
 async fn delegates(api: &dyn ClusterApi, pin: &types::Pin) -> Vec<Multiaddr> {
     let pings = match api.metrics("ping").await {
         Ok(pings) => pings,
@@ -127,7 +127,7 @@ async fn delegates(api: &dyn ClusterApi, pin: &types::Pin) -> Vec<Multiaddr> {
     pin.allocations.iter().flatten().flat_map(|peer| announced.remove(peer).unwrap_or_default()).collect()
 }
 
-/// The daemon's addresses in a ping; unreadable ones are left out.
+/// Extracts the IPFS daemon's addresses from a ping metric, skipping invalid ones.
 fn daemon_addresses(ping: &str) -> Vec<Multiaddr> {
     #[derive(Deserialize, Default)]
     #[serde(default)]

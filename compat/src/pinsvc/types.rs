@@ -1,7 +1,7 @@
-//! The service's own nouns: what clients send and read.
+//! Request and response types of the Pinning Service API.
 //!
-//! A body is read as Go's decoder reads it: the first value of it, names of fields in any case, the last of two
-//! counts, unknown ones are skipped, and errors have Go's texts.
+//! Request bodies are parsed like Go's JSON decoder parses them: only the first value is read, field names are
+//! case-insensitive, the last duplicate wins, unknown fields are ignored, and error messages match Go's.
 
 use std::collections::BTreeMap;
 
@@ -16,26 +16,26 @@ use crate::types::{
     AddrsJson, Cid, CidJson, Multiaddr, NameMatch, PinQuery, folded, parse_cid, parse_multiaddr,
 };
 
-/// Longest name in a query, and in a body without its quotes, in bytes.
+/// Maximum length in bytes of a pin name in a query, or of the raw JSON string (without quotes) in a body.
 const MAX_NAME_BYTES: usize = 255;
 
-/// Results of a list that asks for no number.
+/// Page size if the request has no `limit`.
 const DEFAULT_LIMIT: u64 = 10;
 
-/// What a client asks to be pinned, and reads back.
+/// The `Pin` object of the Pinning Service API.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Pin {
-    /// The content; only a pin that was never made has none.
+    /// The pinned content. `None` only if a request omitted it.
     pub(super) cid: Option<Cid>,
-    /// Free text; left out when empty.
+    /// Free-form name of the pin. Omitted from JSON if empty.
     pub(super) name: String,
-    /// Peers that hold the content; left out when empty.
+    /// Addresses of peers that provide the content. Omitted from JSON if empty.
     pub(super) origins: Vec<Multiaddr>,
-    /// Free key-value pairs; left out when empty.
+    /// Free-form metadata. Omitted from JSON if empty.
     pub(super) meta: BTreeMap<String, String>,
 }
 
-/// The status of a pin, as the service names it: bits, as filters are unions of them.
+/// A Pinning Service pin status. It is a bit set, so that it can also serve as a filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Status(u8);
 
@@ -44,7 +44,7 @@ impl Status {
     pub(super) const PINNED: Self = Self(2);
     pub(super) const PINNING: Self = Self(4);
     pub(super) const FAILED: Self = Self(8);
-    /// As a filter.
+    /// The filter that matches every status.
     pub(super) const ANY: Self = Self(15);
 
     const NAMES: [(Self, &str); 4] = [
@@ -54,12 +54,12 @@ impl Status {
         (Self::FAILED, "failed"),
     ];
 
-    /// Whether a filter holds a status.
+    /// Returns whether this filter matches `status`.
     pub(super) const fn holds(self, status: Self) -> bool {
         self.0 & status.0 != 0
     }
 
-    /// Reads a comma list: spaces are removed, unknown words ignored; `None` if no known one is left.
+    /// Parses a comma-separated filter, ignoring spaces and unknown names. Returns `None` if no name is known.
     fn parse_filter(text: &str) -> Option<Self> {
         let text = text.replace(' ', "");
         let known = text.split(',').filter_map(|word| Self::NAMES.iter().find(|(_, name)| *name == word));
@@ -68,61 +68,61 @@ impl Status {
     }
 }
 
-/// The state of a request to pin.
+/// The `PinStatus` object of the Pinning Service API.
 #[derive(Debug, Clone)]
 pub(super) struct PinStatus {
-    /// Names the request: its CID.
+    /// The request ID, which is always the pin's CID.
     pub(super) request_id: Cid,
     pub(super) status: Status,
     pub(super) created: Time,
     pub(super) pin: Pin,
-    /// Addresses of the daemons that hold it or shall.
+    /// Addresses of the IPFS daemons that hold the pin or are going to fetch it.
     pub(super) delegates: Vec<Multiaddr>,
 }
 
-/// A page of a list.
+/// One page of the response to `GET /pins`.
 #[derive(Debug)]
 pub(super) struct PinList {
-    /// Matches before the limit.
+    /// Total number of matching pins, regardless of the limit.
     pub(super) count: u64,
     pub(super) results: Vec<PinStatus>,
 }
 
-/// How names are compared with the one requested.
+/// How the `name` filter is compared with pin names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Matching {
     Exact,
-    /// Whatever the case.
+    /// Case-insensitive equality.
     Iexact,
     Partial,
-    /// Whatever the case.
+    /// Case-insensitive substring match.
     Ipartial,
 }
 
-/// Which pins a list shows, without its place in time and its length.
+/// The filters of a list request that stay the same from page to page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Filters {
     name: String,
     matching: Matching,
     pub(super) status: Status,
     meta: BTreeMap<String, String>,
-    /// The zero time is none.
+    /// Lower bound on the creation time. The zero time means no bound.
     pub(super) after: Time,
 }
 
-/// The options of a list.
+/// The query parameters of `GET /pins`.
 #[derive(Debug, Clone)]
 pub(super) struct ListOptions {
-    /// These alone, if any.
+    /// If not empty, only these CIDs are listed.
     pub(super) cids: Vec<Cid>,
     pub(super) filters: Filters,
-    /// The zero time is none.
+    /// Upper bound on the creation time. The zero time means no bound.
     pub(super) before: Time,
     pub(super) limit: u64,
 }
 
 impl ListOptions {
-    /// Reads a query in the reference's order; the first failure is returned with its message.
+    /// Parses the query parameters in the same order as Go, so that the same error is reported first.
     pub(super) fn from_query(query: &Query) -> Result<Self, String> {
         let cids = match query.get("cid") {
             "" => Vec::new(),
@@ -173,14 +173,14 @@ impl ListOptions {
 }
 
 impl Filters {
-    /// Whether a pin has the name and the metadata requested. A missing key equals an empty value.
+    /// Returns whether a pin matches the name and metadata filters. A missing metadata key equals an empty value.
     pub(super) fn match_pin(&self, name: &str, meta: Option<&BTreeMap<String, String>>) -> bool {
         let value = |key: &String| meta.and_then(|meta| meta.get(key)).map_or("", String::as_str);
         self.match_name(name) && self.meta.iter().all(|(key, wanted)| value(key) == wanted)
     }
 
-    /// What an index finds these pins by, and maybe others; `None` where it has nothing to go by. `before` is that of the
-    /// list.
+    /// Returns an index query for a superset of the matching pins, or `None` if no filter can use the index. `before`
+    /// is the list request's upper time bound.
     pub(super) fn to_query(&self, before: Time) -> Option<PinQuery> {
         let (name, matching) = match self.matching {
             Matching::Exact => (self.name.clone(), NameMatch::Exact),
@@ -188,11 +188,11 @@ impl Filters {
             Matching::Partial => (self.name.clone(), NameMatch::Partial),
             Matching::Ipartial => (without_i(&self.name), NameMatch::Ipartial),
         };
-        // places of pins are within the second in which they were written
+        // The index stores whole seconds while list times have a fraction, so the range is rounded outwards.
         let after = self.after.truncate_to_secs();
         let before =
             if before.is_zero() { before } else { before.truncate_to_secs().add(Duration::from_secs(1)) };
-        // a pin without a key is taken for one whose value is empty
+        // An empty value also matches pins without the key, which the index would not find.
         let metadata = self.meta.clone().into_iter().filter(|(_, value)| !value.is_empty()).collect();
         let query = PinQuery { name, matching, metadata, after, before, ..PinQuery::default() };
         let is_in_time = !after.is_zero() || !before.is_zero();
@@ -213,19 +213,19 @@ impl Filters {
     }
 }
 
-/// The longest part of a text that is found whatever the case is. The index takes a capital I with a dot for a letter of its
-/// own, [`lowered`] for an i; they agree on all others.
+/// Lowercases `text` and returns its longest substring without an `i`. [`to_lower`] maps U+0130 (dotted capital I) to
+/// `i`, but the index treats it as a separate letter. They agree on all other characters.
 fn without_i(text: &str) -> String {
     let lower = lowered(text);
     lower.split('i').max_by_key(|part| part.len()).unwrap_or_default().to_owned()
 }
 
-/// `strings.ToLower`: letter by letter.
+/// Lowercases each character separately, like Go's `strings.ToLower`.
 fn lowered(text: &str) -> String {
     text.chars().filter_map(|letter| letter.to_lowercase().next()).collect()
 }
 
-/// `strconv.ParseUint` with base 10.
+/// Parses a decimal number like Go's `strconv.ParseUint`.
 fn parse_uint(text: &str) -> Result<u64, String> {
     let failed = |what: &str| format!("strconv.ParseUint: parsing {}: {what}", quote(text));
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -234,7 +234,7 @@ fn parse_uint(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| failed("value out of range"))
 }
 
-/// An object of strings, or `null`.
+/// Parses the `meta` parameter, which is a JSON object of strings or `null`.
 fn read_meta_filter(text: &str) -> Result<BTreeMap<String, String>, String> {
     let mismatch = |kind: &Kind<'_>, wanted| {
         format!("json: cannot unmarshal {} into Go value of type {wanted}", kind.word())
@@ -257,15 +257,15 @@ fn read_meta_filter(text: &str) -> Result<BTreeMap<String, String>, String> {
     failure.map_or(Ok(meta), Err)
 }
 
-/// The errors of one field of a body: the field cannot be, and nothing more is looked at; or it has another type,
-/// which is reported if nothing worse follows.
+/// An error in one field of a request body. `Value` aborts parsing. `Type` is a type mismatch, which is reported only
+/// if no `Value` error follows.
 enum Wrong {
     Value(String),
     Type(String),
 }
 
 impl Pin {
-    /// Reads the body of a request, in the order and with the messages of Go's decoder.
+    /// Parses a request body, with the same error precedence and messages as Go's decoder.
     pub(super) fn from_body(text: &str) -> Result<Self, String> {
         let mut pin = Self { cid: None, name: String::new(), origins: Vec::new(), meta: BTreeMap::new() };
         let mut failure = None;
@@ -386,7 +386,7 @@ impl Serialize for PinStatus {
     }
 }
 
-/// What the service adds to every pin about itself. (Go: `pinsvcapi.go`, `apiInfo`)
+/// The constant `info` object in every pin status. Go: `apiInfo` in `pinsvcapi.go`.
 struct Info;
 
 impl Serialize for Info {

@@ -1,4 +1,4 @@
-//! Bodies and queries, as the reference reads them.
+//! Tests that request bodies and queries are parsed as in the Go implementation.
 
 use super::*;
 use crate::go::json;
@@ -42,7 +42,7 @@ fn bodies_are_read_as_gos_decoder_reads_them() {
         (r#"{"origins":[true]}"#.into(), wrong("bool", "origins", "string")),
         (r#"{"origins":[null]}"#.into(), Err("failed to parse multiaddr \"\": empty multiaddr".into())),
         (r#"{"origins":["x"]}"#.into(), Err("failed to parse multiaddr \"x\": must begin with /".into())),
-        // what a field cannot be is worse than another's type, wherever it stands
+        // An invalid value takes precedence over a type mismatch in another field, regardless of field order.
         (r#"{"meta":1,"origins":1,"cid":"x"}"#.into(), Err("invalid cid: cid too short".into())),
         (r#"{"origins":1,"meta":1}"#.into(), wrong("number", "origins", "[]api.Multiaddr")),
         (
@@ -150,7 +150,7 @@ fn names_are_matched_by_each_strategy() -> Result<(), String> {
 
 #[test]
 fn an_index_finds_all_that_a_list_shows() -> Result<(), String> {
-    // the one letter that the index takes for another than lists do
+    // U+0130 is the only character whose case the index and the list filter fold differently.
     let differs = |letter: &char| {
         let lower = lowered(&letter.to_string());
         lower.chars().map(folded).ne([folded(*letter)])

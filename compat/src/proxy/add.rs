@@ -1,7 +1,7 @@
-//! `add`: files to the cluster instead of the daemon.
+//! The intercepted `add` command, which adds files to the cluster instead of the IPFS daemon.
 //!
-//! `only-hash` and uploads without a part are refused before anything is added. Progress has whole paths, and an entry
-//! without a name is called by its CID, both as Kubo does.
+//! `only-hash` and empty uploads are rejected before anything is added. As in Kubo, progress events carry full paths,
+//! and an unnamed entry is reported under its CID.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::types::{AddParams, AddedOutput, Layout, PinOptions};
 
 const ONLY_HASH: &str = "only-hash is not supported when adding to cluster";
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
-/// Adds the files of the body.
+/// Handles `add`.
 pub(super) async fn add(shared: &Shared, api: &dyn ClusterApi, query: &Query, request: Request) -> Response {
     let expects = request.headers().contains_key(EXPECT);
     let (head, body) = request.into_parts();
@@ -68,12 +68,12 @@ pub(super) async fn add(shared: &Shared, api: &dyn ClusterApi, query: &Query, re
         true => api.add(params, upload),
         false => api::add_unpinnable(api, params, upload),
     };
-    // the server's stop ends uploads under way
+    // Stopping the server aborts running uploads.
     let events = api::without_reasons(events).take_until(shared.stop.clone().cancelled_owned()).boxed();
     if streams { streamed(events, shape, started, expects).await } else { collected(events, shape).await }
 }
 
-/// The daemon's switches as the cluster reads its own. `w` stays what it is to the original: nothing.
+/// Rewrites Kubo's short options and boolean spellings to the cluster's. As in Go, the short option `w` is ignored.
 fn spelled_out(query: &Query) -> Query {
     const SWITCHES: [&[&str]; 7] = [
         &["recursive", "r"],
@@ -95,7 +95,7 @@ fn spelled_out(query: &Query) -> Query {
     query
 }
 
-/// Kubo's event, in its key order.
+/// One line of Kubo's `add` output, with the fields in Kubo's order.
 #[derive(Serialize)]
 struct Event {
     #[serde(rename = "Name")]
@@ -112,14 +112,14 @@ fn is_zero(n: &u64) -> bool {
     *n == 0
 }
 
-/// The paths of the files that are read and not yet reported as done, in their order. As many as the adder is ahead of
-/// its reader. Never held over an await.
+/// Paths of the files that have been read but not yet reported as added, in upload order. The length is bounded by how
+/// far the importer runs ahead of its output. The lock is never held across an await.
 type Files = Arc<Mutex<VecDeque<String>>>;
 
-/// How events are turned into Kubo's.
+/// Converts the cluster's add output to Kubo's events.
 struct Shape {
     files: Files,
-    /// A wrapping directory stays without a name; any other entry without one is called by its CID.
+    /// Whether `wrap-with-directory` is set. If so, the unnamed root keeps its empty name instead of showing its CID.
     wraps: bool,
 }
 
@@ -137,7 +137,7 @@ impl Shape {
         Event { name, hash, bytes: output.bytes, size: (output.size != 0).then(|| output.size.to_string()) }
     }
 
-    /// The adder's progress lacks the top entry's name, which Kubo's clients look for.
+    /// Restores the first path segment, which the importer omits from progress events but Kubo's clients expect.
     fn progress_name(&self, name: String) -> String {
         if self.wraps {
             return name;
@@ -147,7 +147,7 @@ impl Shape {
         files.iter().find(|path| below(path) == name).cloned().unwrap_or(name)
     }
 
-    /// Forgets a file, and those before it.
+    /// Removes a finished file and all earlier files from the pending list.
     fn is_done(&self, name: &str) {
         let mut files = self.files.lock();
         if let Some(at) = files.iter().position(|path| path == name) {
@@ -156,7 +156,7 @@ impl Shape {
     }
 }
 
-/// An upload that records which files it has given.
+/// An upload wrapper that records the path of each file read.
 struct Followed<U> {
     upload: U,
     files: Files,
@@ -185,10 +185,11 @@ fn no_cache(headers: &mut HeaderMap) {
     headers.insert(CONNECTION, HeaderValue::from_static("close"));
 }
 
-/// One line for each event as it comes; what fails later is in the trailer.
+/// Responds with one line per event. An error after the headers have been sent goes into the trailer.
 async fn streamed(mut events: Items<AddedOutput>, shape: Shape, started: Started, expects: bool) -> Response {
     let mut first = None;
-    // a client that waits for "100 Continue" is answered at once; others can still get the error that there is no file
+    // Wait for the upload to start, so that an empty upload can still get an error status. A client that expects "100
+    // Continue" gets its response immediately.
     if !expects {
         tokio::select! {
             biased;
@@ -202,7 +203,7 @@ async fn streamed(mut events: Items<AddedOutput>, shape: Shape, started: Started
         return error::with_status(StatusCode::BAD_REQUEST, &e.message);
     }
     let first = match first {
-        // the end has come already
+        // The event stream has already ended.
         Some(None) => return stream_response(stream::empty()),
         Some(Some(first)) => Some(first),
         None => None,
@@ -234,7 +235,7 @@ fn stream_response(
     response
 }
 
-/// The events as one list, or the error that came before its end, in the shape of the cluster's own API.
+/// Responds with all events in one JSON array, or with an error in the REST API's format.
 async fn collected(mut events: Items<AddedOutput>, shape: Shape) -> Response {
     let mut list = Vec::new();
     let mut failure = None;

@@ -1,5 +1,5 @@
-//! The arguments of `pin/add` and `pin/rm`: those of the query, then the lines of an uploaded file, which is how Kubo's
-//! command line sends what it reads from its standard input.
+//! Arguments of `pin/add` and `pin/rm`. They come from the query and then from the lines of an uploaded file, which is
+//! how Kubo's CLI sends its standard input.
 
 use super::{error, path};
 use crate::api::{EntryKind, Upload};
@@ -8,10 +8,10 @@ use crate::http::conn::Request;
 use crate::http::multipart::{Multipart, NOT_MULTIPART};
 use crate::http::respond::Response;
 
-/// Longest file of arguments: a quarter of a million CIDs.
+/// Maximum size of an uploaded argument file, enough for about 250,000 CIDs.
 const MAX_FILE: usize = 16 << 20;
 
-/// All arguments as content paths, or the refusal. A missing one is the empty text.
+/// Parses all arguments as content paths, or returns an error response. No arguments count as one empty argument.
 pub(super) async fn paths(query: &Query, request: Request) -> Result<Vec<String>, Response> {
     let mut args: Vec<String> = query.get_all("arg").map(str::to_string).collect();
     let lines = lines(request).await;
@@ -23,7 +23,7 @@ pub(super) async fn paths(query: &Query, request: Request) -> Result<Vec<String>
     paths.map_err(|message| error::internal(&format!("Error parsing IPFS Path: {message}")))
 }
 
-/// The lines of the first file of a form; other bodies have no arguments.
+/// Returns the lines of the first file in a multipart body. Other kinds of body yield no lines.
 async fn lines(request: Request) -> Result<Vec<String>, String> {
     let (head, body) = request.into_parts();
     let mut form = match Multipart::new(&head.headers, body) {

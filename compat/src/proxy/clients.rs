@@ -1,11 +1,11 @@
-//! The proxy's own access rules, and how a client that they admit appears to the daemon.
+//! The proxy's own access control, and how admitted requests are presented to the IPFS daemon.
 //!
 //! ```text
-//!  request ── hosts ── origins ── guard ── the daemon's secret ── intercepted or forwarded
+//!  request ── host check ── origin check ── authentication ── add the daemon's secret ── intercept or forward
 //! ```
 //!
-//! The daemon knows neither the proxy's credentials nor its origins. If the proxy has checked one of them itself, it
-//! replaces or removes the headers concerned. All other headers reach the daemon, which then decides.
+//! The daemon does not know the proxy's credentials or allowed origins. If the proxy has checked either of them itself,
+//! it replaces or removes the corresponding headers. All other headers are passed on for the daemon to check.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ use crate::types::Scope;
 const EXPOSED_HEADERS: [&str; 4] =
     ["x-stream-output", "x-chunked-output", "x-content-length", "x-stream-error"];
 
-/// The credentials that the proxy accepts.
+/// Builds the guard that checks the credentials configured for the proxy.
 pub(super) fn guard(config: &config::Proxy, daemon: &Daemon, api: &Arc<dyn ClusterApi>) -> Guard {
     let passwords = Some(config.basic_auth_credentials.clone()).filter(|users| !users.is_empty());
     Guard::default()
@@ -41,7 +41,7 @@ pub(super) fn guard(config: &config::Proxy, daemon: &Daemon, api: &Arc<dyn Clust
         .with_tokens((!daemon.is_private).then(|| Arc::clone(api)), config.require_token)
 }
 
-/// Puts the access rules in front of `handler`.
+/// Wraps `handler` in the proxy's access control.
 pub(super) fn layer(handler: Handler, config: &config::Proxy, daemon: &Daemon, guard: Guard) -> Handler {
     let secret = daemon.secret.clone();
     let reject = reject(!config.basic_auth_credentials.is_empty());
@@ -61,7 +61,8 @@ pub(super) fn layer(handler: Handler, config: &config::Proxy, daemon: &Daemon, g
     access::host_layer(handler, &config.allowed_hosts, reject)
 }
 
-/// Kubo's refusals. If there are passwords, a client without a valid one is asked for it, as on the other APIs.
+/// Builds rejections in Kubo's format. If passwords are configured, a 401 carries a Basic challenge, as on the other
+/// APIs.
 fn reject(has_passwords: bool) -> Reject {
     Arc::new(move |refusal| {
         let (status, message) = refusal.status_and_message();
@@ -75,7 +76,7 @@ fn reject(has_passwords: bool) -> Reject {
     })
 }
 
-/// Admits the web pages of `allowed` origins and refuses all other origins. Without a list, the daemon decides.
+/// Admits requests from the `allowed` origins and rejects other origins. If the list is empty, the daemon decides.
 fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler {
     if allowed.is_empty() {
         return handler;
@@ -107,7 +108,7 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
     })
 }
 
-/// Handles a browser's request as if a program had sent it, and removes the daemon's own CORS headers from the response.
+/// Handles a request with its browser headers removed, and strips the daemon's CORS headers from the response.
 async fn as_program(mut request: Request, peer: PeerAddr, handler: Handler) -> Result<Response, Infallible> {
     for name in [ORIGIN, REFERER, USER_AGENT] {
         request.headers_mut().remove(name);

@@ -1,4 +1,4 @@
-//! Kubo's error document, with which intercepted paths answer failures.
+//! Error responses of intercepted commands, in Kubo's JSON format.
 
 use http::StatusCode;
 use tracing::error;
@@ -8,18 +8,18 @@ use crate::go::json;
 use crate::http::respond::{self, Response};
 use crate::types::kubo::KuboError;
 
-/// A failure with a status of its own.
+/// Logs an error and returns it as a response with the given status.
 pub(super) fn with_status(status: StatusCode, message: &str) -> Response {
     error!(target: "ipfsproxy", "sending error response: {}: {message}", status.as_u16());
     respond::document(status, json::to_vec(&KuboError::new(message, 0)))
 }
 
-/// A failure: 500, as nearly all of them.
+/// Returns a 500 response, the status that Kubo uses for almost all errors.
 pub(super) fn internal(message: &str) -> Response {
     with_status(StatusCode::INTERNAL_SERVER_ERROR, message)
 }
 
-/// A failure of the cluster.
+/// Converts a cluster error to a response: 403 if the caller lacks permission, otherwise 500.
 pub(super) fn from_api(error: &api::Error) -> Response {
     match error.status() {
         StatusCode::FORBIDDEN => with_status(StatusCode::FORBIDDEN, &error.message),

@@ -1,4 +1,4 @@
-//! Everything that is not intercepted: to the daemon and back, as it comes.
+//! The streaming reverse proxy for all requests that are not intercepted.
 
 use std::io::Write as _;
 
@@ -23,7 +23,7 @@ use crate::http::client::{Client, ClientBody, Reply, no_body};
 use crate::http::conn::{PeerAddr, Request, RequestBody};
 use crate::http::respond::{self, Body, BodyError, Response, UnannouncedTrailers};
 
-/// Headers that belong to one connection.
+/// Hop-by-hop headers, which a proxy must not forward.
 const HOP_BY_HOP: [HeaderName; 9] = [
     CONNECTION,
     HeaderName::from_static("proxy-connection"),
@@ -37,10 +37,10 @@ const HOP_BY_HOP: [HeaderName; 9] = [
 ];
 const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
-/// A body piece by piece.
+/// A body as a stream of frames.
 pub(super) type Frames = BoxStream<'static, Result<Frame<Bytes>, BodyError>>;
 
-/// The reverse proxy.
+/// Reverse proxy to the IPFS daemon.
 pub(super) struct Forward {
     daemon: Client,
     tunnels: TaskTracker,
@@ -52,7 +52,7 @@ impl Forward {
         Self { daemon, tunnels, stop }
     }
 
-    /// Sends a request on and answers with what comes back; 502 without a body if nothing does.
+    /// Forwards a request and returns the daemon's response, or an empty 502 if the daemon does not respond.
     pub(super) async fn send(&self, mut request: Request, peer: &PeerAddr) -> Response {
         let on_upgrade = request.extensions_mut().remove::<OnUpgrade>();
         let is_head = request.method() == Method::HEAD;
@@ -76,7 +76,8 @@ impl Forward {
         }
     }
 
-    /// The request as the daemon gets it, and whether it may be answered packed without the client knowing.
+    /// Builds the request for the daemon. The flag is `true` if the proxy added `Accept-Encoding: gzip` and must
+    /// therefore decompress the response.
     fn outgoing(
         &self,
         request: Request,
@@ -122,7 +123,7 @@ impl Forward {
         Ok((outgoing, unpacks))
     }
 
-    /// Joins the two connections of a switched protocol.
+    /// Relays bytes between the client and the daemon after a protocol upgrade.
     fn tunnel(&self, mut response: http::Response<Reply>, client: Option<OnUpgrade>) -> Response {
         let daemon = hyper::upgrade::on(&mut response);
         let Some(client) = client else {
@@ -136,7 +137,7 @@ impl Forward {
             };
             tokio::select! {
                 () = stop.cancelled() => {}
-                // an end in the middle is as good as any other
+                // An I/O error ends the tunnel just as a clean close does.
                 _ = joined => {}
             }
         });
@@ -147,7 +148,7 @@ impl Forward {
     }
 }
 
-/// A target with a host of its own names the host that is meant; an empty one is the daemon's.
+/// Sets `Host` from an absolute request target. An empty `Host` is removed, so that the daemon's address is used.
 fn name_host(target: &Uri, headers: &mut HeaderMap) -> Result<(), http::Error> {
     if let Some(authority) = target.authority() {
         let host = authority.as_str().rsplit('@').next().unwrap_or_default();
@@ -158,14 +159,14 @@ fn name_host(target: &Uri, headers: &mut HeaderMap) -> Result<(), http::Error> {
     Ok(())
 }
 
-/// Go's client sends the first `User-Agent`, and none that is empty.
+/// Keeps only the first `User-Agent` header, and none if it is empty, like Go's HTTP client.
 pub(super) fn keep_first_agent(headers: &mut HeaderMap) {
     if let Some(first) = headers.remove(USER_AGENT).filter(|agent| !agent.is_empty()) {
         headers.insert(USER_AGENT, first);
     }
 }
 
-/// Asks for packed answers as Go's client does on its own account; whether it did.
+/// Adds `Accept-Encoding: gzip` in the cases in which Go's HTTP client does. Returns whether it was added.
 pub(super) fn add_accept_encoding(method: &Method, headers: &mut HeaderMap) -> bool {
     let has = |name: HeaderName| headers.get(name).is_some_and(|value| !value.is_empty());
     let asks = !has(ACCEPT_ENCODING) && !has(RANGE) && method != Method::HEAD;
@@ -175,7 +176,7 @@ pub(super) fn add_accept_encoding(method: &Method, headers: &mut HeaderMap) -> b
     asks
 }
 
-/// A client's body on its way to the daemon, with the length header it needs.
+/// Converts the client's body for forwarding, and sets `Content-Length` or `Transfer-Encoding` to match.
 pub(super) fn client_body(method: &Method, headers: &mut HeaderMap, body: RequestBody) -> ClientBody {
     headers.remove(CONTENT_LENGTH);
     headers.remove(TRANSFER_ENCODING);
@@ -187,14 +188,14 @@ pub(super) fn client_body(method: &Method, headers: &mut HeaderMap, body: Reques
     }
     match body.size_hint().exact() {
         Some(length) => headers.insert(CONTENT_LENGTH, HeaderValue::from(length)),
-        // stated, because hyper takes it that a GET has no body
+        // The header is set explicitly, because hyper otherwise assumes that a GET has no body.
         None => headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked")),
     };
     body.map_err(BodyError::from).boxed_unsync()
 }
 
-/// An answer whose length every parser reads alike: two programs that disagree about it would take one's body for the
-/// other's next answer.
+/// Validates and normalises the framing headers of a response. If two parsers disagreed on the body length, one would
+/// read part of the body as the next response (response smuggling).
 pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Response<Reply>, String> {
     let has_body = !matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
     let is_11 = response.version() == Version::HTTP_11;
@@ -220,7 +221,7 @@ pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Respons
     Ok(response)
 }
 
-/// The daemon's answer as the client gets it.
+/// Converts the daemon's response to the response for the client.
 async fn incoming(response: http::Response<Reply>, unpacks: bool, is_head: bool) -> Response {
     let is_chunked = response.headers().contains_key(TRANSFER_ENCODING);
     let is_11 = response.version() == Version::HTTP_11;
@@ -257,12 +258,12 @@ async fn incoming(response: http::Response<Reply>, unpacks: bool, is_head: bool)
     response
 }
 
-/// Go's server names the type of a body of known length where the handler did not.
+/// Returns whether Go's HTTP server would sniff a `Content-Type` for a response with these headers.
 fn needs_type(headers: &HeaderMap) -> bool {
     !headers.contains_key(CONTENT_TYPE) && !headers.contains_key(CONTENT_ENCODING)
 }
 
-/// Names the type by the first piece of the body.
+/// Sets `Content-Type` to text or binary, based on the first chunk of the body.
 async fn with_type(mut body: Reply, headers: &mut HeaderMap) -> Result<Body, BodyError> {
     let Some(first) = body.frame().await.transpose()? else { return Ok(Body::empty()) };
     let first = first.into_data().unwrap_or_default();
@@ -273,23 +274,23 @@ async fn with_type(mut body: Reply, headers: &mut HeaderMap) -> Result<Body, Bod
     Ok(Body::upstream_behind(&first, body))
 }
 
-/// Undoes the packing that only we requested.
+/// Decompresses a gzip body that the proxy requested but the client did not.
 fn unpack(body: Reply) -> Frames {
     let packed =
         Packed { body: Some(BodyStream::new(body)), decoder: GzDecoder::new(Vec::new()), last: None };
     let frames = futures::stream::try_unfold(packed, |mut packed| async move {
-        // the head goes out first: what cannot be unpacked cuts the body, not the answer
+        // Yield so that the headers are sent first. Corrupt data then aborts the body, not the entire response.
         tokio::task::yield_now().await;
         Ok(packed.next().await?.map(|frame| (frame, packed)))
     });
     frames.boxed()
 }
 
-/// A packed body on its way out.
+/// State of the decompression of a gzip body.
 struct Packed {
     body: Option<BodyStream<Reply>>,
     decoder: GzDecoder<Vec<u8>>,
-    /// Trailers, which follow what was still in the decoder.
+    /// The trailers, held back until the decoder's remaining output has been sent.
     last: Option<Frame<Bytes>>,
 }
 
@@ -321,7 +322,7 @@ impl Packed {
     }
 }
 
-/// A body piece by piece, unpacked if it came packed though its reader requested none of that.
+/// Returns a body's frames, decompressed if the body is gzip-encoded and `decompresses` is set.
 pub(super) fn frames(headers: &HeaderMap, body: Reply, unpacks: bool) -> Frames {
     if unpacks && is_packed(headers) && !body.is_end_stream() {
         return unpack(body);
@@ -338,8 +339,8 @@ fn bad_gateway(cause: &str) -> Response {
     respond::empty(StatusCode::BAD_GATEWAY)
 }
 
-/// Removes what is meant for one connection: the known names, and those that `Connection` lists (Go's client has
-/// already taken that header away where its value is `close`).
+/// Removes the standard hop-by-hop headers and those listed in `Connection`. For `Connection: close` in a response, the
+/// caller removes that header first, as Go's HTTP client does.
 pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     let listed: Vec<HeaderName> = headers
         .get_all(CONNECTION)

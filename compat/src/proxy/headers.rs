@@ -1,8 +1,8 @@
-//! The headers that Kubo would send, requested from the daemon for intercepted requests. (Go:
-//! `api/ipfsproxy/headers.go`)
+//! Fetches from the IPFS daemon the headers that it would have sent for an intercepted request. Go:
+//! `api/ipfsproxy/headers.go`.
 //!
-//! The CORS headers come from a preflight for each request. The others never change and are requested now and then.
-//! If the daemon does not respond, there are no headers.
+//! CORS headers come from a preflight request that is sent for each intercepted request. The other headers rarely
+//! change and are cached. Headers that cannot be obtained are omitted.
 
 use std::time::{Duration, Instant};
 
@@ -16,20 +16,20 @@ use parking_lot::Mutex;
 use super::Error;
 use super::probe::Prober;
 
-/// Pause after an extraction that failed.
+/// Backoff after a failed attempt to fetch the headers.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// The headers that are taken from the preflight.
 const CORS_HEADERS: [HeaderName; 3] = [ACCESS_CONTROL_ALLOW_ORIGIN, VARY, ACCESS_CONTROL_ALLOW_CREDENTIALS];
 
-/// Asks the daemon for headers and remembers what does not change.
+/// Fetches the daemon's response headers and caches the static ones.
 pub(super) struct DaemonHeaders {
     prober: Prober,
     path: String,
     names: Vec<HeaderName>,
-    /// Zero: extracted once.
+    /// Lifetime of the cached headers. Zero means that they never expire.
     ttl: Duration,
-    /// Never held over an await.
+    /// The cached headers. The lock is never held across an await.
     memory: Mutex<Memory>,
 }
 
@@ -51,7 +51,7 @@ impl DaemonHeaders {
         Ok(Self { prober, path, names, ttl, memory: Mutex::default() })
     }
 
-    /// The headers of an intercepted response, given the daemon's response to the preflight.
+    /// Returns the headers for an intercepted response, given the daemon's response to the preflight.
     pub(super) async fn of(&self, preflight: Option<&HeaderMap>) -> HeaderMap {
         let mut headers = HeaderMap::new();
         for name in CORS_HEADERS {
@@ -59,17 +59,17 @@ impl DaemonHeaders {
                 headers.append(name.clone(), value.clone());
             }
         }
-        // `extend` replaces the values of the names that both have.
+        // `extend` overwrites headers that are present in both maps.
         headers.extend(self.extracted().await);
         headers
     }
 
-    /// Whether the daemon refused the last extraction, which has no credentials.
+    /// Returns whether the daemon rejected the last header request, which is sent without credentials.
     pub(super) fn was_refused(&self) -> bool {
         self.memory.lock().was_refused
     }
 
-    /// The remembered headers, requested again when they are old.
+    /// Returns the cached headers, refreshing them if they have expired.
     async fn extracted(&self) -> HeaderMap {
         let remembered = {
             let memory = self.memory.lock();
@@ -100,8 +100,8 @@ impl DaemonHeaders {
     }
 }
 
-/// The Go implementation puts a decoded path argument into the URL of its preflight. If that is then invalid, its response
-/// has no CORS headers.
+/// Removes the CORS headers if the Go implementation would omit them. Go puts the decoded path argument into the URL of
+/// its preflight, which fails if that makes the URL invalid.
 pub(super) fn match_go_for_path_argument(headers: &mut HeaderMap, argument: &str) {
     let is_escape =
         |rest: &str| rest.get(..2).is_some_and(|hex| hex.bytes().all(|byte| byte.is_ascii_hexdigit()));

@@ -1,4 +1,4 @@
-//! Responses of the proxy that are streamed line by line.
+//! Proxy responses that are streamed line by line.
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -8,7 +8,7 @@ use http_body::Frame;
 
 use crate::http::respond::{Body, BodyError, Coalesce, Response};
 
-/// 200 with lines that are sent as they fill a buffer, and errors in the trailer.
+/// Returns a 200 response that streams `frames`, coalescing small writes, and announces the error trailer.
 pub(super) fn streamed(
     frames: impl futures::Stream<Item = Result<Frame<Bytes>, BodyError>> + Send + 'static,
 ) -> Response {

@@ -1,4 +1,4 @@
-//! The IPFS proxy (9095): the daemon's RPC, with pins and uploads going to the cluster.
+//! The IPFS proxy (port 9095). It serves Kubo's RPC API, but redirects pins and uploads to the cluster.
 //!
 //! ```text
 //!  request ── log ── access rules ── clean path ── table ──┬─ pin, add, put, repo   if the daemon would allow it:
@@ -6,10 +6,10 @@
 //!                                                          └─ forward               everything else, streamed
 //! ```
 //!
-//! - Nothing is buffered on the way to the daemon or back but the pieces in flight; only a listing that the
-//!   client wants sorted is collected.
-//! - Questions to the daemon are bounded in time. While it is down, the clients that it allowed before are served.
-//! - Errors of intercepted paths have Kubo's JSON shape and the cluster's text.
+//! - Bodies are streamed in both directions. Only a listing that the client wants as one document is collected.
+//! - The proxy's own requests to the daemon have timeouts. While the daemon is down, intercepted commands still work
+//!   for the clients that it allowed before.
+//! - Errors of intercepted commands have Kubo's JSON format and the cluster's message.
 
 mod add;
 mod args;
@@ -56,10 +56,10 @@ use self::headers::DaemonHeaders;
 use self::probe::Prober;
 use self::verdict::{Question, Verdicts};
 
-/// The `Server` header of intercepted paths; tools compare the version.
+/// The `Server` header of intercepted responses. Some tools check the version in it.
 const SERVER: &str = "ipfs-cluster/ipfsproxy/1.1.6";
 
-/// Why the proxy cannot start.
+/// The reason why the proxy cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The daemon's address is neither TCP nor a Unix socket.
@@ -68,32 +68,32 @@ pub enum Error {
     /// The proxy's certificate cannot be loaded, or `node_https` is set and the system has no certificates to trust.
     #[error("ipfsproxy: HTTPS: {0}")]
     Https(crate::http::tls::Error),
-    /// A name in `extract_headers_extra` that is no header name.
+    /// An entry of `extract_headers_extra` is not a valid header name.
     #[error("ipfsproxy.extract_headers_extra: {0:?} is no header name")]
     HeaderName(String),
     /// The access log cannot be opened.
     #[error("cannot open the access log {path}: {source}")]
     Log {
-        /// The configured file.
+        /// Path of the log file.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
 }
 
-/// What the peer knows about the daemon behind the proxy.
+/// Access settings of the IPFS daemon behind the proxy.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Daemon {
     /// The peer's own `Authorization` header for the daemon. It is sent for clients that the proxy has authenticated.
     pub secret: Option<HeaderValue>,
-    /// The `api_token` of the embedded node, which the proxy then asks for too. Empty is none.
+    /// The `api_token` of the embedded IPFS node, which the proxy then requires too. Empty if there is none.
     pub api_token: String,
-    /// Whether the daemon belongs to a follower, so that the cluster's scoped tokens must not open it.
+    /// Whether the daemon belongs to a follower, in which case the cluster's scoped tokens must not grant access to it.
     pub is_private: bool,
 }
 
-/// The proxy, ready to serve.
+/// The IPFS proxy server.
 #[derive(Clone)]
 pub struct Proxy {
     shared: Arc<Shared>,
@@ -106,18 +106,18 @@ pub struct Proxy {
 
 struct Shared {
     api: Arc<dyn ClusterApi>,
-    /// The endpoint, and its path without an argument.
+    /// Maps a request to its intercepted command and to the command's path without the argument.
     mux: Mux<(Intercepted, &'static str)>,
     daemon: Client,
     forward: Forward,
     verdicts: Verdicts,
     node: String,
-    /// Work that outlives its request: tunnels of switched protocols, unpins that wait for their update.
+    /// Tasks that outlive their request: tunnels of upgraded connections, and deferred unpins of `pin/update`.
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
-/// The endpoints that are not left to the daemon.
+/// The Kubo commands that the proxy handles itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Intercepted {
     PinAdd,
@@ -131,7 +131,7 @@ enum Intercepted {
     DagPut,
 }
 
-/// Each of them answers POST, GET and PUT.
+/// The HTTP methods that are intercepted for each path.
 const METHODS: [&str; 3] = ["POST", "GET", "PUT"];
 const PATHS: [(&str, Intercepted); 12] = [
     ("/api/v0/pin/add/{arg}", Intercepted::PinAdd),
@@ -149,12 +149,13 @@ const PATHS: [(&str, Intercepted); 12] = [
 ];
 
 impl Proxy {
-    /// A proxy before the daemon of `config`, answering with `api`. `folder` is where a relative `log_file` lies.
+    /// Creates a proxy in front of the daemon named in `config`. Intercepted commands go to `api`. Relative paths in
+    /// `config` are resolved against `base_dir`.
     pub fn new(config: &config::Proxy, folder: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         Self::with_daemon(config, folder, api, &Daemon::default())
     }
 
-    /// As [`Proxy::new`], for a daemon that has access rules of its own.
+    /// Like [`Proxy::new`], for a daemon that has its own access rules.
     pub fn with_daemon(
         config: &config::Proxy,
         folder: &Path,
@@ -211,20 +212,20 @@ impl Proxy {
         Ok(Self { shared, handler, options, tls, is_open, layer: None })
     }
 
-    /// Learns whether the daemon needs a secret, and returns when that is known. Without this, a proxy whose daemon fails
-    /// before the first request serves only the clients that it can authenticate itself.
+    /// Probes the daemon until it is known whether it requires a secret. Without this call, if the daemon goes down
+    /// before the first request, the proxy serves only the clients that it can authenticate itself.
     pub async fn learn_daemon_rules(self) {
         self.shared.verdicts.get_first_verdict().await;
     }
 
-    /// The same proxy behind `layer`.
+    /// Wraps the proxy's handler in the middleware `layer`.
     #[must_use]
     pub fn layered(mut self, layer: Layer) -> Self {
         self.layer = Some(layer);
         self
     }
 
-    /// Answers requests, logged; for servers of one's own.
+    /// Returns the request handler, including access logging, for use in a custom server.
     pub fn handler(&self) -> Handler {
         let logged = Arc::clone(&self.handler);
         match self.layer {
@@ -233,7 +234,8 @@ impl Proxy {
         }
     }
 
-    /// Serves all `listeners` until `stop`, then ends what is still under way.
+    /// Serves all `listeners` until `stop` is cancelled, then cancels the remaining background tasks and waits for
+    /// them.
     pub async fn serve(self, listeners: Vec<Listener>, stop: CancellationToken) {
         let mut servers = JoinSet::new();
         for listener in listeners {
@@ -272,7 +274,7 @@ impl Shared {
             Found::Route(&(target, command), params) => Some((target, command, params)),
             Found::NotFound | Found::MethodNotAllowed => None,
         };
-        // most requests end here: their future is not as large as those of the intercepted paths
+        // Most requests are forwarded. Boxing the two futures separately keeps theirs small.
         match found {
             None => boxed(async move { self.forward.send(request, &peer).await }),
             Some((target, command, params)) => boxed(self.intercept(target, command, params, request, peer)),
@@ -298,7 +300,7 @@ impl Shared {
         {
             return self.forward.send(request, &peer).await;
         }
-        // An image or a link of another site sends a GET without an origin, which would not reach Kubo's commands.
+        // An image or link on another site sends a GET without `Origin`. Kubo would not run a command for it either.
         if request.method() == Method::GET
             && !request.headers().contains_key(ORIGIN)
             && is_cross_origin(request.headers())
@@ -328,7 +330,7 @@ impl Shared {
     }
 }
 
-/// The daemon's headers, then our own, then those of the answer.
+/// Merges the response headers. In rising precedence: the daemon's, the proxy's defaults, the handler's.
 fn with_headers(mut headers: HeaderMap, mut response: Response) -> Response {
     headers.insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static("application/json"));
     headers.insert(http::header::SERVER, http::HeaderValue::from_static(SERVER));
@@ -342,7 +344,7 @@ fn with_headers(mut headers: HeaderMap, mut response: Response) -> Response {
     response
 }
 
-/// 200 with a finished document.
+/// Returns a 200 response with the given JSON body.
 fn ok(document: Vec<u8>) -> Response {
     crate::http::respond::document(StatusCode::OK, document)
 }

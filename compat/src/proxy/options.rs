@@ -1,15 +1,15 @@
-//! Options of a query as the daemon's own parser reads them: short names count, a switch in any letter case, one
-//! without a value is on. The original takes lower case alone, and so unpins what `unpin=False` should keep.
+//! Parses query options the way Kubo does: short names are accepted, booleans are case-insensitive, and a boolean
+//! without a value is true. The Go implementation accepts only lower case, so it unpins despite `unpin=False`.
 
 use crate::go::query::{Query, parse_switch};
 use crate::go::quote::quote;
 
-/// The value of an option under the first of its names that is there; `""` without one.
+/// Returns the first non-empty value among an option's names, or `""`.
 pub(super) fn text<'a>(query: &'a Query, names: &[&str]) -> &'a str {
     names.iter().map(|name| query.get(name)).find(|value| !value.is_empty()).unwrap_or_default()
 }
 
-/// A switch that decides what is kept: one that cannot be read, or is given twice, is refused with Kubo's message.
+/// Parses a boolean option that affects what is stored. Invalid or repeated values are rejected with Kubo's message.
 pub(super) fn switch(query: &Query, names: &[&str]) -> Result<Option<bool>, String> {
     let mut found: Option<(&str, &str)> = None;
     for (key, value) in query.iter().filter(|(key, _)| names.contains(key)) {
@@ -35,19 +35,21 @@ pub(super) fn switch(query: &Query, names: &[&str]) -> Result<Option<bool>, Stri
     parse_switch(value).map(Some).ok_or_else(unreadable)
 }
 
-/// A switch that only shapes an answer: one that cannot be read is off, as with the original.
+/// Parses a boolean option that affects only the output. As in the Go implementation, an invalid value is false.
 pub(super) fn is_on(query: &Query, names: &[&str]) -> bool {
     names.iter().any(|name| query.contains(name) && parse_switch(query.get(name)) == Some(true))
 }
 
-/// A switch that the original compares with `true`. Its clients know that `1` is not that; all else is as above.
+/// Parses a boolean option that the Go implementation compares with the string `true`. Like [`is_on`], except that `1`
+/// is false, which Go's clients rely on, and that an explicit false under any name wins.
 pub(super) fn is_stated(query: &Query, names: &[&str]) -> bool {
     let given = || names.iter().filter(|name| query.contains(name)).map(|name| query.get(name));
     given().any(|value| value != "1" && parse_switch(value) == Some(true))
         && !given().any(|value| parse_switch(value) == Some(false))
 }
 
-/// Writes a switch as both programs read it, under its long name. One that cannot be read stays, to be refused.
+/// Rewrites a boolean option to its long name and to `true` or `false`. An invalid value is kept, so that it is
+/// rejected later.
 pub(super) fn spell_out(query: &mut Query, names: &[&str]) {
     let Some(given) = names.iter().find(|name| query.contains(name)) else { return };
     if let Some(is_on) = parse_switch(query.get(given)) {

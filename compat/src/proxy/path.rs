@@ -1,9 +1,9 @@
-//! Arguments that may be CIDs or content paths. (Go: `api/ipfsproxy/ipfsproxy.go`, `pathOrCidPath`)
+//! Parsing of arguments that are CIDs or content paths. Go: `pathOrCidPath` in `api/ipfsproxy/ipfsproxy.go`.
 
 use crate::go::path::parse_below_ipfs;
 use crate::types::parse_cid;
 
-/// Reads `text` as a content path, or as a path below `/ipfs/`; the error is that of the first attempt.
+/// Parses `text` as a content path, or else with `/ipfs/` prepended. If both fail, returns the first error.
 pub(super) fn parse(text: &str) -> Result<String, String> {
     parse_below_ipfs(text, true, parse_cid)
 }

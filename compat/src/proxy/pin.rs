@@ -1,7 +1,7 @@
-//! `pin/add`, `pin/rm` and `pin/ls`.
+//! The intercepted commands `pin/add`, `pin/rm` and `pin/ls`.
 //!
-//! Every argument counts, as in Kubo: several `arg`, `type`, `name` and `names`, paths, and `recursive=false` for a
-//! direct pin. The original reads the first `arg` alone.
+//! Like Kubo, the proxy supports multiple `arg` values, paths, `type`, `name`, `names`, and `recursive=false` for a
+//! direct pin. The Go implementation reads only the first `arg`.
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -25,12 +25,12 @@ struct Pins {
     pins: Vec<String>,
 }
 
-/// `{"Pins":["…"]}`
+/// Returns the response `{"Pins":["…"]}`.
 pub(super) fn pins(cids: &[Cid]) -> Response {
     ok(json::to_vec(&Pins { pins: cids.iter().map(Cid::to_string).collect() }))
 }
 
-/// The paths of a request, and its `recursive` if it is given.
+/// Parses the path arguments and the optional `recursive` flag of a request.
 async fn arguments(query: &Query, request: Request) -> Result<(Vec<String>, Option<bool>), Response> {
     let paths = args::paths(query, request).await?;
     let recursive = options::switch(query, &["recursive", "r"])
@@ -38,7 +38,7 @@ async fn arguments(query: &Query, request: Request) -> Result<(Vec<String>, Opti
     Ok((paths, recursive))
 }
 
-/// Pins each argument.
+/// Handles `pin/add` by pinning each argument in turn.
 pub(super) async fn add(api: &dyn ClusterApi, query: &Query, request: Request) -> Response {
     let (paths, recursive) = match arguments(query, request).await {
         Ok(arguments) => arguments,
@@ -61,7 +61,7 @@ pub(super) async fn add(api: &dyn ClusterApi, query: &Query, request: Request) -
     pins(&cids)
 }
 
-/// Unpins each argument.
+/// Handles `pin/rm` by unpinning each argument in turn.
 pub(super) async fn rm(api: &dyn ClusterApi, query: &Query, request: Request) -> Response {
     let (paths, recursive) = match arguments(query, request).await {
         Ok(arguments) => arguments,
@@ -82,12 +82,12 @@ pub(super) async fn rm(api: &dyn ClusterApi, query: &Query, request: Request) ->
     pins(&cids)
 }
 
-/// The response to a request that failed after it had written the pins `done`.
+/// Returns the error response for a request that failed after it had written the pins in `done`.
 fn failure(cause: Error, done: &[Cid]) -> Response {
     error::from_api(&if done.is_empty() { cause } else { cause.after_other_writes() })
 }
 
-/// Refuses what holds more than its own block, with Kubo's message. The unpin itself fails where there is no pin.
+/// Fails with Kubo's message if `path` is pinned recursively. A missing pin is left for the unpin call to report.
 async fn check_direct(api: &dyn ClusterApi, path: &str) -> Result<(), Error> {
     let cid = api.resolve(path).await?;
     match api.allocation_for_write(cid).await {
@@ -99,7 +99,7 @@ async fn check_direct(api: &dyn ClusterApi, path: &str) -> Result<(), Error> {
     }
 }
 
-/// Which pins are listed, and with which fields.
+/// The options of `pin/ls`: which pins are listed, and in which format.
 #[derive(Debug, Clone)]
 struct Filter {
     kind: Kind,
@@ -108,7 +108,7 @@ struct Filter {
     streams: bool,
 }
 
-/// Whether a list is the daemon's own business: no pin of the cluster is indirect.
+/// Returns whether `pin/ls` asks for indirect pins. The cluster has none, so such a request is forwarded.
 pub(super) fn is_of_daemon(query: &Query) -> bool {
     options::text(query, &["type", "t"]) == "indirect"
 }
@@ -145,14 +145,14 @@ impl Filter {
         let mode = mode(pin);
         let is_kind = match self.kind {
             Kind::All => true,
-            // a list that is not streamed calls every pin recursive
+            // A non-streamed list reports every pin as recursive.
             Kind::Recursive => !self.streams || mode == PinMode::Recursive,
             Kind::Direct => mode == PinMode::Direct,
         };
         is_kind && self.name.as_ref().is_none_or(|name| pin.options.name.contains(name.as_str()))
     }
 
-    /// The type that is shown.
+    /// Returns the pin type to report for `pin`.
     fn shown(&self, pin: &Pin) -> &'static str {
         if self.streams || self.kind == Kind::Direct {
             mode(pin).as_str()
@@ -167,12 +167,12 @@ impl Filter {
     }
 }
 
-/// Stored pins know their mode by their depth.
+/// Derives the mode of a stored pin from its `max_depth`.
 fn mode(pin: &Pin) -> PinMode {
     PinMode::from_depth(pin.max_depth)
 }
 
-/// One pin of a streamed list.
+/// One line of a streamed `pin/ls` response.
 #[derive(Serialize)]
 struct Line {
     #[serde(rename = "Cid")]
@@ -183,7 +183,7 @@ struct Line {
     kind: &'static str,
 }
 
-/// One pin of a list that is one document.
+/// One entry of the `Keys` map in a non-streamed `pin/ls` response.
 #[derive(Serialize)]
 struct Key {
     #[serde(rename = "Type")]
@@ -192,7 +192,7 @@ struct Key {
     name: Option<String>,
 }
 
-/// Lists pins: those of the arguments, or all.
+/// Handles `pin/ls`. Lists the pins named in the arguments, or all pins if there are none.
 pub(super) async fn ls(api: &dyn ClusterApi, query: &Query) -> Response {
     let args: Vec<&str> = query.get_all("arg").filter(|arg| !arg.is_empty()).collect();
     let filter = match Filter::parse(query) {
@@ -228,17 +228,17 @@ pub(super) async fn ls(api: &dyn ClusterApi, query: &Query) -> Response {
             Err(message) => return error::internal(&message),
         }
     }
-    // a single one has no line feed, as recorded
+    // As in the recorded Go responses, a single line has no trailing line feed.
     let end: &[u8] = if lines.len() > 1 { b"\n" } else { b"" };
     ok([lines.join(&b'\n'), end.to_vec()].concat())
 }
 
-/// The pin of one argument: a CID, or a path that leads to one.
+/// Looks up the pin for one argument, which is a CID or a path.
 async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, String> {
     let cid = match (parse_cid(arg), path::parse(arg)) {
         (Ok(cid), _) => cid,
         (Err(_), Ok(path)) => api.resolve(&path).await.map_err(|e| daemon_message(&e.message))?,
-        // the reference reads nothing but CIDs here
+        // The Go implementation accepts only CIDs here, so the CID error is reported.
         (Err(error), Err(_)) => return Err(error),
     };
     match api.allocation(cid).await {
@@ -247,7 +247,7 @@ async fn find(api: &dyn ClusterApi, arg: &str, filter: &Filter) -> Result<Pin, S
     }
 }
 
-/// The daemon's message, without the cluster's prefix: clients compare it with Kubo's.
+/// Strips the cluster's prefix from a daemon error, because clients compare the message with Kubo's.
 fn daemon_message(message: &str) -> String {
     let parts = message.strip_prefix("IPFS error (").and_then(|rest| rest.split_once(" Message: "));
     parts.map_or(message, |(_, inner)| inner).to_string()
@@ -258,7 +258,7 @@ fn key(filter: &Filter, pin: &Pin) -> (String, Key) {
     (pin.cid.to_string(), Key { kind: filter.shown(pin), name })
 }
 
-/// `{"Keys":{…}}`, keys in byte order.
+/// Encodes `{"Keys":{…}}` with the keys sorted and deduplicated.
 fn document(mut keys: Vec<(String, Key)>) -> Vec<u8> {
     keys.sort_by(|one, other| one.0.cmp(&other.0));
     keys.dedup_by(|one, other| one.0 == other.0);

@@ -1,4 +1,4 @@
-//! Small requests that the proxy sends to the daemon on its own account.
+//! Probes: small requests that the proxy itself sends to the IPFS daemon.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use tracing::error;
 
 use crate::http::client::{Client, no_body};
 
-/// Longest wait for a response.
+/// Timeout of one probe.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Most that is read of a body. It is read so that its connection can be used again.
+/// Maximum number of body bytes read. Reading the body allows the connection to be reused.
 const MAX_BODY_BYTES: usize = 64 << 10;
 
-/// Sends requests without a body, as Go's HTTP client would.
+/// Sends requests without a body, with the default headers of Go's HTTP client.
 #[derive(Clone)]
 pub(super) struct Prober {
     daemon: Client,
@@ -27,7 +27,7 @@ impl Prober {
         Self { daemon, timeout: TIMEOUT }
     }
 
-    /// The daemon's response, or `None` if there was none in time. A failure is logged.
+    /// Returns the daemon's response. On an error or timeout, logs it and returns `None`.
     pub(super) async fn send(
         &self,
         method: Method,
@@ -41,7 +41,7 @@ impl Prober {
         .ok()
     }
 
-    /// As [`Prober::send`], but returns the failure.
+    /// Like [`Prober::send`], but returns the error instead of logging it.
     pub(super) async fn try_send(
         &self,
         method: Method,

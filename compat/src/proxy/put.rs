@@ -1,5 +1,5 @@
-//! `block/put` and `dag/put` with `pin=true`: the daemon stores, the cluster pins. The
-//! daemon's trailers are relayed: a late failure is one.
+//! `block/put` and `dag/put` with `pin=true`: the daemon stores the blocks and the cluster pins them. The daemon's
+//! trailers are relayed, because they carry mid-stream errors.
 
 use std::sync::Arc;
 
@@ -22,16 +22,16 @@ use crate::http::conn::Request;
 use crate::http::respond::{Body, BodyError, Coalesce, Lines, Response, X_STREAM_ERROR, header_safe};
 use crate::types::{Cid, Pin, PinOptions, parse_cid};
 
-/// Longest refusal that is sent with its length.
+/// Maximum size of an error body that is buffered and sent with `Content-Length`. Larger ones are streamed.
 const MAX_WHOLE: usize = 2048;
-/// Longest object in a daemon's answer.
+/// Maximum size of one JSON object in the daemon's response.
 const MAX_OBJECT: usize = 1 << 20;
 
-/// The daemon's answer about one stored block or node.
+/// The daemon's response object for one stored block or DAG node.
 trait Stored: DeserializeOwned + Serialize + Send + 'static {
-    /// Its CID, as the daemon writes it.
+    /// Returns the CID as the daemon wrote it.
     fn cid(&self) -> &str;
-    /// Writes it anew, in its canonical base.
+    /// Replaces the CID text, to normalise its multibase.
     fn set_cid(&mut self, cid: String);
 }
 
@@ -75,13 +75,13 @@ impl Stored for Node {
     }
 }
 
-/// The daemon gets the request as it is.
+/// Handles `block/put`. The daemon gets the query unchanged.
 pub(super) async fn block(shared: Arc<Shared>, _query: Query, request: Request) -> Response {
     let target = request.uri().path_and_query().map_or("/", |target| target.as_str()).to_string();
     put::<Block>(shared, &target, request).await
 }
 
-/// The daemon must not pin.
+/// Handles `dag/put`. The daemon gets `pin=false`, because the cluster does the pinning.
 pub(super) async fn dag(shared: Arc<Shared>, mut query: Query, request: Request) -> Response {
     query.set("pin", "false");
     let target = format!("{}?{}", request.uri().path(), query.encode());
@@ -138,7 +138,7 @@ async fn put<T: Stored>(shared: Arc<Shared>, target: &str, request: Request) -> 
     streamed(frames)
 }
 
-/// The daemon's own response, with its length if it is short.
+/// Relays the daemon's error response. A short body is sent with `Content-Length`.
 async fn refused(status: StatusCode, mut frames: Frames) -> Response {
     let mut start = Vec::new();
     let body = loop {
@@ -160,7 +160,7 @@ async fn refused(status: StatusCode, mut frames: Frames) -> Response {
     response
 }
 
-/// Reads the daemon's objects, pins each, and collects what fails for the trailer.
+/// Reads the daemon's response objects, pins each one, and collects errors for the trailer.
 struct Reader<T> {
     api: Arc<dyn ClusterApi>,
     body: Frames,
@@ -171,7 +171,7 @@ struct Reader<T> {
 }
 
 impl<T: Stored> Reader<T> {
-    /// The next object as a line, pinned.
+    /// Pins the next object and returns it as a response line. Returns `None` at the end or if the response is invalid.
     async fn next(&mut self) -> Option<Bytes> {
         let mut object = match self.object().await {
             Ok(object) => object?,
@@ -194,7 +194,7 @@ impl<T: Stored> Reader<T> {
     }
 
     async fn pin(&mut self, cid: Cid) {
-        // Without a quorum, each further block would wait for a leader again.
+        // Fail fast after a "no leader" error. Otherwise each further block would wait for the leader timeout.
         let errors = self.trailers.get_all(X_STREAM_ERROR);
         if errors.iter().any(|error| error.as_bytes().starts_with(NO_LEADER.as_bytes())) {
             return self.fails(&format!("{cid} was not pinned, because the cluster has no leader"));
@@ -210,7 +210,7 @@ impl<T: Stored> Reader<T> {
         self.trailers.append(X_STREAM_ERROR, header_safe(message));
     }
 
-    /// The next JSON value of the answer, `None` at its end.
+    /// Reads the next JSON object of the daemon's response, or `None` at the end.
     async fn object(&mut self) -> Result<Option<T>, String> {
         loop {
             let start = self.buffer.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
@@ -242,7 +242,7 @@ impl<T: Stored> Reader<T> {
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(data) => self.buffer.extend_from_slice(&data),
                     Err(frame) => {
-                        // the daemon's last message is passed on
+                        // Relay the error in the daemon's trailer to the client.
                         for value in frame
                             .trailers_ref()
                             .into_iter()

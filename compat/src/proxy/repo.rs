@@ -1,5 +1,5 @@
-//! `repo/stat` and `repo/gc` over all of the cluster's daemons. `repo/stat` adds the figures that
-//! Kubo's command line reads: those of this peer's daemon.
+//! `repo/stat` and `repo/gc` across all of the cluster's IPFS daemons. `repo/stat` also includes the fields that Kubo's
+//! CLI needs, taken from this peer's daemon.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,19 +21,19 @@ use crate::http::respond::{Lines, Response, X_STREAM_ERROR, header_safe};
 use crate::types::Cid;
 use crate::types::kubo::{Link, RemovedBlock, RepoDetails, RepoStat};
 
-/// Longest answer of a daemon about its repository.
+/// Maximum size of the daemon's `repo/stat` response.
 const MAX_STAT: usize = 1 << 20;
 
-/// Longest wait for the daemon's own figures; counting the objects of a large repository takes its time.
+/// Timeout of the local daemon's `repo/stat`. Counting the objects of a large repository is slow.
 const OWN_STAT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The sizes of all repositories together.
+/// Handles `repo/stat` by summing the sizes of all repositories.
 pub(super) async fn stat(shared: &Arc<Shared>, query: &Query, request: Request) -> Response {
     let (head, _) = request.into_parts();
     let (raw_query, secret) = (head.uri.query(), head.headers.get(AUTHORIZATION));
     let is_human = options::text(query, &["encoding", "enc"]) == "text";
     let raw_query = raw_query.filter(|_| !is_human);
-    // Kubo counts no objects and names no path then; the cluster's own request does not get them either
+    // With `size-only`, Kubo omits the object count and the path, so the daemon is not asked for them.
     let wants_sizes_only = options::is_on(query, &["size-only", "s"]);
     let details = async {
         if wants_sizes_only {
@@ -51,7 +51,7 @@ pub(super) async fn stat(shared: &Arc<Shared>, query: &Query, request: Request) 
     }
 }
 
-/// What only this peer's daemon knows; nothing, if it does not answer.
+/// Fetches the local daemon's repository details. Returns empty details if the request fails.
 async fn details_of_daemon(
     shared: &Shared,
     raw_query: Option<&str>,
@@ -78,7 +78,7 @@ async fn details_of_daemon(
     })
 }
 
-/// Collects the garbage of all daemons; the answer comes when the last has finished.
+/// Handles `repo/gc`. Responds once all daemons have finished garbage collection.
 pub(super) async fn gc(api: &dyn ClusterApi, query: &Query) -> Response {
     let shows_errors = options::is_on(query, &["stream-errors"]);
     let result = match api.repo_gc(false).await {

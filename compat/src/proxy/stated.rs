@@ -1,7 +1,7 @@
-//! `pin/ls` for another cluster that has this one in place of its daemon.
+//! `pin/ls` with pin statuses, for an outer cluster that uses this proxy as its IPFS daemon.
 //!
-//! A plain list calls everything pinned that the cluster has accepted. With `cluster-status=true`, which no client of
-//! Kubo sends, each line also has the status of the pin, so that the cluster above can show it.
+//! A plain `pin/ls` reports every pin in the pinset as pinned. With `cluster-status=true`, which Kubo's clients never
+//! send, each line also carries the pin's status, so that the outer cluster can show it.
 
 use futures::{StreamExt, stream};
 use http::header::HeaderMap;
@@ -16,10 +16,10 @@ use crate::go::query::Query;
 use crate::http::respond::{self, Lines, Response, X_STREAM_ERROR};
 use crate::types::{Cid, GlobalPinInfo, PinInfoShort, TrackerStatus};
 
-/// The option.
+/// The query option that requests statuses.
 const OPTION: &str = "cluster-status";
 
-/// What a pin is called by its peers, the strongest first.
+/// Precedence of the peers' statuses, highest first. The highest status present is reported for the pin.
 const STRENGTH: [TrackerStatus; 7] = [
     TrackerStatus::PIN_ERROR,
     TrackerStatus::UNEXPECTEDLY_UNPINNED,
@@ -30,7 +30,7 @@ const STRENGTH: [TrackerStatus; 7] = [
     TrackerStatus::CLUSTER_ERROR,
 ];
 
-/// A pin with its state.
+/// One `pin/ls` line with the pin's status.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Line {
     #[serde(rename = "Cid")]
@@ -48,7 +48,7 @@ impl Line {
         let strongest = |row: &&PinInfoShort| STRENGTH.iter().position(|status| *status == row.status);
         let shown = info.peer_map.values().filter(|row| STRENGTH.contains(&row.status)).min_by_key(strongest);
         let (status, error) = match shown {
-            // a sharded add is there when its parts are, and they are pins of their own
+            // A sharded pin counts as pinned, because its shards are separate pins with their own statuses.
             Some(row) if row.status == TrackerStatus::SHARDED => (TrackerStatus::PINNED, String::new()),
             Some(row) if row.error.is_empty() => (row.status, String::new()),
             Some(row) => (row.status, format!("{}: {}", row.peername, row.error)),
@@ -58,18 +58,18 @@ impl Line {
     }
 }
 
-/// Whether the states are requested.
+/// Returns whether the request asks for statuses.
 pub(super) fn is_asked(query: &Query) -> bool {
     options::is_on(query, &[OPTION])
 }
 
-/// One pin, which is there, with its state.
+/// Returns the JSON line with the status of one existing pin.
 pub(super) async fn one(api: &dyn ClusterApi, cid: Cid, kind: &'static str) -> Result<Vec<u8>, String> {
     let info = api.status(cid, false).await.map_err(|cause| cause.message)?;
     Ok(json::to_vec(&Line::new(&cid, kind, &info)))
 }
 
-/// All pins with their states, as recursive ones: a list of direct ones has nothing to add.
+/// Streams all pins with their statuses. All are reported as recursive, so a list of direct pins is empty.
 pub(super) fn all(api: &dyn ClusterApi, is_direct: bool) -> Response {
     let pins =
         if is_direct { stream::empty().boxed() } else { api.status_all(TrackerStatus::UNDEFINED, false) };

@@ -1,4 +1,5 @@
-//! `pin/update`: the old pin goes once the new one is pinned, and a pin updated onto itself stays.
+//! The intercepted `pin/update`. The old pin is removed only after the new one is pinned, and never if both are the
+//! same.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,15 +13,15 @@ use crate::api::ClusterApi;
 use crate::go::query::Query;
 use crate::types::{Cid, PinOptions, TrackerStatus};
 
-/// How long the answer waits for the daemons; the old pin goes later if they need longer.
+/// How long the response waits for the new pin. If pinning takes longer, the old pin is removed in the background.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Pause between looks at a pin under way: at first, and at most.
+/// Initial interval between status polls. It doubles up to [`MAX_POLL_INTERVAL`].
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 const LOOK_EVERY_MAX: Duration = Duration::from_secs(5);
-/// After this long a pin that does not come is left beside the old one.
+/// How long the background task waits for the new pin. After that, both pins are kept.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
 
-/// Pins `to` as an update of `from`; then unpins `from`, unless the client keeps it or both are the same.
+/// Pins `to` as an update of `from`. Then unpins `from`, unless the client passed `unpin=false` or the CIDs are equal.
 pub(super) async fn update(shared: &Shared, api: &Arc<dyn ClusterApi>, query: &Query) -> super::Response {
     let mut args = query.get_all("arg");
     let Some(from) = args.next() else {
@@ -89,7 +90,7 @@ async fn unpin_later(api: &dyn ClusterApi, from: Cid, to: Cid) {
     }
 }
 
-/// Whether the daemons got a pin (`Some(true)`), failed to (`Some(false)`), or are still at it.
+/// Polls a pin's status. Returns `Some(true)` once it is pinned, `Some(false)` if it failed, and `None` on timeout.
 async fn wait(api: &dyn ClusterApi, cid: Cid, patience: Duration) -> Option<bool> {
     let until = Instant::now() + patience;
     let mut pause = LOOK_EVERY;

@@ -1,13 +1,13 @@
-//! Whether the daemon would allow a client an intercepted request.
+//! Checks whether the IPFS daemon would have authorised a request that the proxy intercepts.
 //!
-//! The peer executes such a request with its own secret, so the daemon never sees the client. The proxy therefore asks
-//! with the client's headers, by requests that have no effect:
+//! The peer executes such a request with its own secret, so the daemon never sees the client. The proxy therefore
+//! probes the daemon with the client's headers, using requests that have no side effects:
 //!
-//! - `OPTIONS` for the command. Kubo checks `API.Authorizations` and their paths before it looks at the method.
-//! - `POST /api/v0/version` if that may not be the whole answer. Kubo checks origins for POST only, and a reverse proxy
-//!   in front of it may let every `OPTIONS` pass.
+//! - `OPTIONS` for the command. Kubo checks `API.Authorizations` and their allowed paths before it checks the method.
+//! - `POST /api/v0/version`, if `OPTIONS` is not conclusive. Kubo checks origins only for POST, and a reverse proxy in
+//!   front of Kubo may allow every `OPTIONS` request.
 //!
-//! If the daemon does not respond, its last verdict counts. Without one, the request is refused.
+//! If the daemon does not respond, its last cached verdict applies. If there is none, the request is rejected.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -29,36 +29,37 @@ use crate::access::Caller;
 use crate::http::conn::Request;
 use crate::http::respond::{Body, Response};
 
-/// A command that every daemon has, and that changes nothing.
+/// A command without side effects that every daemon supports.
 const VERSION_PATH: &str = "/api/v0/version";
-/// Most combinations of client and command that are remembered; when there are more, all are forgotten.
+/// Maximum number of cached (client, command) pairs. The cache is cleared when it is full.
 const MAX_REMEMBERED: usize = 4096;
-/// Pause between two attempts to get a first verdict.
+/// Interval between attempts to get the first verdict.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
 const NO_VERDICT: &str = "the IPFS daemon does not respond, so the proxy cannot check whether it would allow this \
                           request; start the daemon, or use a scoped token";
 
-/// The headers by which a daemon decides.
+/// The request headers that can affect the daemon's verdict.
 const DECISIVE_HEADERS: [HeaderName; 4] = [AUTHORIZATION, ORIGIN, REFERER, USER_AGENT];
 
-/// Asks the daemon, and remembers whom it has allowed.
+/// Probes the daemon for authorisation and caches which clients it has allowed.
 pub(super) struct Verdicts {
     prober: Prober,
     headers: DaemonHeaders,
-    /// Never held over an await.
+    /// The cached verdicts. The lock is never held across an await.
     memory: Mutex<Memory>,
 }
 
 #[derive(Default)]
 struct Memory {
-    /// Whether the daemon allows a client without a secret. Kubo then has no authorizations and allows every program.
+    /// Whether the daemon allows clients without a secret. If so, it allows every non-browser client. `None` if
+    /// unknown.
     is_open: Option<bool>,
-    /// Digests of [`Question`]s.
+    /// Digests of the [`AccessRequest`]s that the daemon has allowed.
     allowed: HashSet<[u8; 32]>,
 }
 
-/// A client and the command that it calls.
+/// The command and client headers of a request that needs authorisation.
 pub(super) struct Question {
     command: &'static str,
     method: Method,
@@ -70,9 +71,9 @@ pub(super) struct Question {
 enum Verdict {
     Allowed,
     Refused(Box<Response>),
-    /// The daemon does not know this method or path.
+    /// The daemon does not support the probe's method or path.
     Unsupported,
-    /// The daemon has failed, or has not responded.
+    /// The daemon returned an unexpected status or did not respond.
     Unknown,
 }
 
@@ -81,7 +82,7 @@ impl Verdicts {
         Self { prober, headers, memory: Mutex::default() }
     }
 
-    /// The headers for the response to an intercepted request, or the response that refuses it.
+    /// Returns the headers for the intercepted response if the request is allowed, or else the rejection to send.
     pub(super) async fn check(&self, question: Question) -> Result<HeaderMap, Box<Response>> {
         let preflight =
             self.prober.send(Method::OPTIONS, question.command, question.preflight_headers()).await;
@@ -91,7 +92,7 @@ impl Verdicts {
             None => Verdict::Unknown,
             Some(Verdict::Allowed) if !needs_post => Verdict::Allowed,
             Some(refused @ Verdict::Refused(_)) => refused,
-            // A server error may hide a refusal of this path, which the version cannot show.
+            // A server error may hide a rejection of this command, which a probe of `version` would not reveal.
             Some(Verdict::Unknown) => Verdict::Unknown,
             Some(Verdict::Allowed | Verdict::Unsupported) => {
                 let response = self.prober.send(Method::POST, VERSION_PATH, question.headers.clone()).await;
@@ -113,8 +114,8 @@ impl Verdicts {
         Ok(headers)
     }
 
-    /// Asks until it is known whether the daemon allows clients without a secret, so that there is a last verdict if it
-    /// fails before the first request.
+    /// Probes until it is known whether the daemon allows clients without a secret. This provides a cached verdict in
+    /// case the daemon goes down before the first request.
     pub(super) async fn get_first_verdict(&self) {
         while self.memory.lock().is_open.is_none() {
             let response = self.prober.try_send(Method::POST, VERSION_PATH, HeaderMap::new()).await;
@@ -130,7 +131,8 @@ impl Verdicts {
 impl Memory {
     fn record(&mut self, question: &Question, is_allowed: bool) {
         if !question.is_browser() {
-            // An open daemon refuses no program. It allows wrong secrets too, so its verdicts end when it is closed.
+            // An open daemon allows every non-browser client, even with a wrong secret. A rejection therefore means
+            // that the daemon now requires a secret, which invalidates the cached verdicts.
             if !is_allowed && self.is_open.replace(false) == Some(true) {
                 self.allowed.clear();
             }
@@ -155,7 +157,7 @@ impl Memory {
 }
 
 impl Question {
-    /// `command` is the path of the request without an argument.
+    /// Extracts the relevant parts of `request`. `command` is the request path without an argument.
     pub(super) fn new(command: &'static str, request: &Request) -> Self {
         let mut headers = HeaderMap::new();
         for name in DECISIVE_HEADERS {
@@ -166,7 +168,8 @@ impl Question {
         let is_authenticated = Caller::of(request).is_some();
         let mut question = Self { command, method: request.method().clone(), headers, is_authenticated };
         if !question.is_browser() {
-            // Kubo refuses the agent of another Kubo version, but intercepted commands work with every version.
+            // Kubo rejects the user agent of a different Kubo version, but intercepted commands work with every
+            // version.
             question.headers.remove(USER_AGENT);
         }
         question
@@ -199,7 +202,7 @@ impl Question {
     }
 }
 
-/// A refusal is passed on as the daemon sent it.
+/// Classifies the response to a probe. A rejection is kept, so that it can be relayed to the client.
 fn verdict_of(response: http::Response<Bytes>) -> Verdict {
     match response.status() {
         status if status.is_success() => Verdict::Allowed,

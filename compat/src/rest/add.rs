@@ -1,4 +1,4 @@
-//! Uploads: `POST /add`. (Go: `api/rest/restapi.go`, `addHandler`)
+//! The upload handler, `POST /add`. Go: `addHandler` in `api/rest/restapi.go`.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -22,10 +22,10 @@ use crate::http::respond::{
 use crate::http::server::ReplacesConfigured;
 use crate::types::{AddParams, AddedOutput, PinOptions};
 
-/// Announces to clients that outputs come while the upload is read.
+/// Header that tells clients that results are streamed while the upload is read.
 const X_CHUNKED_OUTPUT: HeaderName = HeaderName::from_static("x-chunked-output");
 
-/// `POST /add`
+/// Handles `POST /add`.
 pub(super) async fn add(call: Call) -> Answer {
     let (head, body) = call.request.into_parts();
     let (upload, _) = Multipart::new(&head.headers, body).map_err(Failure::bad_request)?;
@@ -41,10 +41,10 @@ pub(super) async fn add(call: Call) -> Answer {
     let mut response = if !is_streamed {
         buffered(outputs, MAX_COLLECTED_BYTES).await?
     } else if head.headers.contains_key(EXPECT) {
-        // the status at once takes the place of "100 Continue", which the reference never sends here
+        // Send the final status immediately instead of "100 Continue", which Go never sends here.
         streamed(None, outputs)
     } else {
-        // what is the client's fault and known before any output is an ordinary refusal
+        // A client error that occurs before the first result gets a normal error response.
         match outputs.next().await {
             Some(Err(error)) if error.kind == ErrorKind::BadRequest => return Err(error.into()),
             first => streamed(Some(first), outputs),
@@ -58,13 +58,13 @@ pub(super) async fn add(call: Call) -> Answer {
     Ok(response)
 }
 
-/// Whether the client reads the reasons behind texts of the reference.
+/// Returns whether the client sent `Prefer: reasons` to request details in error messages.
 fn prefers_reasons(headers: &HeaderMap) -> bool {
     let preferred = headers.get_all("prefer").into_iter().filter_map(|value| value.to_str().ok());
     preferred.flat_map(|value| value.split(',')).any(|one| one.trim().eq_ignore_ascii_case(PREFERS_REASONS))
 }
 
-/// Outputs as they come; every failure is in the trailer.
+/// Streams the results. Any error is reported in the trailer.
 fn streamed(first: Option<Option<api::Result<AddedOutput>>>, outputs: Items<AddedOutput>) -> Response {
     let mut response =
         HttpResponse::new(Body::frames(Outputs { first, outputs, lines: Lines::default(), is_done: false }));
@@ -74,7 +74,7 @@ fn streamed(first: Option<Option<api::Result<AddedOutput>>>, outputs: Items<Adde
     response
 }
 
-/// One list of at most `limit` bytes at the end, or the first error alone.
+/// Responds with one JSON array of at most `limit` bytes, or with only the first error.
 async fn buffered(mut outputs: Items<AddedOutput>, limit: usize) -> Answer {
     let mut body = Vec::new();
     while let Some(output) = outputs.next().await {
@@ -98,9 +98,9 @@ async fn buffered(mut outputs: Items<AddedOutput>, limit: usize) -> Answer {
     Ok(respond::document(StatusCode::OK, body))
 }
 
-/// The frames of a streamed add. Unlike other streams it has no trailer line when all went well.
+/// The body of a streamed add response. Unlike other streams, it sends no trailer on success.
 struct Outputs {
-    /// What the stream has already given, if it was polled.
+    /// The stream's first item, if it has already been polled.
     first: Option<Option<api::Result<AddedOutput>>>,
     outputs: Items<AddedOutput>,
     lines: Lines,

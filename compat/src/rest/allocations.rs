@@ -1,4 +1,4 @@
-//! The pinset itself.
+//! Handlers that read the pinset: `/allocations` and `/backup`.
 
 use http::StatusCode;
 
@@ -8,11 +8,12 @@ use super::{Answer, Call, query};
 use crate::http::respond;
 use crate::types::PinTypes;
 
-/// `GET /allocations`
+/// Handles `GET /allocations`.
 pub(super) async fn allocations(call: Call) -> Answer {
     let types = PinTypes::parse(call.query.get("filter"))
         .ok_or_else(|| Failure::bad_request("invalid filter value"))?;
-    // `local` belongs to `GET /pins`; the reference answers a request that has it here with the whole list
+    // `local` is a parameter of `GET /pins`. Go ignores all filters here and returns every pin, so with `local` the
+    // query is ignored too.
     let query = if call.query.get("local").is_empty() { query::of(&call)? } else { None };
     match query {
         Some(query) => query::pins(call, query, types).await,
@@ -20,14 +21,14 @@ pub(super) async fn allocations(call: Call) -> Answer {
     }
 }
 
-/// `GET /allocations/{hash}`
+/// Handles `GET /allocations/{hash}`.
 pub(super) async fn allocation(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     let pin = call.api.allocation(cid).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
-/// `GET /backup`
+/// Handles `GET /backup`.
 pub(super) async fn backup(call: Call) -> Answer {
     Ok(respond::stream(call.api.backup(), document).await)
 }

@@ -1,4 +1,4 @@
-//! What a client reads when a call fails, and with which status.
+//! Error responses of the REST API.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -9,7 +9,7 @@ use crate::api;
 use crate::go::json;
 use crate::http::respond::{self, Response};
 
-/// A refused or failed call.
+/// The HTTP status and message of a rejected or failed request.
 #[derive(Debug)]
 pub(super) struct Failure {
     status: StatusCode,
@@ -17,22 +17,22 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// A request that cannot be understood: 400.
+    /// Returns the 400 error for a malformed request.
     pub(super) fn bad_request(message: impl Into<String>) -> Self {
         Self { status: StatusCode::BAD_REQUEST, message: message.into() }
     }
 
-    /// What was requested is not kept any more: 410.
+    /// Returns the 410 error for data that is no longer retained.
     pub(super) fn gone(message: impl Into<String>) -> Self {
         Self { status: StatusCode::GONE, message: message.into() }
     }
 
-    /// `POST /token` where no client needs a token: 401.
+    /// Returns the 401 error for `POST /token` when no credentials are configured.
     pub(super) fn no_credentials() -> Self {
         Self { status: StatusCode::UNAUTHORIZED, message: "unauthorized".into() }
     }
 
-    /// The answer; it is logged too.
+    /// Logs the error and converts it to a response.
     pub(super) fn into_response(self) -> Response {
         respond::document(self.status, document(self.status, &self.message))
     }
@@ -50,7 +50,7 @@ struct Document<'a> {
     message: &'a str,
 }
 
-/// The error document and its line feed; the failure is logged.
+/// Logs an error and returns its JSON body, terminated by a line feed.
 pub(super) fn document(status: StatusCode, message: &str) -> Bytes {
     error!(target: "restapi", "sending error response: {}: {message}", status.as_u16());
     let mut document = json::to_vec(&Document { code: status.as_u16(), message });

@@ -1,8 +1,8 @@
-//! Events as they come, as lines of JSON or as server-sent events.
+//! The event stream, as newline-delimited JSON or as server-sent events.
 //!
-//! An answer never ends by itself. Where nothing has come for a while it sends the id to go on after, which also
-//! shows a connection whose other end is gone. A reader that does not read fills its own connection and nothing else:
-//! the cluster's events fill in what it missed.
+//! The response stays open indefinitely. When idle, it sends a heartbeat with the ID to resume from, which also detects
+//! dead connections. A slow reader applies backpressure only to its own connection; the peer's event feed later lets it
+//! catch up or reports the gap.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,24 +20,24 @@ use crate::go::quote::quote;
 use crate::http::respond::{self, Body, Subscription};
 use crate::types::{Event, EventBatch, EventFilter, EventForm, EventKind};
 
-/// Longest silence of a stream.
+/// Idle time after which a heartbeat is sent.
 const ALIVE_EVERY: Duration = Duration::from_secs(15);
 
-/// The media type that `EventSource` asks for.
+/// The media type that a browser's `EventSource` requests.
 const EVENT_STREAM: &str = "text/event-stream";
 
-/// The header in which `EventSource` names the event after which it goes on.
+/// The header in which a reconnecting `EventSource` sends the ID of the last event it received.
 const LAST_EVENT_ID: &str = "last-event-id";
 
-/// Keeps nginx from holding events back.
+/// Header that disables response buffering in nginx.
 const UNBUFFERED: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-/// `GET /about`
+/// Handles `GET /about`.
 pub(super) async fn about(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.about().await?))
 }
 
-/// `GET /events`
+/// Handles `GET /events`.
 pub(super) async fn events(call: Call) -> Answer {
     let query = &call.query;
     let filter = EventFilter::parse(query.get("type"), query.get("cid"), query.get("peer"))
@@ -49,7 +49,8 @@ pub(super) async fn events(call: Call) -> Answer {
     let form = if wants_sse(headers) { EventForm::Sse } else { EventForm::Lines };
 
     let feed = call.api.events(requested.or(resumed)).await?;
-    // EventSource gives up for good at any error: so this error is an event
+    // A gap is an error only for `after`. `EventSource` stops reconnecting after an HTTP error, so it gets a `missed`
+    // event instead.
     if let Some(requested) = requested.filter(|_| feed.is_gone) {
         return Err(Failure::gone(format!(
             "events after {requested} are not kept any more: read the state anew and go on after {}",
@@ -79,7 +80,7 @@ pub(super) async fn events(call: Call) -> Answer {
     Ok(response)
 }
 
-/// The id of an event; nothing is none.
+/// Parses an event ID. Empty text yields `None`.
 fn id(what: &str, text: &str) -> Result<Option<u64>, Failure> {
     if text.is_empty() {
         return Ok(None);
@@ -94,12 +95,12 @@ fn wants_sse(headers: &HeaderMap) -> bool {
     types.any(|item| item.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case(EVENT_STREAM))
 }
 
-/// An event for one reader alone.
+/// Encodes a marker event that is sent only to this reader.
 fn one(kind: EventKind, id: u64, form: EventForm) -> Bytes {
     EventBatch::new(vec![Event::mark(kind, id)]).whole(form)
 }
 
-/// One answer under way.
+/// State of one open event stream.
 struct Reader {
     batches: BoxStream<'static, Arc<EventBatch>>,
     filter: EventFilter,

@@ -1,4 +1,4 @@
-//! How the cluster is: connections, alerts, metrics, traffic; and the daemons' garbage.
+//! Handlers for cluster health (connections, alerts, metrics, bandwidth) and for garbage collection.
 
 use http::StatusCode;
 
@@ -7,37 +7,37 @@ use super::{Answer, Call};
 use crate::go::quote::quote;
 use crate::http::respond;
 
-/// `GET /health`
+/// Handles `GET /health`.
 pub(super) async fn alive(_: Call) -> Answer {
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
-/// `GET /health/graph`
+/// Handles `GET /health/graph`.
 pub(super) async fn graph(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.connect_graph().await?))
 }
 
-/// `GET /health/alerts`
+/// Handles `GET /health/alerts`.
 pub(super) async fn alerts(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.alerts().await?))
 }
 
-/// `GET /health/bandwidth`
+/// Handles `GET /health/bandwidth`.
 pub(super) async fn bandwidth(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.bandwidth().await?))
 }
 
-/// `GET /health/raft`
+/// Handles `GET /health/raft`.
 pub(super) async fn raft(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.raft_health().await?))
 }
 
-/// `GET /health/summary`
+/// Handles `GET /health/summary`.
 pub(super) async fn summary(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.summary().await?))
 }
 
-/// `GET /health/audit`
+/// Handles `GET /health/audit`.
 pub(super) async fn audit(call: Call) -> Answer {
     let is_whole = match call.query.get("all") {
         "" | "false" => false,
@@ -52,23 +52,23 @@ pub(super) async fn audit(call: Call) -> Answer {
     Ok(respond::stream(call.api.audit(is_whole), document).await)
 }
 
-/// `GET /health/activity`
+/// Handles `GET /health/activity`.
 pub(super) async fn activity(call: Call) -> Answer {
     let peer = call.query.get("peer").to_owned();
     Ok(respond::stream(call.api.activity(peer), document).await)
 }
 
-/// `GET /monitor/metrics`
+/// Handles `GET /monitor/metrics`.
 pub(super) async fn metric_names(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.metric_names().await?))
 }
 
-/// `GET /monitor/metrics/{name}`
+/// Handles `GET /monitor/metrics/{name}`.
 pub(super) async fn metrics(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.metrics(call.params.get("name")).await?))
 }
 
-/// `POST /ipfs/gc`
+/// Handles `POST /ipfs/gc`.
 pub(super) async fn repo_gc(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.repo_gc(call.is_local()).await?))
 }

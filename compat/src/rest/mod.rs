@@ -1,13 +1,13 @@
-//! The REST API (port 9094): routes, parameters and documents of the reference. (Go: `api/rest/restapi.go`)
+//! The REST API server (port 9094), a superset of the Go implementation's API. Go: `api/rest/restapi.go`.
 //!
 //! ```text
 //!  http::server ── ROUTES ── a handler ── ClusterApi
-//!                    └──── error: the one place that chooses a status
+//!                     └──── error: maps errors to HTTP statuses
 //! ```
 //!
-//! - A handler reads all its parameters before it calls the cluster; a refused request has executed nothing.
-//! - Long answers are streams from the cluster to the socket; nothing is collected but a buffered add.
-//! - Nothing here remembers anything between two requests.
+//! - Handlers validate all parameters before they call the cluster, so a rejected request has no side effects.
+//! - Long responses are streamed from the cluster to the socket. Only pages and non-streamed adds are buffered.
+//! - Handlers keep no state between requests.
 
 mod add;
 mod allocations;
@@ -43,10 +43,10 @@ pub use crate::http::server::Error;
 use crate::http::server::{self, Server, Site};
 use crate::types::Scope;
 
-/// What a handler gives.
+/// The result of a request handler.
 type Answer = Result<Response, Failure>;
 
-/// A request that has found its route.
+/// A request that has been matched to a route.
 struct Call {
     api: Arc<dyn ClusterApi>,
     params: Params,
@@ -55,13 +55,13 @@ struct Call {
 }
 
 impl Call {
-    /// Whether this peer alone is queried; only the exact word counts.
+    /// Returns whether only this peer is queried. As in Go, this requires exactly `local=true`.
     fn is_local(&self) -> bool {
         self.query.get("local") == "true"
     }
 }
 
-/// The handlers, by what they do.
+/// Identifies the handler of a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Endpoint {
     Id,
@@ -118,7 +118,7 @@ enum Endpoint {
     Backup,
 }
 
-/// Every route, in the order that decides between 404 and 405.
+/// All routes. Their order determines whether an unmatched request gets 404 or 405.
 const ROUTES: [(&str, &str, Endpoint); 54] = [
     ("GET", "/id", Endpoint::Id),
     ("GET", "/version", Endpoint::Version),
@@ -144,7 +144,7 @@ const ROUTES: [(&str, &str, Endpoint); 54] = [
     ("GET", "/monitor/metrics", Endpoint::MetricNames),
     ("POST", "/token", Endpoint::Token),
     ("GET", "/health", Endpoint::Health),
-    // from here on additions: every other request is answered as if they were not there
+    // The routes below are extensions. They come last, so that they do not affect any other request.
     ("GET", "/openapi.json", Endpoint::OpenApi),
     ("GET", "/health/raft", Endpoint::Raft),
     ("GET", "/pins/{hash}/why", Endpoint::Why),
@@ -178,7 +178,7 @@ const ROUTES: [(&str, &str, Endpoint); 54] = [
 ];
 
 impl Endpoint {
-    /// What a caller needs. The match has no default, so a new endpoint does not compile without a permission.
+    /// Returns the required permission. The match has no wildcard, so a new endpoint does not compile without one.
     const fn permission(self) -> Permission {
         use Endpoint::*;
         Permission::Needs(match self {
@@ -254,12 +254,12 @@ impl Endpoint {
     }
 }
 
-/// The API, ready to serve.
+/// The REST API server.
 #[derive(Clone)]
 pub struct Rest(Server);
 
 impl Rest {
-    /// An API over `api`. `folder` is where relative files of `config` lie.
+    /// Creates a server on top of `api`. Relative paths in `config` are resolved against `base_dir`.
     pub fn new(config: &HttpApi, folder: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let cluster = Some(Arc::clone(&api));
         let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {

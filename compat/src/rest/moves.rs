@@ -1,4 +1,4 @@
-//! Pins that change their peers: drained peers, single moves, rebalancing.
+//! Handlers that move replicas between peers (drain, move, rebalance), and for maintenance mode.
 
 use http::StatusCode;
 
@@ -8,24 +8,24 @@ use super::{Answer, Call};
 use crate::go::quote::quote;
 use crate::http::respond;
 
-/// `POST /peers/{peer}/drain`
+/// Handles `POST /peers/{peer}/drain`.
 pub(super) async fn drain(call: Call) -> Answer {
     let to = given(call.query.get("to"));
     Ok(respond::json(StatusCode::OK, &call.api.drain(call.params.get("peer"), to).await?))
 }
 
-/// `DELETE /peers/{peer}/drain`
+/// Handles `DELETE /peers/{peer}/drain`.
 pub(super) async fn undrain(call: Call) -> Answer {
     call.api.undrain(call.params.get("peer")).await?;
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
-/// `GET /peers/drained`
+/// Handles `GET /peers/drained`.
 pub(super) async fn drained(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.drains().await?))
 }
 
-/// `POST /pins/{hash}/move`
+/// Handles `POST /pins/{hash}/move`.
 pub(super) async fn move_pin(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     let Some(to) = given(call.query.get("to")) else {
@@ -35,7 +35,7 @@ pub(super) async fn move_pin(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.move_pin(cid, to, from).await?))
 }
 
-/// `POST /peers/rebalance`
+/// Handles `POST /peers/rebalance`.
 pub(super) async fn rebalance(call: Call) -> Answer {
     let is_dry_run = match call.query.get("dry-run") {
         "" | "false" => false,
@@ -52,33 +52,33 @@ pub(super) async fn rebalance(call: Call) -> Answer {
     Ok(respond::stream(call.api.rebalance(is_dry_run, max_bytes.transpose()?), document).await)
 }
 
-/// `GET /moves`
+/// Handles `GET /moves`.
 pub(super) async fn progress(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.moves().await?))
 }
 
-/// `DELETE /moves` and `DELETE /moves/{hash}`
+/// Handles `DELETE /moves` and `DELETE /moves/{hash}`.
 pub(super) async fn cancel(call: Call) -> Answer {
     let cid = given(call.params.get("hash")).map(|_| target(&call)).transpose()?.map(|(cid, _)| cid);
     Ok(respond::json(StatusCode::OK, &call.api.cancel_moves(cid).await?))
 }
 
-/// `POST` and `DELETE /peers/{peer}/maintenance`
+/// Handles `POST` and `DELETE /peers/{peer}/maintenance`.
 pub(super) async fn set_maintenance(call: Call, is_on: bool) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.set_maintenance(call.params.get("peer"), is_on).await?))
 }
 
-/// `GET /peers/maintenance`
+/// Handles `GET /peers/maintenance`.
 pub(super) async fn maintenance(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.maintenance().await?))
 }
 
-/// `GET /peers/{peer}/safe-to-stop`
+/// Handles `GET /peers/{peer}/safe-to-stop`.
 pub(super) async fn safe_to_stop(call: Call) -> Answer {
     Ok(respond::stream(call.api.safe_to_stop(call.params.get("peer").to_owned()), document).await)
 }
 
-/// A parameter that is not empty.
+/// Returns a parameter's value, or `None` if it is empty.
 fn given(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }

@@ -1,8 +1,8 @@
-//! The page for browsers: files of the program, under `/ui/`.
+//! Serves the web UI's embedded static files under `/ui/`.
 //!
-//! They stand before the credentials, as they show nothing of the cluster: the page asks the API for all it shows,
-//! signs in for that, and so the browser never has credentials that it would add to requests of other pages. Everything
-//! else goes on to the API as it came.
+//! The files need no authentication, because they contain no cluster data. The UI signs in and fetches all data from
+//! the API itself, so the browser never stores credentials that it would attach to other sites' requests. All other
+//! requests pass through to the API unchanged.
 
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, LOCATION, VARY};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
@@ -10,15 +10,15 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use crate::http::conn::{Handler, Request};
 use crate::http::respond::{self, Body, Response};
 
-/// Where the page is.
+/// URL prefix of the web UI.
 const PAGE: &str = "/ui/";
 
-/// Scripts and styles of this listener alone, requests to it alone, and no text that becomes markup.
+/// Content Security Policy: only same-origin scripts, styles and requests, and no conversion of strings to markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
                       trusted-types 'none'";
 
-/// A file of the page.
+/// An embedded file of the web UI.
 struct Asset {
     name: &'static str,
     media_type: &'static str,
@@ -56,7 +56,7 @@ const ASSETS: [Asset; 18] = assets! {
     "upload.js": "text/javascript; charset=utf-8",
 };
 
-/// Serves the page, and lets all other requests through to `handler`.
+/// Serves the web UI and passes all other requests to `handler`.
 pub(super) fn layer(handler: Handler) -> Handler {
     std::sync::Arc::new(move |request, peer| match answer(&request) {
         Some(response) => Box::pin(async move { response }),
@@ -79,7 +79,7 @@ fn answer(request: &Request) -> Option<Response> {
     }
 }
 
-/// Browsers name the type, programs do not.
+/// Returns whether `Accept` lists `text/html`, which browsers send and API clients do not.
 fn wants_html(headers: &HeaderMap) -> bool {
     let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
     accepted.flat_map(|value| value.split([',', ';'])).any(|item| item.trim() == "text/html")
@@ -98,7 +98,7 @@ impl Asset {
         let headers = response.headers_mut();
         for (name, value) in [
             (CONTENT_TYPE, self.media_type),
-            // another version of the program has other files under the same names
+            // The file names stay the same across releases, so browsers must revalidate.
             (CACHE_CONTROL, "no-cache"),
             (HeaderName::from_static("content-security-policy"), POLICY),
             (HeaderName::from_static("x-content-type-options"), "nosniff"),

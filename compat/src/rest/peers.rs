@@ -1,4 +1,4 @@
-//! This peer, the cluster's peers.
+//! Handlers for this peer's identity and for cluster membership.
 
 use std::fmt;
 
@@ -13,46 +13,46 @@ use super::{Answer, Call};
 use crate::http::respond;
 use crate::types::parse_peer_id;
 
-/// Longest body of `POST /peers`; a peer id has some fifty characters.
+/// Maximum size of the body of `POST /peers`. A peer ID has about 50 characters.
 const MAX_BODY_BYTES: usize = 64 << 10;
 
-/// `GET /id`
+/// Handles `GET /id`.
 pub(super) async fn id(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.id().await?))
 }
 
-/// `GET /version`
+/// Handles `GET /version`.
 pub(super) async fn version(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.version().await?))
 }
 
-/// `GET /peers`
+/// Handles `GET /peers`.
 pub(super) async fn list(call: Call) -> Answer {
     Ok(respond::stream(call.api.peers(), document).await)
 }
 
-/// `GET /peers/missing`
+/// Handles `GET /peers/missing`.
 pub(super) async fn missing(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.missing_peers().await?))
 }
 
-/// `POST /peers`
+/// Handles `POST /peers`.
 pub(super) async fn add(call: Call) -> Answer {
     let bad_body = || Failure::bad_request("error decoding request body");
     let Ok(body) = Limited::new(call.request.into_body(), MAX_BODY_BYTES).collect().await else {
-        // what is left of the body cannot be distinguished from a next request
+        // Close the connection, so that the rest of the body is not parsed as a new request.
         let mut response = bad_body().into_response();
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         return Ok(response);
     };
-    // only the first value counts, whatever follows it
+    // As in Go, anything after the first JSON value is ignored.
     let first = serde_json::Deserializer::from_slice(&body.to_bytes()).into_iter::<AddPeer>().next();
     let request = first.and_then(Result::ok).ok_or_else(bad_body)?;
     let peer = parse_peer_id(&request.peer_id).map_err(|_| Failure::bad_request("error decoding peer_id"))?;
     Ok(respond::json(StatusCode::OK, &call.api.peer_add(peer).await?))
 }
 
-/// `DELETE /peers/{peer}`
+/// Handles `DELETE /peers/{peer}`.
 pub(super) async fn remove(call: Call) -> Answer {
     let peer = parse_peer_id(call.params.get("peer"))
         .map_err(|error| Failure::bad_request(format!("error decoding Peer ID: {error}")))?;
@@ -60,8 +60,8 @@ pub(super) async fn remove(call: Call) -> Answer {
     Ok(respond::empty_json(StatusCode::NO_CONTENT))
 }
 
-/// The body of `POST /peers`. Names of fields match whatever their case, the last one counts, and `null`
-/// leaves what was there: the habits of Go's decoder.
+/// The body of `POST /peers`. As with Go's decoder, field names are case-insensitive, the last duplicate wins, and
+/// `null` leaves the previous value unchanged.
 #[derive(Default)]
 struct AddPeer {
     peer_id: String,

@@ -1,4 +1,4 @@
-//! Adding and removing pins, by CID and by path.
+//! Handlers that add, edit and remove pins, by CID or by path, and that list and remove orphans.
 
 use http::StatusCode;
 
@@ -9,7 +9,7 @@ use crate::go::path::ContentPath;
 use crate::http::respond;
 use crate::types::{Cid, NOT_UTF8, Pin, PinEdit, PinOptions, parse_cid};
 
-/// `POST /pins/{hash}`
+/// Handles `POST /pins/{hash}`.
 pub(super) async fn pin(call: Call) -> Answer {
     let (cid, options) = target(&call)?;
     check_texts(&call)?;
@@ -17,7 +17,7 @@ pub(super) async fn pin(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
-/// `PATCH /pins/{hash}`
+/// Handles `PATCH /pins/{hash}`.
 pub(super) async fn edit(call: Call) -> Answer {
     let cid = cid(&call)?;
     let edit = PinEdit::from_query(&call.query).map_err(Failure::bad_request)?;
@@ -25,14 +25,14 @@ pub(super) async fn edit(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.edit(cid, edit).await?))
 }
 
-/// `DELETE /pins/{hash}`
+/// Handles `DELETE /pins/{hash}`.
 pub(super) async fn unpin(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     let pin = call.api.unpin(cid).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
-/// `POST /pins/{keyType}/{path}`
+/// Handles `POST /pins/{keyType}/{path}`.
 pub(super) async fn pin_path(call: Call) -> Answer {
     let (path, options) = path_target(&call)?;
     check_texts(&call)?;
@@ -40,25 +40,25 @@ pub(super) async fn pin_path(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
-/// `DELETE /pins/{keyType}/{path}`
+/// Handles `DELETE /pins/{keyType}/{path}`.
 pub(super) async fn unpin_path(call: Call) -> Answer {
     let (path, _) = path_target(&call)?;
     let pin = call.api.unpin_path(&path).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }
 
-/// `GET /ipfs/orphans`
+/// Handles `GET /ipfs/orphans`.
 pub(super) async fn orphans(call: Call) -> Answer {
     Ok(respond::stream(call.api.orphans(call.is_local()), document).await)
 }
 
-/// `DELETE /ipfs/orphans` and `/ipfs/orphans/{hash}`
+/// Handles `DELETE /ipfs/orphans` and `/ipfs/orphans/{hash}`.
 pub(super) async fn remove_orphans(call: Call) -> Answer {
     let cid = if call.params.get("hash").is_empty() { None } else { Some(cid(&call)?) };
     Ok(respond::stream(call.api.remove_orphans(cid, call.is_local()), document).await)
 }
 
-/// Refuses texts that would be altered.
+/// Rejects pin options that are not valid UTF-8, because they could not be stored unchanged.
 fn check_texts(call: &Call) -> Result<(), api::Error> {
     match PinOptions::can_be_stored(&call.query) {
         true => Ok(()),
@@ -66,8 +66,8 @@ fn check_texts(call: &Call) -> Result<(), api::Error> {
     }
 }
 
-/// The CID of a path and the options of its query. Options are read even where nothing uses them, because
-/// bad ones are refused everywhere.
+/// Parses the CID in the URL path and the pin options in the query. As in Go, invalid options are rejected even on
+/// routes that do not use them.
 pub(super) fn target(call: &Call) -> Result<(Cid, PinOptions), Failure> {
     let cid = cid(call)?;
     let options = PinOptions::from_query(&call.query).map_err(Failure::bad_request)?;
@@ -79,7 +79,7 @@ fn cid(call: &Call) -> Result<Cid, Failure> {
     cid.map_err(|error| Failure::bad_request(format!("error decoding Cid: {error}")))
 }
 
-/// The IPFS path of a path and the options of its query.
+/// Parses the IPFS path in the URL path and the pin options in the query.
 fn path_target(call: &Call) -> Result<(String, PinOptions), Failure> {
     let rest = call.params.get("path");
     let rest = rest.strip_suffix('/').unwrap_or(rest);
@@ -89,7 +89,7 @@ fn path_target(call: &Call) -> Result<(String, PinOptions), Failure> {
     Ok((path, options))
 }
 
-/// Checks an IPFS path as boxo does and returns it cleaned.
+/// Validates and normalises an IPFS path as boxo does.
 fn parse_path(namespace: &str, rest: &str) -> Result<String, String> {
     let whole = format!("/{namespace}/{rest}");
     let path = ContentPath::parse(&whole, parse_cid).map_err(|error| format!("invalid path {error}"))?;

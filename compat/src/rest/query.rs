@@ -1,7 +1,7 @@
-//! Queries of the pinset: `GET /allocations` and `GET /pins` with conditions, an order, or pages.
+//! Pinset queries: `GET /allocations` and `GET /pins` with filters, sorting or pagination.
 //!
-//! A page is read whole before its head is sent, which names the next one; a list without a limit is sent page by page
-//! as it is read.
+//! A page is read completely before the response starts, because a header carries the cursor of the next page. A list
+//! without a limit is read and streamed page by page.
 
 use std::sync::Arc;
 
@@ -14,24 +14,25 @@ use crate::api::{ClusterApi, Error, Items, Result};
 use crate::http::respond::{self, X_NEXT_CURSOR};
 use crate::types::{Cid, Document, GlobalPinInfo, Page, Pin, PinQuery, PinTypes, Shortlist, TrackerStatus};
 
-/// Pins read at a time for a list without a limit.
+/// Number of pins read at a time for a list without a limit.
 const PAGE_PINS: usize = 1000;
 
-/// CIDs of one request whose status is requested at a time.
+/// Number of CIDs in one batch of status lookups.
 const BATCH_PINS: usize = 64;
 
-/// Pins with a status from which it is not rare: 2 MiB of CIDs, whose pins are read for each page.
+/// A status with this many pins is too common to drive a query. The candidate CIDs take 2 MiB, and each is looked up
+/// for every page.
 const MAX_CANDIDATES: usize = 20_000;
 
-/// Pins whose status is requested, for one page of those that a filter leaves.
+/// Maximum number of pins whose status is checked to fill one page of a status-filtered list.
 const MAX_LOOKED_AT: usize = 10_000;
 
-/// The query of a request, if it is one.
+/// Parses the request's pinset query. Returns `None` if the request has no query parameters.
 pub(super) fn of(call: &Call) -> std::result::Result<Option<PinQuery>, Failure> {
     PinQuery::from_query(&call.query).map_err(Failure::bad_request)
 }
 
-/// `GET /allocations` with a query.
+/// Handles `GET /allocations` with a query.
 pub(super) async fn pins(call: Call, query: PinQuery, types: PinTypes) -> Answer {
     let (source, query) = (Source { api: call.api, candidates: None }, PinQuery { types, ..query });
     if query.limit.is_some() {
@@ -41,7 +42,7 @@ pub(super) async fn pins(call: Call, query: PinQuery, types: PinTypes) -> Answer
     Ok(answer(source.every_page(query).map_ok(stream_of).try_flatten().boxed(), None).await)
 }
 
-/// `GET /pins` with a query: the pins that match, with their statuses.
+/// Handles `GET /pins` with a query, returning the statuses of the matching pins.
 pub(super) async fn statuses(call: Call, mut query: PinQuery, filter: TrackerStatus) -> Answer {
     let (is_local, api) = (call.is_local(), call.api);
     let source =
@@ -62,21 +63,22 @@ pub(super) async fn statuses(call: Call, mut query: PinQuery, filter: TrackerSta
     }
 }
 
-/// The CIDs with a status that few pins have, where the conditions alone leave many: one list has them sooner than a request
-/// for each pin.
+/// Returns the CIDs that match a rare status filter, if the query alone matches many pins. Listing them once is then
+/// faster than looking up the status of every match. Returns `None` otherwise.
 async fn candidates(
     api: &dyn ClusterApi,
     query: &PinQuery,
     filter: TrackerStatus,
     is_local: bool,
 ) -> Result<Option<Arc<[Cid]>>> {
-    // a list has no pins of a peer that does not answer, and the search for a text has an order of its own
+    // A status list omits the pins of unreachable peers (`cluster_error`), and a text search has its own ranking.
     let is_common = filter.matches(TrackerStatus::PINNED.union(TrackerStatus::REMOTE));
     if is_common || filter == TrackerStatus::CLUSTER_ERROR || (!query.text.is_empty() && query.sort.is_none())
     {
         return Ok(None);
     }
-    // lost pins take the daemon's whole list; the others are in the peers' tables
+    // Listing unexpectedly unpinned pins needs the daemon's full pin list, so the threshold is higher. The other
+    // statuses come from the trackers' tables.
     let n_many = if filter.matches(TrackerStatus::UNEXPECTEDLY_UNPINNED) { MAX_LOOKED_AT } else { PAGE_PINS };
     let first = PinQuery { limit: Some(n_many), cursor: String::new(), ..query.clone() };
     if api.find_pins(first).await?.next.is_none() {
@@ -87,7 +89,7 @@ async fn candidates(
     Ok((cids.len() < MAX_CANDIDATES).then(|| cids.into()))
 }
 
-/// The statuses of pins that a filter leaves, in their order.
+/// Streams the statuses of `pins` that match `filter`, in the order of `pins`.
 fn statuses_of(
     api: Arc<dyn ClusterApi>,
     pins: &[Pin],
@@ -103,7 +105,7 @@ fn statuses_of(
     infos.flatten().try_filter_map(move |info| future::ok(filtered(info, filter))).boxed()
 }
 
-/// What a filter leaves of a status, as lists have it: the peers that match, if there are any.
+/// Keeps only the peers whose status matches `filter`, as `status_all` does. Returns `None` if no peer remains.
 fn filtered(mut info: GlobalPinInfo, filter: TrackerStatus) -> Option<GlobalPinInfo> {
     if filter != TrackerStatus::UNDEFINED {
         info.peer_map.retain(|_, row| row.status.matches(filter));
@@ -115,7 +117,7 @@ fn stream_of(pins: Vec<Pin>) -> Items<Pin> {
     stream::iter(pins.into_iter().map(Ok)).boxed()
 }
 
-/// Where the pins of a query come from: some candidates, or else the pinset. Both take the same cursors.
+/// The pins that a query runs over: a candidate list, or else the pinset. Cursors are valid for both.
 #[derive(Clone)]
 struct Source {
     api: Arc<dyn ClusterApi>,
@@ -129,7 +131,7 @@ impl Source {
         for cid in candidates.iter() {
             match self.api.allocation(*cid).await {
                 Ok(pin) => shortlist.push(pin),
-                // it is being unpinned
+                // The candidate is being unpinned and has already left the pinset.
                 Err(error) if error == Error::not_found() => {}
                 Err(error) => return Err(error),
             }
@@ -138,7 +140,7 @@ impl Source {
         Ok(shortlist.finish())
     }
 
-    /// The pages of a query, one after another.
+    /// Streams all pages of a query.
     fn every_page(self, query: PinQuery) -> Items<Vec<Pin>> {
         let pages = stream::try_unfold(Some(query.cursor.clone()), move |cursor| {
             let (source, query) = (self.clone(), query.clone());

@@ -1,4 +1,4 @@
-//! Status of pins, and recovering those that failed.
+//! Handlers that report pin statuses and retry failed pins.
 
 use futures::{StreamExt, stream};
 use http::StatusCode;
@@ -10,10 +10,10 @@ use crate::go::quote::quote;
 use crate::http::respond;
 use crate::types::{TrackerStatus, parse_cid, parse_peer_id};
 
-/// CIDs of one request whose status is queried at a time.
+/// Maximum number of concurrent status lookups per request.
 const MAX_CONCURRENT: usize = 64;
 
-/// `GET /pins`
+/// Handles `GET /pins`.
 pub(super) async fn status_all(call: Call) -> Answer {
     let cids = call.query.get("cids");
     if !cids.is_empty() {
@@ -38,7 +38,7 @@ pub(super) async fn status_all(call: Call) -> Answer {
     }
 }
 
-/// `GET /pins?cids=…`: in order of completion.
+/// Handles `GET /pins?cids=…`. Statuses are returned in order of completion.
 async fn status_cids(call: &Call, cids: &str) -> Answer {
     let cids: Vec<_> = cids
         .split(',')
@@ -56,33 +56,33 @@ async fn status_cids(call: &Call, cids: &str) -> Answer {
     Ok(respond::stream(items, document).await)
 }
 
-/// `GET /pins/{hash}`
+/// Handles `GET /pins/{hash}`.
 pub(super) async fn status(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     let info = call.api.status(cid, call.is_local()).await?;
     Ok(respond::json(StatusCode::OK, &info))
 }
 
-/// `GET /pins/{hash}/why`
+/// Handles `GET /pins/{hash}/why`.
 pub(super) async fn why(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     Ok(respond::json(StatusCode::OK, &call.api.why(cid).await?))
 }
 
-/// `GET /pins/{hash}/fetching`
+/// Handles `GET /pins/{hash}/fetching`.
 pub(super) async fn fetching(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     Ok(respond::json(StatusCode::OK, &call.api.fetching(cid).await?))
 }
 
-/// `POST /pins/{hash}/recover`
+/// Handles `POST /pins/{hash}/recover`.
 pub(super) async fn recover(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
     let info = call.api.recover(cid, call.is_local()).await?;
     Ok(respond::json(StatusCode::OK, &info))
 }
 
-/// `POST /pins/recover`
+/// Handles `POST /pins/recover`.
 pub(super) async fn recover_all(call: Call) -> Answer {
     Ok(respond::stream(call.api.recover_all(call.is_local()), document).await)
 }

@@ -1,4 +1,4 @@
-//! Scoped tokens: `/tokens`.
+//! Handlers that list, create and revoke scoped tokens (`/tokens`).
 
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
@@ -12,12 +12,12 @@ use crate::types::TokenRequest;
 const OPEN_API: &str = "this API accepts requests without credentials, so a client can simply omit the token; set \
                         basic_auth_credentials or require_token for each API that others can reach";
 
-/// `GET /tokens`
+/// Handles `GET /tokens`.
 pub(super) async fn list(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.tokens().await?))
 }
 
-/// `POST /tokens`
+/// Handles `POST /tokens`.
 pub(super) async fn create(call: Call) -> Answer {
     let query = &call.query;
     // A misspelt `expire-in` must not yield a token that never expires.
@@ -37,7 +37,7 @@ pub(super) async fn create(call: Call) -> Answer {
     Ok(response)
 }
 
-/// `DELETE /tokens/{token}`
+/// Handles `DELETE /tokens/{token}`.
 pub(super) async fn revoke(call: Call) -> Answer {
     Ok(respond::json(StatusCode::OK, &call.api.revoke_token(call.params.get("token")).await?))
 }

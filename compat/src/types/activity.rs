@@ -1,4 +1,4 @@
-//! What the peers' IPFS daemons are doing for the cluster.
+//! The running and queued pin operations of each peer (`GET /health/activity`).
 
 use serde::{Deserialize, Serialize};
 
@@ -8,69 +8,69 @@ use super::why::{read_cid, write_cid, write_peer};
 use super::{Cid, PeerId};
 use crate::go::time::Time;
 
-/// What one peer's daemon is fetching, and what waits for it.
+/// The pins that one peer's IPFS daemon is fetching, and the length of the peer's queues.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Activity {
-    /// The peer.
+    /// ID of the peer.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub peer: PeerId,
-    /// Its name, as far as it is known.
+    /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
-    /// Why the peer did not answer; the rest is empty then.
+    /// The error if the peer did not respond. The following fields are then empty.
     #[serde(default, deserialize_with = "or_default")]
     pub error: String,
-    /// Pins that the daemon is fetching, those first that began first.
+    /// The pins that the daemon is fetching, earliest start first.
     #[serde(default, deserialize_with = "or_default")]
     pub fetching: Vec<FetchedPin>,
-    /// What waits.
+    /// Numbers of queued operations.
     #[serde(default, deserialize_with = "or_default")]
     pub waiting: Waiting,
-    /// When the next failed pin or unpin is tried again.
+    /// Time of the next retry of a failed pin or unpin.
     #[serde(default)]
     pub next_retry: Option<Time>,
 }
 
 impl Activity {
-    /// A peer that did not answer.
+    /// Creates the entry for a peer that did not respond.
     pub fn silent(peer: PeerId, peername: String, error: String) -> Self {
         Self { peer, peername, error, fetching: Vec::new(), waiting: Waiting::default(), next_retry: None }
     }
 }
 
-/// A pin that a daemon is fetching.
+/// A pin that an IPFS daemon is currently fetching.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FetchedPin {
-    /// The content.
+    /// CID of the pin.
     #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
     pub cid: Cid,
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
-    /// When this attempt began.
+    /// Start time of the current attempt.
     #[serde(default, deserialize_with = "or_default")]
     pub since: Time,
-    /// Which attempt it is.
+    /// Number of the current attempt.
     #[serde(default, deserialize_with = "or_default")]
     pub attempt: u64,
-    /// Blocks that the daemon has so far.
+    /// Number of blocks that the daemon has fetched so far.
     #[serde(default, deserialize_with = "or_default")]
     pub blocks: u64,
-    /// Blocks that came in the second before the answer.
+    /// Fetch rate, measured over the second before the response.
     #[serde(default, deserialize_with = "or_default")]
     pub blocks_per_second: f64,
 }
 
-/// How many pins and unpins wait for a daemon.
+/// Numbers of pin and unpin operations that are queued on a peer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Waiting {
-    /// Pins that are to be fetched for the first time.
+    /// Number of pins queued for their first attempt.
     pub new: u64,
-    /// Pins that are tried again after a failure, and wait for their turn.
+    /// Number of failed pins that are queued for a retry.
     pub retries: u64,
-    /// Unpins.
+    /// Number of queued unpins.
     pub unpins: u64,
-    /// Pins that failed, and wait for the time of their next attempt.
+    /// Number of failed pins that are in backoff until their next retry.
     pub failed: u64,
 }

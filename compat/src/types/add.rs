@@ -1,4 +1,4 @@
-//! Parameters of an add and the objects it answers with.
+//! Parameters and output of adding files to the cluster.
 
 use std::collections::BTreeMap;
 
@@ -12,69 +12,69 @@ use super::peer::{PeersJson, deserialize_peers};
 use super::{Cid, PeerId, PinMode, PinOptions};
 use crate::go::query::Query;
 
-/// Bytes per shard where an add asks for shards and not for a size; the reference's clients send it.
+/// Default shard size in bytes for a sharded add. Go clients send this value explicitly.
 pub const DEFAULT_SHARD_SIZE: u64 = 100 * 1024 * 1024;
 
-/// The chunker of an add that names none.
+/// Default chunker: fixed chunks of 256 KiB.
 const DEFAULT_CHUNKER: &str = "size-262144";
 
-/// The hash function of an add that names none.
+/// Default hash function for new blocks.
 const DEFAULT_HASH: &str = "sha2-256";
 
-/// Shape of a file's DAG.
+/// The DAG layout of an imported file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Layout {
-    /// Kubo's default.
+    /// A balanced tree, which is Kubo's default.
     #[default]
     Balanced,
-    /// For streams.
+    /// The trickle layout, optimised for sequential reading.
     Trickle,
 }
 
-/// What an upload holds.
+/// The format of an upload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Format {
-    /// Files to import.
+    /// Files and directories, to be imported as UnixFS.
     #[default]
     UnixFs,
-    /// A CAR of finished blocks.
+    /// A CAR archive of existing blocks.
     Car,
 }
 
-/// Parameters of an add. (Go: `api/add.go`, `AddParams`)
+/// Parameters of an add request. Go: `AddParams` in `api/add.go`.
 #[derive(Debug, Clone)]
 pub struct AddParams {
-    /// Options of the pin at the end.
+    /// Options for the pin of the resulting root CID.
     pub options: PinOptions,
-    /// Write blocks to this peer's daemon alone.
+    /// Whether to write the blocks only to the contacted peer's IPFS daemon.
     pub local: bool,
-    /// No effect on the server.
+    /// Whether the client traverses directories. The server ignores this field.
     pub recursive: bool,
-    /// No effect on the server.
+    /// Whether the client includes hidden files. The server ignores this field.
     pub hidden: bool,
-    /// Put all entries into one unnamed directory.
+    /// Whether to wrap all entries in one unnamed directory.
     pub wrap_with_directory: bool,
-    /// Spread the DAG over shards.
+    /// Whether to split the DAG into shards that are allocated separately.
     pub shard: bool,
-    /// Stream outputs as they come (default), or send one list at the end.
+    /// Whether to stream the output (the default) instead of sending one list at the end.
     pub stream_channels: bool,
-    /// Write blocks, pin nothing.
+    /// Whether to store the blocks without pinning them.
     pub no_pin: bool,
-    /// Files or CAR.
+    /// Whether the upload holds files or a CAR archive.
     pub format: Format,
-    /// Shape of a file's DAG.
+    /// The DAG layout of each file.
     pub layout: Layout,
-    /// `size-262144`, `rabin-…`, `buzhash`.
+    /// The chunking algorithm: `size-262144`, `rabin-…` or `buzhash`.
     pub chunker: String,
-    /// Leaves as raw blocks.
+    /// Whether to store leaf nodes as raw blocks.
     pub raw_leaves: bool,
-    /// Byte-count events.
+    /// Whether to emit progress events with byte counts.
     pub progress: bool,
-    /// 0 or 1.
+    /// The CID version of new blocks: 0 or 1.
     pub cid_version: i64,
     /// Name of the hash function.
     pub hash: String,
-    /// Reference files instead of copying.
+    /// Whether the daemon should reference the source files instead of copying their data (Kubo's filestore).
     pub no_copy: bool,
 }
 
@@ -106,11 +106,11 @@ impl Default for AddParams {
 }
 
 impl AddParams {
-    /// Reads the parameters of a query, in the order of the reference (Go: `api/add.go`,
-    /// `AddParamsFromQuery`). The first failure is returned with the reference's text.
+    /// Parses query parameters. They are checked in Go's order, so the first error has the same message as in Go
+    /// (`AddParamsFromQuery` in `api/add.go`).
     pub fn from_query(query: &Query) -> Result<Self, String> {
         let mut options = PinOptions::from_query(query)?;
-        // parsed above only to fail where the reference fails
+        // These two options do not apply to an add. They were parsed only so that invalid values fail as in Go.
         options.pin_update = None;
         options.mode = PinMode::Recursive;
         let mut params = Self { options, ..Self::default() };
@@ -136,20 +136,20 @@ impl AddParams {
         params.shard = parse_bool(query, "shard", false)?;
         params.progress = parse_bool(query, "progress", false)?;
         params.cid_version = parse_int("cid-version", query.get("cid-version"))?.unwrap_or(0);
-        // another hash raises the version, as in Kubo
+        // As in Kubo, a non-default hash function implies CIDv1.
         let is_version_1 = params.cid_version > 0 || !params.hash.eq_ignore_ascii_case(DEFAULT_HASH);
         params.raw_leaves = parse_bool(query, "raw-leaves", is_version_1)?;
         params.stream_channels = parse_bool(query, "stream-channels", true)?;
         params.no_copy = parse_bool(query, "nocopy", false)?;
         params.no_pin = parse_bool(query, "no-pin", false)?;
-        // A size of 0 that was requested has room for nothing, as in the reference.
+        // As in Go, an explicit `shard-size=0` is kept, although no block fits into such a shard.
         if params.shard && query.get("shard-size").is_empty() {
             params.options.shard_size = DEFAULT_SHARD_SIZE;
         }
         Ok(params)
     }
 
-    /// Writes the parameters as clients of the reference send them: all of them.
+    /// Encodes the parameters as a query. Like Go clients, it includes those that have their default value.
     pub fn to_query(&self) -> Query {
         let mut query = self.options.to_query();
         let layout = match self.layout {
@@ -179,7 +179,7 @@ impl AddParams {
     }
 }
 
-/// `strconv.ParseBool`; empty is the default.
+/// Parses a boolean parameter like Go's `strconv.ParseBool`. An empty value yields `default`.
 fn parse_bool(query: &Query, name: &str, default: bool) -> Result<bool, String> {
     match query.get(name) {
         "" => Ok(default),
@@ -189,19 +189,19 @@ fn parse_bool(query: &Query, name: &str, default: bool) -> Result<bool, String> 
     }
 }
 
-/// One event of an add.
+/// One output event of an add request: a finished file or directory, or a progress report.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(from = "AddedOutputJson")]
 pub struct AddedOutput {
-    /// Path of the entry.
+    /// Path of the file or directory.
     pub name: String,
-    /// Its root; `None` prints `null` (progress events).
+    /// Root CID of the entry. `None` (JSON `null`) in progress events.
     pub cid: Option<Cid>,
-    /// Bytes read so far (progress events).
+    /// Number of bytes of the file read so far. Set only in progress events.
     pub bytes: u64,
-    /// Cumulative size of the DAG.
+    /// Cumulative size of the entry's DAG in bytes.
     pub size: u64,
-    /// Peers that got the blocks.
+    /// The peers that received the blocks.
     pub allocations: Vec<PeerId>,
 }
 

@@ -1,7 +1,7 @@
-//! Multiaddresses: text with the reference's errors, JSON.
+//! Parsing, formatting and JSON encoding of multiaddresses, compatible with go-multiaddr.
 //!
-//! A Unix path is kept without its first slash (`/unix/run/x` holds `run/x`), so that an address prints as it
-//! was written; the file is `/` + value.
+//! A Unix path is stored without its leading slash (`/unix/run/x` holds `run/x`), so that the address prints as it was
+//! written. Prepend `/` to get the file path.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -21,10 +21,10 @@ use super::peer::{parse_base58_hash, peer_text, unusable_hash};
 use crate::go::query::{escape, unescape};
 use crate::go::quote::quote;
 
-/// Codec of CIDs that stand for a key.
+/// Multicodec code of a CID that represents a libp2p public key.
 const LIBP2P_KEY: u64 = 0x72;
 
-/// Parses a multiaddress; the error is go-multiaddr's text.
+/// Parses a multiaddress. Error messages match go-multiaddr's.
 pub fn parse_multiaddr(text: &str) -> Result<Multiaddr, String> {
     check_multiaddr_length(text)?;
     parse_any_length(text)
@@ -38,12 +38,13 @@ fn parse_error(text: &str, error: &str) -> String {
     format!("failed to parse multiaddr {}: {error}", quote(&excerpt(text)))
 }
 
-/// Takes linear time, because the parts that are slow to decode have their own limit.
+/// Parses a multiaddress without a length limit. This takes linear time, because the components that are slow to decode
+/// have their own limit.
 fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
     let text = text.trim_end_matches('/');
     let failed = |error: String| parse_error(text, &error);
     let Some(rest) = text.strip_prefix('/') else {
-        // what is left of slashes alone is the empty text
+        // Input that consists only of slashes is empty after trimming.
         return Err(failed(if text.is_empty() {
             "empty multiaddr".into()
         } else {
@@ -64,7 +65,7 @@ fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
             return Err(failed("unexpected end of multiaddr".into()));
         };
         if name == "unix" {
-            // a path protocol takes all that is left
+            // A Unix path consumes all remaining components.
             let path = parts.by_ref().fold(first.to_string(), |path, part| path + "/" + part);
             if path.is_empty() {
                 return Err(format!(
@@ -84,7 +85,7 @@ fn parse_any_length(text: &str) -> Result<Multiaddr, String> {
     Ok(addr)
 }
 
-/// The peer id of the first `/p2p/` part.
+/// Returns the peer ID of the first `/p2p/` component.
 pub fn multiaddr_peer(addr: &Multiaddr) -> Option<PeerId> {
     addr.iter().find_map(|protocol| match protocol {
         Protocol::P2p(peer) => Some(peer),
@@ -92,7 +93,7 @@ pub fn multiaddr_peer(addr: &Multiaddr) -> Option<PeerId> {
     })
 }
 
-/// Protocols without a value.
+/// Parses a multiaddress protocol that takes no value.
 fn parse_flag(name: &str) -> Option<Protocol<'static>> {
     Some(match name {
         "p2p-circuit" => Protocol::P2pCircuit,
@@ -180,7 +181,7 @@ fn parse_value(name: &str, value: &str) -> Result<Protocol<'static>, String> {
             Some(_) => return Err("empty http path is not allowed".into()),
             None => return Err(format!("invalid URL escape in {}", quote(value))),
         },
-        // the rest is left to the library, with its own error messages
+        // Other protocols are parsed by the `multiaddr` crate, whose error messages differ from Go's.
         _ => {
             Protocol::from_str_parts([name, value].into_iter()).map_err(|error| error.to_string())?.acquire()
         }
@@ -194,7 +195,7 @@ fn parse_port(value: &str) -> Result<u16, String> {
     }
 }
 
-/// `strconv.ParseUint` in base 10.
+/// Parses a decimal number like Go's `strconv.ParseUint`.
 fn parse_uint(value: &str, max: u64) -> Result<u64, String> {
     let failed = |why: &str| format!("strconv.ParseUint: parsing {}: {why}", quote(value));
     if value.is_empty() || !value.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -220,12 +221,12 @@ fn parse_p2p(value: &str) -> Result<PeerId, String> {
     PeerId::from_multihash(hash).map_err(|hash| unusable_hash(&hash))
 }
 
-/// The text of an address as go-multiaddr prints it; the library's own differs in `/http-path`.
+/// Formats an address as go-multiaddr does. The result differs from `to_string` for `/http-path`.
 pub fn multiaddr_text(addr: &Multiaddr) -> String {
     AddrText(addr).to_string()
 }
 
-/// The text of an address, as go-multiaddr prints it.
+/// Displays an address as go-multiaddr does.
 struct AddrText<'a>(&'a Multiaddr);
 
 impl fmt::Display for AddrText<'_> {
@@ -242,12 +243,12 @@ thread_local! {
     static TEXTS: Memo<Multiaddr> = const { memo() };
 }
 
-/// Gives the text of an address to `read`: quick for one that was printed lately.
+/// Calls `read` with the text of an address. Recently formatted addresses are cached.
 pub(super) fn with_addr_text<R>(addr: &Multiaddr, read: impl FnOnce(&str) -> R) -> R {
     with_text(&TEXTS, addr.as_ref(), addr, || multiaddr_text(addr), read)
 }
 
-/// An address in a document.
+/// Serialises an address as a JSON string.
 struct AddrJson<'a>(&'a Multiaddr);
 
 impl Serialize for AddrJson<'_> {
@@ -256,7 +257,7 @@ impl Serialize for AddrJson<'_> {
     }
 }
 
-/// Addresses in a document; `None` is `null`.
+/// Serialises a list of addresses as JSON, and `None` as `null`.
 pub(crate) struct AddrsJson<'a>(pub(crate) Option<&'a [Multiaddr]>);
 
 impl Serialize for AddrsJson<'_> {
@@ -268,8 +269,8 @@ impl Serialize for AddrsJson<'_> {
     }
 }
 
-/// Reads a list of addresses or `null`. A valid address may have any length here: it can reach a peer in binary form, and
-/// must not make that peer's listings and exports unreadable.
+/// Deserialises a list of addresses or `null`. Valid addresses have no length limit here: a long one can reach a peer
+/// in binary form, and must not make that peer's listings and exports unreadable.
 pub(super) fn deserialize_addrs<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Vec<Multiaddr>>, D::Error> {

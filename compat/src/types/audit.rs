@@ -1,4 +1,4 @@
-//! Whether a pin has the copies it should have: the pinset compared with the status on the members.
+//! Replication audit: compares each pin's required replicas with the statuses that the members report.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,53 +11,54 @@ use super::{
 };
 use crate::go::time::Time;
 
-/// Statuses of a peer that still has a copy and is to remove it.
+/// Statuses of a peer that still holds a replica that it should remove.
 const STILL_HELD: TrackerStatus =
     TrackerStatus(TrackerStatus::UNPIN_ERROR.0 | TrackerStatus::UNPIN_QUEUED.0 | TrackerStatus::UNPINNING.0);
 
-/// The copies of one pin.
+/// The audit result for one pin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRow {
-    /// The content.
+    /// CID of the pin.
     #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
     pub cid: Cid,
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
-    /// Fewest copies the pin should have; for a pin that is everywhere, the number of members.
+    /// Minimum number of replicas. For a pin that is replicated everywhere, this is the number of members.
     pub min: u64,
-    /// Most copies the pin should have.
+    /// Maximum number of replicas.
     pub max: u64,
-    /// Copies that the members report, those included that a peer is about to remove.
+    /// Number of replicas that the members report, including those about to be removed.
     pub held: u64,
-    /// Copies that allocated peers lack, up to `max`; at least what lacks to `min`.
+    /// Number of missing replicas: those that allocated peers lack, capped by `max`, but at least the shortfall to
+    /// `min`.
     pub missing: u64,
-    /// Copies above `max`, and copies on peers that are not allocated.
+    /// Number of replicas above `max` or on peers that are not allocated.
     pub surplus: u64,
-    /// Allocated peers without a copy, and peers with a copy that are not allocated.
+    /// Allocated peers without a replica, and unallocated peers with one.
     #[serde(default, deserialize_with = "or_default")]
     pub peers: Vec<AuditPeer>,
-    /// Whether replicas share a failure domain although a peer in another one could take one of them.
+    /// Whether replicas share a failure domain although a peer in another domain could hold one of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_zone: bool,
 }
 
-/// A peer that does not have what it should have.
+/// A peer that lacks a replica allocated to it, or holds one that is not.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditPeer {
-    /// The peer.
+    /// ID of the peer.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub peer: PeerId,
-    /// Its name, as far as it is known.
+    /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
-    /// Where the pin stands there; `cluster_error` for a peer that did not answer.
+    /// Status of the pin on this peer; `cluster_error` if the peer did not respond.
     #[serde(default, deserialize_with = "or_default")]
     pub status: TrackerStatus,
-    /// Why the copy is not there.
+    /// The error that explains the missing replica, if any.
     #[serde(default, deserialize_with = "or_default")]
     pub error: String,
-    /// The last ping of a member that is away; `None` for the others.
+    /// Time of the last ping if the peer is offline, otherwise `None`.
     #[serde(default)]
     pub missing_since: Option<Time>,
     /// Set if the peer keeps its replica until the allocated peers have the content.
@@ -66,7 +67,7 @@ pub struct AuditPeer {
 }
 
 impl AuditPeer {
-    /// A peer that gave no status.
+    /// Creates the entry for an allocated peer that reported no status.
     fn silent(peer: PeerId, missing: &[MissingPeer]) -> Self {
         let away = missing.iter().find(|away| away.id == peer);
         Self {
@@ -94,9 +95,10 @@ impl AuditPeer {
 }
 
 impl AuditRow {
-    /// Compares a pin with its status on the members that answered. `missing` are the members that are away.
+    /// Compares a pin with the statuses that the members reported. `missing` lists the offline members.
     ///
-    /// An expired pin misses nothing, since it is about to be removed; a root of shards has no copies of its own.
+    /// An expired pin never counts as under-replicated, because it is about to be removed. The meta pin of sharded
+    /// content has no replicas of its own.
     pub fn compose(pin: &Pin, info: &GlobalPinInfo, missing: &[MissingPeer], now: Time) -> Self {
         let mut row = Self {
             cid: pin.cid,
@@ -148,7 +150,7 @@ impl AuditRow {
                 (min, factor(pin.options.replication_factor_max).max(min))
             }
         };
-        // The parts of a sharded pin live as long as its root.
+        // The shards of sharded content do not expire by themselves; they live as long as their meta pin.
         if pin.pin_type != PinType::Data || !pin.is_expired_at(now) {
             row.missing = n_allocated.clamp(row.min, row.max).saturating_sub(row.held);
             row.surplus = row.held.saturating_sub(row.max) + n_unwanted;
@@ -157,7 +159,7 @@ impl AuditRow {
         row
     }
 
-    /// Makes this the row of a sharded pin, which is as safe as the weakest of its shards.
+    /// Merges the rows of a sharded pin's shards into this row. The counts are those of the least replicated shard.
     pub fn combine<'a>(&mut self, shards: impl Iterator<Item = &'a Self>) {
         for (n, shard) in shards.enumerate() {
             if n == 0 || (shard.missing, self.held) > (self.missing, shard.held) {
@@ -174,7 +176,7 @@ impl AuditRow {
         }
     }
 
-    /// Whether the pin has exactly the copies it should have.
+    /// Returns whether the pin has exactly the required replicas and no avoidable sharing of a failure domain.
     pub fn is_sound(&self) -> bool {
         self.missing == 0 && self.surplus == 0 && !self.shared_zone
     }
@@ -212,7 +214,7 @@ mod tests {
         info
     }
 
-    /// `min max held missing surplus`, and the number of peers that are named.
+    /// Returns `min`, `max`, `held`, `missing`, `surplus` and the number of listed peers.
     fn figures(pin: &Pin, rows: &[(PeerId, TrackerStatus)], missing: &[MissingPeer]) -> [u64; 6] {
         let row = AuditRow::compose(pin, &info(rows), missing, Time::now());
         [row.min, row.max, row.held, row.missing, row.surplus, row.peers.len() as u64]
@@ -227,11 +229,11 @@ mod tests {
         let two = pin(1, 2, &[a, b]);
         assert_eq!(figures(&two, &[(a, PINNED), (b, PINNED), (c, REMOTE)], &away), [1, 2, 2, 0, 0, 0]);
         assert_eq!(figures(&two, &[(a, PINNED), (b, TrackerStatus::PIN_ERROR)], &[]), [1, 2, 1, 1, 0, 1]);
-        // the allocated peer is away, and one that is not allocated cannot remove its copy
+        // An allocated peer is offline, and an unallocated peer cannot remove its replica.
         let moved = pin(2, 2, &[a, d]);
         let rows = [(a, PINNED), (b, TrackerStatus::UNPIN_ERROR)];
         assert_eq!(figures(&moved, &rows, &away), [2, 2, 2, 1, 1, 2]);
-        // fewer peers than the maximum were there: that is as it should be, fewer than the minimum is not
+        // Having fewer allocations than the maximum is fine, but fewer than the minimum counts as missing.
         assert_eq!(figures(&pin(1, 3, &[a]), &[(a, PINNED)], &[]), [1, 3, 1, 0, 0, 0]);
         assert_eq!(figures(&pin(2, 3, &[a]), &[(a, PINNED)], &[]), [2, 3, 1, 1, 0, 0]);
         assert_eq!(figures(&pin(1, 1, &[a, b]), &[(a, PINNED), (b, PINNED)], &[]), [1, 1, 2, 0, 1, 0]);

@@ -1,14 +1,14 @@
-//! Multibase text: decoding with the errors of go-multibase, encoding without allocation.
+//! Multibase decoding with go-multibase's error messages, and allocation-free encoding.
 
 use std::ops::Deref;
 
 use super::length::check_id_length;
 use crate::go::quote::quote_char;
 
-/// The longest text of a CID or peer id: 96 bytes in base32, a prefix, and room to spare.
+/// Capacity of [`Text`]. It fits 96 bytes in base32 plus a multibase prefix, which covers any CID or peer ID.
 const TEXT_LEN: usize = 192;
 
-/// Bytes of base58 that fit one step of the division: 58^5 is the largest power below 2^32.
+/// Divisor that yields five base58 digits per step. 58^5 is the largest power of 58 below 2^32.
 const BASE58_STEP: u64 = 58 * 58 * 58 * 58 * 58;
 
 const BASE58_BTC: &[u8; 58] = b"123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz";
@@ -18,7 +18,7 @@ const BASE32_HEX: &[u8; 32] = b"0123456789abcdefghijklmnopqrstuv";
 const BASE64_STD: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 const BASE64_URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// Short text on the stack; ASCII only.
+/// A short ASCII string stored on the stack, such as a formatted CID. Dereferences to `str`.
 pub struct Text {
     bytes: [u8; TEXT_LEN],
     len: usize,
@@ -36,7 +36,7 @@ impl Text {
         }
     }
 
-    /// Appends bytes in base32 without padding, lower case.
+    /// Appends `prefix`, then `bytes` in lower-case base32 without padding.
     pub(crate) fn push_base32(&mut self, prefix: u8, bytes: &[u8]) {
         self.push(prefix);
         let (whole, rest) = bytes.as_chunks::<5>();
@@ -62,7 +62,7 @@ impl Text {
         }
     }
 
-    /// Appends at most 96 bytes in base58 (Bitcoin's alphabet).
+    /// Appends at most 96 bytes in base58 (Bitcoin alphabet).
     pub(crate) fn push_base58(&mut self, bytes: &[u8]) {
         let n_zeros = bytes.iter().take_while(|byte| **byte == 0).count();
         (0..n_zeros).for_each(|_| self.push(b'1'));
@@ -72,7 +72,7 @@ impl Text {
         for (limb, chunk) in limbs[..n_limbs].iter_mut().rev().zip(rest.rchunks(4)) {
             *limb = chunk.iter().fold(0, |limb, byte| limb << 8 | u32::from(*byte));
         }
-        // digits come out lowest first
+        // Repeated division yields the least significant digit first.
         let mut digits = [0u8; 144];
         let mut n_digits = 0;
         let mut limbs = &mut limbs[..n_limbs];
@@ -106,12 +106,12 @@ impl Deref for Text {
     }
 }
 
-/// What the text of an id can begin with: a multibase prefix, or `Q` or `1` for a bare multihash.
+/// The characters that can start a CID or peer ID: a multibase prefix, or `Q` or `1` for a bare multihash.
 const ID_STARTS: &[u8] = b"\x0009fFbBcCvVtTkKzZmMuUQ1";
 
-/// Decodes multibase text; the error is go-multibase's.
+/// Decodes multibase text. Error messages match go-multibase's.
 pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
-    // Other ASCII text is refused without decoding, so it keeps Go's error whatever its length.
+    // Text with any other ASCII prefix is rejected without decoding, so it gets Go's error message at any length.
     if text.first().is_some_and(|first| !first.is_ascii() || ID_STARTS.contains(first)) {
         check_id_length(text)?;
     }
@@ -140,7 +140,7 @@ pub(crate) fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Decodes base58 in Bitcoin's alphabet; the error is that of mr-tron/base58. The caller checks the length.
+/// Decodes base58 (Bitcoin alphabet) with the error messages of mr-tron/base58. The caller must limit the length.
 pub(crate) fn decode_base58(text: &[u8]) -> Result<Vec<u8>, String> {
     decode_base58_with(text, BASE58_BTC)
 }
@@ -162,7 +162,7 @@ fn decode_base36(text: &[u8]) -> Result<Vec<u8>, String> {
     if text.is_empty() {
         return Err("can not decode zero-length string".into());
     }
-    // Go walks runes, so a bad character is shown whole
+    // Go iterates over runes, so its error shows the entire invalid character instead of one byte.
     if let Some(bad) = String::from_utf8_lossy(text).chars().find(|c| !c.is_ascii_alphanumeric()) {
         return Err(format!("invalid base36 character ({})", quote_char(bad)));
     }
@@ -172,16 +172,16 @@ fn decode_base36(text: &[u8]) -> Result<Vec<u8>, String> {
     from_digits(&text[n_zeros..], n_zeros, 36, digit)
 }
 
-/// The big-endian bytes of a number, after a zero byte for each leading zero digit.
+/// Converts digits in `base` to big-endian bytes, preceded by `n_zeros` zero bytes.
 fn from_digits(
     text: &[u8],
     n_zeros: usize,
     base: u32,
     digit: impl Fn(u8) -> Result<u32, String>,
 ) -> Result<Vec<u8>, String> {
-    // lowest limb first
+    // The least significant limb comes first.
     let mut limbs: Vec<u32> = Vec::with_capacity(text.len() / 4 + 1);
-    // five digits of base 58 or less fit one limb
+    // Five digits of base 58 or less fit into one limb.
     for digits in text.chunks(5) {
         let (mut carry, mut factor) = (0u64, 1u64);
         for &byte in digits {
@@ -224,7 +224,7 @@ fn decode_hex(text: &[u8]) -> Result<Vec<u8>, String> {
         char::from(byte).to_digit(16).map(|digit| digit as u8).ok_or_else(|| {
             let c = char::from(byte);
             let shown = quote_char(c);
-            // `%#U` shows the character only if it can be printed
+            // Go's `%#U` format includes the character only if it is printable.
             let shown = if shown.contains('\\') && c != '\\' && c != '\'' {
                 String::new()
             } else {
@@ -278,7 +278,7 @@ fn decode_base32(text: &[u8], alphabet: &[u8; 32], padded: bool) -> Result<Vec<u
         if padded && chunk.len() < 8 {
             return corrupt(start);
         }
-        // a group of 1, 3 or 6 digits ends in none that Go would keep
+        // As in Go, a final group of 1, 3 or 6 digits yields no bytes.
         let n_bytes = match n_digits {
             8 => 5,
             7 => 4,

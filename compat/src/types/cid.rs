@@ -1,4 +1,4 @@
-//! CIDs: text with the reference's errors, JSON.
+//! Parsing, formatting and JSON encoding of CIDs, compatible with go-cid.
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -8,23 +8,23 @@ pub use cid::Cid;
 use super::base::{self, Text};
 use super::cid_fast;
 
-/// Code of sha2-256, the only hash of a CIDv0.
+/// Multihash code of sha2-256, the only hash that a CIDv0 can use.
 const SHA2_256: u64 = 0x12;
 
-/// Longest digest a [`Cid`] holds.
+/// Maximum digest size of a [`Cid`].
 const MAX_DIGEST_BYTES: usize = 64;
 
-/// Parses a CID as go-cid does; the error is its text, from `invalid cid: …` on.
+/// Parses a CID in any multibase. Error messages match go-cid's and start with `invalid cid:`.
 pub fn parse_cid(text: &str) -> Result<Cid, String> {
     parse_cid_bytes(text.as_bytes())
 }
 
-/// As [`parse_cid`], for text that may be any bytes.
+/// Like [`parse_cid`], for input that may not be valid UTF-8.
 pub fn parse_cid_bytes(text: &[u8]) -> Result<Cid, String> {
     cid_fast::parse(text).map_or_else(|| parse_carefully(text), Ok)
 }
 
-/// Reads every spelling, or returns what is wrong.
+/// The general CID parser, which accepts every encoding and produces the error messages.
 pub(super) fn parse_carefully(text: &[u8]) -> Result<Cid, String> {
     let invalid = |error: String| format!("invalid cid: {error}");
     if text.len() < 2 {
@@ -40,7 +40,7 @@ pub(super) fn parse_carefully(text: &[u8]) -> Result<Cid, String> {
             .map_err(|_| invalid(format!("invalid hash for cidv0 {}-{}", hash.code(), hash.size())));
     }
     let bytes = base::decode(text).map_err(invalid)?;
-    // the prefix stands twice where the bytes, not the text, are at fault
+    // Go repeats the `invalid cid:` prefix if the text decodes but the binary CID is invalid.
     let (cid, len) = read_cid(&bytes).map_err(|error| invalid(invalid(error)))?;
     if len != bytes.len() {
         return Err(invalid("trailing bytes in data buffer passed to cid Cast".into()));
@@ -48,10 +48,10 @@ pub(super) fn parse_carefully(text: &[u8]) -> Result<Cid, String> {
     Ok(cid)
 }
 
-/// The text of a CID without allocation: base58 for version 0, lower-case base32 for version 1.
+/// Formats a CID without allocating: base58 for CIDv0, lower-case base32 for CIDv1.
 pub fn cid_text(cid: &Cid) -> Text {
     let mut bytes = [0; 96];
-    // a CID has at most 1 + 10 + 10 + 1 + 64 bytes
+    // A binary CID has at most 1 + 10 + 10 + 1 + 64 bytes.
     let len = cid.write_bytes(&mut bytes[..]).unwrap_or(0);
     let mut text = Text::new();
     match cid.version() {
@@ -61,7 +61,7 @@ pub fn cid_text(cid: &Cid) -> Text {
     text
 }
 
-/// Reads a CID from the front of some bytes; returns its length too.
+/// Reads a binary CID from the start of `bytes`. Also returns the number of bytes read.
 fn read_cid(bytes: &[u8]) -> Result<(Cid, usize), String> {
     if bytes.len() > 2 && bytes.starts_with(&[SHA2_256 as u8, 32]) {
         let Some(digest) = bytes.get(2..34) else {
@@ -79,7 +79,7 @@ fn read_cid(bytes: &[u8]) -> Result<(Cid, usize), String> {
     Ok((Cid::new_v1(codec, hash), bytes.len() - rest.len() + len))
 }
 
-/// Reads a multihash from the front of some bytes, with the errors of go-multihash; returns its length too.
+/// Reads a multihash from the start of `bytes`, with go-multihash's errors. Also returns the number of bytes read.
 pub(super) fn read_multihash(bytes: &[u8]) -> Result<(multihash::Multihash<64>, usize), String> {
     if bytes.len() < 2 {
         return Err("multihash too short. must be >= 2 bytes".into());
@@ -105,7 +105,7 @@ fn wrap(code: u64, digest: &[u8]) -> Result<multihash::Multihash<64>, String> {
     })
 }
 
-/// A number of at most 63 bits, with the errors of go-varint.
+/// Reads a varint of at most 63 bits and returns the remaining bytes. Error messages match go-varint's.
 fn read_varint(bytes: &[u8]) -> Result<(u64, &[u8]), String> {
     let mut value = 0u64;
     for (i, &byte) in bytes.iter().enumerate() {
@@ -123,7 +123,7 @@ fn read_varint(bytes: &[u8]) -> Result<(u64, &[u8]), String> {
     Err("varints malformed, could not reach the end".into())
 }
 
-/// A CID in a document; `None` is `null`.
+/// Serialises a CID as a JSON string, and `None` as `null`.
 pub(crate) struct CidJson<'a>(pub(crate) Option<&'a Cid>);
 
 impl Serialize for CidJson<'_> {
@@ -135,7 +135,7 @@ impl Serialize for CidJson<'_> {
     }
 }
 
-/// Reads a CID or `null`.
+/// Deserialises a CID string or `null`.
 pub(super) fn deserialize_cid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Cid>, D::Error> {
     match Option::<std::borrow::Cow<str>>::deserialize(deserializer)? {
         Some(text) => parse_cid(&text).map(Some).map_err(D::Error::custom),

@@ -1,6 +1,5 @@
-//! The two usual spellings of a CID, read without allocation: base58 of version 0, and unpadded base32 of version 1
-//! with a SHA2-256. Lists hold them by the million. Whatever else a text may be is left to the careful reader, which
-//! also produces the error message.
+//! Allocation-free fast path for the two common CID encodings: CIDv0 in base58, and sha2-256 CIDv1 in unpadded base32.
+//! Listings contain millions of them. Any other input falls back to the general parser, which also produces the errors.
 
 use super::Cid;
 
@@ -8,7 +7,7 @@ const SHA2_256: u8 = 0x12;
 
 const DIGEST_LEN: usize = 32;
 
-/// Not a digit.
+/// Marks an invalid character in the digit tables.
 const NONE: u8 = 0xff;
 
 const BASE32: [u8; 256] = {
@@ -16,7 +15,7 @@ const BASE32: [u8; 256] = {
     let mut i = 0;
     while i < 26 {
         digits[b'a' as usize + i] = i as u8;
-        // Go takes either case
+        // Go accepts both upper and lower case.
         digits[b'A' as usize + i] = i as u8;
         i += 1;
     }
@@ -38,7 +37,7 @@ const BASE58: [u8; 256] = {
     digits
 };
 
-/// The CID, if it is spelt in one of the usual ways.
+/// Parses a CID in one of the two common encodings. Returns `None` for any other input.
 pub(super) fn parse(text: &[u8]) -> Option<Cid> {
     match text {
         [b'Q', b'm', ..] if text.len() == 46 => parse_v0(text),
@@ -48,7 +47,7 @@ pub(super) fn parse(text: &[u8]) -> Option<Cid> {
 }
 
 fn parse_v0(text: &[u8]) -> Option<Cid> {
-    // 36 bytes, lowest limb first; 34 of them are the multihash
+    // The limbs hold 36 bytes, least significant first. The multihash occupies 34 of them.
     let mut limbs = [0u32; 9];
     let (first, rest) = text.split_first()?;
     let mut carry_in = |digits: &[u8]| {
@@ -69,7 +68,7 @@ fn parse_v0(text: &[u8]) -> Option<Cid> {
         (value == 0).then_some(())
     };
     carry_in(&[*first])?;
-    // 58^5 is the largest power below 2^32
+    // Five digits are processed at a time, because 58^5 is the largest power of 58 below 2^32.
     for digits in rest.chunks(5) {
         carry_in(digits)?;
     }
@@ -84,7 +83,7 @@ fn parse_v0(text: &[u8]) -> Option<Cid> {
 }
 
 fn parse_v1(digits: &[u8]) -> Option<Cid> {
-    // version, a codec of one or two bytes, code, length, digest
+    // The layout is: version, codec (one or two bytes), hash code, digest length, digest.
     let mut bytes = [0u8; 5 + DIGEST_LEN];
     let n_bytes = digits.len() * 5 / 8;
     if !(bytes.len() - 1..=bytes.len()).contains(&n_bytes) || matches!(digits.len() % 8, 1 | 3 | 6) {

@@ -1,8 +1,8 @@
-//! Documents of long listings, written without ceremony.
+//! Fast JSON encoding of the rows of long listings.
 //!
-//! A listing prints a million pins, and their encoding is most of its cost. So the two kinds of rows write
-//! themselves piece by piece: fixed text in one go, strings as they are where nothing in them needs an escape, CIDs,
-//! peers and times from buffers on the stack. What comes out is what serde makes of the same value.
+//! Encoding dominates the cost of listing a million pins. [`Pin`] and [`GlobalPinInfo`] therefore bypass serde:
+//! constant text is appended in one step, and CIDs, peer IDs and times are formatted without allocating. The output is
+//! identical to serde's.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +18,9 @@ use super::{
 use crate::go::json::{self, write_str};
 use crate::go::time::Time;
 
-/// A row of a long answer.
+/// A value that can be one row of a streamed JSON response.
 pub trait Document: Serialize {
-    /// Appends its JSON.
+    /// Appends the value's JSON encoding to `out`.
     fn write_json(&self, out: &mut Vec<u8>) {
         json::write_into(out, self);
     }
@@ -193,7 +193,7 @@ fn write_int(out: &mut Vec<u8>, value: i64) {
 }
 
 fn write_uint(out: &mut Vec<u8>, mut value: u64) {
-    // 2^64 has 20 digits
+    // A `u64` has at most 20 decimal digits.
     let mut digits = [0; 20];
     let mut at = digits.len();
     loop {

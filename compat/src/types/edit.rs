@@ -1,4 +1,4 @@
-//! A change of some options of a pin.
+//! Partial updates of a pin's options (`PATCH /pins/{cid}`).
 
 use std::collections::BTreeMap;
 
@@ -8,35 +8,35 @@ use crate::go::query::Query;
 use crate::go::quote::quote;
 use crate::go::time::Time;
 
-/// Parameters that name one entry of the metadata.
+/// Prefix of the query parameters that set a metadata entry.
 const META_PREFIX: &str = "meta-";
 
-/// The parameter that removes an entry of the metadata; it may come several times.
+/// The query parameter that removes a metadata entry. It may be repeated.
 const REMOVE_META: &str = "remove-meta";
 
-/// The other parameters of an edit.
+/// The query parameters of an edit, apart from those for metadata.
 const PARAMETERS: [&str; 7] =
     ["name", "replication", "replication-min", "replication-max", "expire-at", "expire-in", "origins"];
 
-/// Options of a pin that change. What is `None` stays as it is.
+/// A partial update of a pin's options. Fields that are `None` leave the option unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PinEdit {
-    /// Another name.
+    /// The new name of the pin.
     pub name: Option<String>,
-    /// Fewest copies; -1 everywhere, 0 the cluster's default.
+    /// The new minimum number of replicas. -1 means every peer, and 0 means the cluster's default.
     pub replication_factor_min: Option<i64>,
-    /// Most copies; -1 everywhere, 0 the cluster's default.
+    /// The new maximum number of replicas. -1 means every peer, and 0 means the cluster's default.
     pub replication_factor_max: Option<i64>,
-    /// When the pin expires; the zero time is never.
+    /// The new expiry time. The zero time means that the pin never expires.
     pub expire_at: Option<Time>,
-    /// Entries of the metadata that get another value, or go where there is none.
+    /// Metadata changes: `Some` sets a key and `None` removes it. Other keys are unchanged.
     pub metadata: BTreeMap<String, Option<String>>,
-    /// Peers that hold the content.
+    /// The new addresses of peers that provide the content.
     pub origins: Option<Vec<Multiaddr>>,
 }
 
 impl PinEdit {
-    /// Reads an edit. A parameter without a value empties its option; one that no edit can change is an error.
+    /// Parses an edit from a query. An empty value clears the name, expiry or origins. Unknown parameters are an error.
     pub fn from_query(query: &Query) -> Result<Self, String> {
         let is_metadata = |key: &str| key.strip_prefix(META_PREFIX).is_some_and(|key| !key.is_empty());
         let is_known = |key: &str| PARAMETERS.contains(&key) || key == REMOVE_META || is_metadata(key);
@@ -80,7 +80,7 @@ impl PinEdit {
         })
     }
 
-    /// Writes the edit as [`PinEdit::from_query`] reads it.
+    /// Encodes the edit as a query that [`PinEdit::from_query`] accepts.
     pub fn to_query(&self) -> Query {
         let mut query = Query::default();
         if let Some(name) = &self.name {
@@ -107,12 +107,12 @@ impl PinEdit {
         query
     }
 
-    /// Whether nothing changes.
+    /// Returns whether the edit changes nothing.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Changes the options of a pin.
+    /// Applies the edit to a pin's options.
     pub fn apply(&self, options: &mut PinOptions) {
         if let Some(name) = &self.name {
             options.name.clone_from(name);

@@ -1,6 +1,6 @@
-//! Events: what changes in a cluster, as one peer sees it.
+//! Events that describe changes in the cluster, as observed by one peer.
 //!
-//! An event is encoded once, as a line of JSON in an [`EventBatch`]; every reader gets parts of the same bytes.
+//! Each event is encoded once, as a JSON line in an [`EventBatch`], and all subscribers share those bytes.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -16,42 +16,42 @@ use crate::go::json;
 use crate::go::quote::quote;
 use crate::go::time::Time;
 
-/// Longest name or error of an event, in characters; the rest is cut off and stands for itself elsewhere.
+/// Maximum number of characters in an event's name or error. Longer text is truncated.
 const MAX_TEXT_CHARS: usize = 1024;
 
-/// What an event is about.
+/// The type of an [`Event`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum EventKind {
-    /// Nothing has happened: its id is where to go on.
+    /// A heartbeat. Its ID is the position from which to resume the stream.
     Alive,
-    /// The peer has started. What changed while it did not run has no events.
+    /// The peer has started. There are no events for changes that happened while it was down.
     Started,
-    /// Events up to this id are lost to this reader, who has to read the state anew.
+    /// The subscriber has missed events up to this ID and must reload its state.
     Missed,
-    /// A pin was written to the pinset, as a new one or in place of an earlier one.
+    /// A pin was added to the pinset or overwritten.
     Pinned,
-    /// A CID has left the pinset.
+    /// A pin was removed from the pinset.
     Unpinned,
-    /// A pin that was there before is for other peers now.
+    /// An existing pin was allocated to different peers.
     Reallocated,
-    /// The state of a pin has changed on the contacted peer.
+    /// The status of a pin changed on the contacted peer.
     State,
-    /// The same, to an error.
+    /// The status of a pin changed to an error on the contacted peer.
     Error,
-    /// A peer pings, for the first time or again.
+    /// A peer started or resumed sending pings.
     PeerUp,
-    /// A peer does not ping any more.
+    /// A peer stopped sending pings.
     PeerDown,
-    /// A metric of a peer has stopped.
+    /// A peer's metric expired without being renewed.
     Alert,
     /// A request that may change something was accepted with a scoped token.
     Write,
-    /// A kind that this version does not know.
+    /// An event type that this version does not know.
     Unknown,
 }
 
-/// Every kind with its name.
+/// The name of each known event type.
 const KINDS: [(EventKind, &str); 12] = [
     (EventKind::Alive, "alive"),
     (EventKind::Started, "started"),
@@ -68,12 +68,12 @@ const KINDS: [(EventKind, &str); 12] = [
 ];
 
 impl EventKind {
-    /// Its name in documents and queries.
+    /// Returns the name used in JSON and in queries.
     pub fn name(self) -> &'static str {
         KINDS.iter().find(|(kind, _)| *kind == self).map_or("unknown", |(_, name)| name)
     }
 
-    /// The names of all kinds.
+    /// Returns the names of all known event types.
     pub fn names() -> impl Iterator<Item = &'static str> {
         KINDS.iter().map(|(_, name)| *name)
     }
@@ -82,7 +82,7 @@ impl EventKind {
         KINDS.iter().find(|(_, name)| *name == text).map(|(kind, _)| *kind)
     }
 
-    /// Whether it is about the events themselves, so that no filter leaves it out.
+    /// Returns whether events of this type describe the stream itself. Filters never remove such events.
     pub fn is_about_events(self) -> bool {
         matches!(self, Self::Alive | Self::Started | Self::Missed)
     }
@@ -107,18 +107,18 @@ impl<'de> Deserialize<'de> for EventKind {
     }
 }
 
-/// Something that happened. Empty fields are left out of the document.
+/// A change in the cluster. Empty fields are omitted from the JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// Larger than those of all events before it on the same peer; never above 2^53.
+    /// The event's ID. IDs increase monotonically on each peer and never exceed 2^53.
     pub id: u64,
-    /// What it is about.
+    /// The type of the event.
     #[serde(rename = "type")]
     pub kind: EventKind,
-    /// When.
+    /// Time of the event.
     #[serde(default, deserialize_with = "or_default")]
     pub at: Time,
-    /// The content.
+    /// CID of the affected pin.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -129,7 +129,7 @@ pub struct Event {
     /// Name of the pin; for [`EventKind::Write`], the method and path of the request.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// The peer that it is about.
+    /// ID of the affected peer.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -137,16 +137,16 @@ pub struct Event {
         deserialize_with = "deserialize_peer"
     )]
     pub peer: Option<PeerId>,
-    /// Its name.
+    /// Name of the affected peer.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub peername: String,
-    /// Where the pin stands on that peer now.
+    /// The pin's new status on the peer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<TrackerStatus>,
-    /// Why that failed.
+    /// The error message, if the new status is an error.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
-    /// The peers that the pin is for; an empty list is all of them.
+    /// The peers that the pin is allocated to. An empty list means all peers.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -154,7 +154,7 @@ pub struct Event {
         deserialize_with = "deserialize_peers"
     )]
     pub allocations: Option<Vec<PeerId>>,
-    /// The peers that it was for before.
+    /// The pin's previous allocations, for [`EventKind::Reallocated`].
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -162,10 +162,10 @@ pub struct Event {
         deserialize_with = "deserialize_peers"
     )]
     pub before: Option<Vec<PeerId>>,
-    /// The metric that has stopped.
+    /// Name of the expired metric, for [`EventKind::Alert`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub metric: String,
-    /// Name of the scoped token whose request to this peer caused it.
+    /// Name of the scoped token whose request to this peer caused the event.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub token: String,
 }
@@ -183,7 +183,7 @@ fn write_peers<S: Serializer>(peers: &Option<Vec<PeerId>>, serializer: S) -> Res
 }
 
 impl Event {
-    /// An event of now with nothing but its kind. Its id is given by the log that takes it.
+    /// Creates an event with the current time and no other data. The event log assigns the ID later.
     pub fn new(kind: EventKind) -> Self {
         Self {
             id: 0,
@@ -202,12 +202,12 @@ impl Event {
         }
     }
 
-    /// A reader's place: [`EventKind::Alive`] or [`EventKind::Missed`] with the id to go on after.
+    /// Creates a stream marker ([`EventKind::Alive`] or [`EventKind::Missed`]) with the ID to resume from.
     pub fn mark(kind: EventKind, id: u64) -> Self {
         Self { id, ..Self::new(kind) }
     }
 
-    /// A pin was written.
+    /// Creates the event for a pin that was written to the pinset.
     pub fn pinned(pin: &Pin) -> Self {
         Self {
             cid: Some(pin.cid),
@@ -217,12 +217,12 @@ impl Event {
         }
     }
 
-    /// A CID has left the pinset.
+    /// Creates the event for a CID that was removed from the pinset.
     pub fn unpinned(cid: Cid) -> Self {
         Self { cid: Some(cid), ..Self::new(EventKind::Unpinned) }
     }
 
-    /// A pin is for other peers than before.
+    /// Creates the event for a change of a pin's allocations.
     pub fn reallocated(cid: Cid, before: Vec<PeerId>, now: Vec<PeerId>) -> Self {
         Self {
             cid: Some(cid),
@@ -232,7 +232,7 @@ impl Event {
         }
     }
 
-    /// A pin stands elsewhere on a peer.
+    /// Creates the event for a change of a pin's status. Its type is [`EventKind::Error`] if the status is an error.
     pub fn state(pin: &Pin, status: TrackerStatus, error: &str) -> Self {
         let has_failed = status.0 & TrackerStatus::ERROR.0 != 0;
         Self {
@@ -244,17 +244,17 @@ impl Event {
         }
     }
 
-    /// A metric has stopped.
+    /// Creates the event for an expired metric.
     pub fn alert(metric: &Metric) -> Self {
         Self { peer: metric.peer, metric: clipped(&metric.name), ..Self::new(EventKind::Alert) }
     }
 
-    /// A token has sent a request that may change something.
+    /// Creates the event for a write request made with a scoped token.
     pub fn write(token: &str, request: &str) -> Self {
         Self { name: clipped(request), token: token.to_owned(), ..Self::new(EventKind::Write) }
     }
 
-    /// The same about a peer.
+    /// Sets the peer that the event concerns.
     #[must_use]
     pub fn of(self, peer: PeerId, peername: &str) -> Self {
         Self { peer: Some(peer), peername: clipped(peername), ..self }
@@ -268,19 +268,19 @@ fn clipped(text: &str) -> String {
     }
 }
 
-/// Which events a reader wants. Empty lists want all.
+/// Selects events. An event must match every non-empty list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EventFilter {
-    /// Of these kinds.
+    /// The event types to include.
     pub kinds: Vec<EventKind>,
-    /// About these CIDs.
+    /// Include only events about these CIDs.
     pub cids: Vec<Cid>,
-    /// About these peers, or pins that are or were for them.
+    /// Include only events about these peers, or about pins that are or were allocated to them.
     pub peers: Vec<PeerId>,
 }
 
 impl EventFilter {
-    /// From comma-separated texts; the error names what cannot be read.
+    /// Parses a filter from three comma-separated lists. The error names the invalid item.
     pub fn parse(kinds: &str, cids: &str, peers: &str) -> Result<Self, String> {
         let kind = |text: &str| {
             EventKind::parse(text).ok_or_else(|| {
@@ -303,12 +303,12 @@ impl EventFilter {
         })
     }
 
-    /// Whether every event is wanted.
+    /// Returns whether the filter matches all events.
     pub fn is_empty(&self) -> bool {
         self.kinds.is_empty() && self.cids.is_empty() && self.peers.is_empty()
     }
 
-    /// Whether an event is wanted.
+    /// Returns whether `event` passes the filter.
     pub fn matches(&self, event: &Event) -> bool {
         if event.kind.is_about_events() {
             return true;
@@ -327,28 +327,28 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// How events are written.
+/// The wire format of an event stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EventForm {
-    /// A JSON document a line.
+    /// Newline-delimited JSON.
     Lines,
-    /// Server-sent events, as `EventSource` reads them.
+    /// Server-sent events, for a browser's `EventSource`.
     Sse,
 }
 
-/// Events that came one after the other, encoded once for all who read them.
+/// Consecutive events, encoded once for all subscribers.
 #[derive(Debug)]
 pub struct EventBatch {
     events: Vec<Event>,
-    /// Where the line of each event ends.
+    /// End offset of each event's line in `lines`.
     ends: Vec<usize>,
     lines: Bytes,
-    /// All of them as server-sent events, made for the first reader who wants them so.
+    /// The batch as server-sent events, encoded on first use.
     sse: OnceLock<Bytes>,
 }
 
 impl EventBatch {
-    /// Encodes events.
+    /// Encodes `events` into a batch.
     pub fn new(events: Vec<Event>) -> Self {
         let mut lines = Vec::with_capacity(events.len() * 256);
         let mut ends = Vec::with_capacity(events.len());
@@ -360,7 +360,7 @@ impl EventBatch {
         Self { events, ends, lines: lines.into(), sse: OnceLock::new() }
     }
 
-    /// Reads events back from their lines.
+    /// Decodes a batch from JSON lines. An incomplete last line is ignored.
     pub fn from_lines(lines: Bytes) -> Result<Self, serde_json::Error> {
         let (mut events, mut ends) = (Vec::new(), Vec::new());
         let mut start = 0;
@@ -372,22 +372,22 @@ impl EventBatch {
         Ok(Self { events, ends, lines: lines.slice(..start), sse: OnceLock::new() })
     }
 
-    /// The events, in order.
+    /// Returns the events in order.
     pub fn events(&self) -> &[Event] {
         &self.events
     }
 
-    /// A line of JSON for each.
+    /// Returns the events as newline-delimited JSON.
     pub fn lines(&self) -> &Bytes {
         &self.lines
     }
 
-    /// The id of the last one.
+    /// Returns the ID of the last event, or `None` if the batch is empty.
     pub fn last_id(&self) -> Option<u64> {
         self.events.last().map(|event| event.id)
     }
 
-    /// The events after an id that a filter wants, in the form a reader wants; empty where there are none.
+    /// Encodes the events that have an ID greater than `after` and match `filter`. The result may be empty.
     pub fn encode(&self, form: EventForm, filter: &EventFilter, after: u64) -> Bytes {
         match filter.is_empty() && self.events.first().is_none_or(|first| first.id > after) {
             true => self.whole(form),
@@ -395,7 +395,7 @@ impl EventBatch {
         }
     }
 
-    /// All events in a form.
+    /// Returns all events of the batch in the given format.
     pub fn whole(&self, form: EventForm) -> Bytes {
         match form {
             EventForm::Lines => self.lines.clone(),

@@ -1,4 +1,4 @@
-//! Who is connected to whom.
+//! The cluster's connectivity graph (`GET /health/graph`).
 
 use std::collections::BTreeMap;
 
@@ -9,30 +9,30 @@ use super::PeerId;
 use super::misc::or_default;
 use super::peer::{PeerJson, PeerText, PeersJson, deserialize_some_peer};
 
-/// The connections of all members, keyed by peer id text.
+/// Connections among cluster peers and among their IPFS daemons. All maps are keyed by peer ID.
 #[derive(Debug, Clone, Deserialize)]
 pub struct ConnectGraph {
-    /// The peer that drew it.
+    /// The peer that built the graph.
     #[serde(deserialize_with = "deserialize_some_peer")]
     pub cluster_id: PeerId,
-    /// Names of the members.
+    /// The name of each member.
     #[serde(default, deserialize_with = "or_default")]
     pub id_to_peername: BTreeMap<String, String>,
-    /// Swarm peers of each daemon.
+    /// The swarm peers of each IPFS daemon.
     #[serde(default, deserialize_with = "deserialize_links")]
     pub ipfs_links: BTreeMap<String, Vec<PeerId>>,
-    /// Members each member reaches.
+    /// The members that each member can reach.
     #[serde(default, deserialize_with = "deserialize_links")]
     pub cluster_links: BTreeMap<String, Vec<PeerId>>,
-    /// Whether the drawing peer trusts them.
+    /// Whether the peer that built the graph trusts each member.
     #[serde(default, deserialize_with = "or_default")]
     pub cluster_trust_links: BTreeMap<String, bool>,
-    /// Each member's daemon.
+    /// The peer ID of each member's IPFS daemon.
     #[serde(default, deserialize_with = "deserialize_daemons")]
     pub cluster_to_ipfs: BTreeMap<String, PeerId>,
 }
 
-/// Peers by a peer's text.
+/// Serialises a map from peer ID to a list of peer IDs.
 struct LinksJson<'a>(&'a BTreeMap<String, Vec<PeerId>>);
 
 impl Serialize for LinksJson<'_> {
@@ -41,7 +41,7 @@ impl Serialize for LinksJson<'_> {
     }
 }
 
-/// A peer by a peer's text.
+/// Serialises a map from cluster peer ID to IPFS daemon ID.
 struct DaemonsJson<'a>(&'a BTreeMap<String, PeerId>);
 
 impl Serialize for DaemonsJson<'_> {

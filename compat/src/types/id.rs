@@ -1,4 +1,4 @@
-//! Who a peer is.
+//! Identities of cluster peers and their IPFS daemons (`GET /id`).
 
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
@@ -8,53 +8,53 @@ use super::misc::or_default;
 use super::peer::{PeerJson, PeersJson, deserialize_peer, deserialize_peers};
 use super::{Multiaddr, PeerId};
 
-/// A daemon, as its peer sees it.
+/// The identity of an IPFS daemon, as reported by its cluster peer.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct IpfsId {
-    /// Its peer id, when it answered.
+    /// The daemon's peer ID, or `None` if the daemon did not respond.
     #[serde(deserialize_with = "deserialize_peer")]
     pub id: Option<PeerId>,
-    /// Its addresses; `None` prints `null`.
+    /// The daemon's addresses. `None` is JSON `null`.
     #[serde(deserialize_with = "deserialize_addrs")]
     pub addresses: Option<Vec<Multiaddr>>,
-    /// Why it did not answer.
+    /// The error if the daemon did not respond, otherwise empty.
     #[serde(deserialize_with = "or_default")]
     pub error: String,
 }
 
-/// A cluster peer.
+/// The identity of a cluster peer.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct Id {
-    /// Its peer id; `None` prints `""`.
+    /// The peer's ID. `None` is the empty string in JSON.
     #[serde(deserialize_with = "deserialize_peer")]
     pub id: Option<PeerId>,
-    /// Listen addresses with `/p2p/<id>`; `None` prints `null`.
+    /// The peer's listen addresses, each ending in `/p2p/<id>`. `None` is JSON `null`.
     #[serde(deserialize_with = "deserialize_addrs")]
     pub addresses: Option<Vec<Multiaddr>>,
-    /// The current members, itself included; `None` prints `null`.
+    /// The current cluster members, including this peer. `None` is JSON `null`.
     #[serde(deserialize_with = "deserialize_peers")]
     pub cluster_peers: Option<Vec<PeerId>>,
-    /// Known addresses of the other members; `None` prints `null`.
+    /// Known addresses of the other members. `None` is JSON `null`.
     #[serde(deserialize_with = "deserialize_addrs")]
     pub cluster_peers_addresses: Option<Vec<Multiaddr>>,
-    /// The version that it reports.
+    /// The ipfs-cluster version that the peer reports.
     #[serde(deserialize_with = "or_default")]
     pub version: String,
-    /// Always empty.
+    /// The commit that the peer was built from. Always empty in practice.
     #[serde(deserialize_with = "or_default")]
     pub commit: String,
-    /// Protocol id of calls between peers.
+    /// The libp2p protocol ID for RPC between peers.
     #[serde(deserialize_with = "or_default")]
     pub rpc_protocol_version: String,
-    /// Why it could not be queried.
+    /// The error if the peer could not be queried, otherwise empty.
     #[serde(deserialize_with = "or_default")]
     pub error: String,
-    /// Its daemon.
+    /// The peer's IPFS daemon.
     #[serde(deserialize_with = "or_default")]
     pub ipfs: IpfsId,
-    /// Its configured name.
+    /// The peer's configured name.
     #[serde(deserialize_with = "or_default")]
     pub peername: String,
 }

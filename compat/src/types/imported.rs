@@ -1,4 +1,4 @@
-//! Pins as a person may have written them, in the file of an import.
+//! Parsing of pins in an import file, which may have been written by hand.
 
 use std::fmt;
 
@@ -9,9 +9,10 @@ use super::pin::PinJson;
 use super::{Pin, PinMode, PinType};
 use crate::go::quote::quote;
 
-/// A pin that is read as Go reads it, names of keys in any letter case, and that is refused where `type` or `mode` has a
-/// value that means nothing: the reference would store a pin of no type, or the other mode. Where there is a mode and no
-/// `max_depth`, the mode counts.
+/// A pin read from an import file.
+///
+/// As in Go, keys are case-insensitive. Unlike in Go, an unknown `type` or `mode` is an error; Go would store an
+/// invalid type or the wrong mode. If `max_depth` is missing, it is derived from `mode`.
 #[derive(Debug)]
 pub struct ImportedPin(pub Pin);
 
@@ -40,7 +41,7 @@ impl<'de> Deserialize<'de> for ImportedPin {
     }
 }
 
-/// A word for a `T`, or another one.
+/// A JSON string that either names a `T` or is unknown.
 enum Word<T> {
     Known(T),
     Unknown(String),
@@ -53,13 +54,13 @@ impl<'de, T: Named> Deserialize<'de> for Word<T> {
     }
 }
 
-/// What has names in documents.
+/// An enum whose variants have names in JSON.
 trait Named: Sized {
     fn named(word: &str) -> Option<Self>;
 }
 
 impl Named for PinType {
-    /// An export has `bad-type` for a pin that was imported without one.
+    /// Accepts `bad-type` too, because exports contain it for pins that were imported without a type.
     fn named(word: &str) -> Option<Self> {
         match Self::parse(word) {
             Self::Bad => (word.is_empty() || word == Self::Bad.as_str()).then_some(Self::Bad),
@@ -74,7 +75,7 @@ impl Named for PinMode {
     }
 }
 
-/// Reads a struct whose keys are in any letter case.
+/// A deserializer adapter that lowercases the keys of a struct.
 struct AnyCase<D>(D);
 
 impl<'de, D: Deserializer<'de>> Deserializer<'de> for AnyCase<D> {

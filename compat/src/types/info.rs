@@ -1,4 +1,4 @@
-//! The views of peers of one CID.
+//! The status of a pin on one peer and across the cluster.
 
 use std::collections::BTreeMap;
 
@@ -12,78 +12,78 @@ use super::peer::{PeerJson, PeersJson, deserialize_peer, deserialize_peers, with
 use super::{Cid, Multiaddr, PeerId, Retention, TrackerStatus};
 use crate::go::time::Time;
 
-/// One peer's view of a CID without the fields of the pin.
+/// The status of a pin on one peer, without the pin's own fields.
 #[derive(Debug, Clone)]
 pub struct PinInfoShort {
     /// Configured name of the peer.
     pub peername: String,
-    /// Its daemon, when known.
+    /// Peer ID of the peer's IPFS daemon, if known.
     pub ipfs_peer_id: Option<PeerId>,
-    /// Its daemon's addresses, when known.
+    /// Addresses of the peer's IPFS daemon, if known.
     pub ipfs_peer_addresses: Vec<Multiaddr>,
-    /// Where the CID stands there.
+    /// Status of the pin on this peer.
     pub status: TrackerStatus,
-    /// Of the last change.
+    /// Time of the last status change.
     pub timestamp: Time,
-    /// Why it failed.
+    /// The error message if the last operation failed, otherwise empty.
     pub error: String,
-    /// Attempts so far.
+    /// Number of attempts made so far.
     pub attempt_count: u64,
-    /// Whether it waits in the priority queue.
+    /// Whether the pin is in the priority queue.
     pub priority_pin: bool,
     /// Set if the status is `remote` and the peer still keeps a replica. Omitted from JSON otherwise.
     pub retained: Option<Box<Retention>>,
 }
 
-/// One peer's view of a CID.
+/// A pin and its status on one peer.
 #[derive(Debug, Clone)]
 pub struct PinInfo {
-    /// The content.
+    /// CID of the pin.
     pub cid: Cid,
     /// Name of the pin.
     pub name: String,
-    /// The peer whose view it is.
+    /// The peer that reports this status.
     pub peer: PeerId,
-    /// Of the pin; `None` prints `null`.
+    /// The peers that the pin is allocated to. `None` is JSON `null`.
     pub allocations: Option<Vec<PeerId>>,
-    /// Of the pin; `None` prints `null`.
+    /// Addresses of peers that provide the content. `None` is JSON `null`.
     pub origins: Option<Vec<Multiaddr>>,
     /// The pin's timestamp.
     pub created: Time,
-    /// Of the pin; `None` prints `null`.
+    /// The pin's metadata. `None` is JSON `null`.
     pub metadata: Option<BTreeMap<String, String>>,
-    /// The peer's own part.
+    /// The status on the reporting peer.
     pub short: PinInfoShort,
 }
 
-/// All peers' views of a CID.
+/// A pin and its status on each peer.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct GlobalPinInfo {
-    /// The content; `None` before the first merge.
+    /// CID of the pin. `None` until the first [`PinInfo`] has been added.
     #[serde(default, deserialize_with = "deserialize_cid")]
     pub cid: Option<Cid>,
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
-    /// Of the pin; `None` prints `null`.
+    /// The peers that the pin is allocated to. `None` is JSON `null`.
     #[serde(default, deserialize_with = "deserialize_peers")]
     pub allocations: Option<Vec<PeerId>>,
-    /// Of the pin; `None` prints `null`.
+    /// Addresses of peers that provide the content. `None` is JSON `null`.
     #[serde(default, deserialize_with = "deserialize_addrs")]
     pub origins: Option<Vec<Multiaddr>>,
     /// The pin's timestamp.
     #[serde(default, deserialize_with = "or_default")]
     pub created: Time,
-    /// Of the pin; `None` prints `null`.
+    /// The pin's metadata. `None` is JSON `null`.
     #[serde(default)]
     pub metadata: Option<BTreeMap<String, String>>,
-    /// Views by peer; printed with base58 keys in byte order of the text.
+    /// The status on each peer, keyed and sorted by base58 peer ID.
     #[serde(default, deserialize_with = "or_default")]
     pub peer_map: PeerMap,
 }
 
 impl GlobalPinInfo {
-    /// Whether two peers have the pin in the same status. That it is for only one of them is no difference.
+    /// Returns whether two peers report the same status. `remote` agrees with every status.
     pub fn agree(&self, one: &str, other: &str) -> bool {
         match (self.peer_map.get(one), self.peer_map.get(other)) {
             (None, None) => true,
@@ -96,23 +96,25 @@ impl GlobalPinInfo {
     }
 }
 
-/// Views by the text of their peers, in byte order. A list: nearly all are short, and the nodes of a tree have room for
-/// eleven, which is 2.5 KB for each pin of a listing.
+/// A map from base58 peer ID to pin status, sorted by key.
+///
+/// It is a sorted vector because most maps are small. A `BTreeMap` node has 11 slots, which would cost 2.5 KB for each
+/// pin of a listing.
 #[derive(Debug, Clone, Default)]
 pub struct PeerMap(Vec<(String, PinInfoShort)>);
 
 impl PeerMap {
-    /// The view of a peer.
+    /// Returns the status on `peer`.
     pub fn get(&self, peer: &str) -> Option<&PinInfoShort> {
         self.place(peer).ok().map(|at| &self.0[at].1)
     }
 
-    /// Whether a peer has a view.
+    /// Returns whether the map has a status for `peer`.
     pub fn contains_key(&self, peer: &str) -> bool {
         self.place(peer).is_ok()
     }
 
-    /// Puts a view in its place, for another one of that peer if there is one.
+    /// Inserts or replaces the status on `peer`.
     pub fn insert(&mut self, peer: String, short: PinInfoShort) {
         match self.place(&peer) {
             Ok(at) => self.0[at].1 = short,
@@ -125,32 +127,32 @@ impl PeerMap {
         }
     }
 
-    /// Peers and views.
+    /// Iterates over peer IDs and statuses in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&String, &PinInfoShort)> {
         self.0.iter().map(|(peer, short)| (peer, short))
     }
 
-    /// The views.
+    /// Iterates over the statuses in key order.
     pub fn values(&self) -> impl Iterator<Item = &PinInfoShort> {
         self.0.iter().map(|(_, short)| short)
     }
 
-    /// The views, without their peers.
+    /// Consumes the map and returns the statuses in key order.
     pub fn into_values(self) -> impl Iterator<Item = PinInfoShort> {
         self.0.into_iter().map(|(_, short)| short)
     }
 
-    /// Keeps the views for which `wanted` is true.
+    /// Keeps only the entries for which `wanted` returns `true`.
     pub fn retain(&mut self, mut wanted: impl FnMut(&str, &PinInfoShort) -> bool) {
         self.0.retain(|(peer, short)| wanted(peer, short));
     }
 
-    /// How many there are.
+    /// Returns the number of peers in the map.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether the map has no entries.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -174,7 +176,7 @@ impl<'de> Deserialize<'de> for PeerMap {
 }
 
 impl PinInfo {
-    /// The views of all peers, with this one as the only peer.
+    /// Converts this status to a [`GlobalPinInfo`] with a single peer.
     pub fn into_global(self) -> GlobalPinInfo {
         let mut global = GlobalPinInfo::default();
         global.add(self);
@@ -183,8 +185,8 @@ impl PinInfo {
 }
 
 impl GlobalPinInfo {
-    /// Takes in the view of one more peer. Its fields of the pin win, unless it gave none and
-    /// the pin is already known. (Go: `api/types.go`, `GlobalPinInfo.Add`)
+    /// Merges one peer's status. The pin's fields are overwritten too, unless they are already set and the peer reports
+    /// `cluster_error`. Go: `GlobalPinInfo.Add` in `api/types.go`.
     pub fn add(&mut self, info: PinInfo) {
         if self.cid.is_none() || !info.short.status.matches(TrackerStatus::CLUSTER_ERROR) {
             self.cid = Some(info.cid);
@@ -197,12 +199,12 @@ impl GlobalPinInfo {
         self.add_view(&info.peer, info.short);
     }
 
-    /// Takes in the view of one more peer, without its fields of the pin.
+    /// Inserts one peer's status without changing the pin's fields.
     pub fn add_view(&mut self, peer: &PeerId, short: PinInfoShort) {
         self.peer_map.insert(with_peer_text(peer, str::to_owned), short);
     }
 
-    /// Whether any peer's status is wanted by a filter.
+    /// Returns whether the status on any peer matches `filter`.
     pub fn matches(&self, filter: TrackerStatus) -> bool {
         filter == TrackerStatus::UNDEFINED || self.peer_map.values().any(|short| short.status.matches(filter))
     }

@@ -1,16 +1,16 @@
-//! Documents of Kubo's RPC that the IPFS proxy and the embedded node both write.
+//! JSON responses of Kubo's RPC API that both the IPFS proxy and the embedded IPFS node produce.
 
 use serde::{Deserialize, Serialize};
 
-/// A CID as Kubo's JSON links to it: `{"/":"Qm…"}`.
+/// A CID in Kubo's JSON link format: `{"/":"Qm…"}`.
 #[derive(Debug, Clone, Serialize)]
 pub struct Link {
-    /// Its text.
+    /// The CID as text.
     #[serde(rename = "/")]
     pub cid: String,
 }
 
-/// A failed call.
+/// The body of a Kubo error response.
 #[derive(Debug, Serialize)]
 pub struct KuboError<'a> {
     #[serde(rename = "Message")]
@@ -22,48 +22,48 @@ pub struct KuboError<'a> {
 }
 
 impl<'a> KuboError<'a> {
-    /// Code 1 is the client's fault, 0 the daemon's.
+    /// Creates an error. `code` is 1 for a client error and 0 for a server error.
     pub const fn new(message: &'a str, code: u8) -> Self {
         Self { message, code, kind: "error" }
     }
 }
 
-/// The answer of `repo/stat`.
+/// The response of `repo/stat`.
 #[derive(Debug, Serialize)]
 pub struct RepoStat {
-    /// Bytes of all blocks.
+    /// Total size of all blocks in bytes.
     #[serde(rename = "RepoSize")]
     pub repo_size: u64,
-    /// The most it may hold.
+    /// The configured size limit of the repository in bytes.
     #[serde(rename = "StorageMax")]
     pub storage_max: u64,
-    /// The rest.
+    /// Further details of the repository.
     #[serde(flatten)]
     pub details: RepoDetails,
 }
 
-/// What `repo/stat` leaves empty where only sizes are requested.
+/// The fields of `repo/stat` that are empty if `size-only` is set.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RepoDetails {
-    /// Blocks.
+    /// Number of blocks in the repository.
     #[serde(rename = "NumObjects")]
     pub num_objects: u64,
-    /// The folder.
+    /// Path of the repository directory.
     #[serde(rename = "RepoPath")]
     pub repo_path: String,
-    /// Its format: `fs-repo@18`.
+    /// Version of the repository format, such as `fs-repo@18`.
     #[serde(rename = "Version")]
     pub version: String,
 }
 
-/// A line of `repo/gc`: a removed block, or why one was not.
+/// One line of the `repo/gc` response: a removed block or an error.
 #[derive(Debug, Serialize)]
 pub struct RemovedBlock {
-    /// The block.
+    /// CID of the removed block.
     #[serde(rename = "Key")]
     pub key: Option<Link>,
-    /// The reason.
+    /// The error message, if a block could not be removed.
     #[serde(rename = "Error", skip_serializing_if = "String::is_empty")]
     pub error: String,
 }

@@ -1,21 +1,21 @@
-//! Length limits for the text of CIDs, peer ids and multiaddresses.
+//! Length limits for the text form of CIDs, peer IDs and multiaddresses.
 //!
 //! Decoding base58, base36 or base10 takes quadratic time, so every parser checks the length first.
 
 use std::borrow::Cow;
 
-/// Longest text of a CID, a peer id, an IPNS name or a certificate hash. A CID with the largest inline block that Kubo
-/// accepts, 128 bytes, takes about 280 bytes in hexadecimal, and a DNS name takes 253.
+/// Maximum text length of a CID, peer ID, IPNS name or certificate hash. A CID with the largest inline block that Kubo
+/// accepts (128 bytes) takes about 280 bytes in hexadecimal, and a DNS name takes at most 253.
 pub const MAX_ID_BYTES: usize = 1024;
 
-/// Longest text of a multiaddress. A relayed WebTransport address takes about 400 bytes.
+/// Maximum text length of a multiaddress. A relayed WebTransport address takes about 400 bytes.
 pub(super) const MAX_MULTIADDR_BYTES: usize = 4096;
 
-/// Characters that an error message shows of a text that is too long.
+/// Number of characters of overlong input that an error message shows.
 const EXCERPT_CHARS: usize = 64;
 
-/// Refuses a text that is too long for a CID, a peer id or an IPNS name. Call it before you pass text to a library's
-/// parser.
+/// Rejects text that is too long to be a CID, peer ID or IPNS name. Call this before passing untrusted text to a
+/// third-party parser.
 pub fn check_id_length(text: impl AsRef<[u8]>) -> Result<(), String> {
     check_length(text.as_ref(), MAX_ID_BYTES)
 }
@@ -27,7 +27,7 @@ pub(super) fn check_length(text: &[u8], limit: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns a text for an error message: all of it up to [`MAX_ID_BYTES`], otherwise only its beginning.
+/// Shortens `text` for an error message if it is longer than [`MAX_ID_BYTES`].
 pub fn excerpt(text: &str) -> Cow<'_, str> {
     if text.len() <= MAX_ID_BYTES {
         return Cow::Borrowed(text);
@@ -105,7 +105,8 @@ mod tests {
         }
     }
 
-    /// Peers exchange addresses in binary form, without this limit, and one of them must not make a listing unreadable.
+    /// Peers exchange addresses in binary form without a length limit, so a long one must not make a listing
+    /// unreadable.
     #[test]
     fn a_document_may_hold_a_valid_multiaddress_above_the_limit() {
         let text = format!("/dns/{}/tcp/1/p2p/{PEER}", "a".repeat(MAX_MULTIADDR_BYTES));

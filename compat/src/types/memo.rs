@@ -1,23 +1,23 @@
-//! Texts of values that repeat.
+//! A per-thread cache of formatted values.
 //!
-//! A listing names the same few peers and addresses in every one of a million rows. Each thread keeps the texts of
-//! those it printed last, in a fixed number of places; a value that finds another in its place takes it.
+//! A listing repeats the same few peer IDs and addresses in each of up to millions of rows. The cache is direct-mapped:
+//! it has a fixed number of slots, and a new value evicts the previous occupant of its slot.
 
 use std::cell::RefCell;
 use std::thread::LocalKey;
 
-/// Places of a memo: more than the peers of a large cluster.
+/// Number of cache slots, which is more than the number of peers in a large cluster.
 const PLACES: usize = 64;
 
-/// The memo of one kind of value on one thread.
+/// One thread's cache of the formatted text of values of type `K`.
 pub(super) type Memo<K> = RefCell<[Option<(K, Box<str>)>; PLACES]>;
 
-/// An empty memo.
+/// Returns an empty cache.
 pub(super) const fn memo<K>() -> Memo<K> {
     RefCell::new([const { None }; PLACES])
 }
 
-/// Gives the text of a value to `read`, made by `text` if it is not there. `bytes` decide about the place.
+/// Calls `read` with the cached text of `key`, computing it with `text` on a miss. `bytes` is hashed to pick the slot.
 pub(super) fn with_text<K: PartialEq + Clone, R>(
     memo: &'static LocalKey<Memo<K>>,
     bytes: &[u8],
@@ -38,14 +38,14 @@ pub(super) fn with_text<K: PartialEq + Clone, R>(
     })
 }
 
-/// FNV-1a over words of eight bytes.
+/// Picks a cache slot by hashing eight-byte words with FNV-1a.
 fn place(bytes: &[u8]) -> usize {
     let (words, rest) = bytes.as_chunks::<8>();
     let words =
         words.iter().map(|word| u64::from_le_bytes(*word)).chain(rest.iter().map(|byte| u64::from(*byte)));
     let hash =
         words.fold(0xcbf2_9ce4_8422_2325, |hash: u64, word| (hash ^ word).wrapping_mul(0x0100_0000_01b3));
-    // the high bits are the mixed ones
+    // The high bits of the hash are the best mixed.
     (hash >> 48) as usize % PLACES
 }
 

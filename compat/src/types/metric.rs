@@ -1,4 +1,4 @@
-//! Metrics that peers publish about themselves, and alerts about those that have expired.
+//! Metrics that peers publish about themselves, and alerts about expired metrics.
 
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
@@ -8,49 +8,49 @@ use super::misc::or_default;
 use super::peer::{PeerJson, deserialize_peer};
 use crate::go::time::{Duration, Time};
 
-/// One sample.
+/// One sample of a peer's metric.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(default)]
 pub struct Metric {
-    /// `ping`, `freespace`, `tag:group`, …
+    /// Name of the metric, such as `ping`, `freespace` or `tag:group`.
     #[serde(deserialize_with = "or_default")]
     pub name: String,
-    /// Whom it is about; `None` prints `""`.
+    /// The peer that the metric describes. `None` is the empty string in JSON.
     #[serde(deserialize_with = "deserialize_peer")]
     pub peer: Option<PeerId>,
-    /// The value as text.
+    /// The metric's value as text.
     #[serde(deserialize_with = "or_default")]
     pub value: String,
-    /// When it stops counting: Unix nanoseconds by the sender's clock.
+    /// Expiry time in Unix nanoseconds, by the sender's clock.
     pub expire: i64,
-    /// Whether the sender could measure it.
+    /// Whether the sender was able to measure the value.
     pub valid: bool,
-    /// What the allocator sorts by.
+    /// The value by which the allocator ranks peers.
     pub weight: i64,
-    /// Whether equal values form one partition.
+    /// Whether the allocator groups peers with equal values into one partition.
     pub partitionable: bool,
-    /// When this peer stored it: Unix nanoseconds.
+    /// Time at which this peer received the metric, in Unix nanoseconds.
     pub received_at: i64,
 }
 
 impl Metric {
-    /// Lets the metric expire a time to live after `now`.
+    /// Sets the expiry time to `now + ttl`.
     pub fn set_ttl(&mut self, now: Time, ttl: Duration) {
         self.expire = now.add(ttl).unix_nanos();
     }
 
-    /// Whether it stopped counting before `now`.
+    /// Returns whether the metric expired before `now`.
     pub fn is_expired_at(&self, now: Time) -> bool {
         now.unix_nanos() > self.expire
     }
 
-    /// Whether it must not be used: invalid or expired.
+    /// Returns whether the metric is invalid or expired, and so must not be used.
     pub fn is_discarded_at(&self, now: Time) -> bool {
         !self.valid || self.is_expired_at(now)
     }
 }
 
-/// Writes the metric's fields, also into the larger document of an alert.
+/// Serialises the fields of a metric. They are also inlined in the JSON of an alert.
 fn serialize_fields<S: SerializeStruct>(metric: &Metric, out: &mut S) -> Result<(), S::Error> {
     out.serialize_field("name", &metric.name)?;
     out.serialize_field("peer", &PeerJson(metric.peer.as_ref()))?;
@@ -70,13 +70,13 @@ impl Serialize for Metric {
     }
 }
 
-/// A metric that stopped.
+/// A notification that a peer's metric expired without being renewed.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Alert {
-    /// Its last sample.
+    /// The last sample received.
     #[serde(flatten)]
     pub metric: Metric,
-    /// When this peer noticed.
+    /// Time at which this peer detected the expiry.
     #[serde(default, deserialize_with = "or_default")]
     pub triggered_at: Time,
 }

@@ -1,4 +1,4 @@
-//! Small answers: version, garbage collection, bandwidth, repository sizes.
+//! Small API types: version, bandwidth, garbage collection, repository size and blocks.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::cid::{CidJson, deserialize_cid};
 use super::peer::{PeerJson, deserialize_some_peer};
 use super::{Cid, PeerId};
 
-/// Reads a field whose `null` means its zero value, as Go does.
+/// Deserialises a field, mapping `null` to the default value as Go does.
 pub(super) fn or_default<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
@@ -19,81 +19,82 @@ pub(super) fn or_default<'de, T: Deserialize<'de> + Default, D: Deserializer<'de
 /// The version that a peer reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
-    /// `1.1.6`.
+    /// The version number, such as `1.1.6`.
     #[serde(default, deserialize_with = "or_default")]
     pub version: String,
 }
 
-/// Traffic of one protocol.
+/// Network traffic of one libp2p protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Bandwidth {
-    /// Bytes received.
+    /// Total bytes received.
     pub total_in: i64,
-    /// Bytes sent.
+    /// Total bytes sent.
     pub total_out: i64,
-    /// Bytes a second received.
+    /// Bytes received per second.
     pub rate_in: f64,
-    /// Bytes a second sent.
+    /// Bytes sent per second.
     pub rate_out: f64,
 }
 
-/// Traffic by libp2p protocol id.
+/// Network traffic by libp2p protocol ID.
 pub type Bandwidths = BTreeMap<String, Bandwidth>;
 
-/// One step of a garbage collection.
+/// One result of a garbage collection: a removed block or an error.
 #[derive(Debug, Clone, Deserialize)]
 pub struct RepoGcKey {
-    /// The removed block; `None` prints `null`.
+    /// CID of the removed block. `None` is JSON `null`.
     #[serde(default, deserialize_with = "deserialize_cid")]
     pub key: Option<Cid>,
-    /// Why it could not be removed.
+    /// The error message, if a block could not be removed.
     #[serde(default, deserialize_with = "or_default")]
     pub error: String,
 }
 
-/// A garbage collection on one peer.
+/// The result of garbage collection on one peer's IPFS daemon.
 #[derive(Debug, Clone, Deserialize)]
 pub struct RepoGc {
-    /// The peer.
+    /// ID of the peer.
     #[serde(deserialize_with = "deserialize_some_peer")]
     pub peer: PeerId,
-    /// Its name.
+    /// Name of the peer.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
-    /// Steps; `None` prints `null`.
+    /// The removed blocks and per-block errors. `None` is JSON `null`.
     #[serde(default)]
     pub keys: Option<Vec<RepoGcKey>>,
-    /// Why it failed as a whole.
+    /// The error message, if the entire garbage collection failed.
     #[serde(default, deserialize_with = "or_default")]
     pub error: String,
 }
 
-/// A garbage collection on all peers, keyed by peer id text.
+/// The results of garbage collection across the cluster.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct GlobalRepoGc {
-    /// By peer.
+    /// The result on each peer, keyed by peer ID.
     #[serde(default, deserialize_with = "or_default")]
     pub peer_map: BTreeMap<String, RepoGc>,
 }
 
-/// Size of a daemon's repository.
+/// The size of an IPFS repository.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct IpfsRepoStat {
-    /// Bytes used.
+    /// Used space in bytes.
     pub repo_size: u64,
-    /// Bytes allowed; 18446744073709551615 is "no limit".
+    /// Size limit in bytes. `u64::MAX` means no limit.
     pub storage_max: u64,
 }
 
-/// A finished block on its way to a daemon.
+/// An IPLD block to be stored in an IPFS daemon.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Block {
-    /// Its CID.
+    /// CID of the block.
     pub cid: Cid,
-    /// Its bytes.
+    /// Content of the block.
     pub data: bytes::Bytes,
-    /// Whether no pin needs it: sent because the reference sends it, or sent before. A daemon may leave it unconfirmed.
+    /// Whether the block is redundant: it is a duplicate, or it is sent only because Go sends it. A daemon need not
+    /// acknowledge such a block.
     pub is_spare: bool,
 }
 

@@ -1,6 +1,9 @@
-//! The cluster's nouns and their JSON, as REST clients read it.
+//! The data types of the REST API, with JSON encodings that match the Go implementation's.
 //!
-//! Peers exchange the same nouns under other field names; those forms live in the root package's `wire`.
+//! The main types are [`Pin`] with its [`PinOptions`], and [`GlobalPinInfo`], which holds a pin's [`TrackerStatus`] on
+//! each peer. Use [`parse_cid`], [`parse_peer_id`] and [`parse_multiaddr`] to parse text.
+//!
+//! Peers exchange these values in a different encoding, which the `cluster_wire` crate implements.
 
 mod activity;
 mod add;

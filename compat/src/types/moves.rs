@@ -1,4 +1,4 @@
-//! Peers whose pins move elsewhere, and single pins that move.
+//! Types for draining peers, moving replicas and maintenance mode.
 
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -8,113 +8,113 @@ use super::why::{read_cid, write_cid, write_peer};
 use super::{Cid, PeerId};
 use crate::go::time::Time;
 
-/// A drained peer: it gets no new pins, and those that it has move to other peers.
+/// The state of a drained peer, which gets no new pins while its existing pins move to other peers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drain {
-    /// The drained peer.
+    /// ID of the drained peer.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub id: PeerId,
-    /// Its name, as far as it is known.
+    /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
-    /// The peer that takes its pins; `None` is every peer that can.
+    /// The peer that receives the pins. `None` means any eligible peer.
     #[serde(default, serialize_with = "write_some_peer", deserialize_with = "deserialize_peer")]
     pub to: Option<PeerId>,
-    /// The member that moves the pins.
+    /// The member that carries out the moves.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub moved_by: PeerId,
-    /// When the peer was drained.
+    /// Time at which the drain started.
     #[serde(default, deserialize_with = "or_default")]
     pub since: Time,
-    /// Pins that are still allocated to it and are to move; `None` until they are counted.
+    /// Number of pins that still have to move. `None` until they have been counted.
     #[serde(default)]
     pub left: Option<u64>,
-    /// Those of them that cannot move at present.
+    /// Number of remaining pins that cannot be moved at present.
     #[serde(default, deserialize_with = "or_default")]
     pub stuck: u64,
-    /// Pins with the replication factor -1, which stay.
+    /// Number of pins with replication factor -1, which are not moved.
     #[serde(default, deserialize_with = "or_default")]
     pub everywhere: u64,
-    /// Why the last of the stuck pins cannot move.
+    /// The reason why the most recent stuck pin cannot be moved.
     #[serde(default, deserialize_with = "or_default")]
     pub reason: String,
 }
 
-/// A copy of a pin that changes its peer.
+/// A move of one replica from one peer to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinMove {
-    /// The content.
+    /// CID of the pin.
     #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
     pub cid: Cid,
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
-    /// The peer that releases its copy.
+    /// The peer that gives up its replica.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub from: PeerId,
-    /// The peer that gets one before.
+    /// The peer that receives the replica. It fetches the content before the source releases it.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub to: PeerId,
-    /// Size of the content, where it was requested.
+    /// Size of the content in bytes, if it was determined.
     #[serde(default)]
     pub bytes: Option<u64>,
 }
 
-/// The moves that one member carries out for `pin move` and `rebalance`.
+/// Progress of the moves that one member carries out for `pin move` and `rebalance`.
 ///
-/// The counts start from zero when a command finds no move left. Only `left` survives a restart.
+/// The counters are reset when a command starts while no move is pending. Only `left` survives a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveProgress {
-    /// The member.
+    /// The member that carries out the moves.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub peer: PeerId,
-    /// Its name, as far as it is known.
+    /// Name of the member. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
-    /// Moves that are not finished.
+    /// Number of pending moves.
     pub left: u64,
-    /// Moves that have succeeded.
+    /// Number of completed moves.
     pub done: u64,
-    /// Moves that were given up.
+    /// Number of moves that failed and were abandoned.
     pub failed: u64,
-    /// Moves that were cancelled.
+    /// Number of cancelled moves.
     pub cancelled: u64,
-    /// Why the last failed move was given up.
+    /// The reason why the most recent failed move was abandoned.
     #[serde(default, deserialize_with = "or_default")]
     pub reason: String,
-    /// Up to 100 of the moves that are not finished.
+    /// Up to 100 of the pending moves.
     #[serde(default, deserialize_with = "or_default")]
     pub moves: Vec<PinMove>,
 }
 
-/// Whether a peer is in maintenance. No pin moves because of such a peer, even if it is offline.
+/// The maintenance state of a peer. While a peer is in maintenance, its pins are not reallocated even if it is offline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Maintenance {
-    /// The peer.
+    /// ID of the peer.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub id: PeerId,
-    /// Its name, as far as it is known.
+    /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
-    /// Whether it is in maintenance.
+    /// Whether the peer is in maintenance mode.
     pub on: bool,
-    /// When that last changed.
+    /// Time at which maintenance mode was last turned on or off.
     #[serde(default, deserialize_with = "or_default")]
     pub since: Time,
 }
 
-/// A pin that would have fewer replicas than its minimum if some peer stopped.
+/// A pin that would fall below its minimum number of replicas if a given peer stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinAtRisk {
-    /// The content.
+    /// CID of the pin.
     #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
     pub cid: Cid,
     /// Name of the pin.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
-    /// Its `replication_factor_min`, or 1 for a pin that is on every peer.
+    /// The pin's `replication_factor_min`, or 1 for a pin that is replicated everywhere.
     pub min: u64,
-    /// The replicas that other peers report as `pinned`.
+    /// Number of replicas that other peers report as `pinned`.
     pub remaining: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Pin options, and how they are read from a query string.
+//! Pin options and their encoding as query parameters.
 
 use std::collections::BTreeMap;
 
@@ -12,24 +12,24 @@ use super::{Cid, Multiaddr, PeerId, PinDepth, check_id_length, parse_cid, parse_
 use crate::go::query::Query;
 use crate::go::time::{Duration, Time};
 
-/// What a query parameter starts with that is an entry of the metadata.
+/// Prefix of the query parameters that set a metadata entry.
 const META_PREFIX: &str = "meta-";
 
-/// The reference's error for a name or metadata that are no UTF-8, when it stores the pin.
+/// Go's error message for an attempt to store a pin whose name or metadata is not valid UTF-8.
 pub const NOT_UTF8: &str = "string field contains invalid UTF-8";
 
-/// How much of a DAG a pin holds.
+/// How much of a DAG is pinned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum PinMode {
-    /// The whole DAG.
+    /// Pin the entire DAG.
     #[default]
     Recursive,
-    /// The root block alone.
+    /// Pin only the root block.
     Direct,
 }
 
 impl PinMode {
-    /// `recursive` or `direct`.
+    /// Returns `recursive` or `direct`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Recursive => "recursive",
@@ -37,12 +37,12 @@ impl PinMode {
         }
     }
 
-    /// Reads a mode; unknown ones are recursive.
+    /// Parses a mode. As in Go, anything other than `direct` is recursive.
     pub fn parse(text: &str) -> Self {
         if text == "direct" { Self::Direct } else { Self::Recursive }
     }
 
-    /// The depth of a pin submitted in this mode.
+    /// Returns the [`PinDepth`] of a new pin with this mode.
     pub const fn to_depth(self) -> PinDepth {
         match self {
             Self::Recursive => -1,
@@ -50,40 +50,40 @@ impl PinMode {
         }
     }
 
-    /// The mode of a stored pin: only depth 0 is direct.
+    /// Returns the mode of a stored pin. Only depth 0 is direct.
     pub const fn from_depth(depth: PinDepth) -> Self {
         if depth == 0 { Self::Direct } else { Self::Recursive }
     }
 }
 
-/// What the submitter of a pin can choose.
+/// The options that a user can set on a pin. `PinOptions::default()` is a recursive pin with default replication.
 #[derive(Debug, Clone, Default)]
 pub struct PinOptions {
-    /// Fewest copies; -1 everywhere, 0 the peer's default.
+    /// Minimum number of replicas. -1 means every peer, and 0 means the peer's configured default.
     pub replication_factor_min: i64,
-    /// Most copies; -1 everywhere, 0 the peer's default.
+    /// Maximum number of replicas. -1 means every peer, and 0 means the peer's configured default.
     pub replication_factor_max: i64,
-    /// Free text.
+    /// Free-form name of the pin. It need not be unique.
     pub name: String,
-    /// Recursive or direct.
+    /// Whether the pin is recursive or direct.
     pub mode: PinMode,
-    /// Bytes per shard of a sharded add.
+    /// Shard size in bytes, for a sharded add.
     pub shard_size: u64,
-    /// Peers to prefer in one allocation run; `None` prints `null`. Never stored.
+    /// Peers to prefer when the pin is allocated. The list is not stored with the pin. `None` is JSON `null`.
     pub user_allocations: Option<Vec<PeerId>>,
-    /// When the pin expires; the zero time is never.
+    /// Time at which the pin is removed automatically. The zero time means never.
     pub expire_at: Time,
-    /// Free key-value pairs; `None` prints `null`.
+    /// Free-form key-value metadata. `None` is JSON `null`.
     pub metadata: Option<BTreeMap<String, String>>,
-    /// The pin this one was copied from.
+    /// An existing pin that this pin is an update of, and whose options it copies.
     pub pin_update: Option<Cid>,
-    /// Peers that hold the content; `None` prints `null`.
+    /// Addresses of peers that provide the content. `None` is JSON `null`.
     pub origins: Option<Vec<Multiaddr>>,
 }
 
 impl PinOptions {
-    /// Reads the options of a query, in the order of the reference (Go: `api/types.go`,
-    /// `PinOptions.FromQuery`). The first failure is returned with the reference's text. `expire-in` counts from now.
+    /// Parses query parameters. `expire-in` is relative to the current time. Parameters are checked in Go's order, so
+    /// the first error has the same message as in Go (`PinOptions.FromQuery` in `api/types.go`).
     pub fn from_query(query: &Query) -> Result<Self, String> {
         let mut options = Self {
             name: query.get("name").to_string(),
@@ -125,13 +125,14 @@ impl PinOptions {
         Ok(options)
     }
 
-    /// Whether the texts of a query can be stored as they were sent: the name and the metadata. Others cannot be: the
-    /// pin is refused with [`NOT_UTF8`].
+    /// Returns whether the name and metadata in `query` are valid UTF-8. If not, callers reject the pin with
+    /// [`NOT_UTF8`].
     pub fn can_be_stored(query: &Query) -> bool {
         !query.is_altered(|key| key == "name" || key.starts_with(META_PREFIX))
     }
 
-    /// Refuses replication factors that no pin can have. (Go: `cluster_config.go`, `isReplicationFactorValid`)
+    /// Validates the replication factors after defaults have been applied. Go: `isReplicationFactorValid` in
+    /// `cluster_config.go`.
     pub const fn check_factors(&self) -> Result<(), &'static str> {
         let (min, max) = (self.replication_factor_min, self.replication_factor_max);
         Err(if min == 0 || max == 0 {
@@ -149,7 +150,7 @@ impl PinOptions {
         })
     }
 
-    /// Refuses a pin that has expired already.
+    /// Fails if the expiry time is in the past.
     pub fn check_expiry(&self) -> Result<(), &'static str> {
         match !self.expire_at.is_zero() && self.expire_at < Time::now() {
             true => Err("pin.ExpireAt set before current time"),
@@ -157,7 +158,7 @@ impl PinOptions {
         }
     }
 
-    /// Writes the options as clients of the reference send them.
+    /// Encodes the options as a query, in the same way as Go clients.
     pub fn to_query(&self) -> Query {
         let mut query = Query::default();
         query.set("replication-min", self.replication_factor_min.to_string());
@@ -181,8 +182,8 @@ impl PinOptions {
         query
     }
 
-    /// Whether two sets of options ask for the same, as the reference compares them: `pin_update` does not
-    /// count, lists are sets, and only the keys of `self` are compared in the metadata.
+    /// Compares options as Go does: `pin_update` is ignored, the order of lists does not matter, and only metadata keys
+    /// present in `self` are compared.
     pub fn equals(&self, other: &Self) -> bool {
         let sorted = |peers: &Option<Vec<PeerId>>| {
             let mut peers: Vec<_> = peers.iter().flatten().copied().collect();
@@ -210,16 +211,16 @@ fn join<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")
 }
 
-/// `strconv.Atoi`: an optional sign, then digits. Empty is absent.
+/// Parses an integer like Go's `strconv.Atoi`. Empty text yields `None`.
 pub(super) fn parse_int(name: &str, text: &str) -> Result<Option<i64>, String> {
     if text.is_empty() {
         return Ok(None);
     }
-    // the standard library reads exactly Go's grammar here
+    // Rust's integer parser accepts the same syntax as Go's.
     text.parse().map(Some).map_err(|_| format!("parameter {name} invalid"))
 }
 
-/// `strconv.ParseUint`: digits alone.
+/// Parses a number like Go's `strconv.ParseUint`, which accepts no sign.
 fn parse_uint(text: &str) -> Option<u64> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
 }
@@ -270,7 +271,7 @@ impl<'de> Deserialize<'de> for PinMode {
     }
 }
 
-/// Writes the options' fields into a larger document, where they come first.
+/// Serialises the fields of the options, which are inlined at the start of a pin's JSON.
 pub(super) fn serialize_fields<S: SerializeStruct>(
     options: &PinOptions,
     out: &mut S,

@@ -1,4 +1,4 @@
-//! Pin options from query strings: what is read, what is refused and with which message.
+//! Tests for parsing pin options from query strings, including the error messages.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What an IPFS daemon pins and the pinset does not have there.
+//! Orphans: pins on an IPFS daemon that the pinset does not allocate to the daemon's peer.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,25 +8,26 @@ use super::peer::deserialize_some_peer;
 use super::why::write_peer;
 use super::{Cid, PeerId};
 
-/// A pin of one daemon that the pinset does not have for its peer; or a peer that could not be queried.
+/// A pin on an IPFS daemon that is not allocated to the daemon's peer, or an error entry for an unreachable peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Orphan {
-    /// The content; `None` where the peer could not be queried.
+    /// CID of the orphan. `None` if the peer could not be queried.
     #[serde(default, serialize_with = "write_cid", deserialize_with = "deserialize_cid")]
     pub cid: Option<Cid>,
-    /// Name of the pin when the cluster had it.
+    /// The name that the pin had while it was in the pinset.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
-    /// The peer whose daemon it is.
+    /// The peer whose IPFS daemon holds the orphan.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub peer: PeerId,
-    /// Its name, as far as it is known.
+    /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
-    /// Whether the cluster had the daemon pin it. Others may have pinned the rest, and it is never removed.
+    /// Whether the cluster created this pin on the daemon. Other orphans may belong to other users and are never
+    /// removed.
     #[serde(default, deserialize_with = "or_default")]
     pub from_cluster: bool,
-    /// Why it could not be removed, or the peer not be queried.
+    /// The error if the orphan could not be removed or the peer could not be queried.
     #[serde(default, deserialize_with = "or_default")]
     pub error: String,
 }

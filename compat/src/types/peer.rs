@@ -1,4 +1,4 @@
-//! Peer ids: text with the reference's errors, JSON.
+//! Parsing, formatting and JSON encoding of peer IDs, compatible with go-libp2p.
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -10,10 +10,10 @@ use super::cid::{inconsistent_length, parse_cid, read_multihash};
 use super::length::check_id_length;
 use super::memo::{Memo, memo, with_text};
 
-/// Codec of CIDs that stand for a key.
+/// Multicodec code of a CID that represents a libp2p public key.
 const LIBP2P_KEY: u64 = 0x72;
 
-/// Parses a peer id in base58 or CID form; the error is go-libp2p's text.
+/// Parses a peer ID in base58 or CID form. Error messages match go-libp2p's.
 pub fn parse_peer_id(text: &str) -> Result<PeerId, String> {
     let failed = |error: String| format!("failed to parse peer ID: {error}");
     let hash = if text.starts_with("Qm") || text.starts_with('1') {
@@ -28,7 +28,7 @@ pub fn parse_peer_id(text: &str) -> Result<PeerId, String> {
     PeerId::from_multihash(hash).map_err(|hash| failed(unusable_hash(&hash)))
 }
 
-/// A multihash in base58, with the errors of go-multihash.
+/// Parses a base58 multihash. Error messages match go-multihash's.
 pub(super) fn parse_base58_hash(text: &str) -> Result<multihash::Multihash<64>, String> {
     check_id_length(text)?;
     let bytes =
@@ -40,7 +40,7 @@ pub(super) fn parse_base58_hash(text: &str) -> Result<multihash::Multihash<64>, 
     Ok(hash)
 }
 
-/// Why a multihash cannot be a peer id.
+/// Returns the error message for a multihash that is not a valid peer ID.
 pub(super) fn unusable_hash(hash: &multihash::Multihash<64>) -> String {
     match hash.code() {
         0 => format!("invalid digest length {} for an identity multihash: expected at most 42", hash.size()),
@@ -48,7 +48,7 @@ pub(super) fn unusable_hash(hash: &multihash::Multihash<64>) -> String {
     }
 }
 
-/// A codec as go-multicodec quotes it; codes it is not worth naming are shown as numbers.
+/// Formats a codec as a quoted name, like go-multicodec. Uncommon codecs are shown as numbers.
 fn codec_name(codec: u64) -> String {
     let name = match codec {
         0x51 => "cbor",
@@ -64,7 +64,7 @@ fn codec_name(codec: u64) -> String {
     format!("\"{name}\"")
 }
 
-/// The text of a peer id without allocation.
+/// Formats a peer ID in base58 without allocating.
 pub(crate) fn peer_text(peer: &PeerId) -> Text {
     let mut bytes = [0; 96];
     let len = AsRef::<multihash::Multihash<64>>::as_ref(peer).write(&mut bytes[..]).unwrap_or(0);
@@ -77,13 +77,13 @@ thread_local! {
     static TEXTS: Memo<PeerId> = const { memo() };
 }
 
-/// Gives the text of a peer id to `read`: quick for one that was printed lately, where base58 is a long division.
+/// Calls `read` with the text of a peer ID. Recent results are cached, because base58 encoding is slow.
 pub(super) fn with_peer_text<R>(peer: &PeerId, read: impl FnOnce(&str) -> R) -> R {
     let digest = AsRef::<multihash::Multihash<64>>::as_ref(peer).digest();
     with_text(&TEXTS, digest, peer, || peer_text(peer).to_string(), read)
 }
 
-/// A peer id in a document; `None` is the empty string.
+/// Serialises a peer ID as a JSON string, and `None` as the empty string.
 pub(super) struct PeerJson<'a>(pub(super) Option<&'a PeerId>);
 
 impl Serialize for PeerJson<'_> {
@@ -93,7 +93,7 @@ impl Serialize for PeerJson<'_> {
     }
 }
 
-/// Peer ids in a document; `None` is `null`.
+/// Serialises a list of peer IDs as JSON, and `None` as `null`.
 pub(super) struct PeersJson<'a>(pub(super) Option<&'a [PeerId]>);
 
 impl Serialize for PeersJson<'_> {
@@ -105,7 +105,7 @@ impl Serialize for PeersJson<'_> {
     }
 }
 
-/// Reads a peer id; `null` and `""` are none.
+/// Deserialises an optional peer ID. Both `null` and `""` yield `None`.
 pub(super) fn deserialize_peer<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<PeerId>, D::Error> {
@@ -115,12 +115,12 @@ pub(super) fn deserialize_peer<'de, D: Deserializer<'de>>(
     }
 }
 
-/// Reads a peer id that must be there.
+/// Deserialises a required peer ID.
 pub(super) fn deserialize_some_peer<'de, D: Deserializer<'de>>(deserializer: D) -> Result<PeerId, D::Error> {
     deserialize_peer(deserializer)?.ok_or_else(|| D::Error::custom("peer ID is missing"))
 }
 
-/// Reads a list of peer ids or `null`.
+/// Deserialises a list of peer IDs or `null`.
 pub(super) fn deserialize_peers<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Vec<PeerId>>, D::Error> {
@@ -128,7 +128,7 @@ pub(super) fn deserialize_peers<'de, D: Deserializer<'de>>(
         .map(|peers| peers.into_iter().map(|peer| peer.0).collect()))
 }
 
-/// A peer id as an item of a list.
+/// Wrapper for deserialising a peer ID inside a list or map.
 #[derive(Deserialize)]
 pub(super) struct PeerText(#[serde(deserialize_with = "deserialize_some_peer")] pub(super) PeerId);
 

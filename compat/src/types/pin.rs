@@ -1,4 +1,4 @@
-//! A pin: an item of the pinset.
+//! [`Pin`], an entry of the pinset, and its types.
 
 use std::fmt;
 
@@ -13,24 +13,24 @@ use super::peer::{PeersJson, deserialize_peers};
 use super::{Cid, Multiaddr, PeerId, PinMode, PinOptions};
 use crate::go::time::Time;
 
-/// What a pin stands for (the reference's in-memory bits).
+/// The role of a pin. Every type except `Data` and `Bad` belongs to a sharded add.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum PinType {
-    /// Never valid.
+    /// An invalid or unknown type.
     Bad,
-    /// Ordinary content.
+    /// An ordinary pin.
     #[default]
     Data,
-    /// The root of a sharded add.
+    /// The root CID of sharded content. IPFS daemons do not pin it; they pin its shards.
     Meta,
-    /// The index of shards.
+    /// The cluster DAG, which links all shards of one sharded add.
     ClusterDag,
-    /// One shard.
+    /// One shard of a sharded add.
     Shard,
 }
 
 impl PinType {
-    /// Its name in documents and filters.
+    /// Returns the name used in JSON and in filters.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Bad => "bad-type",
@@ -41,7 +41,7 @@ impl PinType {
         }
     }
 
-    /// Its bit in [`PinTypes`].
+    /// Returns this type's bit in [`PinTypes`].
     pub const fn bit(self) -> u64 {
         match self {
             Self::Bad => 1,
@@ -52,7 +52,7 @@ impl PinType {
         }
     }
 
-    /// The type with a bit; [`PinType::Bad`] for any other number.
+    /// Returns the type with the given bit, or [`PinType::Bad`] for any other number.
     pub const fn from_bit(bit: u64) -> Self {
         match bit {
             2 => Self::Data,
@@ -63,7 +63,7 @@ impl PinType {
         }
     }
 
-    /// Reads a name; [`PinType::Bad`] for any other text.
+    /// Parses a type name. Unknown names yield [`PinType::Bad`].
     pub fn parse(text: &str) -> Self {
         match text {
             "pin" => Self::Data,
@@ -81,24 +81,24 @@ impl fmt::Display for PinType {
     }
 }
 
-/// A union of pin types, used as a filter.
+/// A set of pin types, used as a filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PinTypes(
-    /// Bits 1 bad, 2 data, 4 meta, 8 cluster DAG, 16 shard.
+    /// The bit set, with Go's values: 1 bad, 2 data, 4 meta, 8 cluster DAG, 16 shard.
     pub u64,
 );
 
 impl PinTypes {
-    /// Every type.
+    /// The filter that matches every pin type.
     pub const ALL: Self = Self(30);
 
-    /// Whether a pin of this type is wanted.
+    /// Returns whether the filter includes `pin_type`.
     pub const fn matches(self, pin_type: PinType) -> bool {
         self.0 == Self::ALL.0 || self.0 & pin_type.bit() != 0
     }
 
-    /// Reads a comma list of type names, not trimmed; `all` and the empty name are all types. `None` if it
-    /// holds unknown names alone.
+    /// Parses a comma-separated list of type names without trimming. `all` and the empty name select all types. Returns
+    /// `None` if every name is unknown.
     pub fn parse(text: &str) -> Option<Self> {
         let bits = text.split(',').fold(0, |bits, token| {
             bits | match token {
@@ -116,7 +116,7 @@ impl Default for PinTypes {
     }
 }
 
-/// The comma list that [`PinTypes::parse`] reads.
+/// Formats the comma-separated list that [`PinTypes::parse`] accepts.
 impl fmt::Display for PinTypes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if *self == Self::ALL {
@@ -129,35 +129,36 @@ impl fmt::Display for PinTypes {
     }
 }
 
-/// How deep a pin goes: -1 recursive, 0 direct, 1 and 2 shards.
+/// The depth to which a DAG is pinned: -1 for recursive pins, 0 for direct pins, and 1 or 2 for shards.
 pub type PinDepth = i64;
 
-/// An item of the pinset.
+/// An entry of the pinset: a CID, its options, and the peers that must store it.
 #[derive(Debug, Clone)]
 pub struct Pin {
-    /// What the submitter chose.
+    /// The options chosen by the user.
     pub options: PinOptions,
-    /// The content.
+    /// The root CID of the pinned content.
     pub cid: Cid,
-    /// What the pin stands for.
+    /// Whether this is an ordinary pin or part of a sharded add.
     pub pin_type: PinType,
-    /// Peers that must hold it; empty with factors -1 is everywhere. `None` prints `null`.
+    /// The peers that must store the content. Empty if the replication factors are -1 (all peers). `None` is JSON
+    /// `null`.
     pub allocations: Option<Vec<PeerId>>,
-    /// See [`PinDepth`].
+    /// The depth to which the DAG is pinned.
     pub max_depth: PinDepth,
-    /// The CID a meta, cluster DAG or shard pin refers to.
+    /// The related CID of a meta, cluster DAG or shard pin.
     pub reference: Option<Cid>,
-    /// When it was submitted.
+    /// Time at which the pin was submitted.
     pub timestamp: Time,
 }
 
 impl Pin {
-    /// An ordinary recursive pin, submitted now, with no options.
+    /// Creates an ordinary recursive pin with default options and the current time.
     pub fn new(cid: Cid) -> Self {
         Self::with_options(cid, PinOptions::default())
     }
 
-    /// An ordinary pin, submitted now; its depth is that of its mode.
+    /// Creates an ordinary pin with the current time. The depth is derived from `options.mode`.
     pub fn with_options(cid: Cid, options: PinOptions) -> Self {
         Self {
             cid,
@@ -170,24 +171,23 @@ impl Pin {
         }
     }
 
-    /// Whether every peer must hold it.
+    /// Returns whether every peer must store the pin.
     pub fn is_pin_everywhere(&self) -> bool {
         self.options.replication_factor_min == -1 && self.options.replication_factor_max == -1
     }
 
-    /// Whether a peer is not one of those that must hold it.
+    /// Returns whether the pin is not allocated to `peer`.
     pub fn is_remote(&self, peer: &PeerId) -> bool {
         !self.is_pin_everywhere() && !self.allocations.iter().flatten().any(|allocated| allocated == peer)
     }
 
-    /// Whether it has an expiry that lies before `now`.
+    /// Returns whether the pin has an expiry time that is before `now`.
     pub fn is_expired_at(&self, now: Time) -> bool {
         let at = self.options.expire_at;
         !at.is_zero() && at != Time::from_unix(0, 0) && at < now
     }
 
-    /// Whether two pins are equal as the reference compares them (Go: `api/types.go`, `Pin.Equals`); timestamps do
-    /// not count.
+    /// Compares pins as Go does, ignoring timestamps. Go: `Pin.Equals` in `api/types.go`.
     pub fn equals(&self, other: &Self) -> bool {
         let sorted = |pin: &Self| {
             let mut peers: Vec<_> = pin.allocations.iter().flatten().copied().collect();
@@ -229,8 +229,8 @@ impl Serialize for Pin {
     }
 }
 
-/// The document of a pin; whatever is missing or null has its zero value. Its type, mode and depth are read as `T`, `M`
-/// and `D`.
+/// The JSON form of a pin. Missing and `null` fields get their zero value. The type, mode and depth are deserialised as
+/// `T`, `M` and `D`.
 #[derive(Deserialize)]
 #[serde(bound = "T: Deserialize<'de>, M: Deserialize<'de>, D: Deserialize<'de> + Default")]
 pub(super) struct PinJson<T, M, D> {

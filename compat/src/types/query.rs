@@ -1,8 +1,8 @@
-//! Queries of the pinset: conditions, an order, and pages.
+//! Pinset queries: filters, sort order and keyset pagination.
 //!
-//! A pin has a place in each order: the bytes it is sorted by, then its CID. A page ends at the place of its last pin,
-//! and the next page begins behind it, whatever was written in between. The place travels in a cursor, which only the
-//! query that gave it takes back.
+//! In each sort order a pin has a sort key, which is the sorted value followed by the CID. A cursor holds the sort key
+//! of the last pin of a page, and the next page starts after that key, so concurrent writes do not shift pages. A
+//! checksum ties each cursor to the query that produced it.
 
 use std::collections::BTreeMap;
 
@@ -15,40 +15,40 @@ use crate::go::query::Query;
 use crate::go::quote::quote;
 use crate::go::time::Time;
 
-/// Most pins of a page.
+/// Maximum number of pins in one page.
 pub const MAX_PAGE_PINS: usize = 10_000;
 
-/// Before the keys of metadata in a query string.
+/// Prefix of the query parameters that filter by metadata.
 const META: &str = "meta-";
 
-/// Bytes of a cursor that identify its query.
+/// Length of the checksum that ties a cursor to its query.
 const CHECK_BYTES: usize = 6;
 
-/// Bytes of a name, or of a key and value of metadata, that count in an order.
+/// Number of leading bytes of a name or metadata entry that are significant for sorting.
 const MAX_TEXT_BYTES: usize = 255;
 
-/// Bytes of a time in a place: seconds since 1970, for the next 34,000 years.
+/// Size of a time in a sort key. Five bytes of Unix seconds last for 34,000 years.
 const TIME_BYTES: usize = 5;
 
-/// Names of parameters that make a list a query, beside those of metadata.
+/// The parameters, apart from `meta-*`, that turn a plain listing into a query.
 const KEYS: [&str; 10] =
     ["name", "match", "text", "peer", "everywhere", "after", "before", "sort", "limit", "cursor"];
 
-/// How names are compared with the one requested.
+/// How [`PinQuery::name`] is compared with pin names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum NameMatch {
-    /// The whole name.
+    /// The name equals the text.
     #[default]
     Exact,
-    /// The whole name, whatever the case.
+    /// The name equals the text, ignoring case.
     Iexact,
-    /// A part of the name.
+    /// The name contains the text.
     Partial,
-    /// A part of the name, whatever the case.
+    /// The name contains the text, ignoring case.
     Ipartial,
-    /// The beginning of the name.
+    /// The name starts with the text.
     Prefix,
-    /// The beginning of the name, whatever the case.
+    /// The name starts with the text, ignoring case.
     Iprefix,
 }
 
@@ -62,7 +62,7 @@ impl NameMatch {
         (Self::Iprefix, "iprefix"),
     ];
 
-    /// Whether a name is what was requested.
+    /// Returns whether `name` matches the search text `wanted`.
     pub fn holds(self, name: &str, wanted: &str) -> bool {
         match self {
             Self::Exact => name == wanted,
@@ -74,28 +74,28 @@ impl NameMatch {
         }
     }
 
-    /// Whether a part of the name suffices.
+    /// Returns whether this is a substring or prefix match.
     pub const fn is_partial(self) -> bool {
         !matches!(self, Self::Exact | Self::Iexact)
     }
 
-    /// Whether that part has to be the beginning.
+    /// Returns whether this is a prefix match.
     pub const fn is_prefix(self) -> bool {
         matches!(self, Self::Prefix | Self::Iprefix)
     }
 }
 
-/// What a list is sorted by. Pins that have no such thing are not in the list.
+/// The sort order of a query. Pins that lack the sorted field (a name or an expiry time) are omitted from the results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum PinSort {
-    /// The CID, in the order of the pinset.
+    /// Sort by CID, which is the storage order of the pinset.
     #[default]
     Cid,
-    /// The name, whatever its case.
+    /// Sort by name, ignoring case.
     Name,
-    /// When the pin was written last.
+    /// Sort by the time at which the pin was last written.
     Created,
-    /// When the pin is removed.
+    /// Sort by expiry time.
     Expires,
 }
 
@@ -103,7 +103,7 @@ impl PinSort {
     const NAMES: [(Self, &str); 4] =
         [(Self::Cid, "cid"), (Self::Name, "name"), (Self::Created, "created"), (Self::Expires, "expires")];
 
-    /// The bytes that a pin is sorted by, if it has any.
+    /// Returns the encoded value that `pin` is sorted by, or `None` if the pin lacks the field.
     pub fn value(self, pin: &Pin) -> Option<Vec<u8>> {
         match self {
             Self::Cid => Some(Vec::new()),
@@ -113,20 +113,20 @@ impl PinSort {
         }
     }
 
-    /// The place of a pin, if it has any.
+    /// Returns the sort key of `pin`, or `None` if the pin lacks the sorted field.
     pub fn place(self, pin: &Pin) -> Option<Vec<u8>> {
         self.value(pin).map(|value| place(value, &pin.cid))
     }
 }
 
-/// A place: what the order goes by, and a CID.
+/// Builds a sort key from an encoded value, a zero byte and the CID in base32.
 pub fn place(mut value: Vec<u8>, cid: &Cid) -> Vec<u8> {
     value.push(0);
     value.extend_from_slice(multibase::Base::Base32Upper.encode(cid.to_bytes()).as_bytes());
     value
 }
 
-/// Whether a CID begins with a text, or looks like it where it is shortened: `QmZULk…FLiXEN`.
+/// Returns whether a CID starts with `text`, or matches an abbreviation such as `QmZULk…FLiXEN`.
 pub fn cid_begins(cid: &Cid, text: &str) -> bool {
     let cid = cid.to_string();
     match text.split_once('…') {
@@ -135,18 +135,18 @@ pub fn cid_begins(cid: &Cid, text: &str) -> bool {
     }
 }
 
-/// Whether a pin is to be removed at some time.
+/// Returns whether the pin has an expiry time.
 pub fn expires(pin: &Pin) -> bool {
     let at = pin.options.expire_at;
     !at.is_zero() && at != Time::from_unix(0, 0)
 }
 
-/// A text as lists are sorted by it: without its case, and not longer than an index takes.
+/// Encodes text for sorting: case-folded and truncated to the 255 bytes that the index stores.
 pub fn sorted_text(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len().min(MAX_TEXT_BYTES));
     let mut letter_bytes = [0; 4];
     for letter in text.chars() {
-        // no text holds what ends one
+        // A zero byte terminates the value in a sort key, so it must not occur in the text.
         let letter = if letter == '\0' { '\u{1}' } else { folded(letter) };
         bytes.extend_from_slice(letter.encode_utf8(&mut letter_bytes).as_bytes());
         if bytes.len() >= MAX_TEXT_BYTES {
@@ -157,19 +157,19 @@ pub fn sorted_text(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// Whether a sorted text may be the beginning of a longer one.
+/// Returns whether a result of [`sorted_text`] may have been truncated.
 pub const fn is_cut(sorted: &[u8]) -> bool {
     sorted.len() == MAX_TEXT_BYTES
 }
 
-/// A time as lists are sorted by it.
+/// Encodes a time for sorting, as big-endian Unix seconds.
 pub fn sorted_time(time: Time) -> [u8; TIME_BYTES] {
     let seconds = if time.is_zero() { 0 } else { time.unix().clamp(0, (1 << (8 * TIME_BYTES)) - 1) };
     let [_, _, _, rest @ ..] = seconds.to_be_bytes();
     rest
 }
 
-/// A letter without its case, as `strings.EqualFold` compares: each letter by itself, nothing grows.
+/// Applies simple Unicode case folding to one character, like Go's `strings.EqualFold`.
 pub(crate) fn folded(letter: char) -> char {
     fn single(mut letters: impl Iterator<Item = char>, otherwise: char) -> char {
         match (letters.next(), letters.next()) {
@@ -180,7 +180,7 @@ pub(crate) fn folded(letter: char) -> char {
     if letter.is_ascii() {
         return letter.to_ascii_lowercase();
     }
-    // the dotless i is no i, though its capital is
+    // The dotless i must not fold to `i`, although its upper case is `I`.
     if letter == 'ı' {
         return letter;
     }
@@ -192,34 +192,36 @@ fn fold(text: &str) -> String {
     text.chars().map(folded).collect()
 }
 
-/// Which pins a list shows, in which order, and from where on.
+/// A pinset query: filters, sort order and page position. A pin must match all filters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PinQuery {
-    /// Kinds of pins.
+    /// The pin types to include.
     pub types: PinTypes,
-    /// The name, or a part of it; empty is any.
+    /// The name to search for, compared according to `matching`. Empty matches any name.
     pub name: String,
-    /// How names are compared.
+    /// How `name` is compared with pin names.
     pub matching: NameMatch,
-    /// A part of the name, or of a key or value of the metadata, whatever the case; or the beginning of the CID. Empty is any.
+    /// Free-text search: a case-insensitive substring of the name or of a metadata key or value, or a prefix of the
+    /// CID. Empty matches any pin.
     pub text: String,
-    /// Pairs that the metadata has.
+    /// Key-value pairs that the pin's metadata must contain.
     pub metadata: BTreeMap<String, String>,
-    /// A peer that the pin is allocated to. Pins for all peers are allocated to none.
+    /// A peer that the pin must be allocated to. Pins that are replicated everywhere have no allocations and never
+    /// match.
     pub peer: Option<PeerId>,
-    /// Whether the pin is for all peers.
+    /// Whether to include only pins that are replicated everywhere.
     pub is_everywhere: bool,
-    /// Written then or later; the zero time is none.
+    /// Include only pins written at or after this time. The zero time means no bound.
     pub after: Time,
-    /// Written earlier; the zero time is none.
+    /// Include only pins written before this time. The zero time means no bound.
     pub before: Time,
-    /// What the list is sorted by; by itself what the conditions find pins by.
+    /// The sort order. With `None`, the order depends on the filters; see [`PinQuery::order`].
     pub sort: Option<PinSort>,
-    /// Whether the greatest comes first.
+    /// Whether to sort in descending order.
     pub is_descending: bool,
-    /// Pins of a page; `None` is all.
+    /// Page size. With `None`, the REST API returns all matching pins.
     pub limit: Option<usize>,
-    /// What the page before has given, or nothing.
+    /// [`Page::next`] of the previous page, or empty for the first page.
     pub cursor: String,
 }
 
@@ -243,20 +245,20 @@ impl Default for PinQuery {
     }
 }
 
-/// A part of a list.
+/// One page of query results.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page<T> {
-    /// Its items: as many as were requested, or fewer.
+    /// The items of this page. There may be fewer than the limit.
     pub items: Vec<T>,
-    /// The cursor of the next page. Where there is one the list goes on, however many items this page has.
+    /// Cursor of the next page. If it is set, more items may follow, even if this page is short or empty.
     pub next: Option<String>,
 }
 
 impl PinQuery {
-    /// Reads a query string; `None` where it asks for none of this. What cannot be read is named.
+    /// Parses query parameters. Returns `None` if none of them belongs to a pinset query.
     pub fn from_query(query: &Query) -> Result<Option<Self>, String> {
         let is_ours = |key: &str| KEYS.contains(&key) || key.starts_with(META);
-        // metadata may be requested that is empty
+        // Empty parameters are ignored, except for `meta-*`, which can search for an empty value.
         let asks = |key: &str, value: &str| is_ours(key) && (!value.is_empty() || key.starts_with(META));
         if !query.iter().any(|(key, value)| asks(key, value)) {
             return Ok(None);
@@ -291,7 +293,7 @@ impl PinQuery {
         let time = |key: &str| match query.get(key) {
             "" => Ok(Time::ZERO),
             text => {
-                // a day begins with its first second
+                // A plain date means midnight UTC at the start of that day.
                 let day = Time::parse_rfc3339(&format!("{text}T00:00:00Z"));
                 let time = day.or_else(|_| Time::parse_rfc3339(text));
                 time.map_err(|_| {
@@ -324,7 +326,8 @@ impl PinQuery {
             .iter()
             .filter_map(|(key, value)| key.strip_prefix(META).map(|key| (key.to_owned(), value.to_owned())));
         let query = Self {
-            // a cursor is of one filter; states, which other lists are filtered by, are no types
+            // The type filter is part of the cursor's checksum. On `GET /pins`, `filter` holds statuses, which select
+            // all types here.
             types: PinTypes::parse(query.get("filter")).unwrap_or(PinTypes::ALL),
             name: query.get("name").to_owned(),
             matching,
@@ -343,7 +346,7 @@ impl PinQuery {
         Ok(Some(query))
     }
 
-    /// The query string that [`PinQuery::from_query`] reads; the types are not part of it.
+    /// Encodes the query for [`PinQuery::from_query`]. `types` is not included.
     pub fn to_query(&self) -> Query {
         let mut query = Query::default();
         let mut set = |key: &str, value: String| {
@@ -374,12 +377,12 @@ impl PinQuery {
         query
     }
 
-    /// What the list is sorted by.
+    /// Returns the effective sort order: `sort` if set, otherwise the order of the index that serves the filters.
     pub fn order(&self) -> PinSort {
         let is_in_time = !self.after.is_zero() || !self.before.is_zero();
         match self.sort {
             Some(sort) => sort,
-            // what is found by one value is in the order of the CIDs
+            // Index entries with the same value are ordered by CID.
             None if self.finds_by_value() => PinSort::Cid,
             None if !self.name.is_empty() => PinSort::Name,
             None if is_in_time => PinSort::Created,
@@ -387,14 +390,14 @@ impl PinQuery {
         }
     }
 
-    /// Whether a condition names one value that pins are found by.
+    /// Returns whether a filter selects by one exact value: a full name, a peer, "everywhere" or a metadata pair.
     pub fn finds_by_value(&self) -> bool {
         let has_name = !self.name.is_empty() && !self.matching.is_partial();
         let has_peer = self.peer.is_some() || self.is_everywhere;
         has_name || has_peer || !self.metadata.is_empty()
     }
 
-    /// Whether a pin is requested.
+    /// Returns whether `pin` matches all filters.
     pub fn matches(&self, pin: &Pin) -> bool {
         let options = &pin.options;
         self.types.matches(pin.pin_type)
@@ -402,13 +405,13 @@ impl PinQuery {
             && self.holds(&options.name, options.metadata.as_ref(), pin.allocations.as_deref(), pin.timestamp)
     }
 
-    /// Whether a pin is requested, as far as its status decides.
+    /// Returns whether a pin status matches all filters except `types`, which a status does not include.
     pub fn matches_info(&self, info: &GlobalPinInfo) -> bool {
         self.has_text(info.cid.as_ref(), &info.name, info.metadata.as_ref())
             && self.holds(&info.name, info.metadata.as_ref(), info.allocations.as_deref(), info.created)
     }
 
-    /// Whether a text has another one in it, whatever the case.
+    /// Returns whether `text` contains `part`, ignoring case.
     pub fn has_part(text: &str, part: &str) -> bool {
         NameMatch::Ipartial.holds(text, part)
     }
@@ -437,14 +440,14 @@ impl PinQuery {
             && self.metadata.iter().all(|(key, wanted)| value(key) == Some(wanted))
     }
 
-    /// The cursor that goes on behind a place.
+    /// Returns the cursor for the page that starts after the sort key `place`.
     pub fn cursor_at(&self, place: &[u8]) -> String {
         let mut bytes = self.check(place).to_vec();
         bytes.extend_from_slice(place);
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    /// The place in the cursor, if there is one. A cursor of another query is refused.
+    /// Returns the sort key in the cursor, or `None` if the cursor is empty. Fails if it belongs to another query.
     pub fn position(&self) -> Result<Option<Vec<u8>>, String> {
         if self.cursor.is_empty() {
             return Ok(None);
@@ -468,7 +471,7 @@ impl PinQuery {
     }
 }
 
-/// Finds the page of a query among pins that come in any order; it holds no more than the page.
+/// Selects one page of a query's results from unordered pins, holding only that page in memory.
 pub struct Shortlist<'q> {
     query: &'q PinQuery,
     order: PinSort,
@@ -479,14 +482,14 @@ pub struct Shortlist<'q> {
 }
 
 impl<'q> Shortlist<'q> {
-    /// An empty page; fails where the cursor is not of this query.
+    /// Creates an empty selection. Fails if the query's cursor is invalid.
     pub fn new(query: &'q PinQuery) -> Result<Self, String> {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
         let (order, behind) = (query.order(), query.position()?);
         Ok(Self { query, order, behind, limit, found: BTreeMap::new(), is_more: false })
     }
 
-    /// Looks at a pin.
+    /// Offers a pin, which is kept if it belongs on the page so far.
     pub fn push(&mut self, pin: Pin) {
         if !self.query.matches(&pin) {
             return;
@@ -504,7 +507,7 @@ impl<'q> Shortlist<'q> {
         }
     }
 
-    /// The page.
+    /// Returns the selected page.
     pub fn finish(self) -> Page<Pin> {
         let last =
             if self.query.is_descending { self.found.first_key_value() } else { self.found.last_key_value() };

@@ -1,4 +1,4 @@
-//! How a replicated log stands: `GET /health/raft`.
+//! The state of a Raft cluster (`GET /health/raft`).
 
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
@@ -7,44 +7,45 @@ use super::PeerId;
 use super::misc::or_default;
 use super::peer::{PeerJson, deserialize_peer, deserialize_some_peer};
 
-/// The log of a cluster in raft mode, as one of its peers sees it.
+/// The state of the Raft log and membership, as seen by one peer.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct RaftHealth {
-    /// The peer whose view it is.
+    /// The reporting peer.
     #[serde(deserialize_with = "deserialize_some_peer")]
     pub peer: PeerId,
-    /// What it is: `leader`, `follower`, `candidate`, `learner`.
+    /// The peer's Raft role: `leader`, `follower`, `candidate` or `learner`.
     pub state: String,
-    /// Whom it follows; none while there is no leader.
+    /// The current leader, or `None` if there is none.
     #[serde(default, deserialize_with = "deserialize_peer")]
     pub leader: Option<PeerId>,
-    /// Counts the elections.
+    /// The current Raft term.
     #[serde(default)]
     pub term: u64,
-    /// The last entry of its log.
+    /// Index of the last entry in the peer's log.
     #[serde(default)]
     pub last_index: u64,
-    /// The last entry that its pinset includes.
+    /// Index of the last entry applied to the peer's pinset.
     #[serde(default)]
     pub applied_index: u64,
-    /// The members, sorted by their ids' text.
+    /// The cluster members, sorted by the text of their peer IDs.
     #[serde(default, deserialize_with = "or_default")]
     pub members: Vec<RaftMember>,
 }
 
-/// A member of the log's cluster.
+/// A member of a Raft cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct RaftMember {
-    /// Who it is.
+    /// ID of the member.
     #[serde(deserialize_with = "deserialize_some_peer")]
     pub peer: PeerId,
-    /// Its name, as far as it is known.
+    /// Name of the member. Empty if unknown.
     #[serde(default)]
     pub peername: String,
-    /// Whether it votes; else it is catching up.
+    /// Whether the member is a voter. Otherwise it is a learner that is catching up.
     #[serde(default)]
     pub voter: bool,
-    /// Entries of the leader's log that it has not confirmed; none where the leader could not be queried.
+    /// Number of the leader's log entries that the member has not acknowledged. `None` if the leader could not be
+    /// queried.
     #[serde(default)]
     pub lag: Option<u64>,
 }

@@ -12,10 +12,10 @@ pub struct Retention {
     /// How many allocated peers must report `pinned` before the replica is released.
     #[serde(default, deserialize_with = "or_default")]
     pub needed: u64,
-    /// How many of them did at the last check.
+    /// Number of allocated peers that reported `pinned` at the last check.
     #[serde(default, deserialize_with = "or_default")]
     pub confirmed: u64,
-    /// The allocated peers that did not, or whose replicas do not count because they are untrusted.
+    /// The allocated peers that have not reported `pinned`, or whose reports do not count because they are untrusted.
     #[serde(default, serialize_with = "write_peers", deserialize_with = "read_peers")]
     pub waiting_for: Vec<PeerId>,
 }

@@ -1,50 +1,51 @@
-//! Statuses of a pin on a peer.
+//! The status of a pin on a peer.
 
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// One status or a union of them: bit flags whose values travel between peers.
+/// The status of a pin on a peer, or a union of statuses used as a filter. The bit values are part of the peer
+/// protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct TrackerStatus(
-    /// The bits. (Go: `api/types.go`, `TrackerStatus`)
+    /// The status bits. Go: `TrackerStatus` in `api/types.go`.
     pub u64,
 );
 
 impl TrackerStatus {
-    /// Unknown; as a filter, everything.
+    /// An unknown status. As a filter, it matches everything.
     pub const UNDEFINED: Self = Self(0);
-    /// The peer or its daemon could not be queried.
+    /// The peer or its IPFS daemon could not be queried.
     pub const CLUSTER_ERROR: Self = Self(2);
     /// Pinning failed.
     pub const PIN_ERROR: Self = Self(4);
     /// Unpinning failed.
     pub const UNPIN_ERROR: Self = Self(8);
-    /// Any of the three errors.
+    /// Filter for `CLUSTER_ERROR`, `PIN_ERROR` and `UNPIN_ERROR`.
     pub const ERROR: Self = Self(14);
-    /// The daemon holds it.
+    /// The IPFS daemon has pinned the content.
     pub const PINNED: Self = Self(16);
-    /// The daemon is fetching it.
+    /// The IPFS daemon is fetching the content.
     pub const PINNING: Self = Self(32);
-    /// The daemon is unpinning it.
+    /// The IPFS daemon is unpinning the content.
     pub const UNPINNING: Self = Self(64);
-    /// Not in the pinset.
+    /// The CID is not in the pinset.
     pub const UNPINNED: Self = Self(128);
-    /// Allocated to other peers.
+    /// The pin is allocated to other peers.
     pub const REMOTE: Self = Self(256);
-    /// Waiting for a pin worker.
+    /// The pin operation is queued.
     pub const PIN_QUEUED: Self = Self(512);
-    /// Waiting for the unpin worker.
+    /// The unpin operation is queued.
     pub const UNPIN_QUEUED: Self = Self(1024);
-    /// Either queue.
+    /// Filter for `PIN_QUEUED` and `UNPIN_QUEUED`.
     pub const QUEUED: Self = Self(1536);
-    /// Held as shards.
+    /// The content is stored as shards, which are separate pins.
     pub const SHARDED: Self = Self(2048);
-    /// The daemon should hold it and does not.
+    /// The pin is allocated to this peer, but its IPFS daemon has not pinned it.
     pub const UNEXPECTEDLY_UNPINNED: Self = Self(4096);
 }
 
-/// Every status with a name, in order of its bits; composites come after their parts.
+/// All named statuses in numeric order. Unions come after their members.
 const NAMES: [(TrackerStatus, &str); 15] = [
     (TrackerStatus::UNDEFINED, "undefined"),
     (TrackerStatus::CLUSTER_ERROR, "cluster_error"),
@@ -64,29 +65,28 @@ const NAMES: [(TrackerStatus, &str); 15] = [
 ];
 
 impl TrackerStatus {
-    /// Whether an item with this status is wanted by a filter: the filter is empty, the status is undefined,
-    /// or they share a bit.
+    /// Returns whether this status matches `filter`: they share a bit, or either is [`TrackerStatus::UNDEFINED`].
     pub const fn matches(self, filter: Self) -> bool {
         filter.0 == 0 || self.0 == 0 || self.0 & filter.0 != 0
     }
 
-    /// The union of both.
+    /// Returns the union of two statuses.
     pub const fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// Its name, where it has one of its own.
+    /// Returns the name of this status, or `None` for a union without a name.
     pub fn name(self) -> Option<&'static str> {
         NAMES.iter().find(|(status, _)| *status == self).map(|(_, name)| *name)
     }
 
-    /// Every status with a name, [`TrackerStatus::UNDEFINED`] and composites included.
+    /// Iterates over all named statuses, including [`TrackerStatus::UNDEFINED`] and named unions.
     pub fn all() -> impl Iterator<Item = Self> {
         NAMES.iter().map(|(status, _)| *status)
     }
 
-    /// Reads a comma list of names: spaces are removed, unknown names ignored. An empty union is
-    /// [`TrackerStatus::UNDEFINED`], which callers refuse if the text was not empty.
+    /// Parses a comma-separated list of status names, ignoring spaces and unknown names. If no name is known, the
+    /// result is [`TrackerStatus::UNDEFINED`], which callers should reject unless `text` was empty.
     pub fn parse_filter(text: &str) -> Self {
         let text = text.replace(' ', "");
         text.split(',')
@@ -95,7 +95,7 @@ impl TrackerStatus {
     }
 }
 
-/// The name; for a union without one, the names of all that share a bit, in order of their bits.
+/// Formats the status name. An unnamed union is formatted as the list of all names that share a bit with it.
 impl fmt::Display for TrackerStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(name) = self.name() {

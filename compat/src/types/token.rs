@@ -1,4 +1,4 @@
-//! Scoped API tokens, as clients see them.
+//! The API types for scoped access tokens.
 
 use std::fmt;
 
@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use crate::go::quote::quote;
 use crate::go::time::{Duration, Time};
 
-/// What the secret of every scoped token begins with. It distinguishes them from passwords and JWTs.
+/// Prefix of every scoped token's secret. It distinguishes scoped tokens from passwords and JWTs.
 pub const TOKEN_PREFIX: &str = "ipfsc_";
 
-/// Longest name of a token.
+/// Maximum length of a token name.
 const MAX_NAME_BYTES: usize = 64;
 
-/// What a token may do. Each scope includes those before it.
+/// The permissions of a token. Each scope includes the preceding ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Scope {
@@ -31,7 +31,7 @@ impl Scope {
     /// All scopes, from the narrowest to the widest.
     pub const ALL: [Self; 4] = [Self::Read, Self::Add, Self::Write, Self::Admin];
 
-    /// Its name in documents and on the command line.
+    /// Returns the name used in JSON and on the command line.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -41,7 +41,7 @@ impl Scope {
         }
     }
 
-    /// Reads the name of a scope.
+    /// Parses the name of a scope.
     pub fn parse(text: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|scope| scope.as_str() == text);
         found.ok_or_else(|| format!("the scope must be read, add, write or admin, not {}", quote(text)))
@@ -54,25 +54,25 @@ impl fmt::Display for Scope {
     }
 }
 
-/// A token without its secret.
+/// A scoped token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Identifies it for good; a name can be used again after a revocation.
+    /// The token's unique ID. Unlike the name, it is never reused after a revocation.
     pub id: String,
-    /// How logs and events call it.
+    /// The name under which the token appears in logs and events.
     pub name: String,
-    /// What it may do.
+    /// The token's permissions.
     pub scope: Scope,
-    /// When it was created.
+    /// Creation time of the token.
     pub created_at: Time,
-    /// When it stops working, if ever.
+    /// Expiry time, or `None` if the token does not expire.
     pub expires_at: Option<Time>,
-    /// When it was revoked, if it was.
+    /// Revocation time, or `None` if the token has not been revoked.
     pub revoked_at: Option<Time>,
 }
 
 impl Token {
-    /// `active`, `expired` or `revoked`.
+    /// Returns the token's state at `now`: `active`, `expired` or `revoked`.
     pub fn state(&self, now: Time) -> &'static str {
         match self.revoked_at {
             Some(_) => "revoked",
@@ -81,61 +81,61 @@ impl Token {
         }
     }
 
-    /// Whether it is neither revoked nor expired.
+    /// Returns whether the token is neither revoked nor expired at `now`.
     pub fn is_active(&self, now: Time) -> bool {
         self.revoked_at.is_none() && self.expires_at.is_none_or(|at| now < at)
     }
 }
 
-/// A token that has just been created. This is the only time that its secret is shown.
+/// A newly created token. Its secret cannot be retrieved again later.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct CreatedToken {
-    /// The secret that clients send.
+    /// The secret that clients send as a bearer token.
     pub token: String,
-    /// Everything else about it.
+    /// The token's ID, name, scope and times.
     #[serde(flatten)]
     pub details: Token,
-    /// Something that its creator should know, or nothing.
+    /// A warning for the user who created the token, or empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub warning: String,
 }
 
-/// The result of a revocation.
+/// The result of revoking a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revocation {
-    /// The tokens. Two peers can create the same name at the same time, so there can be several.
+    /// The revoked tokens. There can be several, because two peers can create the same name concurrently.
     pub revoked: Vec<Token>,
-    /// Which peers do not know of it yet, or nothing.
+    /// A warning that names the peers that have not learned of the revocation yet, or empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub warning: String,
 }
 
-/// The id within the secret of a scoped token.
+/// Extracts the token ID from a secret. Returns `None` if the secret does not have the format of a scoped token.
 pub fn token_id_of(secret: &str) -> Option<&str> {
     let (id, key) = secret.strip_prefix(TOKEN_PREFIX)?.split_once('_')?;
     (id.len() == 16 && !key.is_empty()).then_some(id)
 }
 
-/// A valid request for a token.
+/// A request to create a scoped token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenRequest {
     /// See [`Token::name`].
     pub name: String,
     /// See [`Token::scope`].
     pub scope: Scope,
-    /// How long it works; `None` is until it is revoked.
+    /// Lifetime of the token. With `None`, it is valid until revoked.
     pub expire_in: Option<Duration>,
 }
 
 impl TokenRequest {
-    /// Reads what a user has typed. An empty `expire_in` means that the token does not expire.
+    /// Parses and validates user input. An empty `expire_in` means that the token does not expire.
     pub fn parse(name: &str, scope: &str, expire_in: &str) -> Result<Self, String> {
         check_token_name(name)?;
         Ok(Self { name: name.to_owned(), scope: Scope::parse(scope)?, expire_in: parse_lifetime(expire_in)? })
     }
 }
 
-/// Refuses names that could not stand unquoted in a log line, a path or a command.
+/// Rejects token names that are too long or would need quoting in a log line, URL path or command.
 pub fn check_token_name(name: &str) -> Result<(), String> {
     let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
@@ -150,7 +150,7 @@ pub fn check_token_name(name: &str) -> Result<(), String> {
     ))
 }
 
-/// A Go duration, or a whole number of days such as `30d`.
+/// Parses a Go duration or a whole number of days, such as `30d`. Empty text yields `None`.
 fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
     if text.is_empty() {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! Why a CID stands where it stands, and how a peer is: answers that ipfs-cluster itself does not have.
+//! Diagnostic responses about pins and peers. The Go implementation does not have them.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -8,142 +8,142 @@ use super::peer::{PeerJson, PeersJson, deserialize_peers, deserialize_some_peer}
 use super::{Cid, GlobalPinInfo, Id, Metric, PeerId, Pin, TrackerStatus};
 use crate::go::time::Time;
 
-/// The metric whose senders are alive.
+/// Name of the metric that peers send as a heartbeat.
 const PING: &str = "ping";
 
-/// All that is known of one CID: the pin, what each peer does about it, and how the peers were chosen.
+/// An explanation of one CID's state: the pin, its status on each peer, and how the peers were chosen.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Why {
-    /// The content.
+    /// The CID being explained.
     #[serde(serialize_with = "write_cid", deserialize_with = "read_cid")]
     pub cid: Cid,
-    /// As it stands in the pinset; `None` is a CID that is not in it.
+    /// The pinset entry, or `None` if the CID is not in the pinset.
     #[serde(default)]
     pub pin: Option<Pin>,
-    /// Every member, and every other peer the pin is allocated to.
+    /// The status on every member, and on every other peer that the pin is allocated to.
     #[serde(default, deserialize_with = "or_default")]
     pub peers: Vec<WhyPeer>,
-    /// How the peers were chosen, where a peer remembers it.
+    /// The allocation decision, if a peer still has a record of it.
     #[serde(default)]
     pub choice: Option<Choice>,
-    /// The metrics that peers are chosen by, in the order of their weight in the choice, as they are now.
+    /// Current values of the metrics that the allocator uses, most significant first.
     #[serde(default, deserialize_with = "or_default")]
     pub metrics: Vec<Metric>,
 }
 
-/// A member that does not ping.
+/// A member that has stopped sending pings.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct MissingPeer {
-    /// Its peer id.
+    /// ID of the peer.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub id: PeerId,
-    /// Its name, as it gave it last.
+    /// The last name that the peer reported.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
-    /// When its last ping came.
+    /// Time at which the peer's last ping arrived.
     #[serde(default, deserialize_with = "or_default")]
     pub missing_since: Time,
 }
 
-/// What one peer does about a CID.
+/// The state of a CID on one peer, as part of a [`Why`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct WhyPeer {
-    /// The peer.
+    /// ID of the peer.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub peer: PeerId,
-    /// Its name, as far as it is known.
+    /// Name of the peer. Empty if unknown.
     #[serde(default, deserialize_with = "or_default")]
     pub peername: String,
-    /// Whether the pin is for it.
+    /// Whether the pin is allocated to this peer.
     #[serde(default, deserialize_with = "or_default")]
     pub allocated: bool,
-    /// Whether it is a member at present.
+    /// Whether the peer is currently a cluster member.
     #[serde(default, deserialize_with = "or_default")]
     pub member: bool,
-    /// Where the CID stands there.
+    /// Status of the pin on this peer.
     #[serde(default, deserialize_with = "or_default")]
     pub status: TrackerStatus,
-    /// Since when.
+    /// Time of the last status change.
     #[serde(default, deserialize_with = "or_default")]
     pub timestamp: Time,
-    /// Why it failed.
+    /// The error message if the last operation failed, otherwise empty.
     #[serde(default, deserialize_with = "or_default")]
     pub error: String,
-    /// Attempts so far.
+    /// Number of attempts made so far.
     #[serde(default, deserialize_with = "or_default")]
     pub attempt_count: u64,
-    /// Whether its daemon pins the content, where that was queried.
+    /// Whether the peer's IPFS daemon has pinned the content. `None` if unknown.
     #[serde(default)]
     pub held: Option<bool>,
-    /// When it tries again by itself; `None` where it need not, or does not report it.
+    /// Time of the next automatic retry. `None` if no retry is needed or the peer does not report it.
     #[serde(default)]
     pub next_try: Option<Time>,
-    /// When the last ping from it arrived.
+    /// Time at which the peer's last ping arrived.
     #[serde(default)]
     pub last_seen: Option<Time>,
-    /// Set if it keeps a replica although the pin is not allocated to it.
+    /// Set if the peer keeps a replica although the pin is not allocated to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retained: Option<Box<super::Retention>>,
 }
 
-/// How far one peer's daemon is with content that it fetches for a pin.
+/// The download progress of a pin on one peer's IPFS daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fetching {
-    /// The peer.
+    /// ID of the peer.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub peer: PeerId,
-    /// Blocks that the daemon has so far.
+    /// Number of blocks that the daemon has fetched so far.
     pub blocks: u64,
 }
 
-/// How the peers of a pin were chosen.
+/// A record of how a pin's allocations were chosen.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Choice {
-    /// When.
+    /// Time of the allocation.
     #[serde(default, deserialize_with = "or_default")]
     pub at: Time,
-    /// The peer that chose.
+    /// The peer that made the allocation.
     #[serde(serialize_with = "write_peer", deserialize_with = "deserialize_some_peer")]
     pub by: PeerId,
-    /// Peers that the user requested, which go before others.
+    /// The peers that the user requested, which take precedence over others.
     #[serde(default, serialize_with = "write_peers", deserialize_with = "read_peers")]
     pub preferred: Vec<PeerId>,
-    /// What it knew of all candidates, in the order of the weight in the choice.
+    /// The candidates' metrics at the time of the allocation, most significant first.
     #[serde(default, deserialize_with = "or_default")]
     pub metrics: Vec<Metric>,
 }
 
-/// A peer and its cluster in a few figures, cheap to ask for however large the pinset is.
+/// Key figures about a peer and its cluster. They are cheap to compute for any pinset size.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Summary {
-    /// `crdt` or `raft`.
+    /// The consensus component: `crdt` or `raft`.
     #[serde(deserialize_with = "or_default")]
     pub consensus: String,
-    /// Members, this peer included.
+    /// Number of cluster members, including this peer.
     pub members: u64,
-    /// Items of the pinset.
+    /// Number of pins in the pinset.
     pub pins: u64,
-    /// Pins that wait for this peer's daemon.
+    /// Number of pins queued on this peer.
     pub queued: u64,
-    /// Pins that this peer's daemon is fetching.
+    /// Number of pins that this peer's IPFS daemon is fetching.
     pub pinning: u64,
-    /// Pins that failed on this peer.
+    /// Number of pins that failed on this peer.
     pub errors: u64,
-    /// When this peer tries again what failed.
+    /// Time at which this peer next retries failed pins.
     pub next_recover: Option<Time>,
 }
 
-/// What a page or a program has to know of a peer before it offers anything.
+/// Facts about a peer that a user interface needs to decide which actions to offer.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct About {
     /// Name of the peer.
     #[serde(deserialize_with = "or_default")]
     pub peername: String,
-    /// Whether it refuses to change the pinset.
+    /// Whether the peer rejects changes to the pinset.
     pub read_only: bool,
-    /// Where its own node serves files over HTTP, as multiaddresses; empty where it has none.
+    /// Multiaddresses of the embedded IPFS node's HTTP gateway. Empty if there is none.
     #[serde(deserialize_with = "or_default")]
     pub gateways: Vec<String>,
 }
@@ -169,8 +169,8 @@ pub(super) fn write_peer<S: Serializer>(peer: &PeerId, serializer: S) -> Result<
 }
 
 impl Why {
-    /// Put together from the reports of every peer: the stored pin, its status, the members and their latest metrics,
-    /// pings included.
+    /// Builds an explanation from the stored pin, its cluster-wide status, the members and their latest metrics
+    /// (including pings).
     pub fn compose(
         cid: Cid,
         pin: Option<Pin>,
