@@ -409,5 +409,4 @@ impl Serialize for PinList {
 }
 
 #[cfg(test)]
-#[path = "types_tests.rs"]
 mod tests;

@@ -289,5 +289,4 @@ pub(super) fn serialize_fields<S: SerializeStruct>(
 }
 
 #[cfg(test)]
-#[path = "options_tests.rs"]
 mod tests;
