@@ -24,7 +24,7 @@ const USAGE: &str = "usage: record [--check] [--whole] [--rest ADDR] [--proxy AD
 #[derive(Default)]
 struct Args {
     checks: bool,
-    is_whole: bool,
+    all_steps: bool,
     apis: Apis,
     ports: Ports,
     files: Vec<String>,
@@ -42,7 +42,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
                 continue;
             }
             "--whole" => {
-                args.is_whole = true;
+                args.all_steps = true;
                 continue;
             }
             "--port" => {
@@ -62,19 +62,19 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
         let addr: SocketAddr = value.parse().map_err(|error| format!("{word} {value}: {error}"))?;
         args.apis.insert(api, addr);
     }
-    let is_enough = !args.apis.is_empty() && (args.checks && !args.files.is_empty() || args.files.len() == 1);
-    if is_enough { Ok(args) } else { Err(USAGE.to_owned()) }
+    let is_valid = !args.apis.is_empty() && (args.checks && !args.files.is_empty() || args.files.len() == 1);
+    if is_valid { Ok(args) } else { Err(USAGE.to_owned()) }
 }
 
 async fn run(args: Args, command: &str) -> Result<bool, String> {
-    let mut is_same = true;
+    let mut all_match = true;
     for file in &args.files {
         let failed = |error: std::io::Error| format!("{file}: {error}");
         if args.checks {
             let replay = Replay::load(Path::new(file), args.apis.clone()).map_err(failed)?;
-            let replay = if args.is_whole { replay.whole() } else { replay };
+            let replay = if args.all_steps { replay.whole() } else { replay };
             let outcome = replay.with_ports(args.ports.clone()).run(None).await;
-            is_same &= outcome.differences.is_empty();
+            all_match &= outcome.differences.is_empty();
             println!("{file}: {} of {} steps differ", outcome.differences.len(), outcome.n_compared);
             for difference in outcome.differences {
                 println!("{difference}");
@@ -85,7 +85,7 @@ async fn run(args: Args, command: &str) -> Result<bool, String> {
             std::io::stdout().write_all(recording.to_text().as_bytes()).map_err(failed)?;
         }
     }
-    Ok(is_same)
+    Ok(all_match)
 }
 
 #[tokio::main]

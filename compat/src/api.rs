@@ -372,7 +372,7 @@ pub trait ClusterApi: Send + Sync + 'static {
 
     /// Compares the actual replicas of each pin with the required ones. Fully replicated pins are listed only if
     /// `include_healthy` is set.
-    fn audit(&self, _is_whole: bool) -> Items<AuditRow> {
+    fn audit(&self, _include_healthy: bool) -> Items<AuditRow> {
         not_offered("an audit")
     }
 

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_changes_only_on_commit_and_keeps_its_link_and_permissions() {
+    fn file_changes_only_on_commit_and_keeps_symlink_and_permissions() {
         let directory = tempfile::tempdir().unwrap();
         let (path, link) = (directory.path().join("file"), directory.path().join("link"));
         fs::write(&path, "old").unwrap();

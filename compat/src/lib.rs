@@ -19,7 +19,7 @@
 //!
 //! let cid = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN")?;
 //! client.pin(cid, &PinOptions { name: "example".into(), ..PinOptions::default() }).await?;
-//! for (peer, info) in client.status(cid, false).await?.peer_map {
+//! for (peer, info) in client.status(cid, false).await?.peer_map.iter() {
 //!     println!("{peer}: {}", info.status);
 //! }
 //! # Ok(())
@@ -28,7 +28,7 @@
 //!
 //! # Modules
 //!
-//! This crate contains no libp2p networking and no consensus. Each HTTP server needs only a listener, a
+//! This crate contains no libp2p networking and no consensus. Each HTTP server needs only a listener, an
 //! [`api::ClusterApi`], a configuration and a cancellation token, so the servers also run on top of a fake cluster.
 //!
 //! | module | contents |

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     /// Returns `text` in every supported encoding.
-    fn saved(text: &str) -> Vec<Vec<u8>> {
+    fn in_all_encodings(text: &str) -> Vec<Vec<u8>> {
         let units =
             |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
         let (little, big) = (units(u16::to_le_bytes), units(u16::to_be_bytes));
@@ -227,9 +227,9 @@ mod tests {
     }
 
     /// A reader that returns one byte per call.
-    struct Slow<'a>(&'a [u8]);
+    struct ByteByByte<'a>(&'a [u8]);
 
-    impl Read for Slow<'_> {
+    impl Read for ByteByByte<'_> {
         fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
             let n = out.len().min(1);
             self.0.read(&mut out[..n])
@@ -243,33 +243,33 @@ mod tests {
     }
 
     #[test]
-    fn every_encoding_is_the_same_text() {
+    fn all_encodings_decode_to_same_text() {
         for text in ["{\"näme\": \"\u{1f4cc} 固\"}\r\n", "a", ""] {
-            for bytes in saved(text) {
+            for bytes in in_all_encodings(text) {
                 assert_eq!(streamed(&bytes[..]), text, "{bytes:?}");
-                assert_eq!(streamed(Slow(&bytes)), text, "{bytes:?}");
+                assert_eq!(streamed(ByteByByte(&bytes)), text, "{bytes:?}");
                 assert_eq!(decode(bytes, "x"), text);
             }
         }
         let long = "\u{1f4cc}x".repeat(CHUNK_BYTES);
-        for bytes in saved(&format!("x{long}")) {
+        for bytes in in_all_encodings(&format!("x{long}")) {
             assert_eq!(&streamed(&bytes[..])[1..], long);
         }
     }
 
     #[test]
-    fn what_is_no_text_stays_or_is_replaced() {
+    fn invalid_text_is_kept_or_replaced() {
         assert_eq!(to_utf8(vec![b'/', 0xff, 0, 1]), [b'/', 0xff, 0, 1]);
         assert_eq!(to_utf8(vec![0, 0, 1]), [0, 0, 1]);
         assert_eq!(decode(b"B\xfcro".to_vec(), "x"), "B\u{fffd}ro");
         // The input has unpaired surrogates at the start, in the middle and at the end.
-        let halves = [0xfeff, 0xd83d, u16::from(b'a'), 0xdccc, 0xd83d, 0xd83d, 0xdccc, 0xd83d];
-        let bytes: Vec<u8> = halves.into_iter().flat_map(u16::to_le_bytes).collect();
+        let units = [0xfeff, 0xd83d, u16::from(b'a'), 0xdccc, 0xd83d, 0xd83d, 0xdccc, 0xd83d];
+        let bytes: Vec<u8> = units.into_iter().flat_map(u16::to_le_bytes).collect();
         assert_eq!(decode(bytes, "x"), "\u{fffd}a\u{fffd}\u{fffd}\u{1f4cc}\u{fffd}");
     }
 
     #[test]
-    fn control_characters_are_escaped_and_writing_is_not() {
+    fn control_characters_are_escaped_but_joiners_are_not() {
         let text = "a\x1b[2J\u{9b}\u{85}\r\n\t\u{202e}\u{2067}\u{2028}";
         assert_eq!(one_line(text), r"a\u{1b}[2J\u{9b}\u{85}\r\n\t\u{202e}\u{2067}\u{2028}");
         assert_eq!(multiline(text), one_line(text).replace(r"\n\t", "\n\t"));

@@ -90,8 +90,8 @@ impl RestClient {
     pub fn every_pin(&self, query: &PinQuery) -> Items<Pin> {
         let target = query_target("/allocations", query, &query.types.to_string());
         let query = query.clone();
-        let is_asked = move |pin: &Result<Pin>| pin.as_ref().map_or(true, |pin| query.matches(pin));
-        self.stream(Method::GET, target, Payload::None).filter(move |pin| ready(is_asked(pin))).boxed()
+        let is_match = move |pin: &Result<Pin>| pin.as_ref().map_or(true, |pin| query.matches(pin));
+        self.stream(Method::GET, target, Payload::None).filter(move |pin| ready(is_match(pin))).boxed()
     }
 
     /// Returns one page of statuses of the pins that match `query`, or all of them if it has no limit (`GET /pins`).
@@ -111,9 +111,9 @@ impl RestClient {
     pub fn every_status(&self, query: &PinQuery, filter: &str, local: bool) -> Items<GlobalPinInfo> {
         let target = format!("{}&local={local}", query_target("/pins", query, filter));
         let query = query.clone();
-        let is_asked =
+        let is_match =
             move |info: &Result<GlobalPinInfo>| info.as_ref().map_or(true, |info| query.matches_info(info));
-        self.stream(Method::GET, target, Payload::None).filter(move |info| ready(is_asked(info))).boxed()
+        self.stream(Method::GET, target, Payload::None).filter(move |info| ready(is_match(info))).boxed()
     }
 
     /// Returns the pinset entry of a CID (`GET /allocations/{cid}`).
@@ -201,8 +201,8 @@ impl RestClient {
 
     /// Compares the actual replicas of each pin with the required ones (`GET /health/audit`). Fully replicated pins are
     /// listed only if `include_healthy` is set.
-    pub fn audit(&self, is_whole: bool) -> Items<AuditRow> {
-        self.stream(Method::GET, format!("/health/audit?all={is_whole}"), Payload::None)
+    pub fn audit(&self, include_healthy: bool) -> Items<AuditRow> {
+        self.stream(Method::GET, format!("/health/audit?all={include_healthy}"), Payload::None)
     }
 
     /// Lists the running and queued operations of `peer`, or of all members if it is empty (`GET /health/activity`).

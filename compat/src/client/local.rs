@@ -25,18 +25,18 @@ const PIPE_BYTES: usize = 64 * 1024;
 const MAX_HEADER_BYTES: i64 = 8 * 1024 * 1024;
 
 /// The client's end of an in-memory connection. Dropping it aborts the server task.
-struct Served {
-    ours: DuplexStream,
+struct InProcessStream {
+    client_end: DuplexStream,
     _serving: JoinSet<()>,
 }
 
-impl AsyncRead for Served {
+impl AsyncRead for InProcessStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().ours).poll_read(cx, buf)
+        Pin::new(&mut self.get_mut().client_end).poll_read(cx, buf)
     }
 }
 
-writes_through!(Served, ours);
+writes_through!(InProcessStream, client_end);
 
 impl RestClient {
     /// Creates a client for a peer in this process. Each request uses its own in-memory connection and server task, and
@@ -48,12 +48,12 @@ impl RestClient {
         let dialer = Dialer::new(move |_| {
             let rest = rest.clone();
             Box::pin(async move {
-                let (ours, theirs) = tokio::io::duplex(PIPE_BYTES);
+                let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);
                 let mut serving = JoinSet::new();
                 serving.spawn(async move {
-                    rest.server().serve_stream(theirs, PeerAddr::Unix, CancellationToken::new()).await;
+                    rest.server().serve_stream(server_end, PeerAddr::Unix, CancellationToken::new()).await;
                 });
-                Ok(Box::new(Served { ours, _serving: serving }) as _)
+                Ok(Box::new(InProcessStream { client_end, _serving: serving }) as _)
             })
         });
         let endpoints = vec![Endpoint::in_process(dialer)];

@@ -132,7 +132,7 @@ impl ClusterApi for RestClient {
         match RestClient::why(self, cid).await {
             // Go peers do not have this route.
             Err(error) if matches!(error.code, 404 | 405) => api::composed_why(self, cid).await,
-            answer => Ok(answer?),
+            result => Ok(result?),
         }
     }
 
@@ -140,7 +140,7 @@ impl ClusterApi for RestClient {
         match RestClient::fetching(self, cid).await {
             // Go peers do not have this route.
             Err(error) if matches!(error.code, 404 | 405) => Ok(Vec::new()),
-            answer => Ok(answer?),
+            result => Ok(result?),
         }
     }
 
@@ -148,7 +148,7 @@ impl ClusterApi for RestClient {
         match RestClient::missing_peers(self).await {
             // Go peers do not have this route.
             Err(error) if matches!(error.code, 404 | 405) => Ok(Vec::new()),
-            answer => Ok(answer?),
+            result => Ok(result?),
         }
     }
 
@@ -176,8 +176,8 @@ impl ClusterApi for RestClient {
         items(RestClient::differing(self, peer))
     }
 
-    fn audit(&self, is_whole: bool) -> Items<AuditRow> {
-        items(RestClient::audit(self, is_whole))
+    fn audit(&self, include_healthy: bool) -> Items<AuditRow> {
+        items(RestClient::audit(self, include_healthy))
     }
 
     async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
@@ -256,7 +256,7 @@ impl ClusterApi for RestClient {
         match RestClient::about(self).await {
             // Go peers do not have this route.
             Err(error) if matches!(error.code, 404 | 405) => Ok(About::default()),
-            answer => Ok(answer?),
+            result => Ok(result?),
         }
     }
 
@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn filters_name_each_status_alone() {
+    fn status_filter_avoids_group_names() {
         for (text, expected) in [
             ("", ""),
             ("pinned", "pinned"),

@@ -12,10 +12,10 @@
 //! - Long responses are streamed. An error that occurs mid-stream arrives in the `X-Stream-Error` trailer.
 
 mod calls;
+mod dry_run;
 mod local;
 mod methods;
 mod path;
-mod rehearsal;
 mod request;
 #[cfg(test)]
 mod tests;
@@ -30,16 +30,15 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http::HeaderValue;
 
+pub use self::dry_run::Rehearsal;
 pub use self::methods::status_filter;
 pub use self::path::parse_path;
-pub use self::rehearsal::Rehearsal;
 pub use self::transport::Dialer;
+use self::transport::{Endpoint, Transports};
 pub use self::wait::{Wait, WaitError};
 use crate::api::{self, ErrorKind};
 use crate::http::tls;
 use crate::types::Multiaddr;
-
-use self::transport::{Endpoint, Means};
 
 /// The error of a [`RestClient`] call, in the form that `ipfs-cluster-ctl` prints.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -103,10 +102,10 @@ pub struct RestClient {
 impl RestClient {
     /// Creates a client. Resolves DNS names, but sends no request.
     pub async fn new(options: Options) -> std::result::Result<Self, String> {
-        let means = Means { tls: options.tls, dialer: options.dialer };
+        let transports = Transports { tls: options.tls, dialer: options.dialer };
         let mut endpoints = Vec::new();
         for host in &options.hosts {
-            endpoints.extend(Endpoint::resolve(host, &means).await?);
+            endpoints.extend(Endpoint::resolve(host, &transports).await?);
         }
         let authorization = match options.username.as_str() {
             "" => None,

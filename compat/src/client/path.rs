@@ -25,7 +25,7 @@ mod tests {
 
     /// The messages were recorded from ipfs-cluster 1.1.6, in `ctl-bad-arguments.json`.
     #[test]
-    fn errors_speak_of_the_argument_below_ipfs() {
+    fn errors_quote_argument_with_ipfs_prefix() {
         for (argument, error) in [
             ("", r#"invalid path "/ipfs/": path does not have enough components"#),
             ("x", r#"invalid path "/ipfs/x": invalid cid: cid too short"#),

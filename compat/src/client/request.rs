@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::transport::Endpoint;
-use super::upload::{Failure, boundary, frames};
+use super::upload::{UploadError, boundary, frames};
 use super::{Error, Items, RestClient, Result};
 use crate::api::{self, PREFERS_REASONS, Upload};
 use crate::http::client::{Link, Reply};
@@ -43,23 +43,23 @@ pub(super) enum Payload {
 }
 
 /// A response whose headers have arrived and whose body is still unread.
-struct Answer {
+struct OpenResponse {
     status: StatusCode,
     /// Cursor of the next page, if the response is one page of a list.
     next: Option<String>,
     body: Reply<Body>,
-    what: What,
+    context: ErrorContext,
     deadline: Option<Instant>,
 }
 
 /// Information about a request that its error messages need.
-struct What {
+struct ErrorContext {
     /// Prefix of error messages, such as `Get "<url>"`.
     name: String,
-    failure: Failure,
+    failure: UploadError,
 }
 
-impl What {
+impl ErrorContext {
     /// Builds the error for a request without a response. An upload error replaces `cause`, since it is the root cause.
     fn failed(&self, cause: &str) -> Error {
         let cause = self.failure.get().unwrap_or_else(|| cause.to_owned());
@@ -69,7 +69,7 @@ impl What {
 
 /// The JSON body of an error response.
 #[derive(Deserialize)]
-struct Refusal {
+struct ErrorBody {
     code: u16,
     message: String,
 }
@@ -82,11 +82,11 @@ impl RestClient {
         target: &str,
         payload: Payload,
     ) -> Result<Option<T>> {
-        let answer = self.open(method, target, payload).await?;
-        let status = answer.status;
-        let body = answer.collect().await?;
+        let response = self.open(method, target, payload).await?;
+        let status = response.status;
+        let body = response.collect().await?;
         debug!(target: LOG, "Response body: {}", String::from_utf8_lossy(&body));
-        refused(status, &body)?;
+        check_status(status, &body)?;
         if status == StatusCode::ACCEPTED || status == StatusCode::NO_CONTENT {
             return Ok(None);
         }
@@ -129,7 +129,7 @@ impl RestClient {
     /// Fetches one page of a list, with the cursor of the next page.
     pub(super) async fn page<T: DeserializeOwned>(&self, target: &str) -> Result<Page<T>> {
         let mut documents = self.documents(Method::GET, target, Payload::None).await?;
-        let (mut items, next) = (Vec::new(), documents.answer.next.take());
+        let (mut items, next) = (Vec::new(), documents.response.next.take());
         while let Some(item) = documents.next().await? {
             items.push(item);
         }
@@ -137,39 +137,42 @@ impl RestClient {
     }
 
     async fn documents(&self, method: Method, target: &str, payload: Payload) -> Result<Documents> {
-        let answer = self.open(method, target, payload).await?;
-        let status = answer.status;
+        let response = self.open(method, target, payload).await?;
+        let status = response.status;
         if status != StatusCode::OK && status != StatusCode::NO_CONTENT {
             if status.as_u16() >= 400 {
-                refused(status, &answer.collect().await?)?;
+                check_status(status, &response.collect().await?)?;
             }
             let message = "expected streaming response with code 200/204".into();
             return Err(Error { code: status.as_u16(), message });
         }
-        Ok(Documents { answer, buffer: BytesMut::new(), searched: 0, trailers: None, is_at_end: false })
+        Ok(Documents { response, buffer: BytesMut::new(), searched: 0, trailers: None, is_at_end: false })
     }
 
     /// Sends a request to each endpoint in turn until one responds.
-    async fn open(&self, method: Method, target: &str, payload: Payload) -> Result<Answer> {
+    async fn open(&self, method: Method, target: &str, payload: Payload) -> Result<OpenResponse> {
         if let Some(rehearsal) = self.rehearsal.as_ref().filter(|_| method != Method::GET) {
-            return Err(rehearsal.note(&method, target, &payload));
+            return Err(rehearsal.record(&method, target, &payload));
         }
         let deadline =
             self.timeout.filter(|limit| *limit > Duration::ZERO).map(|limit| Instant::now() + limit);
         let mut payload = Some(payload);
         let mut last = Error { code: 0, message: "no endpoint to ask".into() };
         for endpoint in &self.endpoints {
-            let failure = Failure::default();
-            let what = What { name: format!("{} \"{}\"", title(&method), endpoint.url(target)), failure };
+            let failure = UploadError::default();
+            let context = ErrorContext {
+                name: format!("{} \"{}\"", go_method_name(&method), endpoint.url(target)),
+                failure,
+            };
             debug!(target: LOG, "{method}: {}", endpoint.url(target));
-            let stream = match limited(deadline, endpoint.connect()).await {
+            let stream = match with_deadline(deadline, endpoint.connect()).await {
                 Ok(Ok(stream)) => stream,
                 Ok(Err(cause)) => {
-                    last = what.failed(&cause);
+                    last = context.failed(&cause);
                     debug!(target: LOG, "{last}");
                     continue;
                 }
-                Err(late) => return Err(what.failed(late)),
+                Err(timeout_message) => return Err(context.failed(timeout_message)),
             };
             // An upload can be read only once, but a JSON body can be resent to the next endpoint.
             let body = match payload.take() {
@@ -184,19 +187,19 @@ impl RestClient {
                 Some(files) => files,
                 None => break,
             };
-            let request = self.request(endpoint, &method, target, body, &what.failure);
-            let request = request.map_err(|error| what.failed(&error.to_string()))?;
+            let request = self.request(endpoint, &method, target, body, &context.failure);
+            let request = request.map_err(|error| context.failed(&error.to_string()))?;
             let exchange = async { Link::over(stream).await?.send(request).await };
-            match limited(deadline, exchange).await {
+            match with_deadline(deadline, exchange).await {
                 Ok(Ok(response)) => {
                     let (head, body) = response.into_parts();
                     debug!(target: LOG, "{}", head.status);
                     let next = head.headers.get(X_NEXT_CURSOR).and_then(|next| next.to_str().ok());
                     let (status, next) = (head.status, next.map(str::to_owned));
-                    return Ok(Answer { status, next, body, what, deadline });
+                    return Ok(OpenResponse { status, next, body, context, deadline });
                 }
-                Ok(Err(error)) => last = what.failed(&error.to_string()),
-                Err(late) => return Err(what.failed(late)),
+                Ok(Err(error)) => last = context.failed(&error.to_string()),
+                Err(timeout_message) => return Err(context.failed(timeout_message)),
             }
         }
         Err(last)
@@ -208,7 +211,7 @@ impl RestClient {
         method: &Method,
         target: &str,
         payload: Payload,
-        failure: &Failure,
+        failure: &UploadError,
     ) -> std::result::Result<Request<Body>, http::Error> {
         let mut request = Request::builder()
             .method(method)
@@ -236,13 +239,13 @@ impl RestClient {
 }
 
 /// Capitalises an HTTP method as in Go's error messages: `GET` becomes `Get`.
-fn title(method: &Method) -> String {
+fn go_method_name(method: &Method) -> String {
     let name = method.as_str();
     name.chars().take(1).chain(name.chars().skip(1).map(|c| c.to_ascii_lowercase())).collect()
 }
 
 /// Awaits `work`, or fails with Go's timeout message at `deadline`.
-async fn limited<T>(
+async fn with_deadline<T>(
     deadline: Option<Instant>,
     work: impl Future<Output = T>,
 ) -> std::result::Result<T, &'static str> {
@@ -255,12 +258,12 @@ async fn limited<T>(
 }
 
 /// Converts a 4xx or 5xx response to an error.
-fn refused(status: StatusCode, body: &[u8]) -> Result<()> {
+fn check_status(status: StatusCode, body: &[u8]) -> Result<()> {
     if !(400..600).contains(&status.as_u16()) {
         return Ok(());
     }
-    Err(match serde_json::from_slice::<Refusal>(body) {
-        Ok(refusal) => Error { code: refusal.code, message: refusal.message },
+    Err(match serde_json::from_slice::<ErrorBody>(body) {
+        Ok(error) => Error { code: error.code, message: error.message },
         Err(_) => Error { code: status.as_u16(), message: String::from_utf8_lossy(body).into_owned() },
     })
 }
@@ -272,18 +275,19 @@ fn decode<T: DeserializeOwned>(document: &[u8], status: StatusCode) -> Result<T>
     })
 }
 
-impl Answer {
+impl OpenResponse {
     /// Reads the next frame of the response body.
     async fn frame(&mut self) -> Result<Option<http_body::Frame<Bytes>>> {
-        let late = "context deadline exceeded (Client.Timeout or context cancellation while reading body)";
-        match limited(self.deadline, self.body.frame()).await {
+        let timeout_message =
+            "context deadline exceeded (Client.Timeout or context cancellation while reading body)";
+        match with_deadline(self.deadline, self.body.frame()).await {
             Ok(None) => Ok(None),
             Ok(Some(Ok(frame))) => Ok(Some(frame)),
-            Ok(Some(Err(error))) => match self.what.failure.get() {
-                Some(_) => Err(self.what.failed("")),
+            Ok(Some(Err(error))) => match self.context.failure.get() {
+                Some(_) => Err(self.context.failed("")),
                 None => Err(Error { code: self.status.as_u16(), message: error.to_string() }),
             },
-            Err(_) => Err(Error { code: self.status.as_u16(), message: late.into() }),
+            Err(_) => Err(Error { code: self.status.as_u16(), message: timeout_message.into() }),
         }
     }
 
@@ -311,7 +315,7 @@ fn too_long(status: StatusCode) -> Error {
 
 /// Decoder for a newline-delimited JSON response body.
 struct Documents {
-    answer: Answer,
+    response: OpenResponse,
     buffer: BytesMut,
     /// Length of the buffer prefix that is known to contain no line feed.
     searched: usize,
@@ -331,21 +335,21 @@ impl Documents {
                 if line.trim_ascii().is_empty() {
                     continue;
                 }
-                return decode(&line, self.answer.status).map(Some);
+                return decode(&line, self.response.status).map(Some);
             }
             self.searched = self.buffer.len();
             if self.is_at_end {
                 let rest = self.buffer.split();
                 self.searched = 0;
                 if rest.trim_ascii().is_empty() {
-                    return self.late_error().map(|()| None);
+                    return self.check_stream_error().map(|()| None);
                 }
-                return decode(&rest, self.answer.status).map(Some);
+                return decode(&rest, self.response.status).map(Some);
             }
             if self.buffer.len() > MAX_DOCUMENT_BYTES {
-                return Err(too_long(self.answer.status));
+                return Err(too_long(self.response.status));
             }
-            match self.answer.frame().await? {
+            match self.response.frame().await? {
                 None => self.is_at_end = true,
                 Some(frame) => match frame.into_data() {
                     Ok(data) => self.buffer.extend_from_slice(&data),
@@ -356,9 +360,9 @@ impl Documents {
     }
 
     /// Returns the upload error or the error in the response trailer, if there is one.
-    fn late_error(&mut self) -> Result<()> {
-        if self.answer.what.failure.get().is_some() {
-            return Err(self.answer.what.failed(""));
+    fn check_stream_error(&mut self) -> Result<()> {
+        if self.response.context.failure.get().is_some() {
+            return Err(self.response.context.failed(""));
         }
         let trailers = self.trailers.take().unwrap_or_default();
         let texts: Vec<String> = trailers

@@ -18,7 +18,7 @@ use crate::testing::cluster::FakeCluster;
 use crate::types::{AddParams, Cid, TrackerStatus, parse_multiaddr};
 
 /// Serves one connection: reads until the request ends with `until`, then sends `reply`. The task returns the request.
-#[allow(clippy::disallowed_methods, reason = "the test joins it")]
+#[allow(clippy::disallowed_methods, reason = "the test awaits the task")]
 async fn serve(reply: &'static str, until: &'static str) -> (SocketAddr, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -45,7 +45,7 @@ async fn client(addresses: &[SocketAddr]) -> RestClient {
 }
 
 #[tokio::test]
-async fn a_document_is_read_and_credentials_are_sent() {
+async fn sends_credentials_and_decodes_response() {
     let (address, served) =
         serve("HTTP/1.1 200 OK\r\nContent-Length: 20\r\n\r\n{\"version\":\"1.1.6\"}\n", "\r\n\r\n").await;
     let hosts = vec![parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{}", address.port())).unwrap()];
@@ -58,7 +58,7 @@ async fn a_document_is_read_and_credentials_are_sent() {
 }
 
 #[tokio::test]
-async fn refusals_keep_their_code_and_message() {
+async fn error_responses_keep_code_and_message() {
     let (address, _served) = serve(
         "HTTP/1.1 401 Unauthorized\r\nContent-Length: 31\r\n\r\n{\"code\":401,\"message\":\"denied\"}",
         "\r\n\r\n",
@@ -73,7 +73,7 @@ async fn refusals_keep_their_code_and_message() {
 }
 
 #[tokio::test]
-async fn a_stream_gives_its_items_and_then_the_error_of_its_trailer() {
+async fn stream_yields_items_then_trailer_error() {
     let (address, _served) = serve(
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Stream-Error\r\n\r\n\
          15\r\n{\"peername\":\"a\"}\n{\"pe\r\ne\r\nername\":\"b\"}\n\n\r\n0\r\nX-Stream-Error: too late\r\n\r\n",
@@ -87,7 +87,7 @@ async fn a_stream_gives_its_items_and_then_the_error_of_its_trailer() {
 }
 
 #[tokio::test]
-async fn the_next_endpoint_is_asked_only_when_there_was_no_answer() {
+async fn fails_over_only_without_response() {
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let (silent, _first) = serve("", "\r\n\r\n").await;
     let (second, _second) =
@@ -104,7 +104,7 @@ async fn the_next_endpoint_is_asked_only_when_there_was_no_answer() {
 }
 
 #[tokio::test]
-async fn a_wait_ends_when_its_time_is_up() {
+async fn wait_times_out() {
     let (silent, _served) = serve("", "never").await;
     let wait = Wait {
         cid: Cid::default(),
@@ -140,7 +140,7 @@ fn entry(path: &[u8], kind: EntryKind) -> Entry {
 }
 
 #[tokio::test]
-async fn files_are_sent_as_a_form() {
+async fn files_are_sent_as_multipart_form() {
     let reply = "HTTP/1.1 200 OK\r\nContent-Length: 24\r\n\r\n{\"name\":\"a\",\"cid\":null}\n";
     let (address, served) = serve(reply, "\r\n0\r\n\r\n").await;
     let files = Files(
@@ -188,7 +188,7 @@ to
 }
 
 #[tokio::test]
-async fn an_upload_that_breaks_off_is_named_as_the_cause() {
+async fn upload_error_is_reported_as_cause() {
     let (address, _served) = serve("", "never").await;
     let files = Files(
         VecDeque::from([(entry(b"a", EntryKind::File), vec!["x"])]),
@@ -206,7 +206,7 @@ async fn an_upload_that_breaks_off_is_named_as_the_cause() {
 }
 
 #[tokio::test]
-async fn a_token_takes_the_place_of_a_password() {
+async fn token_is_sent_as_bearer_authorization() {
     let (address, served) =
         serve("HTTP/1.1 200 OK\r\nContent-Length: 20\r\n\r\n{\"version\":\"1.1.6\"}\n", "\r\n\r\n").await;
     let client = client(&[address]).await.with_token("abc").unwrap();
@@ -217,7 +217,7 @@ async fn a_token_takes_the_place_of_a_password() {
 }
 
 #[tokio::test]
-async fn a_cluster_in_the_process_is_asked_as_over_a_socket_and_a_rehearsal_writes_nothing() {
+async fn dry_run_client_reads_but_does_not_write() {
     let cluster = FakeCluster::new();
     let client = RestClient::over(Arc::new(cluster.clone())).unwrap();
     let cid = crate::types::parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
@@ -232,7 +232,7 @@ async fn a_cluster_in_the_process_is_asked_as_over_a_socket_and_a_rehearsal_writ
 }
 
 #[tokio::test]
-async fn why_is_put_together_where_a_peer_has_no_such_route() {
+async fn why_falls_back_to_other_calls_if_route_is_missing() {
     let cluster = FakeCluster::new();
     let client = RestClient::over(Arc::new(cluster.clone())).unwrap();
     let cid = crate::types::parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();

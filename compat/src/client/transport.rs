@@ -36,7 +36,7 @@ impl fmt::Debug for Dialer {
 
 /// Optional transports for reaching an endpoint.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Means {
+pub(super) struct Transports {
     /// Settings for HTTP over TLS.
     pub(super) tls: Option<tls::Client>,
     /// Dialer for HTTP over libp2p.
@@ -62,24 +62,24 @@ enum Target {
 
 impl Endpoint {
     /// Resolves a multiaddress to endpoints.
-    pub(super) async fn resolve(address: &Multiaddr, means: &Means) -> Result<Vec<Self>, String> {
-        if let (Some(peer), Some(dialer)) = (multiaddr_peer(address), &means.dialer) {
+    pub(super) async fn resolve(address: &Multiaddr, transports: &Transports) -> Result<Vec<Self>, String> {
+        if let (Some(peer), Some(dialer)) = (multiaddr_peer(address), &transports.dialer) {
             return Ok(vec![Self {
                 scheme: "libp2p",
                 authority: peer.to_base58(),
                 target: Target::Given(address.clone(), dialer.clone()),
             }]);
         }
-        let (scheme, port) = if means.tls.is_some() { ("https", 443) } else { ("http", 80) };
+        let (scheme, port) = if transports.tls.is_some() { ("https", 443) } else { ("http", 80) };
         let has_port = address.iter().nth(1).is_some();
-        let whole = if has_port { address.clone() } else { address.clone().with(Protocol::Tcp(port)) };
+        let with_port = if has_port { address.clone() } else { address.clone().with(Protocol::Tcp(port)) };
         let socket =
-            endpoint(&whole).map_err(|_| format!("{address} is not an address HTTP can be spoken to"))?;
+            endpoint(&with_port).map_err(|_| format!("{address} is not an address HTTP can be spoken to"))?;
         let as_written = |authority: String| match has_port {
             true => authority,
             false => authority.trim_end_matches(&format!(":{port}")).to_owned(),
         };
-        let (scheme, authority, target) = match (socket, &means.tls) {
+        let (scheme, authority, target) = match (socket, &transports.tls) {
             (socket @ dial::Endpoint::Unix(_), _) => {
                 ("http+unix", "restapi".to_owned(), Target::Socket(socket))
             }
@@ -138,13 +138,13 @@ mod tests {
     async fn url(address: &str, https: bool) -> String {
         let tls = https.then(|| tls::Client::checking().unwrap());
         let dialer = Dialer::new(|_| Box::pin(async { Err("nobody".into()) }));
-        let means = Means { tls, dialer: Some(dialer) };
-        let found = Endpoint::resolve(&parse_multiaddr(address).unwrap(), &means).await.unwrap();
+        let transports = Transports { tls, dialer: Some(dialer) };
+        let found = Endpoint::resolve(&parse_multiaddr(address).unwrap(), &transports).await.unwrap();
         found[0].url("/id")
     }
 
     #[tokio::test]
-    async fn urls_are_those_of_the_reference() {
+    async fn urls_match_go() {
         assert_eq!(url("/ip4/127.0.0.1/tcp/9094", false).await, "http://127.0.0.1:9094/id");
         assert_eq!(url("/ip4/127.0.0.1", false).await, "http://127.0.0.1/id");
         assert_eq!(url("/ip6/::1/tcp/9094/http", false).await, "http://[::1]:9094/id");
@@ -158,10 +158,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closed_port_is_refused_with_gos_message() {
+    async fn closed_port_error_matches_go() {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let address = parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{port}")).unwrap();
-        let endpoint = Endpoint::resolve(&address, &Means::default()).await.unwrap().remove(0);
+        let endpoint = Endpoint::resolve(&address, &Transports::default()).await.unwrap().remove(0);
         let text = endpoint.connect().await.unwrap_err();
         assert_eq!(text, format!("dial tcp 127.0.0.1:{port}: connect: connection refused"));
     }

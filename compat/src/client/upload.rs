@@ -13,9 +13,9 @@ use crate::go::query::{escape, escape_raw};
 /// The error that aborted an upload. The request body sets it, and the request reports it as the cause of its own
 /// failure. The lock is never held across an await.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Failure(Arc<Mutex<Option<String>>>);
+pub(super) struct UploadError(Arc<Mutex<Option<String>>>);
 
-impl Failure {
+impl UploadError {
     fn set(&self, error: &api::Error) {
         *self.0.lock() = Some(error.message.clone());
     }
@@ -31,10 +31,10 @@ pub(super) fn boundary() -> String {
     hex::encode(rand::random::<[u8; 30]>())
 }
 
-struct State {
+struct MultipartEncoder {
     upload: Box<dyn Upload>,
     boundary: String,
-    failure: Failure,
+    failure: UploadError,
     /// Whether the current entry is a file that may have unread content.
     in_file: bool,
     is_first: bool,
@@ -45,28 +45,29 @@ struct State {
 pub(super) fn frames(
     upload: Box<dyn Upload>,
     boundary: String,
-    failure: Failure,
+    failure: UploadError,
 ) -> BoxStream<'static, api::Result<Frame<Bytes>>> {
-    let state = State { upload, boundary, failure, in_file: false, is_first: true, is_done: false };
+    let state =
+        MultipartEncoder { upload, boundary, failure, in_file: false, is_first: true, is_done: false };
     stream::unfold(state, |mut state| async move {
         if state.is_done {
             return None;
         }
-        let piece = state.next().await;
-        if let Err(error) = &piece {
+        let chunk = state.next().await;
+        if let Err(error) = &chunk {
             state.failure.set(error);
             state.is_done = true;
         }
-        Some((piece.map(Frame::data), state))
+        Some((chunk.map(Frame::data), state))
     })
     .boxed()
 }
 
-impl State {
+impl MultipartEncoder {
     async fn next(&mut self) -> api::Result<Bytes> {
         if self.in_file {
-            if let Some(piece) = self.upload.read().await? {
-                return Ok(piece);
+            if let Some(chunk) = self.upload.read().await? {
+                return Ok(chunk);
             }
             self.in_file = false;
         }

@@ -39,7 +39,7 @@ pub enum WaitError {
 impl RestClient {
     /// Polls the status of a CID until enough peers have reached the target, and returns the final status.
     pub async fn wait(&self, wait: Wait) -> Result<GlobalPinInfo, WaitError> {
-        let looking = async {
+        let polling = async {
             let mut ticks = tokio::time::interval_at(Instant::now() + wait.every, wait.every);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
@@ -51,9 +51,9 @@ impl RestClient {
             }
         };
         if wait.timeout.is_zero() {
-            return looking.await;
+            return polling.await;
         }
-        tokio::time::timeout(wait.timeout, looking).await.map_err(|_| WaitError::DeadlineExceeded)?
+        tokio::time::timeout(wait.timeout, polling).await.map_err(|_| WaitError::DeadlineExceeded)?
     }
 }
 
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn all_peers_or_as_many_as_asked_for() {
+    fn target_is_reached_on_all_peers_or_limit() {
         use TrackerStatus as S;
         assert_eq!(reached(&[S::PINNED, S::REMOTE], S::PINNED, 0), Ok(true));
         assert_eq!(reached(&[S::PINNED, S::PINNING], S::PINNED, 0), Ok(false));

@@ -14,7 +14,7 @@ const STATUSES: [(Status, TrackerStatus); 4] = [
 
 /// Converts a Pinning Service status filter to a cluster status filter.
 pub(super) fn to_tracker(filter: Status) -> TrackerStatus {
-    let wanted = STATUSES.iter().filter(|(status, _)| filter.holds(*status));
+    let wanted = STATUSES.iter().filter(|(status, _)| filter.contains(*status));
     wanted.fold(TrackerStatus::UNDEFINED, |union, (_, status)| union.union(*status))
 }
 
@@ -40,7 +40,7 @@ pub(super) fn submitted(pin: types::Pin) -> PinStatus {
     PinStatus {
         request_id: pin.cid,
         status: Status::QUEUED,
-        created: place(pin.timestamp, &pin.cid),
+        created: list_time(pin.timestamp, &pin.cid),
         pin: Pin {
             cid: Some(pin.cid),
             name: pin.options.name,
@@ -52,7 +52,7 @@ pub(super) fn submitted(pin: types::Pin) -> PinStatus {
 }
 
 /// Combines all peers' statuses of `cid` into one Pinning Service status, or `None` if the API has no equivalent.
-pub(super) fn stated(cid: Cid, info: GlobalPinInfo) -> Option<PinStatus> {
+pub(super) fn to_pin_status(cid: Cid, info: GlobalPinInfo) -> Option<PinStatus> {
     let union = info.peer_map.values().fold(TrackerStatus::UNDEFINED, |union, row| union.union(row.status));
     let status = from_tracker(union)?;
     let delegates = info.peer_map.into_values().flat_map(|row| row.ipfs_peer_addresses).collect();
@@ -62,7 +62,7 @@ pub(super) fn stated(cid: Cid, info: GlobalPinInfo) -> Option<PinStatus> {
         origins: info.origins.unwrap_or_default(),
         meta: info.metadata.unwrap_or_default(),
     };
-    Some(PinStatus { request_id: cid, status, created: place(info.created, &cid), pin, delegates })
+    Some(PinStatus { request_id: cid, status, created: list_time(info.created, &cid), pin, delegates })
 }
 
 /// Returns whether a pin belongs in a list: it has a Pinning Service status and matches the name, metadata and time
@@ -95,7 +95,7 @@ pub(super) const MILLISECOND: u32 = 1_000_000;
 /// Clients request the next page by the `created` time of the oldest pin received, but the pinset stores only whole
 /// seconds. To break ties, a fraction derived from the CID is added, which is the same on all peers. It is at least one
 /// millisecond, so it stays nonzero in clients that truncate to milliseconds.
-pub(super) fn place(created: Time, cid: &Cid) -> Time {
+pub(super) fn list_time(created: Time, cid: &Cid) -> Time {
     let span = u64::from(1_000_000_000 - MILLISECOND);
     let nanos = u64::from(MILLISECOND) + hash(cid) % span;
     created.truncate_to_secs().add(Duration(nanos as i64))
@@ -124,7 +124,7 @@ mod tests {
     ];
 
     #[test]
-    fn the_worst_that_a_peer_reports_counts() {
+    fn worst_peer_status_takes_precedence() {
         let cases = [
             (0, Some(Status::FAILED)),
             (TrackerStatus::PINNED.0 | TrackerStatus::UNPIN_ERROR.0, Some(Status::FAILED)),
@@ -143,20 +143,20 @@ mod tests {
     }
 
     #[test]
-    fn places_are_in_their_second_and_stay_as_they_are() -> Result<(), String> {
+    fn list_times_are_stable_and_within_creation_second() -> Result<(), String> {
         let created = Time::from_unix(1_700_000_000, 0);
-        let places = CIDS.map(|cid| parse_cid(cid).map(|cid| place(created, &cid).to_string()));
-        assert_eq!(places[0].as_deref(), Ok("2023-11-14T22:13:20.642751889Z"));
-        assert_eq!(places[1].as_deref(), Ok("2023-11-14T22:13:20.871129654Z"));
+        let times = CIDS.map(|cid| parse_cid(cid).map(|cid| list_time(created, &cid).to_string()));
+        assert_eq!(times[0].as_deref(), Ok("2023-11-14T22:13:20.642751889Z"));
+        assert_eq!(times[1].as_deref(), Ok("2023-11-14T22:13:20.871129654Z"));
         let cid = parse_cid(CIDS[0])?;
-        assert_eq!(place(created.add(Duration(5)), &cid), place(created, &cid));
+        assert_eq!(list_time(created.add(Duration(5)), &cid), list_time(created, &cid));
         // A pin without a timestamp gets a fraction too, because the zero time cannot serve as a page cursor.
-        assert_eq!(place(Time::ZERO, &cid).to_string(), "0001-01-01T00:00:00.642751889Z");
+        assert_eq!(list_time(Time::ZERO, &cid).to_string(), "0001-01-01T00:00:00.642751889Z");
         Ok(())
     }
 
     #[test]
-    fn a_whole_second_is_asked_for_as_a_whole_and_a_place_up_to_it() {
+    fn before_is_inclusive_only_for_whole_seconds() {
         let at = Time::from_unix(100, 500_000_000);
         let cases = [
             (Time::ZERO, true),

@@ -20,9 +20,9 @@ use futures::{StreamExt, TryStreamExt, future, stream};
 use http::StatusCode;
 use http_body::Frame;
 
-use super::convert::{is_listed, place, stated, to_tracker};
+use super::convert::{is_listed, list_time, to_pin_status, to_tracker};
 use super::error::Failure;
-use super::newest::{List, N_REMEMBERED, Newest, Place};
+use super::page_cache::{CachedListing, MAX_CACHED_KEYS, SortKey, TopK};
 use super::types::{Filters, ListOptions, PinList, PinStatus};
 use super::{Answer, Call, Shared};
 use crate::api::{self, Items};
@@ -38,40 +38,40 @@ const MAX_CONCURRENT: usize = 64;
 const MAX_PAGE: usize = 1000;
 
 /// Cost of looking up one pin's status, relative to the cost per pin of a full scan.
-const COST_OF_ONE: usize = 8;
+const LOOKUP_COST: usize = 8;
 
 /// Handles `GET /pins`.
 pub(super) async fn list(call: Call) -> Answer {
     let mut options = ListOptions::from_query(&call.query).map_err(Failure::bad_request)?;
     let shared = &call.shared;
     if !options.cids.is_empty() {
-        return Ok(respond::json(StatusCode::OK, &of_cids(shared, &options).await?));
+        return Ok(respond::json(StatusCode::OK, &list_cids(shared, &options).await?));
     }
-    let n_page = usize::try_from(options.limit).unwrap_or(usize::MAX);
-    if (1..=MAX_PAGE).contains(&n_page)
-        && let Some(waiting) = shared.lists.take(&options.filters, options.before, Instant::now())
+    let page_size = usize::try_from(options.limit).unwrap_or(usize::MAX);
+    if (1..=MAX_PAGE).contains(&page_size)
+        && let Some(cached) = shared.cache.take(&options.filters, options.before, Instant::now())
     {
         // Use the cached boundary, because the client may have truncated the time.
-        options.before = waiting.boundary;
-        let is_worth_it = waiting.n_left > (n_page * COST_OF_ONE) as u64;
-        if is_worth_it && let Some(page) = next_page(shared, &options, waiting, n_page).await? {
+        options.before = cached.boundary;
+        let is_cheaper_than_scan = cached.n_left > (page_size * LOOKUP_COST) as u64;
+        if is_cheaper_than_scan && let Some(page) = next_page(shared, &options, cached, page_size).await? {
             return Ok(respond::json(StatusCode::OK, &page));
         }
     }
-    let found = search(shared, &options, n_page).await?;
-    if n_page > MAX_PAGE && found.count > MAX_PAGE as u64 {
-        return Ok(written_as_they_come(shared, &options, &found));
+    let found = search(shared, &options, page_size).await?;
+    if page_size > MAX_PAGE && found.count > MAX_PAGE as u64 {
+        return Ok(stream_list(shared, &options, &found));
     }
     Ok(respond::json(StatusCode::OK, &PinList { count: found.count, results: found.results }))
 }
 
 /// Lists the requested CIDs that match all filters, newest first. Pins without a Pinning Service status are omitted.
-async fn of_cids(shared: &Shared, options: &ListOptions) -> Result<PinList, Failure> {
+async fn list_cids(shared: &Shared, options: &ListOptions) -> Result<PinList, Failure> {
     let statuses = stream::iter(options.cids.iter().copied()).map(|cid| async move {
         let info = shared.api.status(cid, false).await?;
-        let is_listed = is_listed(&info, place(info.created, &cid), &options.filters, options.before);
-        let status =
-            stated(cid, info).filter(|status| is_listed && options.filters.status.holds(status.status));
+        let is_listed = is_listed(&info, list_time(info.created, &cid), &options.filters, options.before);
+        let status = to_pin_status(cid, info)
+            .filter(|status| is_listed && options.filters.status.contains(status.status));
         Ok::<_, Failure>(status)
     });
     let mut statuses = statuses.buffered(MAX_CONCURRENT);
@@ -82,16 +82,16 @@ async fn of_cids(shared: &Shared, options: &ListOptions) -> Result<PinList, Fail
             Err(failure) => failures.push(failure),
         }
     }
-    let n_page = usize::try_from(options.limit).unwrap_or(usize::MAX);
+    let page_size = usize::try_from(options.limit).unwrap_or(usize::MAX);
     let count = (results.len() + failures.len()) as u64;
     // A request with `limit=0` wants only the count, so failed lookups do not fail it.
-    if n_page > 0
+    if page_size > 0
         && let Some(failure) = Failure::joined(failures)
     {
         return Err(failure);
     }
     results.sort_by_key(|status| Reverse((status.created, status.request_id)));
-    results.truncate(n_page);
+    results.truncate(page_size);
     Ok(PinList { count, results })
 }
 
@@ -99,21 +99,21 @@ async fn of_cids(shared: &Shared, options: &ListOptions) -> Result<PinList, Fail
 async fn next_page(
     shared: &Shared,
     options: &ListOptions,
-    mut list: List,
-    n_page: usize,
+    mut list: CachedListing,
+    page_size: usize,
 ) -> Result<Option<PinList>, Failure> {
     let mut results: Vec<PinStatus> = Vec::new();
-    while results.len() < n_page {
-        let n_next = list.next.len().min(n_page - results.len());
+    while results.len() < page_size {
+        let n_next = list.next.len().min(page_size - results.len());
         if n_next == 0 {
             break;
         }
-        let next: Vec<Place> = list.next.drain(..n_next).collect();
+        let next: Vec<SortKey> = list.next.drain(..n_next).collect();
         let boundary = list.boundary;
         let mut statuses = stream::iter(next)
             .map(|(_, cid)| async move {
                 let info = shared.api.status(cid, false).await?;
-                Ok::<_, Failure>(listed_now(cid, info, &options.filters, boundary))
+                Ok::<_, Failure>(current_entry(cid, info, &options.filters, boundary))
             })
             .buffered(MAX_CONCURRENT);
         while let Some(status) = statuses.try_next().await? {
@@ -125,38 +125,38 @@ async fn next_page(
         }
     }
     let n_results = results.len() as u64;
-    if results.len() < n_page && n_results < list.n_left {
+    if results.len() < page_size && n_results < list.n_left {
         return Ok(None);
     }
     let count = list.n_left;
     if let Some(last) = results.last() {
         list.boundary = last.created;
         list.n_left -= n_results;
-        shared.lists.put(list, Instant::now());
+        shared.cache.put(list, Instant::now());
     }
     Ok(Some(PinList { count, results }))
 }
 
 /// Returns a pin's list entry if the pin still matches. As in a full scan, only peers whose status matches the filter
 /// are considered.
-fn listed_now(cid: Cid, mut info: GlobalPinInfo, filters: &Filters, boundary: Time) -> Option<PinStatus> {
+fn current_entry(cid: Cid, mut info: GlobalPinInfo, filters: &Filters, boundary: Time) -> Option<PinStatus> {
     let wanted = to_tracker(filters.status).union(TrackerStatus::CLUSTER_ERROR);
     info.peer_map.retain(|_, row| row.status.matches(wanted));
-    let at = place(info.created, &cid);
-    let is_there = !info.peer_map.is_empty() && is_listed(&info, at, filters, boundary);
-    is_there.then(|| stated(cid, info)).flatten()
+    let at = list_time(info.created, &cid);
+    let is_present = !info.peer_map.is_empty() && is_listed(&info, at, filters, boundary);
+    is_present.then(|| to_pin_status(cid, info)).flatten()
 }
 
 /// Finds candidate pins through the index and streams their statuses. Returns `None` if no filter can use the index, or
 /// if there are so many matches that a full scan is cheaper.
-async fn few(
+async fn search_index(
     shared: &Shared,
     filters: &Filters,
     before: Time,
 ) -> Result<Option<Items<GlobalPinInfo>>, Failure> {
     let Some(query) = filters.to_query(before) else { return Ok(None) };
     let page = shared.api.find_pins(PinQuery { limit: Some(MAX_PAGE), ..query }).await?;
-    if page.next.is_some() || !is_larger_than(shared, page.items.len() * COST_OF_ONE).await? {
+    if page.next.is_some() || !is_larger_than(shared, page.items.len() * LOOKUP_COST).await? {
         return Ok(None);
     }
     let wanted = to_tracker(filters.status).union(TrackerStatus::CLUSTER_ERROR);
@@ -181,61 +181,61 @@ async fn is_larger_than(shared: &Shared, n_pins: usize) -> Result<bool, Failure>
 }
 
 /// The result of searching all pins for a list request.
-struct Found {
+struct SearchResult {
     count: u64,
     results: Vec<PinStatus>,
     /// List time of the oldest result. Set only if the limit exceeds [`MAX_PAGE`].
     oldest: Time,
 }
 
-async fn search(shared: &Shared, options: &ListOptions, n_page: usize) -> Result<Found, Failure> {
-    let is_paged = n_page <= MAX_PAGE;
-    let n_remembered = if is_paged && n_page > 0 { n_page + N_REMEMBERED } else { 0 };
-    let mut page: Newest<Place, GlobalPinInfo> = Newest::new(n_page.min(MAX_PAGE));
-    let mut behind: Newest<Place, ()> = Newest::new(n_remembered);
-    let mut moments: Newest<i64, ()> = Newest::new(if is_paged { 0 } else { n_page });
+async fn search(shared: &Shared, options: &ListOptions, page_size: usize) -> Result<SearchResult, Failure> {
+    let is_paged = page_size <= MAX_PAGE;
+    let n_cached = if is_paged && page_size > 0 { page_size + MAX_CACHED_KEYS } else { 0 };
+    let mut page: TopK<SortKey, GlobalPinInfo> = TopK::new(page_size.min(MAX_PAGE));
+    let mut keys: TopK<SortKey, ()> = TopK::new(n_cached);
+    let mut times: TopK<i64, ()> = TopK::new(if is_paged { 0 } else { page_size });
     let mut count = 0;
-    let mut items = match few(shared, &options.filters, options.before).await? {
+    let mut items = match search_index(shared, &options.filters, options.before).await? {
         Some(items) => items,
         None => shared.api.status_all(to_tracker(options.filters.status), false),
     };
     while let Some(info) = items.try_next().await? {
         let Some(cid) = info.cid else { continue };
-        let at = place(info.created, &cid);
+        let at = list_time(info.created, &cid);
         if !is_listed(&info, at, &options.filters, options.before) {
             continue;
         }
         count += 1;
-        moments.push(at.unix_nanos(), ());
-        behind.push((at, cid), ());
+        times.push(at.unix_nanos(), ());
+        keys.push((at, cid), ());
         if page.wants((at, cid)) {
             page.push((at, cid), info);
         }
     }
     let results: Vec<PinStatus> =
-        page.into_sorted().into_iter().filter_map(|((_, cid), info)| stated(cid, info)).collect();
+        page.into_sorted().into_iter().filter_map(|((_, cid), info)| to_pin_status(cid, info)).collect();
     if is_paged && let Some(last) = results.last() {
-        let next = behind.into_sorted().into_iter().skip(results.len()).map(|(place, ())| place).collect();
+        let next = keys.into_sorted().into_iter().skip(results.len()).map(|(key, ())| key).collect();
         let n_left = count - results.len() as u64;
-        let list = List { filters: options.filters.clone(), boundary: last.created, next, n_left };
-        shared.lists.put(list, Instant::now());
+        let list = CachedListing { filters: options.filters.clone(), boundary: last.created, next, n_left };
+        shared.cache.put(list, Instant::now());
     }
-    let oldest = moments.into_sorted().last().map_or(Time::ZERO, |(nanos, ())| Time::from_unix_nanos(*nanos));
-    Ok(Found { count, results, oldest })
+    let oldest = times.into_sorted().last().map_or(Time::ZERO, |(nanos, ())| Time::from_unix_nanos(*nanos));
+    Ok(SearchResult { count, results, oldest })
 }
 
 /// Streams a list of more than [`MAX_PAGE`] pins in pinset order. A mid-stream error aborts the connection, because the
 /// count has already been sent.
-fn written_as_they_come(shared: &Shared, options: &ListOptions, found: &Found) -> Response {
+fn stream_list(shared: &Shared, options: &ListOptions, found: &SearchResult) -> Response {
     let n_results = usize::try_from(found.count.min(options.limit)).unwrap_or(usize::MAX);
     let (oldest, options) = (found.oldest, options.clone());
     let items = shared.api.status_all(to_tracker(options.filters.status), false);
     let results = items.try_filter_map(move |info| {
         let result = info.cid.and_then(|cid| {
-            let at = place(info.created, &cid);
+            let at = list_time(info.created, &cid);
             let is_shown = at.unix_nanos() >= oldest.unix_nanos()
                 && is_listed(&info, at, &options.filters, options.before);
-            is_shown.then(|| stated(cid, info)).flatten()
+            is_shown.then(|| to_pin_status(cid, info)).flatten()
         });
         future::ready(Ok(result))
     });

@@ -13,7 +13,7 @@
 mod convert;
 mod error;
 mod list;
-mod newest;
+mod page_cache;
 mod pins;
 mod types;
 
@@ -24,19 +24,18 @@ use futures::future::{BoxFuture, FutureExt};
 use http::StatusCode;
 
 use self::error::Failure;
-use self::newest::Lists;
+use self::page_cache::PageCache;
 use crate::access::{Caller, Permission};
 use crate::api::ClusterApi;
 use crate::config::HttpApi;
 use crate::go::query::Query;
-use crate::http::auth;
 use crate::http::conn::Request;
 use crate::http::log::Facility;
 use crate::http::mux::Params;
-use crate::http::openapi;
 use crate::http::respond::{self, Response};
 pub use crate::http::server::Error;
 use crate::http::server::{self, Server, Site};
+use crate::http::{auth, openapi};
 use crate::types::Scope;
 
 /// The result of a request handler.
@@ -45,7 +44,7 @@ type Answer = Result<Response, Failure>;
 /// State shared by all requests.
 struct Shared {
     api: Arc<dyn ClusterApi>,
-    lists: Lists,
+    cache: PageCache,
 }
 
 /// A request that has been matched to a route.
@@ -118,9 +117,9 @@ pub struct PinSvc(Server);
 
 impl PinSvc {
     /// Creates a server on top of `api`. Relative paths in `config` are resolved against `base_dir`.
-    pub fn new(config: &HttpApi, folder: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
+    pub fn new(config: &HttpApi, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let cluster = Some(Arc::clone(&api));
-        let shared = Arc::new(Shared { api, lists: Lists::default() });
+        let shared = Arc::new(Shared { api, cache: PageCache::default() });
         let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {
             let server::Call { params, query, request } = call;
             let api = Caller::api_for(&request, &shared.api);
@@ -134,7 +133,7 @@ impl PinSvc {
             document: error::document,
             front: None,
         };
-        Ok(Self(Server::with_permissions(config, folder, site, cluster, Self::permissions())?))
+        Ok(Self(Server::with_permissions(config, base_dir, site, cluster, Self::permissions())?))
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) async fn get(call: Call) -> Answer {
     let cid = request_id(call.params.get("requestID"))?;
     debug!(target: "pinsvcapi", "getPin: {cid}");
     let info = call.api.status(cid, false).await?;
-    let status = convert::stated(cid, info).ok_or_else(Failure::no_pin)?;
+    let status = convert::to_pin_status(cid, info).ok_or_else(Failure::no_pin)?;
     Ok(respond::json(StatusCode::OK, &status))
 }
 

@@ -55,7 +55,7 @@ impl Status {
     ];
 
     /// Returns whether this filter matches `status`.
-    pub(super) const fn holds(self, status: Self) -> bool {
+    pub(super) const fn contains(self, status: Self) -> bool {
         self.0 & status.0 != 0
     }
 
@@ -195,8 +195,8 @@ impl Filters {
         // An empty value also matches pins without the key, which the index would not find.
         let metadata = self.meta.clone().into_iter().filter(|(_, value)| !value.is_empty()).collect();
         let query = PinQuery { name, matching, metadata, after, before, ..PinQuery::default() };
-        let is_in_time = !after.is_zero() || !before.is_zero();
-        let has_any = !query.name.is_empty() || query.finds_by_value() || is_in_time;
+        let has_time_bound = !after.is_zero() || !before.is_zero();
+        let has_any = !query.name.is_empty() || query.finds_by_value() || has_time_bound;
         has_any.then_some(query)
     }
 
@@ -208,7 +208,7 @@ impl Filters {
             Matching::Exact => name == self.name,
             Matching::Iexact => name.chars().map(folded).eq(self.name.chars().map(folded)),
             Matching::Partial => name.contains(&self.name),
-            Matching::Ipartial => lowered(name).contains(&lowered(&self.name)),
+            Matching::Ipartial => to_lower(name).contains(&to_lower(&self.name)),
         }
     }
 }
@@ -216,12 +216,12 @@ impl Filters {
 /// Lowercases `text` and returns its longest substring without an `i`. [`to_lower`] maps U+0130 (dotted capital I) to
 /// `i`, but the index treats it as a separate letter. They agree on all other characters.
 fn without_i(text: &str) -> String {
-    let lower = lowered(text);
+    let lower = to_lower(text);
     lower.split('i').max_by_key(|part| part.len()).unwrap_or_default().to_owned()
 }
 
 /// Lowercases each character separately, like Go's `strings.ToLower`.
-fn lowered(text: &str) -> String {
+fn to_lower(text: &str) -> String {
     text.chars().filter_map(|letter| letter.to_lowercase().next()).collect()
 }
 
@@ -259,7 +259,7 @@ fn read_meta_filter(text: &str) -> Result<BTreeMap<String, String>, String> {
 
 /// An error in one field of a request body. `Value` aborts parsing. `Type` is a type mismatch, which is reported only
 /// if no `Value` error follows.
-enum Wrong {
+enum FieldError {
     Value(String),
     Type(String),
 }
@@ -275,8 +275,8 @@ impl Pin {
                 for (key, value) in entries {
                     match pin.read_field(&key, value) {
                         Ok(()) => {}
-                        Err(Wrong::Value(error)) => return Err(error),
-                        Err(Wrong::Type(error)) => drop(failure.get_or_insert(error)),
+                        Err(FieldError::Value(error)) => return Err(error),
+                        Err(FieldError::Type(error)) => drop(failure.get_or_insert(error)),
                     }
                 }
             }
@@ -290,39 +290,39 @@ impl Pin {
         failure.map_or(Ok(pin), Err)
     }
 
-    fn read_field(&mut self, key: &str, value: Json<'_>) -> Result<(), Wrong> {
+    fn read_field(&mut self, key: &str, value: Json<'_>) -> Result<(), FieldError> {
         if key.eq_ignore_ascii_case("cid") {
             self.cid = match value.kind {
                 Kind::Null => None,
-                Kind::String(text) => Some(parse_cid(&text).map_err(Wrong::Value)?),
-                other => return Err(Wrong::Value(mismatch(&other, "cid", "string"))),
+                Kind::String(text) => Some(parse_cid(&text).map_err(FieldError::Value)?),
+                other => return Err(FieldError::Value(mismatch(&other, "cid", "string"))),
             };
         } else if key.eq_ignore_ascii_case("name") {
             if value.raw.len() > MAX_NAME_BYTES + 2 {
-                return Err(Wrong::Value("pin name is over 255 chars".into()));
+                return Err(FieldError::Value("pin name is over 255 chars".into()));
             }
             self.name = match value.kind {
                 Kind::Null => String::new(),
                 Kind::String(text) => text,
-                other => return Err(Wrong::Value(mismatch(&other, "name", "string"))),
+                other => return Err(FieldError::Value(mismatch(&other, "name", "string"))),
             };
         } else if key.eq_ignore_ascii_case("origins") {
             self.origins = match value.kind {
                 Kind::Null => Vec::new(),
                 Kind::Array(items) => items.into_iter().map(read_origin).collect::<Result<_, _>>()?,
-                other => return Err(Wrong::Type(mismatch(&other, "origins", "[]api.Multiaddr"))),
+                other => return Err(FieldError::Type(mismatch(&other, "origins", "[]api.Multiaddr"))),
             };
         } else if key.eq_ignore_ascii_case("meta") {
             match value.kind {
                 Kind::Null => self.meta.clear(),
                 Kind::Object(entries) => return self.read_meta(entries),
-                other => return Err(Wrong::Type(mismatch(&other, "meta", "map[string]string"))),
+                other => return Err(FieldError::Type(mismatch(&other, "meta", "map[string]string"))),
             }
         }
         Ok(())
     }
 
-    fn read_meta(&mut self, entries: Vec<(String, Json<'_>)>) -> Result<(), Wrong> {
+    fn read_meta(&mut self, entries: Vec<(String, Json<'_>)>) -> Result<(), FieldError> {
         let mut failure = None;
         for (key, value) in entries {
             match value.kind {
@@ -331,17 +331,17 @@ impl Pin {
                 other => drop(failure.get_or_insert_with(|| mismatch(&other, "meta", "string"))),
             }
         }
-        failure.map_or(Ok(()), |error| Err(Wrong::Type(error)))
+        failure.map_or(Ok(()), |error| Err(FieldError::Type(error)))
     }
 }
 
-fn read_origin(value: Json<'_>) -> Result<Multiaddr, Wrong> {
+fn read_origin(value: Json<'_>) -> Result<Multiaddr, FieldError> {
     let text = match value.kind {
         Kind::String(text) => text,
         Kind::Null => String::new(),
-        other => return Err(Wrong::Value(mismatch(&other, "origins", "string"))),
+        other => return Err(FieldError::Value(mismatch(&other, "origins", "string"))),
     };
-    parse_multiaddr(&text).map_err(Wrong::Value)
+    parse_multiaddr(&text).map_err(FieldError::Value)
 }
 
 fn mismatch(kind: &Kind<'_>, field: &str, wanted: &str) -> String {

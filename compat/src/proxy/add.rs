@@ -35,17 +35,17 @@ pub(super) async fn add(shared: &Shared, api: &dyn ClusterApi, query: &Query, re
         Ok(upload) => upload,
         Err(message) => return error::internal(&format!("error reading request: {message}")),
     };
-    let own = |names: &[&str]| options::switch(query, names);
-    let own =
-        own(&["only-hash", "n"]).and_then(|hashes| Ok((hashes, own(&["trickle", "t"])?, own(&["pin"])?)));
-    let (only_hash, trickle, pin) = match own {
-        Ok(own) => own,
+    let flags = |names: &[&str]| options::switch(query, names);
+    let flags = flags(&["only-hash", "n"])
+        .and_then(|hashes| Ok((hashes, flags(&["trickle", "t"])?, flags(&["pin"])?)));
+    let (only_hash, trickle, pin) = match flags {
+        Ok(flags) => flags,
         Err(message) => return error::with_status(StatusCode::BAD_REQUEST, &message),
     };
     if only_hash == Some(true) {
         return error::internal(ONLY_HASH);
     }
-    let mut params = match AddParams::from_query(&spelled_out(query)) {
+    let mut params = match AddParams::from_query(&normalize_options(query)) {
         Ok(params) => params,
         Err(message) => return error::internal(&format!("error parsing options:{message}")),
     };
@@ -59,10 +59,10 @@ pub(super) async fn add(shared: &Shared, api: &dyn ClusterApi, query: &Query, re
     warn!(target: "ipfsproxy", "Proxy/add does not support all IPFS params. Current options: {params:?}");
 
     let streams = params.stream_channels;
-    let files = Files::default();
-    let shape = Shape { files: files.clone(), wraps: params.wrap_with_directory };
+    let files = PendingFiles::default();
+    let converter = EventConverter { files: files.clone(), wraps: params.wrap_with_directory };
     let upload: Box<dyn Upload> =
-        if params.progress { Box::new(Followed { upload, files }) } else { Box::new(upload) };
+        if params.progress { Box::new(RecordingUpload { upload, files }) } else { Box::new(upload) };
     let can_be_pinned = PinOptions::can_be_stored(query) && !query.is_altered(|key| key == "pin-name");
     let events = match can_be_pinned {
         true => api.add(params, upload),
@@ -70,11 +70,15 @@ pub(super) async fn add(shared: &Shared, api: &dyn ClusterApi, query: &Query, re
     };
     // Stopping the server aborts running uploads.
     let events = api::without_reasons(events).take_until(shared.stop.clone().cancelled_owned()).boxed();
-    if streams { streamed(events, shape, started, expects).await } else { collected(events, shape).await }
+    if streams {
+        streamed(events, converter, started, expects).await
+    } else {
+        collected(events, converter).await
+    }
 }
 
 /// Rewrites Kubo's short options and boolean spellings to the cluster's. As in Go, the short option `w` is ignored.
-fn spelled_out(query: &Query) -> Query {
+fn normalize_options(query: &Query) -> Query {
     const SWITCHES: [&[&str]; 7] = [
         &["recursive", "r"],
         &["hidden", "H"],
@@ -86,7 +90,7 @@ fn spelled_out(query: &Query) -> Query {
     ];
     let mut query = query.clone();
     for names in SWITCHES {
-        options::spell_out(&mut query, names);
+        options::normalize_bool(&mut query, names);
     }
     if !query.contains("chunker") && query.contains("s") {
         let chunker = query.get("s").to_owned();
@@ -114,20 +118,20 @@ fn is_zero(n: &u64) -> bool {
 
 /// Paths of the files that have been read but not yet reported as added, in upload order. The length is bounded by how
 /// far the importer runs ahead of its output. The lock is never held across an await.
-type Files = Arc<Mutex<VecDeque<String>>>;
+type PendingFiles = Arc<Mutex<VecDeque<String>>>;
 
 /// Converts the cluster's add output to Kubo's events.
-struct Shape {
-    files: Files,
+struct EventConverter {
+    files: PendingFiles,
     /// Whether `wrap-with-directory` is set. If so, the unnamed root keeps its empty name instead of showing its CID.
     wraps: bool,
 }
 
-impl Shape {
+impl EventConverter {
     fn event(&self, output: AddedOutput) -> Event {
         let hash = output.cid.map(|cid| cid.to_string());
         if hash.is_some() {
-            self.is_done(&output.name);
+            self.mark_done(&output.name);
         }
         let name = match &hash {
             Some(hash) if output.name.is_empty() && !self.wraps => hash.clone(),
@@ -148,7 +152,7 @@ impl Shape {
     }
 
     /// Removes a finished file and all earlier files from the pending list.
-    fn is_done(&self, name: &str) {
+    fn mark_done(&self, name: &str) {
         let mut files = self.files.lock();
         if let Some(at) = files.iter().position(|path| path == name) {
             files.drain(..=at);
@@ -157,13 +161,13 @@ impl Shape {
 }
 
 /// An upload wrapper that records the path of each file read.
-struct Followed<U> {
+struct RecordingUpload<U> {
     upload: U,
-    files: Files,
+    files: PendingFiles,
 }
 
 #[async_trait]
-impl<U: Upload> Upload for Followed<U> {
+impl<U: Upload> Upload for RecordingUpload<U> {
     async fn next_entry(&mut self) -> Result<Option<Entry>> {
         let entry = self.upload.next_entry().await?;
         if let Some(entry) = &entry
@@ -186,7 +190,12 @@ fn no_cache(headers: &mut HeaderMap) {
 }
 
 /// Responds with one line per event. An error after the headers have been sent goes into the trailer.
-async fn streamed(mut events: Items<AddedOutput>, shape: Shape, started: Started, expects: bool) -> Response {
+async fn streamed(
+    mut events: Items<AddedOutput>,
+    converter: EventConverter,
+    started: Started,
+    expects: bool,
+) -> Response {
     let mut first = None;
     // Wait for the upload to start, so that an empty upload can still get an error status. A client that expects "100
     // Continue" gets its response immediately.
@@ -212,7 +221,7 @@ async fn streamed(mut events: Items<AddedOutput>, shape: Shape, started: Started
     let frames = stream::iter(first).chain(events).scan(false, move |failed, event| {
         let frame = match event {
             _ if *failed => None,
-            Ok(output) => Some(Frame::data(lines.line(&shape.event(output)))),
+            Ok(output) => Some(Frame::data(lines.line(&converter.event(output)))),
             Err(e) => {
                 *failed = true;
                 let mut trailers = HeaderMap::new();
@@ -236,14 +245,14 @@ fn stream_response(
 }
 
 /// Responds with all events in one JSON array, or with an error in the REST API's format.
-async fn collected(mut events: Items<AddedOutput>, shape: Shape) -> Response {
+async fn collected(mut events: Items<AddedOutput>, converter: EventConverter) -> Response {
     let mut list = Vec::new();
     let mut failure = None;
     while let Some(event) = events.next().await {
         match event {
             Ok(output) => {
                 list.push(if list.is_empty() { b'[' } else { b',' });
-                json::write_into(&mut list, &shape.event(output));
+                json::write_into(&mut list, &converter.event(output));
                 if list.len() > MAX_COLLECTED_BYTES {
                     let message = respond::too_large_to_collect(MAX_COLLECTED_BYTES);
                     failure = Some((ErrorKind::BadRequest, message));
@@ -263,7 +272,7 @@ async fn collected(mut events: Items<AddedOutput>, shape: Shape) -> Response {
                 ErrorKind::Unauthorized => StatusCode::FORBIDDEN,
                 _ => StatusCode::INTERNAL_SERVER_ERROR,
             };
-            respond::json(status, &Failure { code: status.as_u16(), message: &message })
+            respond::json(status, &ErrorBody { code: status.as_u16(), message: &message })
         }
         None if list.is_empty() => respond::document(StatusCode::OK, "null\n"),
         None => {
@@ -276,7 +285,7 @@ async fn collected(mut events: Items<AddedOutput>, shape: Shape) -> Response {
 }
 
 #[derive(Serialize)]
-struct Failure<'a> {
+struct ErrorBody<'a> {
     code: u16,
     message: &'a str,
 }
@@ -286,24 +295,25 @@ mod tests {
     use super::*;
     use crate::types::parse_cid;
 
-    fn shape(files: &[&str], wraps: bool) -> Shape {
-        Shape { files: Arc::new(Mutex::new(files.iter().map(ToString::to_string).collect())), wraps }
+    fn converter(files: &[&str], wraps: bool) -> EventConverter {
+        EventConverter { files: Arc::new(Mutex::new(files.iter().map(ToString::to_string).collect())), wraps }
     }
 
-    fn json(shape: &Shape, output: AddedOutput) -> String {
-        String::from_utf8(json::to_vec(&shape.event(output))).unwrap()
+    fn json(converter: &EventConverter, output: AddedOutput) -> String {
+        String::from_utf8(json::to_vec(&converter.event(output))).unwrap()
     }
 
     const CID: &str = "QmV4STRyo1dygxGhZcr877TQ1M9AZuXhfm6HrXjxW1TYNP";
 
     #[test]
-    fn progress_carries_the_whole_path_however_far_the_upload_is() {
-        let shape = shape(&["dir/sub/a", "other/sub/a", "a.txt", ""], false);
-        let progress =
-            |name: &str| json(&shape, AddedOutput { name: name.into(), bytes: 5, ..AddedOutput::default() });
+    fn progress_has_full_path_when_upload_runs_ahead() {
+        let converter = converter(&["dir/sub/a", "other/sub/a", "a.txt", ""], false);
+        let progress = |name: &str| {
+            json(&converter, AddedOutput { name: name.into(), bytes: 5, ..AddedOutput::default() })
+        };
         let done = |name: &str| {
             let cid = Some(parse_cid(CID).unwrap());
-            json(&shape, AddedOutput { name: name.into(), cid, ..AddedOutput::default() })
+            json(&converter, AddedOutput { name: name.into(), cid, ..AddedOutput::default() })
         };
         for _ in 0..2 {
             assert_eq!(progress("sub/a"), r#"{"Name":"dir/sub/a","Bytes":5}"#);
@@ -318,22 +328,25 @@ mod tests {
     }
 
     #[test]
-    fn progress_below_a_wrapping_directory_is_whole_already() {
-        let shape = shape(&["d/a", "a"], true);
+    fn progress_paths_are_unchanged_when_wrapping() {
+        let converter = converter(&["d/a", "a"], true);
         for name in ["a", "d/a"] {
             let output = AddedOutput { name: name.into(), bytes: 5, ..AddedOutput::default() };
-            assert_eq!(json(&shape, output), format!(r#"{{"Name":"{name}","Bytes":5}}"#));
+            assert_eq!(json(&converter, output), format!(r#"{{"Name":"{name}","Bytes":5}}"#));
         }
     }
 
     #[test]
-    fn an_entry_without_a_name_is_called_by_its_cid() {
+    fn unnamed_entry_is_reported_under_its_cid() {
         let output =
             || AddedOutput { cid: Some(parse_cid(CID).unwrap()), size: 14, ..AddedOutput::default() };
         assert_eq!(
-            json(&shape(&[], false), output()),
+            json(&converter(&[], false), output()),
             format!(r#"{{"Name":"{CID}","Hash":"{CID}","Size":"14"}}"#)
         );
-        assert_eq!(json(&shape(&[], true), output()), format!(r#"{{"Name":"","Hash":"{CID}","Size":"14"}}"#));
+        assert_eq!(
+            json(&converter(&[], true), output()),
+            format!(r#"{{"Name":"","Hash":"{CID}","Size":"14"}}"#)
+        );
     }
 }

@@ -9,7 +9,7 @@ use crate::http::multipart::{Multipart, NOT_MULTIPART};
 use crate::http::respond::Response;
 
 /// Maximum size of an uploaded argument file, enough for about 250,000 CIDs.
-const MAX_FILE: usize = 16 << 20;
+const MAX_FILE_BYTES: usize = 16 << 20;
 
 /// Parses all arguments as content paths, or returns an error response. No arguments count as one empty argument.
 pub(super) async fn paths(query: &Query, request: Request) -> Result<Vec<String>, Response> {
@@ -37,11 +37,11 @@ async fn lines(request: Request) -> Result<Vec<String>, String> {
         Some(entry) => return Err(format!("{} is no file", String::from_utf8_lossy(&entry.path))),
     }
     let mut text = Vec::new();
-    while let Some(piece) = form.read().await.map_err(|e| e.message)? {
-        if text.len() + piece.len() > MAX_FILE {
-            return Err(format!("more than {MAX_FILE} bytes of arguments"));
+    while let Some(chunk) = form.read().await.map_err(|e| e.message)? {
+        if text.len() + chunk.len() > MAX_FILE_BYTES {
+            return Err(format!("more than {MAX_FILE_BYTES} bytes of arguments"));
         }
-        text.extend_from_slice(&piece);
+        text.extend_from_slice(&chunk);
     }
     Ok(String::from_utf8_lossy(&text).lines().map(str::to_string).collect())
 }

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_document_has_kubos_keys_and_no_line_feed() {
+    async fn error_body_has_kubo_keys_and_no_line_feed() {
         let response = internal("a <b> & \"c\"");
         assert_eq!(response.status(), StatusCode::INTERNAL_SERVER_ERROR);
         let body = http_body_util::BodyExt::collect(response.into_body()).await.unwrap().to_bytes();

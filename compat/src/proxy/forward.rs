@@ -41,13 +41,13 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(super) type Frames = BoxStream<'static, Result<Frame<Bytes>, BodyError>>;
 
 /// Reverse proxy to the IPFS daemon.
-pub(super) struct Forward {
+pub(super) struct ReverseProxy {
     daemon: Client,
     tunnels: TaskTracker,
     stop: CancellationToken,
 }
 
-impl Forward {
+impl ReverseProxy {
     pub(super) fn new(daemon: Client, tunnels: TaskTracker, stop: CancellationToken) -> Self {
         Self { daemon, tunnels, stop }
     }
@@ -56,7 +56,7 @@ impl Forward {
     pub(super) async fn send(&self, mut request: Request, peer: &PeerAddr) -> Response {
         let on_upgrade = request.extensions_mut().remove::<OnUpgrade>();
         let is_head = request.method() == Method::HEAD;
-        let (request, unpacks) = match self.outgoing(request, peer) {
+        let (request, decompresses) = match self.outgoing(request, peer) {
             Ok(outgoing) => outgoing,
             Err(e) => return bad_gateway(&e.to_string()),
         };
@@ -70,7 +70,7 @@ impl Forward {
                 self.tunnel(response, on_upgrade)
             }
             Ok(response) => match frame(response) {
-                Ok(response) => incoming(response, unpacks, is_head).await,
+                Ok(response) => incoming(response, decompresses, is_head).await,
                 Err(cause) => bad_gateway(&cause),
             },
         }
@@ -113,14 +113,14 @@ impl Forward {
             hops.push(ip.to_string());
             head.headers.insert(X_FORWARDED_FOR, HeaderValue::from_str(&hops.join(", "))?);
         }
-        name_host(&head.uri, &mut head.headers)?;
+        set_host(&head.uri, &mut head.headers)?;
         keep_first_agent(&mut head.headers);
-        let unpacks = add_accept_encoding(&head.method, &mut head.headers);
+        let decompresses = add_accept_encoding(&head.method, &mut head.headers);
         let mut outgoing = http::Request::new(client_body(&head.method, &mut head.headers, body));
         *outgoing.method_mut() = head.method;
         *outgoing.uri_mut() = uri;
         *outgoing.headers_mut() = head.headers;
-        Ok((outgoing, unpacks))
+        Ok((outgoing, decompresses))
     }
 
     /// Relays bytes between the client and the daemon after a protocol upgrade.
@@ -149,7 +149,7 @@ impl Forward {
 }
 
 /// Sets `Host` from an absolute request target. An empty `Host` is removed, so that the daemon's address is used.
-fn name_host(target: &Uri, headers: &mut HeaderMap) -> Result<(), http::Error> {
+fn set_host(target: &Uri, headers: &mut HeaderMap) -> Result<(), http::Error> {
     if let Some(authority) = target.authority() {
         let host = authority.as_str().rsplit('@').next().unwrap_or_default();
         headers.insert(HOST, HeaderValue::from_str(host)?);
@@ -198,12 +198,12 @@ pub(super) fn client_body(method: &Method, headers: &mut HeaderMap, body: Reques
 /// read part of the body as the next response (response smuggling).
 pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Response<Reply>, String> {
     let has_body = !matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    let is_11 = response.version() == Version::HTTP_11;
+    let is_http_11 = response.version() == Version::HTTP_11;
     let headers = response.headers_mut();
     let codings: Vec<&HeaderValue> = headers.get_all(TRANSFER_ENCODING).iter().collect();
     match codings[..] {
         [] => {}
-        [coding] if !is_11 || coding.as_bytes().eq_ignore_ascii_case(b"chunked") => {
+        [coding] if !is_http_11 || coding.as_bytes().eq_ignore_ascii_case(b"chunked") => {
             headers.remove(CONTENT_LENGTH);
         }
         _ => return Err(format!("unsupported transfer encoding: {codings:?}")),
@@ -222,9 +222,9 @@ pub(super) fn frame(mut response: http::Response<Reply>) -> Result<http::Respons
 }
 
 /// Converts the daemon's response to the response for the client.
-async fn incoming(response: http::Response<Reply>, unpacks: bool, is_head: bool) -> Response {
+async fn incoming(response: http::Response<Reply>, decompresses: bool, is_head: bool) -> Response {
     let is_chunked = response.headers().contains_key(TRANSFER_ENCODING);
-    let is_11 = response.version() == Version::HTTP_11;
+    let is_http_11 = response.version() == Version::HTTP_11;
     let (mut head, body) = response.into_parts();
     if has_token(&head.headers, &CONNECTION, "close") {
         head.headers.remove(CONNECTION);
@@ -234,15 +234,15 @@ async fn incoming(response: http::Response<Reply>, unpacks: bool, is_head: bool)
     for value in announced {
         head.headers.append(TRAILER, value);
     }
-    let body = if unpacks && is_packed(&head.headers) && !is_head && !body.is_end_stream() {
+    let body = if decompresses && is_gzip(&head.headers) && !is_head && !body.is_end_stream() {
         head.headers.remove(CONTENT_ENCODING);
         head.headers.remove(CONTENT_LENGTH);
-        Body::frames(unpack(body))
-    } else if needs_type(&head.headers)
+        Body::frames(decompress(body))
+    } else if needs_content_type(&head.headers)
         && !is_head
         && body.size_hint().exact().is_some_and(|length| length > 0)
     {
-        match with_type(body, &mut head.headers).await {
+        match sniff_content_type(body, &mut head.headers).await {
             Ok(body) => body,
             Err(e) => return bad_gateway(&e.to_string()),
         }
@@ -252,19 +252,19 @@ async fn incoming(response: http::Response<Reply>, unpacks: bool, is_head: bool)
     let mut response = http::Response::new(body);
     *response.status_mut() = head.status;
     *response.headers_mut() = head.headers;
-    if is_chunked && is_11 {
+    if is_chunked && is_http_11 {
         response.extensions_mut().insert(UnannouncedTrailers);
     }
     response
 }
 
 /// Returns whether Go's HTTP server would sniff a `Content-Type` for a response with these headers.
-fn needs_type(headers: &HeaderMap) -> bool {
+fn needs_content_type(headers: &HeaderMap) -> bool {
     !headers.contains_key(CONTENT_TYPE) && !headers.contains_key(CONTENT_ENCODING)
 }
 
 /// Sets `Content-Type` to text or binary, based on the first chunk of the body.
-async fn with_type(mut body: Reply, headers: &mut HeaderMap) -> Result<Body, BodyError> {
+async fn sniff_content_type(mut body: Reply, headers: &mut HeaderMap) -> Result<Body, BodyError> {
     let Some(first) = body.frame().await.transpose()? else { return Ok(Body::empty()) };
     let first = first.into_data().unwrap_or_default();
     let is_binary =
@@ -275,26 +275,26 @@ async fn with_type(mut body: Reply, headers: &mut HeaderMap) -> Result<Body, Bod
 }
 
 /// Decompresses a gzip body that the proxy requested but the client did not.
-fn unpack(body: Reply) -> Frames {
-    let packed =
-        Packed { body: Some(BodyStream::new(body)), decoder: GzDecoder::new(Vec::new()), last: None };
-    let frames = futures::stream::try_unfold(packed, |mut packed| async move {
+fn decompress(body: Reply) -> Frames {
+    let gzip =
+        GzipBody { body: Some(BodyStream::new(body)), decoder: GzDecoder::new(Vec::new()), last: None };
+    let frames = futures::stream::try_unfold(gzip, |mut gzip| async move {
         // Yield so that the headers are sent first. Corrupt data then aborts the body, not the entire response.
         tokio::task::yield_now().await;
-        Ok(packed.next().await?.map(|frame| (frame, packed)))
+        Ok(gzip.next().await?.map(|frame| (frame, gzip)))
     });
     frames.boxed()
 }
 
 /// State of the decompression of a gzip body.
-struct Packed {
+struct GzipBody {
     body: Option<BodyStream<Reply>>,
     decoder: GzDecoder<Vec<u8>>,
     /// The trailers, held back until the decoder's remaining output has been sent.
     last: Option<Frame<Bytes>>,
 }
 
-impl Packed {
+impl GzipBody {
     async fn next(&mut self) -> Result<Option<Frame<Bytes>>, BodyError> {
         while let Some(body) = &mut self.body {
             match body.next().await.transpose()?.map(Frame::into_data) {
@@ -308,9 +308,9 @@ impl Packed {
                 }
                 None => self.finish()?,
             }
-            let unpacked = std::mem::take(self.decoder.get_mut());
-            if !unpacked.is_empty() {
-                return Ok(Some(Frame::data(Bytes::from(unpacked))));
+            let decompressed = std::mem::take(self.decoder.get_mut());
+            if !decompressed.is_empty() {
+                return Ok(Some(Frame::data(Bytes::from(decompressed))));
             }
         }
         Ok(self.last.take())
@@ -323,14 +323,14 @@ impl Packed {
 }
 
 /// Returns a body's frames, decompressed if the body is gzip-encoded and `decompresses` is set.
-pub(super) fn frames(headers: &HeaderMap, body: Reply, unpacks: bool) -> Frames {
-    if unpacks && is_packed(headers) && !body.is_end_stream() {
-        return unpack(body);
+pub(super) fn frames(headers: &HeaderMap, body: Reply, decompresses: bool) -> Frames {
+    if decompresses && is_gzip(headers) && !body.is_end_stream() {
+        return decompress(body);
     }
     StreamExt::boxed(BodyStream::new(body))
 }
 
-fn is_packed(headers: &HeaderMap) -> bool {
+fn is_gzip(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_ENCODING).is_some_and(|coding| coding.as_bytes().eq_ignore_ascii_case(b"gzip"))
 }
 

@@ -30,11 +30,11 @@ pub(super) struct DaemonHeaders {
     /// Lifetime of the cached headers. Zero means that they never expire.
     ttl: Duration,
     /// The cached headers. The lock is never held across an await.
-    memory: Mutex<Memory>,
+    cache: Mutex<HeaderCache>,
 }
 
 #[derive(Default)]
-struct Memory {
+struct HeaderCache {
     headers: HeaderMap,
     extracted_at: Option<Instant>,
     failed_at: Option<Instant>,
@@ -48,11 +48,11 @@ impl DaemonHeaders {
             names.push(name.parse().map_err(|_| Error::HeaderName(name.clone()))?);
         }
         let path = if path.starts_with('/') { path.to_string() } else { format!("/{path}") };
-        Ok(Self { prober, path, names, ttl, memory: Mutex::default() })
+        Ok(Self { prober, path, names, ttl, cache: Mutex::default() })
     }
 
     /// Returns the headers for an intercepted response, given the daemon's response to the preflight.
-    pub(super) async fn of(&self, preflight: Option<&HeaderMap>) -> HeaderMap {
+    pub(super) async fn for_response(&self, preflight: Option<&HeaderMap>) -> HeaderMap {
         let mut headers = HeaderMap::new();
         for name in CORS_HEADERS {
             for value in preflight.iter().flat_map(|preflight| preflight.get_all(&name)) {
@@ -66,37 +66,36 @@ impl DaemonHeaders {
 
     /// Returns whether the daemon rejected the last header request, which is sent without credentials.
     pub(super) fn was_refused(&self) -> bool {
-        self.memory.lock().was_refused
+        self.cache.lock().was_refused
     }
 
     /// Returns the cached headers, refreshing them if they have expired.
     async fn extracted(&self) -> HeaderMap {
-        let remembered = {
-            let memory = self.memory.lock();
-            let is_fresh =
-                memory.extracted_at.is_some_and(|at| self.ttl.is_zero() || at.elapsed() < self.ttl);
-            let waits = memory.failed_at.is_some_and(|at| at.elapsed() < RETRY_AFTER);
-            if is_fresh || waits {
-                return memory.headers.clone();
+        let stale = {
+            let cache = self.cache.lock();
+            let is_fresh = cache.extracted_at.is_some_and(|at| self.ttl.is_zero() || at.elapsed() < self.ttl);
+            let is_in_backoff = cache.failed_at.is_some_and(|at| at.elapsed() < RETRY_AFTER);
+            if is_fresh || is_in_backoff {
+                return cache.headers.clone();
             }
-            memory.headers.clone()
+            cache.headers.clone()
         };
-        let answer = self.prober.send(Method::POST, &self.path, HeaderMap::new()).await;
-        let mut memory = self.memory.lock();
-        let Some(answer) = answer else {
-            memory.failed_at = Some(Instant::now());
-            return remembered;
+        let response = self.prober.send(Method::POST, &self.path, HeaderMap::new()).await;
+        let mut cache = self.cache.lock();
+        let Some(response) = response else {
+            cache.failed_at = Some(Instant::now());
+            return stale;
         };
-        memory.headers = HeaderMap::new();
+        cache.headers = HeaderMap::new();
         for name in &self.names {
-            for value in answer.headers().get_all(name) {
-                memory.headers.append(name.clone(), value.clone());
+            for value in response.headers().get_all(name) {
+                cache.headers.append(name.clone(), value.clone());
             }
         }
-        memory.extracted_at = Some(Instant::now());
-        memory.failed_at = None;
-        memory.was_refused = matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
-        memory.headers.clone()
+        cache.extracted_at = Some(Instant::now());
+        cache.failed_at = None;
+        cache.was_refused = matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+        cache.headers.clone()
     }
 }
 
@@ -135,32 +134,32 @@ mod tests {
     }
 
     async fn exposed(headers: &DaemonHeaders) -> Option<String> {
-        let found = headers.of(None).await;
+        let found = headers.for_response(None).await;
         found.get(ACCESS_CONTROL_EXPOSE_HEADERS).map(|value| value.to_str().unwrap().to_string())
     }
 
     #[tokio::test]
-    async fn an_extraction_that_failed_is_made_again_after_its_pause() {
+    async fn failed_header_fetch_is_retried_after_backoff() {
         let (kubo, headers) = kubo(vec![Rule::new("POST /own", vec![]).times(1), exposes()]).await;
         for _ in 0..2 {
             assert_eq!(exposed(&headers).await, None);
         }
-        assert_eq!(kubo.saw("/own").len(), 1, "not at once");
+        assert_eq!(kubo.saw("/own").len(), 1, "no retry during the backoff");
         let pause_ago = Instant::now().checked_sub(RETRY_AFTER).unwrap();
-        headers.memory.lock().failed_at = Some(pause_ago);
+        headers.cache.lock().failed_at = Some(pause_ago);
         for _ in 0..2 {
             assert_eq!(exposed(&headers).await.as_deref(), Some("X"));
         }
-        assert_eq!(kubo.saw("/own").len(), 2, "what is known is not requested");
+        assert_eq!(kubo.saw("/own").len(), 2, "cached headers are not fetched again");
         let ttl_ago = Instant::now().checked_sub(TTL);
-        headers.memory.lock().extracted_at = ttl_ago;
+        headers.cache.lock().extracted_at = ttl_ago;
         kubo.set_rules(vec![Rule::new("POST /own", vec![])]);
-        assert_eq!(exposed(&headers).await.as_deref(), Some("X"), "the old ones stay");
+        assert_eq!(exposed(&headers).await.as_deref(), Some("X"), "stale headers are kept after a failure");
         assert_eq!(kubo.saw("/own").len(), 3);
     }
 
     #[tokio::test]
-    async fn a_daemon_that_does_not_answer_is_waited_for_five_seconds_at_most() {
+    async fn header_fetch_times_out() {
         let (kubo, mut headers) = kubo(vec![Rule::new("/", vec![Part::Hang])]).await;
         assert_eq!(headers.prober.timeout, Duration::from_secs(5));
         headers.prober.timeout = Duration::from_millis(300);

@@ -11,9 +11,10 @@
 //!   for the clients that it allowed before.
 //! - Errors of intercepted commands have Kubo's JSON format and the cluster's message.
 
+mod access_control;
 mod add;
 mod args;
-mod clients;
+mod authorization;
 mod error;
 mod forward;
 mod headers;
@@ -21,12 +22,11 @@ mod lines;
 mod options;
 mod path;
 mod pin;
+mod pin_ls_status;
 mod probe;
 mod put;
 mod repo;
-mod stated;
 mod update;
-mod verdict;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -39,6 +39,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
+use self::authorization::{AccessRequest, Verdicts};
+use self::forward::ReverseProxy;
+use self::headers::DaemonHeaders;
+use self::probe::Prober;
 use crate::access::{Caller, Refusal, is_cross_origin, rpc_refusal};
 use crate::api::ClusterApi;
 use crate::config;
@@ -50,11 +54,6 @@ use crate::http::log::{AccessLog, Facility};
 use crate::http::mux::{self, Found, Mux, Params, Route};
 use crate::http::respond::Response;
 use crate::http::tls;
-
-use self::forward::Forward;
-use self::headers::DaemonHeaders;
-use self::probe::Prober;
-use self::verdict::{Question, Verdicts};
 
 /// The `Server` header of intercepted responses. Some tools check the version in it.
 const SERVER: &str = "ipfs-cluster/ipfsproxy/1.1.6";
@@ -109,7 +108,7 @@ struct Shared {
     /// Maps a request to its intercepted command and to the command's path without the argument.
     mux: Mux<(Intercepted, &'static str)>,
     daemon: Client,
-    forward: Forward,
+    forward: ReverseProxy,
     verdicts: Verdicts,
     node: String,
     /// Tasks that outlive their request: tunnels of upgraded connections, and deferred unpins of `pin/update`.
@@ -151,27 +150,27 @@ const PATHS: [(&str, Intercepted); 12] = [
 impl Proxy {
     /// Creates a proxy in front of the daemon named in `config`. Intercepted commands go to `api`. Relative paths in
     /// `config` are resolved against `base_dir`.
-    pub fn new(config: &config::Proxy, folder: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
-        Self::with_daemon(config, folder, api, &Daemon::default())
+    pub fn new(config: &config::Proxy, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
+        Self::with_daemon(config, base_dir, api, &Daemon::default())
     }
 
     /// Like [`Proxy::new`], for a daemon that has its own access rules.
     pub fn with_daemon(
         config: &config::Proxy,
-        folder: &Path,
+        base_dir: &Path,
         api: Arc<dyn ClusterApi>,
         rules: &Daemon,
     ) -> Result<Self, Error> {
-        let tls = config.tls_paths(folder).map(|(certificate, key)| tls::Server::load(&certificate, &key));
+        let tls = config.tls_paths(base_dir).map(|(certificate, key)| tls::Server::load(&certificate, &key));
         let tls = tls.transpose().map_err(Error::Https)?;
-        let guard = clients::guard(config, rules, &api);
+        let guard = access_control::guard(config, rules, &api);
         let node = config.node_multiaddress.clone();
         let mut endpoint = listen::endpoint(&node).map_err(|_| Error::Node(node.clone()))?;
         if config.node_https {
             endpoint = endpoint.over(crate::http::tls::Client::checking().map_err(Error::Https)?);
         }
         let daemon = Client::new(endpoint);
-        let log_path = config.log_path(folder);
+        let log_path = config.log_path(base_dir);
         let log = AccessLog::open(log_path.as_deref(), Facility::Proxy)
             .map_err(|source| Error::Log { path: log_path.unwrap_or_default(), source })?;
         let routes = PATHS.into_iter().flat_map(|(pattern, target)| {
@@ -190,16 +189,16 @@ impl Proxy {
         let shared = Arc::new(Shared {
             api,
             mux: Mux::new(routes),
-            forward: Forward::new(daemon.clone(), tasks.clone(), stop.clone()),
+            forward: ReverseProxy::new(daemon.clone(), tasks.clone(), stop.clone()),
             verdicts: Verdicts::new(prober, headers),
             daemon,
             node: node.to_string(),
             tasks,
             stop,
         });
-        let (answering, is_open) = (Arc::clone(&shared), guard.is_open());
-        let handler: Handler = Arc::new(move |request, peer| Arc::clone(&answering).answer(request, peer));
-        let handler = log.layer(clients::layer(handler, config, rules, guard));
+        let (state, is_open) = (Arc::clone(&shared), guard.is_open());
+        let handler: Handler = Arc::new(move |request, peer| Arc::clone(&state).handle(request, peer));
+        let handler = log.layer(access_control::layer(handler, config, rules, guard));
         let options = ConnOptions {
             read_header_timeout: config.read_header_timeout.to_std(),
             read_timeout: config.read_timeout.to_std(),
@@ -266,7 +265,7 @@ impl Proxy {
 }
 
 impl Shared {
-    fn answer(self: Arc<Self>, request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
+    fn handle(self: Arc<Self>, request: Request, peer: PeerAddr) -> BoxFuture<'static, Response> {
         if let Some(redirect) = mux::clean_redirect_of(&request) {
             return boxed(async { redirect });
         }
@@ -295,8 +294,8 @@ impl Shared {
             query.set("arg", params.get("arg"));
         }
         let is_put = matches!(target, Intercepted::BlockPut | Intercepted::DagPut);
-        if is_put && !options::is_stated(&query, &["pin"])
-            || target == Intercepted::PinLs && pin::is_of_daemon(&query)
+        if is_put && !options::is_on_strict(&query, &["pin"])
+            || target == Intercepted::PinLs && pin::lists_indirect_pins(&query)
         {
             return self.forward.send(request, &peer).await;
         }
@@ -309,7 +308,7 @@ impl Shared {
                 "a web page of another origin may not call this command by GET".into(),
             ));
         }
-        let mut headers = match self.verdicts.check(Question::new(command, &request)).await {
+        let mut headers = match self.verdicts.check(AccessRequest::new(command, &request)).await {
             Ok(headers) => headers,
             Err(refusal) => return *refusal,
         };

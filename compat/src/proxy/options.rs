@@ -42,7 +42,7 @@ pub(super) fn is_on(query: &Query, names: &[&str]) -> bool {
 
 /// Parses a boolean option that the Go implementation compares with the string `true`. Like [`is_on`], except that `1`
 /// is false, which Go's clients rely on, and that an explicit false under any name wins.
-pub(super) fn is_stated(query: &Query, names: &[&str]) -> bool {
+pub(super) fn is_on_strict(query: &Query, names: &[&str]) -> bool {
     let given = || names.iter().filter(|name| query.contains(name)).map(|name| query.get(name));
     given().any(|value| value != "1" && parse_switch(value) == Some(true))
         && !given().any(|value| parse_switch(value) == Some(false))
@@ -50,7 +50,7 @@ pub(super) fn is_stated(query: &Query, names: &[&str]) -> bool {
 
 /// Rewrites a boolean option to its long name and to `true` or `false`. An invalid value is kept, so that it is
 /// rejected later.
-pub(super) fn spell_out(query: &mut Query, names: &[&str]) {
+pub(super) fn normalize_bool(query: &mut Query, names: &[&str]) {
     let Some(given) = names.iter().find(|name| query.contains(name)) else { return };
     if let Some(is_on) = parse_switch(query.get(given)) {
         query.set(names[0], is_on.to_string());
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn switches_are_read_as_kubo_reads_them() {
+    fn boolean_options_are_parsed_as_in_kubo() {
         let unpin = |raw: &str| switch(&Query::parse(raw), &["unpin", "u"]);
         for raw in ["unpin=false", "unpin=False", "unpin=FALSE", "unpin=fAlSe", "unpin=f", "unpin=0", "u=F"] {
             assert_eq!(unpin(raw), Ok(Some(false)), "{raw}");
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_switch_that_shapes_an_answer_is_off_when_unclear() {
+    fn ambiguous_output_option_is_false() {
         let names = &["stream", "s"];
         for (raw, expected) in [
             ("stream=True", true),
@@ -98,7 +98,7 @@ mod tests {
             ("stream=True&s=false", false),
             ("s=x", false),
         ] {
-            assert_eq!(is_stated(&Query::parse(raw), names), expected, "{raw}");
+            assert_eq!(is_on_strict(&Query::parse(raw), names), expected, "{raw}");
         }
         assert!(is_on(&Query::parse("stream=1"), names) && !is_on(&Query::parse("stream=x&s=0"), names));
     }

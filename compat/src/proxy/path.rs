@@ -29,18 +29,21 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_path_is_refused_as_the_reference_does() {
-        let few = "path does not have enough components";
-        assert_eq!(parse("").unwrap_err(), format!("invalid path \"\": {few}"));
-        assert_eq!(parse("foo").unwrap_err(), format!("invalid path \"foo\": {few}"));
-        assert_eq!(parse(&format!("ipfs/{CID}")).unwrap_err(), format!("invalid path \"ipfs/{CID}\": {few}"));
+    fn invalid_path_errors_match_go() {
+        let too_short = "path does not have enough components";
+        assert_eq!(parse("").unwrap_err(), format!("invalid path \"\": {too_short}"));
+        assert_eq!(parse("foo").unwrap_err(), format!("invalid path \"foo\": {too_short}"));
+        assert_eq!(
+            parse(&format!("ipfs/{CID}")).unwrap_err(),
+            format!("invalid path \"ipfs/{CID}\": {too_short}")
+        );
         assert_eq!(
             parse(&format!("ipfs://{CID}")).unwrap_err(),
-            format!("invalid path \"ipfs://{CID}\": {few}")
+            format!("invalid path \"ipfs://{CID}\": {too_short}")
         );
         assert_eq!(parse("/foo/bar").unwrap_err(), "invalid path \"/foo/bar\": unknown namespace: \"foo\"");
         let error = parse("/ipfs/foo").unwrap_err();
         assert!(error.starts_with("invalid path \"/ipfs/foo\": invalid cid: "), "{error}");
-        assert_eq!(parse("<b>&\"").unwrap_err(), format!("invalid path \"<b>&\\\"\": {few}"));
+        assert_eq!(parse("<b>&\"").unwrap_err(), format!("invalid path \"<b>&\\\"\": {too_short}"));
     }
 }

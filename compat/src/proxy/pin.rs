@@ -11,7 +11,7 @@ use http_body::Frame;
 use serde::Serialize;
 
 use super::lines::streamed;
-use super::{args, error, ok, options, path, stated};
+use super::{args, error, ok, options, path, pin_ls_status};
 use crate::api::{ClusterApi, Error, ErrorKind, Items};
 use crate::go::json;
 use crate::go::query::Query;
@@ -109,7 +109,7 @@ struct Filter {
 }
 
 /// Returns whether `pin/ls` asks for indirect pins. The cluster has none, so such a request is forwarded.
-pub(super) fn is_of_daemon(query: &Query) -> bool {
+pub(super) fn lists_indirect_pins(query: &Query) -> bool {
     options::text(query, &["type", "t"]) == "indirect"
 }
 
@@ -137,7 +137,7 @@ impl Filter {
             kind,
             shows_names: name.is_some() || options::is_on(query, &["names"]),
             name,
-            streams: options::is_stated(query, &["stream", "s"]),
+            streams: options::is_on_strict(query, &["stream", "s"]),
         })
     }
 
@@ -153,7 +153,7 @@ impl Filter {
     }
 
     /// Returns the pin type to report for `pin`.
-    fn shown(&self, pin: &Pin) -> &'static str {
+    fn reported_type(&self, pin: &Pin) -> &'static str {
         if self.streams || self.kind == Kind::Direct {
             mode(pin).as_str()
         } else {
@@ -163,7 +163,7 @@ impl Filter {
 
     fn line(&self, pin: &Pin) -> Line {
         let name = Some(&pin.options.name).filter(|name| self.shows_names && !name.is_empty()).cloned();
-        Line { cid: pin.cid.to_string(), name, kind: self.shown(pin) }
+        Line { cid: pin.cid.to_string(), name, kind: self.reported_type(pin) }
     }
 }
 
@@ -199,9 +199,9 @@ pub(super) async fn ls(api: &dyn ClusterApi, query: &Query) -> Response {
         Ok(filter) => filter,
         Err(message) => return error::internal(&message),
     };
-    let shows_states = stated::is_asked(query) && filter.streams;
-    if args.is_empty() && shows_states {
-        return stated::all(api, filter.kind == Kind::Direct);
+    let shows_statuses = pin_ls_status::is_requested(query) && filter.streams;
+    if args.is_empty() && shows_statuses {
+        return pin_ls_status::all(api, filter.kind == Kind::Direct);
     }
     if args.is_empty() {
         let pins = api.allocations(PinTypes::ALL);
@@ -219,8 +219,8 @@ pub(super) async fn ls(api: &dyn ClusterApi, query: &Query) -> Response {
     }
     let mut lines: Vec<Vec<u8>> = Vec::with_capacity(found.len());
     for pin in &found {
-        let line = match shows_states {
-            true => stated::one(api, pin.cid, filter.shown(pin)).await,
+        let line = match shows_statuses {
+            true => pin_ls_status::one(api, pin.cid, filter.reported_type(pin)).await,
             false => Ok(json::to_vec(&filter.line(pin))),
         };
         match line {
@@ -255,7 +255,7 @@ fn daemon_message(message: &str) -> String {
 
 fn key(filter: &Filter, pin: &Pin) -> (String, Key) {
     let name = filter.shows_names.then(|| pin.options.name.clone());
-    (pin.cid.to_string(), Key { kind: filter.shown(pin), name })
+    (pin.cid.to_string(), Key { kind: filter.reported_type(pin), name })
 }
 
 /// Encodes `{"Keys":{…}}` with the keys sorted and deduplicated.

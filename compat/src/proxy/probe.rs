@@ -62,7 +62,7 @@ impl Prober {
             let body = Limited::new(body, MAX_BODY_BYTES).collect().await;
             Ok(Response::from_parts(head, body.map(|body| body.to_bytes()).unwrap_or_default()))
         };
-        let late = || Err(format!("no answer in {:?}", self.timeout));
-        tokio::time::timeout(self.timeout, exchange).await.unwrap_or_else(|_| late())
+        let timed_out = || Err(format!("no answer in {:?}", self.timeout));
+        tokio::time::timeout(self.timeout, exchange).await.unwrap_or_else(|_| timed_out())
     }
 }

@@ -23,12 +23,12 @@ use crate::http::respond::{Body, BodyError, Coalesce, Lines, Response, X_STREAM_
 use crate::types::{Cid, Pin, PinOptions, parse_cid};
 
 /// Maximum size of an error body that is buffered and sent with `Content-Length`. Larger ones are streamed.
-const MAX_WHOLE: usize = 2048;
+const MAX_BUFFERED_ERROR_BYTES: usize = 2048;
 /// Maximum size of one JSON object in the daemon's response.
-const MAX_OBJECT: usize = 1 << 20;
+const MAX_OBJECT_BYTES: usize = 1 << 20;
 
 /// The daemon's response object for one stored block or DAG node.
-trait Stored: DeserializeOwned + Serialize + Send + 'static {
+trait PutResult: DeserializeOwned + Serialize + Send + 'static {
     /// Returns the CID as the daemon wrote it.
     fn cid(&self) -> &str;
     /// Replaces the CID text, to normalise its multibase.
@@ -43,7 +43,7 @@ struct Block {
     size: i64,
 }
 
-impl Stored for Block {
+impl PutResult for Block {
     fn cid(&self) -> &str {
         &self.key
     }
@@ -65,7 +65,7 @@ struct Link {
     cid: String,
 }
 
-impl Stored for Node {
+impl PutResult for Node {
     fn cid(&self) -> &str {
         &self.cid.cid
     }
@@ -88,7 +88,7 @@ pub(super) async fn dag(shared: Arc<Shared>, mut query: Query, request: Request)
     put::<Node>(shared, &target, request).await
 }
 
-async fn put<T: Stored>(shared: Arc<Shared>, target: &str, request: Request) -> Response {
+async fn put<T: PutResult>(shared: Arc<Shared>, target: &str, request: Request) -> Response {
     let api = Caller::api_for(&request, &shared.api);
     let (mut head, body) = request.into_parts();
     let uri = match shared.daemon.uri(target) {
@@ -101,27 +101,27 @@ async fn put<T: Stored>(shared: Arc<Shared>, target: &str, request: Request) -> 
     } else {
         head.headers.insert(USER_AGENT, HeaderValue::from_static("Go-http-client/1.1"));
     }
-    let unpacks = add_accept_encoding(&head.method, &mut head.headers);
+    let decompresses = add_accept_encoding(&head.method, &mut head.headers);
     let mut outgoing = http::Request::new(client_body(&head.method, &mut head.headers, body));
     *outgoing.method_mut() = head.method;
     *outgoing.uri_mut() = uri;
     *outgoing.headers_mut() = head.headers;
-    let answer = match shared.daemon.send(outgoing).await {
-        Ok(answer) => forward::frame(answer),
+    let response = match shared.daemon.send(outgoing).await {
+        Ok(response) => forward::frame(response),
         Err(e) => Err(e.to_string()),
     };
-    let answer = match answer {
-        Ok(answer) => answer,
+    let response = match response {
+        Ok(response) => response,
         Err(cause) => return error::internal(&cause),
     };
-    if answer.status() != StatusCode::OK {
-        let (daemon, body) = answer.into_parts();
-        return refused(daemon.status, forward::frames(&daemon.headers, body, unpacks)).await;
+    if response.status() != StatusCode::OK {
+        let (daemon, body) = response.into_parts();
+        return relay_error(daemon.status, forward::frames(&daemon.headers, body, decompresses)).await;
     }
-    let (head, body) = answer.into_parts();
+    let (head, body) = response.into_parts();
     let reader = Reader::<T> {
         api,
-        body: forward::frames(&head.headers, body, unpacks),
+        body: forward::frames(&head.headers, body, decompresses),
         buffer: BytesMut::new(),
         lines: Lines::default(),
         trailers: HeaderMap::new(),
@@ -139,7 +139,7 @@ async fn put<T: Stored>(shared: Arc<Shared>, target: &str, request: Request) -> 
 }
 
 /// Relays the daemon's error response. A short body is sent with `Content-Length`.
-async fn refused(status: StatusCode, mut frames: Frames) -> Response {
+async fn relay_error(status: StatusCode, mut frames: Frames) -> Response {
     let mut start = Vec::new();
     let body = loop {
         match frames.next().await {
@@ -147,7 +147,7 @@ async fn refused(status: StatusCode, mut frames: Frames) -> Response {
             Some(Ok(frame)) => {
                 let Ok(data) = frame.into_data() else { continue };
                 start.extend_from_slice(&data);
-                if start.len() > MAX_WHOLE {
+                if start.len() > MAX_BUFFERED_ERROR_BYTES {
                     let start = stream::once(async { Ok(Frame::data(Bytes::from(start))) });
                     break Body::frames(Coalesce::new(start.chain(frames).boxed()));
                 }
@@ -170,19 +170,19 @@ struct Reader<T> {
     kind: std::marker::PhantomData<T>,
 }
 
-impl<T: Stored> Reader<T> {
+impl<T: PutResult> Reader<T> {
     /// Pins the next object and returns it as a response line. Returns `None` at the end or if the response is invalid.
     async fn next(&mut self) -> Option<Bytes> {
         let mut object = match self.object().await {
             Ok(object) => object?,
             Err(message) => {
-                self.fails(&message);
+                self.record_error(&message);
                 return None;
             }
         };
         match parse_cid(object.cid()) {
             Err(message) => {
-                self.fails(&message);
+                self.record_error(&message);
                 return None;
             }
             Ok(cid) => {
@@ -197,16 +197,16 @@ impl<T: Stored> Reader<T> {
         // Fail fast after a "no leader" error. Otherwise each further block would wait for the leader timeout.
         let errors = self.trailers.get_all(X_STREAM_ERROR);
         if errors.iter().any(|error| error.as_bytes().starts_with(NO_LEADER.as_bytes())) {
-            return self.fails(&format!("{cid} was not pinned, because the cluster has no leader"));
+            return self.record_error(&format!("{cid} was not pinned, because the cluster has no leader"));
         }
         let pin = Pin::with_options(cid, PinOptions::default());
         if let Err(e) = self.api.pin_stored_block(pin).await {
             tracing::error!(target: "ipfsproxy", %cid, "error pinning: {e}");
-            self.fails(&e.message);
+            self.record_error(&e.message);
         }
     }
 
-    fn fails(&mut self, message: &str) {
+    fn record_error(&mut self, message: &str) {
         self.trailers.append(X_STREAM_ERROR, header_safe(message));
     }
 
@@ -232,7 +232,7 @@ impl<T: Stored> Reader<T> {
                     None => {}
                 }
             }
-            if self.buffer.len() > MAX_OBJECT {
+            if self.buffer.len() > MAX_OBJECT_BYTES {
                 return Err("the daemon's answer is too long".to_string());
             }
             match self.body.next().await {

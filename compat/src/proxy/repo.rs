@@ -22,10 +22,10 @@ use crate::types::Cid;
 use crate::types::kubo::{Link, RemovedBlock, RepoDetails, RepoStat};
 
 /// Maximum size of the daemon's `repo/stat` response.
-const MAX_STAT: usize = 1 << 20;
+const MAX_STAT_BYTES: usize = 1 << 20;
 
 /// Timeout of the local daemon's `repo/stat`. Counting the objects of a large repository is slow.
-const OWN_STAT_TIMEOUT: Duration = Duration::from_secs(60);
+const LOCAL_STAT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Handles `repo/stat` by summing the sizes of all repositories.
 pub(super) async fn stat(shared: &Arc<Shared>, query: &Query, request: Request) -> Response {
@@ -66,12 +66,13 @@ async fn details_of_daemon(
             .body(no_body())
             .map_err(|e| e.to_string())?;
         request.headers_mut().extend(secret.map(|secret| (AUTHORIZATION, secret.clone())));
-        let answer = shared.daemon.send(request).await.map_err(|e| e.to_string())?;
-        let body = Limited::new(answer.into_body(), MAX_STAT).collect().await.map_err(|e| e.to_string())?;
+        let response = shared.daemon.send(request).await.map_err(|e| e.to_string())?;
+        let body =
+            Limited::new(response.into_body(), MAX_STAT_BYTES).collect().await.map_err(|e| e.to_string())?;
         serde_json::from_slice(&body.to_bytes()).map_err(|e| e.to_string())
     };
-    let late = || Err(format!("no answer in {OWN_STAT_TIMEOUT:?}"));
-    let details = tokio::time::timeout(OWN_STAT_TIMEOUT, exchange).await.unwrap_or_else(|_| late());
+    let timed_out = || Err(format!("no answer in {LOCAL_STAT_TIMEOUT:?}"));
+    let details = tokio::time::timeout(LOCAL_STAT_TIMEOUT, exchange).await.unwrap_or_else(|_| timed_out());
     details.unwrap_or_else(|e: String| {
         error!(target: "ipfsproxy", "cannot ask the daemon for repo/stat: {e}");
         RepoDetails::default()
@@ -83,7 +84,7 @@ pub(super) async fn gc(api: &dyn ClusterApi, query: &Query) -> Response {
     let shows_errors = options::is_on(query, &["stream-errors"]);
     let result = match api.repo_gc(false).await {
         Ok(result) => result,
-        Err(e) => return announced(reply::from_api(&e)),
+        Err(e) => return with_trailer_header(reply::from_api(&e)),
     };
     let mut lines = Lines::default();
     let mut frames = Vec::new();
@@ -106,7 +107,7 @@ pub(super) async fn gc(api: &dyn ClusterApi, query: &Query) -> Response {
     streamed(stream::iter(frames))
 }
 
-fn announced(mut response: Response) -> Response {
+fn with_trailer_header(mut response: Response) -> Response {
     response.headers_mut().insert(http::header::TRAILER, HeaderValue::from_static("X-Stream-Error"));
     response
 }

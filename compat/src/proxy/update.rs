@@ -14,12 +14,13 @@ use crate::go::query::Query;
 use crate::types::{Cid, PinOptions, TrackerStatus};
 
 /// How long the response waits for the new pin. If pinning takes longer, the old pin is removed in the background.
-const PATIENCE: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Initial interval between status polls. It doubles up to [`MAX_POLL_INTERVAL`].
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-const LOOK_EVERY_MAX: Duration = Duration::from_secs(5);
+const INITIAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum interval between status polls.
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long the background task waits for the new pin. After that, both pins are kept.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
+const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Pins `to` as an update of `from`. Then unpins `from`, unless the client passed `unpin=false` or the CIDs are equal.
 pub(super) async fn update(shared: &Shared, api: &Arc<dyn ClusterApi>, query: &Query) -> super::Response {
@@ -62,7 +63,7 @@ async fn perform(
     if keeps || from == to {
         return Ok((from, to));
     }
-    match wait(&**api, to, PATIENCE).await {
+    match wait(&**api, to, RESPONSE_TIMEOUT).await {
         Some(true) => {
             api.unpin(from).await.map_err(crate::api::Error::after_other_writes)?;
         }
@@ -81,7 +82,7 @@ async fn perform(
 }
 
 async fn unpin_later(api: &dyn ClusterApi, from: Cid, to: Cid) {
-    if wait(api, to, GIVE_UP_AFTER).await != Some(true) {
+    if wait(api, to, BACKGROUND_TIMEOUT).await != Some(true) {
         warn!(target: "ipfsproxy", %from, %to, "the updated pin did not succeed: the old one stays");
         return;
     }
@@ -91,9 +92,9 @@ async fn unpin_later(api: &dyn ClusterApi, from: Cid, to: Cid) {
 }
 
 /// Polls a pin's status. Returns `Some(true)` once it is pinned, `Some(false)` if it failed, and `None` on timeout.
-async fn wait(api: &dyn ClusterApi, cid: Cid, patience: Duration) -> Option<bool> {
-    let until = Instant::now() + patience;
-    let mut pause = LOOK_EVERY;
+async fn wait(api: &dyn ClusterApi, cid: Cid, timeout: Duration) -> Option<bool> {
+    let until = Instant::now() + timeout;
+    let mut pause = INITIAL_POLL_INTERVAL;
     loop {
         if let Ok(info) = api.status(cid, false).await {
             let statuses: Vec<TrackerStatus> = info.peer_map.values().map(|peer| peer.status).collect();
@@ -111,6 +112,6 @@ async fn wait(api: &dyn ClusterApi, cid: Cid, patience: Duration) -> Option<bool
             return None;
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LOOK_EVERY_MAX);
+        pause = (pause * 2).min(MAX_POLL_INTERVAL);
     }
 }

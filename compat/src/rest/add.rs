@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_answer_that_is_not_streamed_is_bounded() {
+    async fn buffered_response_is_bounded() {
         let outputs = |n: usize| {
             let output = AddedOutput { name: "n".repeat(100), ..AddedOutput::default() };
             futures::stream::iter(vec![Ok(output); n]).boxed()

@@ -21,7 +21,7 @@ use crate::http::respond::{self, Body, Subscription};
 use crate::types::{Event, EventBatch, EventFilter, EventForm, EventKind};
 
 /// Idle time after which a heartbeat is sent.
-const ALIVE_EVERY: Duration = Duration::from_secs(15);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The media type that a browser's `EventSource` requests.
 const EVENT_STREAM: &str = "text/event-stream";
@@ -58,13 +58,13 @@ pub(super) async fn events(call: Call) -> Answer {
         )));
     }
     let kind = if feed.is_gone { EventKind::Missed } else { EventKind::Alive };
-    let first = one(kind, feed.after, form);
+    let first = encode_marker(kind, feed.after, form);
     let reader = Reader {
         batches: feed.batches,
         filter,
         form,
         last_id: feed.after,
-        alive_at: Instant::now() + ALIVE_EVERY,
+        heartbeat_at: Instant::now() + HEARTBEAT_INTERVAL,
     };
     let frames = stream::once(async move { first }).chain(stream::unfold(reader, Reader::next));
     let mut response = http::Response::new(Body::frames(frames.map(|bytes| Ok(Frame::data(bytes)))));
@@ -96,7 +96,7 @@ fn wants_sse(headers: &HeaderMap) -> bool {
 }
 
 /// Encodes a marker event that is sent only to this reader.
-fn one(kind: EventKind, id: u64, form: EventForm) -> Bytes {
+fn encode_marker(kind: EventKind, id: u64, form: EventForm) -> Bytes {
     EventBatch::new(vec![Event::mark(kind, id)]).whole(form)
 }
 
@@ -106,23 +106,23 @@ struct Reader {
     filter: EventFilter,
     form: EventForm,
     last_id: u64,
-    alive_at: Instant,
+    heartbeat_at: Instant,
 }
 
 impl Reader {
     async fn next(mut self) -> Option<(Bytes, Self)> {
         loop {
-            let bytes = match timeout_at(self.alive_at, self.batches.next()).await {
+            let bytes = match timeout_at(self.heartbeat_at, self.batches.next()).await {
                 Ok(batch) => {
                     let batch = batch?;
                     let bytes = batch.encode(self.form, &self.filter, self.last_id);
                     self.last_id = batch.last_id().unwrap_or(self.last_id).max(self.last_id);
                     bytes
                 }
-                Err(_) => one(EventKind::Alive, self.last_id, self.form),
+                Err(_) => encode_marker(EventKind::Alive, self.last_id, self.form),
             };
             if !bytes.is_empty() {
-                self.alive_at = Instant::now() + ALIVE_EVERY;
+                self.heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
                 return Some((bytes, self));
             }
         }

@@ -39,7 +39,7 @@ pub(super) async fn summary(call: Call) -> Answer {
 
 /// Handles `GET /health/audit`.
 pub(super) async fn audit(call: Call) -> Answer {
-    let is_whole = match call.query.get("all") {
+    let include_healthy = match call.query.get("all") {
         "" | "false" => false,
         "true" => true,
         other => {
@@ -49,7 +49,7 @@ pub(super) async fn audit(call: Call) -> Answer {
             )));
         }
     };
-    Ok(respond::stream(call.api.audit(is_whole), document).await)
+    Ok(respond::stream(call.api.audit(include_healthy), document).await)
 }
 
 /// Handles `GET /health/activity`.

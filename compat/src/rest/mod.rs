@@ -15,12 +15,12 @@ mod error;
 mod events;
 mod health;
 mod moves;
-mod page;
 mod peers;
 mod pins;
 mod query;
 mod status;
 mod tokens;
+mod ui;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,14 +33,13 @@ use crate::access::{Caller, Permission};
 use crate::api::ClusterApi;
 use crate::config::HttpApi;
 use crate::go::query::Query;
-use crate::http::auth;
 use crate::http::conn::{Layer, Request};
 use crate::http::log::Facility;
 use crate::http::mux::Params;
-use crate::http::openapi;
 use crate::http::respond::{self, Response};
 pub use crate::http::server::Error;
 use crate::http::server::{self, Server, Site};
+use crate::http::{auth, openapi};
 use crate::types::Scope;
 
 /// The result of a request handler.
@@ -260,7 +259,7 @@ pub struct Rest(Server);
 
 impl Rest {
     /// Creates a server on top of `api`. Relative paths in `config` are resolved against `base_dir`.
-    pub fn new(config: &HttpApi, folder: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
+    pub fn new(config: &HttpApi, base_dir: &Path, api: Arc<dyn ClusterApi>) -> Result<Self, Error> {
         let cluster = Some(Arc::clone(&api));
         let answer: server::Answer<Endpoint> = Arc::new(move |endpoint, call| {
             let server::Call { params, query, request } = call;
@@ -268,10 +267,10 @@ impl Rest {
                 endpoint.answer(Call { api: Caller::api_for(&request, &api), params, query, request });
             async move { answer.await.unwrap_or_else(Failure::into_response) }.boxed()
         });
-        let front: Option<Layer> = config.ui.then_some(page::layer);
+        let front: Option<Layer> = config.ui.then_some(ui::layer);
         let document = error::document;
         let site = Site { facility: Facility::RestApi, routes: &ROUTES, answer, document, front };
-        Ok(Self(Server::with_permissions(config, folder, site, cluster, Self::permissions())?))
+        Ok(Self(Server::with_permissions(config, base_dir, site, cluster, Self::permissions())?))
     }
 }
 

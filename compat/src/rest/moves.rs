@@ -10,7 +10,7 @@ use crate::http::respond;
 
 /// Handles `POST /peers/{peer}/drain`.
 pub(super) async fn drain(call: Call) -> Answer {
-    let to = given(call.query.get("to"));
+    let to = non_empty(call.query.get("to"));
     Ok(respond::json(StatusCode::OK, &call.api.drain(call.params.get("peer"), to).await?))
 }
 
@@ -28,10 +28,10 @@ pub(super) async fn drained(call: Call) -> Answer {
 /// Handles `POST /pins/{hash}/move`.
 pub(super) async fn move_pin(call: Call) -> Answer {
     let (cid, _) = target(&call)?;
-    let Some(to) = given(call.query.get("to")) else {
+    let Some(to) = non_empty(call.query.get("to")) else {
         return Err(Failure::bad_request("parameter to is missing: the peer that gets the copy"));
     };
-    let from = given(call.query.get("from"));
+    let from = non_empty(call.query.get("from"));
     Ok(respond::json(StatusCode::OK, &call.api.move_pin(cid, to, from).await?))
 }
 
@@ -45,7 +45,7 @@ pub(super) async fn rebalance(call: Call) -> Answer {
             return Err(Failure::bad_request(text));
         }
     };
-    let max_bytes = given(call.query.get("max-bytes")).map(|text| {
+    let max_bytes = non_empty(call.query.get("max-bytes")).map(|text| {
         let refused = || format!("parameter max-bytes is no number of bytes: {}", quote(text));
         text.parse().map_err(|_| Failure::bad_request(refused()))
     });
@@ -59,7 +59,7 @@ pub(super) async fn progress(call: Call) -> Answer {
 
 /// Handles `DELETE /moves` and `DELETE /moves/{hash}`.
 pub(super) async fn cancel(call: Call) -> Answer {
-    let cid = given(call.params.get("hash")).map(|_| target(&call)).transpose()?.map(|(cid, _)| cid);
+    let cid = non_empty(call.params.get("hash")).map(|_| target(&call)).transpose()?.map(|(cid, _)| cid);
     Ok(respond::json(StatusCode::OK, &call.api.cancel_moves(cid).await?))
 }
 
@@ -79,6 +79,6 @@ pub(super) async fn safe_to_stop(call: Call) -> Answer {
 }
 
 /// Returns a parameter's value, or `None` if it is empty.
-fn given(text: &str) -> Option<&str> {
+fn non_empty(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bodies_are_read_as_gos_decoder_reads_them() {
+    fn body_parsing_matches_go() {
         let cases = [
             (r#"{"peer_id":"a"}"#, Some("a")),
             (r#"{"PEER_ID":"a","x":[1],"peer_id":"b"} trailing"#, Some("b")),

@@ -12,7 +12,7 @@ use crate::types::{Cid, NOT_UTF8, Pin, PinEdit, PinOptions, parse_cid};
 /// Handles `POST /pins/{hash}`.
 pub(super) async fn pin(call: Call) -> Answer {
     let (cid, options) = target(&call)?;
-    check_texts(&call)?;
+    check_utf8(&call)?;
     let pin = call.api.pin(Pin::with_options(cid, options)).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }
@@ -21,7 +21,7 @@ pub(super) async fn pin(call: Call) -> Answer {
 pub(super) async fn edit(call: Call) -> Answer {
     let cid = cid(&call)?;
     let edit = PinEdit::from_query(&call.query).map_err(Failure::bad_request)?;
-    check_texts(&call)?;
+    check_utf8(&call)?;
     Ok(respond::json(StatusCode::OK, &call.api.edit(cid, edit).await?))
 }
 
@@ -35,7 +35,7 @@ pub(super) async fn unpin(call: Call) -> Answer {
 /// Handles `POST /pins/{keyType}/{path}`.
 pub(super) async fn pin_path(call: Call) -> Answer {
     let (path, options) = path_target(&call)?;
-    check_texts(&call)?;
+    check_utf8(&call)?;
     let pin = call.api.pin_path(&path, options).await?;
     Ok(respond::json(StatusCode::OK, &pin))
 }
@@ -59,7 +59,7 @@ pub(super) async fn remove_orphans(call: Call) -> Answer {
 }
 
 /// Rejects pin options that are not valid UTF-8, because they could not be stored unchanged.
-fn check_texts(call: &Call) -> Result<(), api::Error> {
+fn check_utf8(call: &Call) -> Result<(), api::Error> {
     match PinOptions::can_be_stored(&call.query) {
         true => Ok(()),
         false => Err(api::Error::internal(NOT_UTF8)),
@@ -91,8 +91,8 @@ fn path_target(call: &Call) -> Result<(String, PinOptions), Failure> {
 
 /// Validates and normalises an IPFS path as boxo does.
 fn parse_path(namespace: &str, rest: &str) -> Result<String, String> {
-    let whole = format!("/{namespace}/{rest}");
-    let path = ContentPath::parse(&whole, parse_cid).map_err(|error| format!("invalid path {error}"))?;
+    let full_path = format!("/{namespace}/{rest}");
+    let path = ContentPath::parse(&full_path, parse_cid).map_err(|error| format!("invalid path {error}"))?;
     Ok(path.to_string())
 }
 

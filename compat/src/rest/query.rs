@@ -25,7 +25,7 @@ const BATCH_PINS: usize = 64;
 const MAX_CANDIDATES: usize = 20_000;
 
 /// Maximum number of pins whose status is checked to fill one page of a status-filtered list.
-const MAX_LOOKED_AT: usize = 10_000;
+const MAX_SCANNED_PINS: usize = 10_000;
 
 /// Parses the request's pinset query. Returns `None` if the request has no query parameters.
 pub(super) fn of(call: &Call) -> std::result::Result<Option<PinQuery>, Failure> {
@@ -37,9 +37,9 @@ pub(super) async fn pins(call: Call, query: PinQuery, types: PinTypes) -> Answer
     let (source, query) = (Source { api: call.api, candidates: None }, PinQuery { types, ..query });
     if query.limit.is_some() {
         let page = source.page(query).await?;
-        return Ok(answer(stream_of(page.items), page.next).await);
+        return Ok(page_response(stream_of(page.items), page.next).await);
     }
-    Ok(answer(source.every_page(query).map_ok(stream_of).try_flatten().boxed(), None).await)
+    Ok(page_response(source.every_page(query).map_ok(stream_of).try_flatten().boxed(), None).await)
 }
 
 /// Handles `GET /pins` with a query, returning the statuses of the matching pins.
@@ -49,16 +49,16 @@ pub(super) async fn statuses(call: Call, mut query: PinQuery, filter: TrackerSta
         Source { candidates: candidates(&*api, &query, filter, is_local).await?, api: Arc::clone(&api) };
     let infos_of = move |pins: Vec<Pin>| statuses_of(Arc::clone(&api), &pins, filter, is_local);
     let Some(limit) = query.limit else {
-        return Ok(answer(source.every_page(query).map_ok(infos_of).try_flatten().boxed(), None).await);
+        return Ok(page_response(source.every_page(query).map_ok(infos_of).try_flatten().boxed(), None).await);
     };
-    let (mut infos, mut n_looked_at) = (Vec::new(), 0);
+    let (mut infos, mut n_scanned) = (Vec::new(), 0);
     loop {
         let page = source.page(PinQuery { limit: Some(limit - infos.len()), ..query.clone() }).await?;
-        n_looked_at += page.items.len();
+        n_scanned += page.items.len();
         infos.extend(infos_of(page.items).collect::<Vec<_>>().await);
         match page.next {
-            Some(cursor) if infos.len() < limit && n_looked_at < MAX_LOOKED_AT => query.cursor = cursor,
-            next => return Ok(answer(stream::iter(infos).boxed(), next).await),
+            Some(cursor) if infos.len() < limit && n_scanned < MAX_SCANNED_PINS => query.cursor = cursor,
+            next => return Ok(page_response(stream::iter(infos).boxed(), next).await),
         }
     }
 }
@@ -79,8 +79,9 @@ async fn candidates(
     }
     // Listing unexpectedly unpinned pins needs the daemon's full pin list, so the threshold is higher. The other
     // statuses come from the trackers' tables.
-    let n_many = if filter.matches(TrackerStatus::UNEXPECTEDLY_UNPINNED) { MAX_LOOKED_AT } else { PAGE_PINS };
-    let first = PinQuery { limit: Some(n_many), cursor: String::new(), ..query.clone() };
+    let threshold =
+        if filter.matches(TrackerStatus::UNEXPECTEDLY_UNPINNED) { MAX_SCANNED_PINS } else { PAGE_PINS };
+    let first = PinQuery { limit: Some(threshold), cursor: String::new(), ..query.clone() };
     if api.find_pins(first).await?.next.is_none() {
         return Ok(None);
     }
@@ -154,7 +155,10 @@ impl Source {
     }
 }
 
-async fn answer<T: Document + Send + 'static>(items: Items<T>, next: Option<String>) -> respond::Response {
+async fn page_response<T: Document + Send + 'static>(
+    items: Items<T>,
+    next: Option<String>,
+) -> respond::Response {
     let mut response = respond::stream(items, document).await;
     if let Some(next) = next.and_then(|next| HeaderValue::try_from(next).ok()) {
         response.headers_mut().insert(X_NEXT_CURSOR, next);

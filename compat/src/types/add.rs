@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_read_with_the_references_defaults() -> Result<(), String> {
+    fn parameter_defaults_match_go() -> Result<(), String> {
         let params = parse("")?;
         assert!(params.stream_channels && !params.raw_leaves && !params.shard);
         assert_eq!((params.chunker.as_str(), params.hash.as_str()), ("size-262144", "sha2-256"));
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_bad_parameter_is_named_with_the_references_message() {
+    fn first_invalid_parameter_gets_go_message() {
         let cases = [
             ("shard=x&shard-size=x", "parameter shard_size is invalid"),
             ("layout=x&format=x", "layout parameter is invalid"),

@@ -6,18 +6,16 @@
 use std::fmt;
 use std::net::IpAddr;
 
+pub use multiaddr::Multiaddr;
+use multiaddr::Protocol;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub use multiaddr::Multiaddr;
-use multiaddr::Protocol;
-
-use super::PeerId;
-use super::base;
 use super::cid::{parse_cid, read_multihash};
 use super::length::{MAX_MULTIADDR_BYTES, check_length, excerpt};
 use super::memo::{Memo, memo, with_text};
 use super::peer::{parse_base58_hash, peer_text, unusable_hash};
+use super::{PeerId, base};
 use crate::go::query::{escape, unescape};
 use crate::go::quote::quote;
 
@@ -315,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_addresses_are_refused_with_gos_message() {
+    fn invalid_address_errors_match_go() {
         let cases = [
             ("x", r#"failed to parse multiaddr "x": must begin with /"#),
             ("", r#"failed to parse multiaddr "": empty multiaddr"#),

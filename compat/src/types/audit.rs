@@ -69,26 +69,26 @@ pub struct AuditPeer {
 impl AuditPeer {
     /// Creates the entry for an allocated peer that reported no status.
     fn silent(peer: PeerId, missing: &[MissingPeer]) -> Self {
-        let away = missing.iter().find(|away| away.id == peer);
+        let offline = missing.iter().find(|offline| offline.id == peer);
         Self {
             peer,
-            peername: away.map(|away| away.peername.clone()).unwrap_or_default(),
+            peername: offline.map(|offline| offline.peername.clone()).unwrap_or_default(),
             status: TrackerStatus::CLUSTER_ERROR,
-            error: if away.is_some() { "the peer is away" } else { "the peer is not a member at present" }
+            error: if offline.is_some() { "the peer is away" } else { "the peer is not a member at present" }
                 .into(),
-            missing_since: away.map(|away| away.missing_since),
+            missing_since: offline.map(|offline| offline.missing_since),
             retained: None,
         }
     }
 
     fn reported(peer: PeerId, short: &PinInfoShort, missing: &[MissingPeer]) -> Self {
-        let away = missing.iter().find(|away| away.id == peer);
+        let offline = missing.iter().find(|offline| offline.id == peer);
         Self {
             peer,
             peername: short.peername.clone(),
             status: short.status,
             error: short.error.clone(),
-            missing_since: away.map(|away| away.missing_since),
+            missing_since: offline.map(|offline| offline.missing_since),
             retained: short.retained.clone(),
         }
     }
@@ -135,7 +135,7 @@ impl AuditRow {
         }
         let is_everywhere = pin.is_pin_everywhere();
         let silent: Vec<PeerId> = match is_everywhere {
-            true => missing.iter().map(|away| away.id).collect(),
+            true => missing.iter().map(|offline| offline.id).collect(),
             false => pin.allocations.clone().unwrap_or_default(),
         };
         for peer in silent.into_iter().filter(|peer| !info.peer_map.contains_key(&peer.to_string())) {
@@ -221,27 +221,27 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_counted_against_the_allocations_and_the_factors() {
+    fn replicas_are_compared_with_allocations_and_factors() {
         const PINNED: TrackerStatus = TrackerStatus::PINNED;
         const REMOTE: TrackerStatus = TrackerStatus::REMOTE;
         let [a, b, c, d] = [(); 4].map(|()| PeerId::random());
-        let away = [MissingPeer { id: d, peername: "d".into(), missing_since: Time::now() }];
+        let offline = [MissingPeer { id: d, peername: "d".into(), missing_since: Time::now() }];
         let two = pin(1, 2, &[a, b]);
-        assert_eq!(figures(&two, &[(a, PINNED), (b, PINNED), (c, REMOTE)], &away), [1, 2, 2, 0, 0, 0]);
+        assert_eq!(figures(&two, &[(a, PINNED), (b, PINNED), (c, REMOTE)], &offline), [1, 2, 2, 0, 0, 0]);
         assert_eq!(figures(&two, &[(a, PINNED), (b, TrackerStatus::PIN_ERROR)], &[]), [1, 2, 1, 1, 0, 1]);
         // An allocated peer is offline, and an unallocated peer cannot remove its replica.
         let moved = pin(2, 2, &[a, d]);
         let rows = [(a, PINNED), (b, TrackerStatus::UNPIN_ERROR)];
-        assert_eq!(figures(&moved, &rows, &away), [2, 2, 2, 1, 1, 2]);
+        assert_eq!(figures(&moved, &rows, &offline), [2, 2, 2, 1, 1, 2]);
         // Having fewer allocations than the maximum is fine, but fewer than the minimum counts as missing.
         assert_eq!(figures(&pin(1, 3, &[a]), &[(a, PINNED)], &[]), [1, 3, 1, 0, 0, 0]);
         assert_eq!(figures(&pin(2, 3, &[a]), &[(a, PINNED)], &[]), [2, 3, 1, 1, 0, 0]);
         assert_eq!(figures(&pin(1, 1, &[a, b]), &[(a, PINNED), (b, PINNED)], &[]), [1, 1, 2, 0, 1, 0]);
-        assert_eq!(figures(&pin(-1, -1, &[]), &[(a, PINNED), (b, PINNED)], &away), [3, 3, 2, 1, 0, 1]);
+        assert_eq!(figures(&pin(-1, -1, &[]), &[(a, PINNED), (b, PINNED)], &offline), [3, 3, 2, 1, 0, 1]);
         let mut expired = two.clone();
         expired.options.expire_at = Time::from_unix_nanos(1);
         assert_eq!(figures(&expired, &[(a, PINNED), (b, REMOTE)], &[]), [1, 2, 1, 0, 0, 1]);
-        let row = AuditRow::compose(&moved, &info(&rows), &away, Time::now());
+        let row = AuditRow::compose(&moved, &info(&rows), &offline, Time::now());
         let named: Vec<_> = row.peers.iter().map(|peer| (peer.peer, peer.missing_since.is_some())).collect();
         assert_eq!(named, [(b, false), (d, true)]);
         assert_eq!(row.peers[1].peername, "d");

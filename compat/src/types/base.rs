@@ -39,16 +39,16 @@ impl Text {
     /// Appends `prefix`, then `bytes` in lower-case base32 without padding.
     pub(crate) fn push_base32(&mut self, prefix: u8, bytes: &[u8]) {
         self.push(prefix);
-        let (whole, rest) = bytes.as_chunks::<5>();
-        let n_whole = whole.len() * 8;
-        if let Some(places) = self.bytes.get_mut(self.len..self.len + n_whole) {
-            for (place, [a, b, c, d, e]) in places.as_chunks_mut::<8>().0.iter_mut().zip(whole) {
+        let (groups, rest) = bytes.as_chunks::<5>();
+        let n_group_digits = groups.len() * 8;
+        if let Some(slots) = self.bytes.get_mut(self.len..self.len + n_group_digits) {
+            for (slot, [a, b, c, d, e]) in slots.as_chunks_mut::<8>().0.iter_mut().zip(groups) {
                 let bits = u64::from_be_bytes([0, 0, 0, *a, *b, *c, *d, *e]);
-                for (i, digit) in place.iter_mut().enumerate() {
+                for (i, digit) in slot.iter_mut().enumerate() {
                     *digit = BASE32_STD[(bits >> (35 - 5 * i) & 31) as usize];
                 }
             }
-            self.len += n_whole;
+            self.len += n_group_digits;
         }
         if rest.is_empty() {
             return;
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_characters_are_named_as_go_names_them() {
+    fn invalid_character_errors_match_go() {
         let cases = [
             ("abc", "selected encoding not supported"),
             ("h123", "selected encoding not supported"),

@@ -1,9 +1,8 @@
 //! Parsing, formatting and JSON encoding of CIDs, compatible with go-cid.
 
+pub use cid::Cid;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-pub use cid::Cid;
 
 use super::base::{self, Text};
 use super::cid_fast;
@@ -21,11 +20,11 @@ pub fn parse_cid(text: &str) -> Result<Cid, String> {
 
 /// Like [`parse_cid`], for input that may not be valid UTF-8.
 pub fn parse_cid_bytes(text: &[u8]) -> Result<Cid, String> {
-    cid_fast::parse(text).map_or_else(|| parse_carefully(text), Ok)
+    cid_fast::parse(text).map_or_else(|| parse_general(text), Ok)
 }
 
 /// The general CID parser, which accepts every encoding and produces the error messages.
-pub(super) fn parse_carefully(text: &[u8]) -> Result<Cid, String> {
+pub(super) fn parse_general(text: &[u8]) -> Result<Cid, String> {
     let invalid = |error: String| format!("invalid cid: {error}");
     if text.len() < 2 {
         return Err(invalid("cid too short".into()));
@@ -179,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_cids_are_refused_with_the_texts_of_go_cid() {
+    fn invalid_cid_errors_match_go() {
         let cases = [
             ("", "invalid cid: cid too short"),
             ("x", "invalid cid: cid too short"),

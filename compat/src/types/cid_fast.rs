@@ -73,8 +73,8 @@ fn parse_v0(text: &[u8]) -> Option<Cid> {
         carry_in(digits)?;
     }
     let mut bytes = [0u8; 36];
-    for (place, limb) in bytes.chunks_mut(4).zip(limbs.iter().rev()) {
-        place.copy_from_slice(&limb.to_be_bytes());
+    for (slot, limb) in bytes.chunks_mut(4).zip(limbs.iter().rev()) {
+        slot.copy_from_slice(&limb.to_be_bytes());
     }
     match bytes.split_first_chunk()? {
         ([0, 0, SHA2_256, 32], digest) => Cid::new_v0(hash(digest)?).ok(),
@@ -89,7 +89,7 @@ fn parse_v1(digits: &[u8]) -> Option<Cid> {
     if !(bytes.len() - 1..=bytes.len()).contains(&n_bytes) || matches!(digits.len() % 8, 1 | 3 | 6) {
         return None;
     }
-    for (place, group) in bytes.chunks_mut(5).zip(digits.chunks(8)) {
+    for (slot, group) in bytes.chunks_mut(5).zip(digits.chunks(8)) {
         let (mut bits, mut seen) = (0u64, 0);
         for digit in group {
             let digit = BASE32[usize::from(*digit)];
@@ -100,8 +100,8 @@ fn parse_v1(digits: &[u8]) -> Option<Cid> {
             return None;
         }
         let bits = bits << (64 - 5 * group.len());
-        let n_bytes = (group.len() * 5 / 8).min(place.len());
-        place[..n_bytes].copy_from_slice(&bits.to_be_bytes()[..n_bytes]);
+        let n_bytes = (group.len() * 5 / 8).min(slot.len());
+        slot[..n_bytes].copy_from_slice(&bits.to_be_bytes()[..n_bytes]);
     }
     let (codec, rest) = match &bytes[..n_bytes] {
         [1, codec, rest @ ..] if *codec < 0x80 => (u64::from(*codec), rest),
@@ -125,7 +125,7 @@ fn hash(digest: &[u8]) -> Option<multihash::Multihash<64>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::cid::parse_carefully;
+    use super::super::cid::parse_general;
     use super::*;
 
     fn digest(n: u64) -> [u8; 32] {
@@ -137,28 +137,25 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_spellings_are_read_as_the_careful_reader_reads_them() {
+    fn fast_path_agrees_with_general_parser() {
         for n in 0..500 {
             let hash = hash(&digest(n)).unwrap();
             for codec in [0x55, 0x70, 0x71, 0x80, 0x129, 0x3fff] {
                 let cid = Cid::new_v1(codec, hash);
                 let text = cid.to_string();
                 assert_eq!(parse(text.as_bytes()), Some(cid), "{text}");
-                assert_eq!(parse_carefully(text.as_bytes()), Ok(cid));
+                assert_eq!(parse_general(text.as_bytes()), Ok(cid));
                 let upper = format!("b{}", text[1..].to_uppercase());
-                assert_eq!(
-                    parse(upper.as_bytes()).ok_or_else(String::new),
-                    parse_carefully(upper.as_bytes())
-                );
+                assert_eq!(parse(upper.as_bytes()).ok_or_else(String::new), parse_general(upper.as_bytes()));
             }
             let cid = Cid::new_v0(hash).unwrap();
             assert_eq!(parse(cid.to_string().as_bytes()), Some(cid));
-            assert_eq!(parse_carefully(cid.to_string().as_bytes()), Ok(cid));
+            assert_eq!(parse_general(cid.to_string().as_bytes()), Ok(cid));
         }
     }
 
     #[test]
-    fn a_damaged_text_is_never_read_otherwise_than_by_the_careful_reader() {
+    fn fast_path_agrees_with_general_parser_on_corrupt_input() {
         let v1 = Cid::new_v1(0x70, hash(&digest(1)).unwrap()).to_string();
         let v0 = Cid::new_v0(hash(&digest(2)).unwrap()).unwrap().to_string();
         for text in [v0, v1] {
@@ -167,11 +164,11 @@ mod tests {
                     let mut damaged = text.clone().into_bytes();
                     damaged[at] = byte;
                     if let Some(cid) = parse(&damaged) {
-                        assert_eq!(parse_carefully(&damaged), Ok(cid), "{}", damaged.escape_ascii());
+                        assert_eq!(parse_general(&damaged), Ok(cid), "{}", damaged.escape_ascii());
                     }
                     damaged.truncate(at);
                     if let Some(cid) = parse(&damaged) {
-                        assert_eq!(parse_carefully(&damaged), Ok(cid), "{}", damaged.escape_ascii());
+                        assert_eq!(parse_general(&damaged), Ok(cid), "{}", damaged.escape_ascii());
                     }
                 }
             }

@@ -219,7 +219,7 @@ mod tests {
     const TEXTS: [&str; 8] =
         ["", "plain", "12345678\"", "<a>&b", "\u{1}\t\n\\", "é\u{2028}\u{2029}ß", "\u{7f}", "tail\u{1f}"];
 
-    fn same<T: Document>(value: &T) {
+    fn assert_matches_serde<T: Document>(value: &T) {
         let mut written = b"before".to_vec();
         value.write_json(&mut written);
         assert_eq!(String::from_utf8(written).unwrap(), format!("before{}", json::to_string(value)));
@@ -255,14 +255,14 @@ mod tests {
             });
             pin.options.pin_update = (n % 2 == 0).then_some(cids[0]);
             pin.options.origins = [None, Some(vec![]), Some(addrs.clone())][n % 3].clone();
-            same(&pin);
+            assert_matches_serde(&pin);
         }
     }
 
     #[test]
     fn statuses_are_written_as_serde_writes_them() {
         let peer = parse_peer_id(PEERS[0]).unwrap();
-        same(&GlobalPinInfo::default());
+        assert_matches_serde(&GlobalPinInfo::default());
         for n in 0..40u64 {
             let text = TEXTS[n as usize % 8];
             let mut info = GlobalPinInfo {
@@ -288,8 +288,8 @@ mod tests {
             }
             info.allocations = (n % 2 == 0).then(|| vec![peer]);
             info.cid = (n % 4 != 0).then(|| parse_cid("bafkqab3uoj2xg5dfmq").unwrap());
-            same(&info);
+            assert_matches_serde(&info);
         }
-        same(&7u32);
+        assert_matches_serde(&7u32);
     }
 }

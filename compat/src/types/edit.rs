@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_named_stays() {
+    fn omitted_options_are_unchanged() {
         let mut options = PinOptions {
             name: "docs".into(),
             replication_factor_min: 2,
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn edits_survive_their_query() {
+    fn edits_round_trip_through_query() {
         let origin = "/ip4/10.0.0.1/tcp/1/p2p/12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
         let all = format!(
             "name=a%26b&replication-min=-1&replication-max=-1&expire-at=2100-01-01T00:00:00Z&meta-k=&remove-meta=x&remove-meta=y&origins={origin}"
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_changed_is_named() {
+    fn invalid_edit_errors_name_the_parameter() {
         for (query, expected) in [
             ("mode=direct", r#"an edit cannot change "mode""#),
             ("meta-=1", r#"an edit cannot change "meta-""#),

@@ -211,7 +211,7 @@ impl Event {
     pub fn pinned(pin: &Pin) -> Self {
         Self {
             cid: Some(pin.cid),
-            name: clipped(&pin.options.name),
+            name: truncated(&pin.options.name),
             allocations: Some(pin.allocations.clone().unwrap_or_default()),
             ..Self::new(EventKind::Pinned)
         }
@@ -237,31 +237,31 @@ impl Event {
         let has_failed = status.0 & TrackerStatus::ERROR.0 != 0;
         Self {
             cid: Some(pin.cid),
-            name: clipped(&pin.options.name),
+            name: truncated(&pin.options.name),
             status: Some(status),
-            error: clipped(error),
+            error: truncated(error),
             ..Self::new(if has_failed { EventKind::Error } else { EventKind::State })
         }
     }
 
     /// Creates the event for an expired metric.
     pub fn alert(metric: &Metric) -> Self {
-        Self { peer: metric.peer, metric: clipped(&metric.name), ..Self::new(EventKind::Alert) }
+        Self { peer: metric.peer, metric: truncated(&metric.name), ..Self::new(EventKind::Alert) }
     }
 
     /// Creates the event for a write request made with a scoped token.
     pub fn write(token: &str, request: &str) -> Self {
-        Self { name: clipped(request), token: token.to_owned(), ..Self::new(EventKind::Write) }
+        Self { name: truncated(request), token: token.to_owned(), ..Self::new(EventKind::Write) }
     }
 
     /// Sets the peer that the event concerns.
     #[must_use]
     pub fn of(self, peer: PeerId, peername: &str) -> Self {
-        Self { peer: Some(peer), peername: clipped(peername), ..self }
+        Self { peer: Some(peer), peername: truncated(peername), ..self }
     }
 }
 
-fn clipped(text: &str) -> String {
+fn truncated(text: &str) -> String {
     match text.char_indices().nth(MAX_TEXT_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn names_with_line_ends_and_markup_stay_within_their_line() {
+    fn newlines_and_markup_in_names_are_escaped() {
         let name = "a\r\n\ndata: <script>\u{2028}";
         let batch = EventBatch::new(vec![named(7, name), named(8, "b")]);
         let sse = batch.encode(EventForm::Sse, &EventFilter::default(), 0);
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_batches_are_shared_and_others_are_cut_to_what_is_wanted() {
+    fn unfiltered_batches_are_shared_and_others_are_filtered() {
         let peer: PeerId = PEER.parse().unwrap();
         let up = Event { id: 9, ..Event::new(EventKind::PeerUp).of(peer, "x") };
         let batch = EventBatch::new(vec![named(7, "a"), named(8, "b"), up]);
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_name_what_they_cannot_read() {
+    fn filter_errors_name_the_invalid_item() {
         let refused = |kinds, cids, peers| EventFilter::parse(kinds, cids, peers).unwrap_err();
         assert!(
             refused("pinned,x", "", "").starts_with("there are no events of type \"x\"; there are alive, ")
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_of_later_versions_are_read_and_long_texts_are_cut() {
+    fn unknown_kinds_are_accepted_and_long_texts_are_truncated() {
         let event: Event =
             serde_json::from_str(r#"{"id":1,"type":"moon","at":"2026-05-01T10:00:00Z"}"#).unwrap();
         assert_eq!((event.kind, event.name.as_str()), (EventKind::Unknown, ""));

@@ -94,13 +94,13 @@ mod tests {
     use crate::go::json;
 
     #[test]
-    fn an_empty_peer_prints_nulls_and_empty_texts() {
+    fn default_id_serializes_to_nulls_and_empty_strings() {
         let expected = r#"{"id":"","addresses":null,"cluster_peers":null,"cluster_peers_addresses":null,"version":"","commit":"","rpc_protocol_version":"","error":"","ipfs":{"addresses":null,"error":""},"peername":""}"#;
         assert_eq!(json::to_string(&Id::default()), expected);
     }
 
     #[test]
-    fn documents_of_the_reference_survive_a_round_trip() {
+    fn go_json_round_trips() {
         let text = r#"{"id":"12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M","addresses":["/ip4/127.0.0.1/tcp/9096/p2p/12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M"],"cluster_peers":["12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M"],"cluster_peers_addresses":[],"version":"1.1.6","commit":"","rpc_protocol_version":"/ipfscluster/1.0/rpc","error":"","ipfs":{"id":"12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM","addresses":["/ip4/127.0.0.1/tcp/4001/p2p/12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM"],"error":""},"peername":"cluster0"}"#;
         match serde_json::from_str::<Id>(text) {
             Ok(id) => assert_eq!(json::to_string(&id), text),

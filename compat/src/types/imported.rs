@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn types_and_modes_that_mean_nothing_are_refused_by_name() {
+    fn unknown_types_and_modes_are_rejected() {
         for (keys, expected) in [
             (r#","type":"recursive""#, "type \"recursive\" is not known; it can be pin, meta-pin"),
             (r#","type":"pin","mode":"indirect""#, "mode \"indirect\" is not known; it can be recursive or"),

@@ -106,17 +106,17 @@ pub struct PeerMap(Vec<(String, PinInfoShort)>);
 impl PeerMap {
     /// Returns the status on `peer`.
     pub fn get(&self, peer: &str) -> Option<&PinInfoShort> {
-        self.place(peer).ok().map(|at| &self.0[at].1)
+        self.search(peer).ok().map(|at| &self.0[at].1)
     }
 
     /// Returns whether the map has a status for `peer`.
     pub fn contains_key(&self, peer: &str) -> bool {
-        self.place(peer).is_ok()
+        self.search(peer).is_ok()
     }
 
     /// Inserts or replaces the status on `peer`.
     pub fn insert(&mut self, peer: String, short: PinInfoShort) {
-        match self.place(&peer) {
+        match self.search(&peer) {
             Ok(at) => self.0[at].1 = short,
             Err(at) => {
                 if self.0.is_empty() {
@@ -157,7 +157,7 @@ impl PeerMap {
         self.0.is_empty()
     }
 
-    fn place(&self, peer: &str) -> Result<usize, usize> {
+    fn search(&self, peer: &str) -> Result<usize, usize> {
         self.0.binary_search_by(|(known, _)| known.as_str().cmp(peer))
     }
 }
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_failed_does_not_erase_what_is_known_of_the_pin() -> Result<(), String> {
+    fn cluster_error_does_not_overwrite_pin_fields() -> Result<(), String> {
         let mut global = info(TrackerStatus::CLUSTER_ERROR, "first")?.into_global();
         assert_eq!(global.name, "first");
         global.add(info(TrackerStatus::PINNED, "second")?);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_of_the_reference_survive_a_round_trip() {
+    fn go_json_round_trips() {
         let text = r#"{"cid":"QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq","name":"hello","allocations":[],"origins":[],"created":"2026-05-01T10:00:00Z","metadata":{"k":"v"},"peer_map":{"12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M":{"peername":"cluster0","ipfs_peer_id":"12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM","ipfs_peer_addresses":["/ip4/172.18.0.2/tcp/4001/p2p/12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM"],"status":"pinned","timestamp":"2026-05-01T10:00:00Z","error":"","attempt_count":0,"priority_pin":false},"QmUZ13osndQ5uL4tPWHXe3iBgBgq9gfewcBMSCAuMBsDJ6":{"peername":"","status":"unexpectedly_unpinned","timestamp":"2026-05-01T10:00:00.5Z","error":"x","attempt_count":3,"priority_pin":true}}}"#;
         match serde_json::from_str::<GlobalPinInfo>(text) {
             Ok(info) => assert_eq!(json::to_string(&info), text),

@@ -58,7 +58,7 @@ mod tests {
 
     #[track_caller]
     fn check_refused<T>(result: Result<T, impl ToString>, limit: usize) {
-        let error = result.err().map(|error| error.to_string()).expect("the text is refused");
+        let error = result.err().map(|error| error.to_string()).expect("the text is rejected");
         assert!(error.len() < 400, "the error has {} bytes", error.len());
         assert!(error.contains(&format!("the limit is {limit}")), "{error}");
     }
@@ -108,7 +108,7 @@ mod tests {
     /// Peers exchange addresses in binary form without a length limit, so a long one must not make a listing
     /// unreadable.
     #[test]
-    fn a_document_may_hold_a_valid_multiaddress_above_the_limit() {
+    fn json_may_hold_valid_multiaddress_above_limit() {
         let text = format!("/dns/{}/tcp/1/p2p/{PEER}", "a".repeat(MAX_MULTIADDR_BYTES));
         check_refused(parse_multiaddr(&text), MAX_MULTIADDR_BYTES);
         let id: Id = serde_json::from_value(json!({ "addresses": [text] })).unwrap();
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_valid_texts_are_within_the_limits() {
+    fn longest_valid_inputs_are_within_limits() {
         let inline = Cid::new_v1(0x129, multihash::Multihash::wrap(0, &[0xff; 64]).unwrap());
         for base in [Base::Base2, Base::Base16Lower, Base::Base36Lower, Base::Base58Btc, Base::Base256Emoji] {
             assert_eq!(parse_cid(&multibase::encode(base, inline.to_bytes())), Ok(inline), "{base:?}");

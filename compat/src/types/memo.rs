@@ -7,14 +7,14 @@ use std::cell::RefCell;
 use std::thread::LocalKey;
 
 /// Number of cache slots, which is more than the number of peers in a large cluster.
-const PLACES: usize = 64;
+const N_SLOTS: usize = 64;
 
 /// One thread's cache of the formatted text of values of type `K`.
-pub(super) type Memo<K> = RefCell<[Option<(K, Box<str>)>; PLACES]>;
+pub(super) type Memo<K> = RefCell<[Option<(K, Box<str>)>; N_SLOTS]>;
 
 /// Returns an empty cache.
 pub(super) const fn memo<K>() -> Memo<K> {
-    RefCell::new([const { None }; PLACES])
+    RefCell::new([const { None }; N_SLOTS])
 }
 
 /// Calls `read` with the cached text of `key`, computing it with `text` on a miss. `bytes` is hashed to pick the slot.
@@ -25,10 +25,10 @@ pub(super) fn with_text<K: PartialEq + Clone, R>(
     text: impl FnOnce() -> String,
     read: impl FnOnce(&str) -> R,
 ) -> R {
-    memo.with_borrow_mut(|places| {
-        let slot = &mut places[place(bytes)];
+    memo.with_borrow_mut(|slots| {
+        let slot = &mut slots[slot_index(bytes)];
         match slot {
-            Some((kept, text)) if kept == key => read(text),
+            Some((cached, text)) if cached == key => read(text),
             slot => {
                 let text = text().into_boxed_str();
                 let (_, text) = slot.insert((key.clone(), text));
@@ -39,14 +39,14 @@ pub(super) fn with_text<K: PartialEq + Clone, R>(
 }
 
 /// Picks a cache slot by hashing eight-byte words with FNV-1a.
-fn place(bytes: &[u8]) -> usize {
+fn slot_index(bytes: &[u8]) -> usize {
     let (words, rest) = bytes.as_chunks::<8>();
     let words =
         words.iter().map(|word| u64::from_le_bytes(*word)).chain(rest.iter().map(|byte| u64::from(*byte)));
     let hash =
         words.fold(0xcbf2_9ce4_8422_2325, |hash: u64, word| (hash ^ word).wrapping_mul(0x0100_0000_01b3));
     // The high bits of the hash are the best mixed.
-    (hash >> 48) as usize % PLACES
+    (hash >> 48) as usize % N_SLOTS
 }
 
 #[cfg(test)]
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn every_value_gets_its_own_text_however_often_places_change() {
+    fn slot_collisions_never_return_wrong_text() {
         for round in 0..3 {
             for value in 0..500u64 {
                 let bytes = value.to_le_bytes();
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_in_its_place_is_not_printed_again() {
+    fn cached_value_is_not_formatted_again() {
         let mut n_printed = 0;
         for _ in 0..10 {
             with_text(

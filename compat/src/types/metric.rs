@@ -96,7 +96,7 @@ mod tests {
     use crate::go::json;
 
     #[test]
-    fn documents_of_the_reference_survive_a_round_trip() {
+    fn go_json_round_trips() {
         let text = r#"{"name":"freespace","peer":"12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M","value":"9876543210","expire":1795230991632766386,"valid":true,"weight":9876543210,"partitionable":false,"received_at":1795230961632766386}"#;
         match serde_json::from_str::<Metric>(text) {
             Ok(metric) => assert_eq!(json::to_string(&metric), text),
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_metric_counts_until_it_expires() {
+    fn metric_is_usable_until_it_expires() {
         let now = Time::from_unix(100, 0);
         let mut metric = Metric { valid: true, ..Metric::default() };
         metric.set_ttl(now, Duration::from_secs(5));

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_of_the_reference_survive_a_round_trip() {
+    fn go_json_round_trips() {
         round_trip::<Version>(r#"{"version":"1.1.6"}"#);
         round_trip::<Vec<Alert>>(
             r#"[{"name":"ping","peer":"QmUZ13osndQ5uL4tPWHXe3iBgBgq9gfewcBMSCAuMBsDJ6","value":"","expire":1795230959632083170,"valid":true,"weight":0,"partitionable":false,"received_at":1795230929632083270,"triggered_at":"2026-11-21T03:16:29.632083331Z"}]"#,

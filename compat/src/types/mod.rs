@@ -37,15 +37,13 @@ mod why;
 
 pub mod kubo;
 
-pub(crate) use self::addr::AddrsJson;
-pub(crate) use self::cid::CidJson;
-pub(crate) use self::query::folded;
-
 pub use self::activity::{Activity, FetchedPin, Waiting};
 pub use self::add::{AddParams, AddedOutput, DEFAULT_SHARD_SIZE, Format, Layout};
+pub(crate) use self::addr::AddrsJson;
 pub use self::addr::{Multiaddr, multiaddr_peer, multiaddr_text, parse_multiaddr};
 pub use self::audit::{AuditPeer, AuditRow};
 pub use self::base::Text;
+pub(crate) use self::cid::CidJson;
 pub use self::cid::{Cid, cid_text, parse_cid, parse_cid_bytes};
 pub use self::document::Document;
 pub use self::edit::PinEdit;
@@ -62,6 +60,7 @@ pub use self::options::{NOT_UTF8, PinMode, PinOptions};
 pub use self::orphan::Orphan;
 pub use self::peer::{PeerId, parse_peer_id};
 pub use self::pin::{Pin, PinDepth, PinType, PinTypes};
+pub(crate) use self::query::folded;
 pub use self::query::{
     MAX_PAGE_PINS, NameMatch, Page, PinQuery, PinSort, Shortlist, cid_begins, expires, is_cut, place,
     sorted_text, sorted_time,

@@ -1,9 +1,8 @@
 //! Parsing, formatting and JSON encoding of peer IDs, compatible with go-libp2p.
 
+pub use libp2p_identity::PeerId;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-pub use libp2p_identity::PeerId;
 
 use super::base::{self, Text};
 use super::cid::{inconsistent_length, parse_cid, read_multihash};
@@ -153,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_are_kept_are_those_of_their_peers() {
+    fn cached_peer_texts_are_correct() {
         let peers: Vec<PeerId> = (0..20u8)
             .map(|n| PeerId::from_multihash(multihash::Multihash::wrap(0x12, &[n; 32]).unwrap()).unwrap())
             .collect();
@@ -166,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_peer_ids_are_refused_with_gos_message() {
+    fn invalid_peer_id_errors_match_go() {
         let cases = [
             ("", "failed to parse peer ID: invalid cid: cid too short"),
             ("x", "failed to parse peer ID: invalid cid: cid too short"),

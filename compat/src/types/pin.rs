@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_of_the_reference_survive_a_round_trip() {
+    fn go_json_round_trips() {
         round_trip(
             r#"{"replication_factor_min":-1,"replication_factor_max":-1,"name":"","mode":"recursive","shard_size":0,"user_allocations":null,"expire_at":"0001-01-01T00:00:00Z","metadata":{},"pin_update":null,"origins":null,"cid":"QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq","type":"pin","allocations":[],"max_depth":-1,"reference":null,"timestamp":"2026-11-21T03:16:29.630103056Z"}"#,
         );
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn type_filters_are_read_as_the_reference_reads_them() {
+    fn type_filter_parsing_matches_go() {
         let cases = [
             ("", Some(30)),
             ("all", Some(30)),
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pin_without_cid_is_refused() {
+    fn pin_without_cid_is_rejected() {
         assert!(serde_json::from_str::<Pin>("{}").is_err());
         assert!(serde_json::from_str::<Pin>(r#"{"cid":null}"#).is_err());
         assert!(serde_json::from_str::<Pin>(r#"{"cid":"x"}"#).is_err());

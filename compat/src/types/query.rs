@@ -22,7 +22,7 @@ pub const MAX_PAGE_PINS: usize = 10_000;
 const META: &str = "meta-";
 
 /// Length of the checksum that ties a cursor to its query.
-const CHECK_BYTES: usize = 6;
+const CHECKSUM_BYTES: usize = 6;
 
 /// Number of leading bytes of a name or metadata entry that are significant for sorting.
 const MAX_TEXT_BYTES: usize = 255;
@@ -257,13 +257,14 @@ pub struct Page<T> {
 impl PinQuery {
     /// Parses query parameters. Returns `None` if none of them belongs to a pinset query.
     pub fn from_query(query: &Query) -> Result<Option<Self>, String> {
-        let is_ours = |key: &str| KEYS.contains(&key) || key.starts_with(META);
+        let is_query_key = |key: &str| KEYS.contains(&key) || key.starts_with(META);
         // Empty parameters are ignored, except for `meta-*`, which can search for an empty value.
-        let asks = |key: &str, value: &str| is_ours(key) && (!value.is_empty() || key.starts_with(META));
-        if !query.iter().any(|(key, value)| asks(key, value)) {
+        let is_set =
+            |key: &str, value: &str| is_query_key(key) && (!value.is_empty() || key.starts_with(META));
+        if !query.iter().any(|(key, value)| is_set(key, value)) {
             return Ok(None);
         }
-        if query.is_altered(is_ours) {
+        if query.is_altered(is_query_key) {
             return Err("the parameters of the query are not UTF-8".into());
         }
         let known = |names: &[&str]| names.join(", ");
@@ -379,13 +380,13 @@ impl PinQuery {
 
     /// Returns the effective sort order: `sort` if set, otherwise the order of the index that serves the filters.
     pub fn order(&self) -> PinSort {
-        let is_in_time = !self.after.is_zero() || !self.before.is_zero();
+        let has_time_bound = !self.after.is_zero() || !self.before.is_zero();
         match self.sort {
             Some(sort) => sort,
             // Index entries with the same value are ordered by CID.
             None if self.finds_by_value() => PinSort::Cid,
             None if !self.name.is_empty() => PinSort::Name,
-            None if is_in_time => PinSort::Created,
+            None if has_time_bound => PinSort::Created,
             None => PinSort::Cid,
         }
     }
@@ -442,7 +443,7 @@ impl PinQuery {
 
     /// Returns the cursor for the page that starts after the sort key `place`.
     pub fn cursor_at(&self, place: &[u8]) -> String {
-        let mut bytes = self.check(place).to_vec();
+        let mut bytes = self.checksum(place).to_vec();
         bytes.extend_from_slice(place);
         URL_SAFE_NO_PAD.encode(bytes)
     }
@@ -454,20 +455,20 @@ impl PinQuery {
         }
         let bytes = URL_SAFE_NO_PAD.decode(&self.cursor).ok();
         let place = bytes.as_deref().and_then(|bytes| {
-            let (check, place) = bytes.split_first_chunk::<CHECK_BYTES>()?;
-            (*check == self.check(place)).then(|| place.to_vec())
+            let (checksum, place) = bytes.split_first_chunk::<CHECKSUM_BYTES>()?;
+            (*checksum == self.checksum(place)).then(|| place.to_vec())
         });
         let refused = || format!("invalid cursor {}: it is not one of this query", quote(&self.cursor));
         place.map(Some).ok_or_else(refused)
     }
 
-    fn check(&self, place: &[u8]) -> [u8; CHECK_BYTES] {
+    fn checksum(&self, place: &[u8]) -> [u8; CHECKSUM_BYTES] {
         let query = Self { limit: None, cursor: String::new(), ..self.clone() };
         let text = format!("{} {}", query.types, query.to_query().encode());
         let hash = Sha256::new().chain_update(text).chain_update([0]).chain_update(place).finalize();
-        let mut check = [0; CHECK_BYTES];
-        check.copy_from_slice(&hash[..CHECK_BYTES]);
-        check
+        let mut checksum = [0; CHECKSUM_BYTES];
+        checksum.copy_from_slice(&hash[..CHECKSUM_BYTES]);
+        checksum
     }
 }
 
@@ -475,18 +476,18 @@ impl PinQuery {
 pub struct Shortlist<'q> {
     query: &'q PinQuery,
     order: PinSort,
-    behind: Option<Vec<u8>>,
+    start_after: Option<Vec<u8>>,
     limit: usize,
     found: BTreeMap<Vec<u8>, Pin>,
-    is_more: bool,
+    has_more: bool,
 }
 
 impl<'q> Shortlist<'q> {
     /// Creates an empty selection. Fails if the query's cursor is invalid.
     pub fn new(query: &'q PinQuery) -> Result<Self, String> {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
-        let (order, behind) = (query.order(), query.position()?);
-        Ok(Self { query, order, behind, limit, found: BTreeMap::new(), is_more: false })
+        let (order, start_after) = (query.order(), query.position()?);
+        Ok(Self { query, order, start_after, limit, found: BTreeMap::new(), has_more: false })
     }
 
     /// Offers a pin, which is kept if it belongs on the page so far.
@@ -496,13 +497,13 @@ impl<'q> Shortlist<'q> {
         }
         let Some(place) = self.order.place(&pin) else { return };
         let is_descending = self.query.is_descending;
-        let is_behind = |known: &Vec<u8>| if is_descending { place < *known } else { place > *known };
-        if !self.behind.as_ref().is_none_or(is_behind) {
+        let is_after = |known: &Vec<u8>| if is_descending { place < *known } else { place > *known };
+        if !self.start_after.as_ref().is_none_or(is_after) {
             return;
         }
         self.found.insert(place, pin);
         if self.found.len() > self.limit {
-            self.is_more = true;
+            self.has_more = true;
             let _ = if is_descending { self.found.pop_first() } else { self.found.pop_last() };
         }
     }
@@ -511,7 +512,7 @@ impl<'q> Shortlist<'q> {
     pub fn finish(self) -> Page<Pin> {
         let last =
             if self.query.is_descending { self.found.first_key_value() } else { self.found.last_key_value() };
-        let next = last.filter(|_| self.is_more).map(|(place, _)| self.query.cursor_at(place));
+        let next = last.filter(|_| self.has_more).map(|(place, _)| self.query.cursor_at(place));
         let mut items: Vec<Pin> = self.found.into_values().collect();
         if self.query.is_descending {
             items.reverse();

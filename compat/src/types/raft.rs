@@ -81,7 +81,7 @@ mod tests {
     use crate::go::json;
 
     #[test]
-    fn a_document_survives_both_ways() {
+    fn json_round_trips() {
         let peer = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
         let text = format!(
             r#"{{"peer":"{peer}","state":"follower","leader":"","term":3,"last_index":9,"applied_index":8,"members":[{{"peer":"{peer}","peername":"a","voter":true,"lag":null}}]}}"#

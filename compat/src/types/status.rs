@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn filters_are_read_as_the_reference_reads_them() {
+    fn status_filter_parsing_matches_go() {
         let cases = [
             ("", 0),
             ("undefined", 0),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_union_without_a_name_lists_what_it_touches() {
+    fn unnamed_union_lists_overlapping_statuses() {
         let cases = [
             (0, "undefined"),
             (16, "pinned"),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn an_undefined_status_matches_every_filter() {
+    fn undefined_status_matches_every_filter() {
         assert!(TrackerStatus::UNDEFINED.matches(TrackerStatus::PINNED));
         assert!(TrackerStatus::PINNED.matches(TrackerStatus::UNDEFINED));
         assert!(TrackerStatus::PIN_ERROR.matches(TrackerStatus::ERROR));

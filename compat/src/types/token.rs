@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lifetime_is_a_duration_or_a_number_of_days() {
+    fn lifetime_accepts_duration_or_days() {
         assert_eq!(parse_lifetime(""), Ok(None));
         assert_eq!(parse_lifetime("30d"), Ok(Some(Duration::from_hours(720))));
         assert_eq!(parse_lifetime("1h30m"), Ok(Some(Duration::from_mins(90))));
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_needs_no_quoting_anywhere() {
+    fn token_names_that_need_quoting_are_rejected() {
         for name in ["ci", "web-1.example_org", &"a".repeat(64)] {
             assert_eq!(check_token_name(name), Ok(()));
         }

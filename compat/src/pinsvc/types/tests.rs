@@ -10,7 +10,7 @@ fn query(text: &str) -> Result<ListOptions, String> {
 }
 
 #[test]
-fn bodies_are_read_as_gos_decoder_reads_them() {
+fn body_parsing_matches_go() {
     let wrong = |word: &str, field: &str, wanted: &str| {
         Err(format!("json: cannot unmarshal {word} into Go struct field Pin.{field} of type {wanted}"))
     };
@@ -65,7 +65,7 @@ fn bodies_are_read_as_gos_decoder_reads_them() {
 }
 
 #[test]
-fn bad_queries_are_refused_in_the_order_of_the_reference() {
+fn query_errors_have_go_precedence() {
     let long = "n".repeat(256);
     let cases = [
         ("cid=x", "error decoding cid x: invalid cid: cid too short"),
@@ -115,7 +115,7 @@ fn bad_queries_are_refused_in_the_order_of_the_reference() {
 }
 
 #[test]
-fn what_a_query_leaves_out_has_its_default() -> Result<(), String> {
+fn omitted_query_parameters_use_defaults() -> Result<(), String> {
     let options = query("match=exact&unknown=1&before=&meta=null")?;
     assert_eq!((options.limit, options.filters.status, options.before.is_zero()), (10, Status::ANY, true));
     let options = query("limit=18446744073709551615&status=pinned,%20fail%20ed,x")?;
@@ -149,10 +149,10 @@ fn names_are_matched_by_each_strategy() -> Result<(), String> {
 }
 
 #[test]
-fn an_index_finds_all_that_a_list_shows() -> Result<(), String> {
+fn index_query_covers_all_matching_pins() -> Result<(), String> {
     // U+0130 is the only character whose case the index and the list filter fold differently.
     let differs = |letter: &char| {
-        let lower = lowered(&letter.to_string());
+        let lower = to_lower(&letter.to_string());
         lower.chars().map(folded).ne([folded(*letter)])
     };
     assert_eq!(('\0'..=char::MAX).filter(differs).collect::<String>(), "\u{130}");
@@ -173,7 +173,7 @@ fn an_index_finds_all_that_a_list_shows() -> Result<(), String> {
 }
 
 #[test]
-fn metadata_matches_when_all_that_is_asked_for_is_there() -> Result<(), String> {
+fn metadata_filter_requires_all_pairs() -> Result<(), String> {
     let meta = BTreeMap::from([("a".to_owned(), "1".to_owned()), ("b".to_owned(), String::new())]);
     let cases = [
         ("{}", true),

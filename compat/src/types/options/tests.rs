@@ -9,7 +9,7 @@ fn parse(raw: &str) -> Result<PinOptions, String> {
 }
 
 #[test]
-fn an_empty_query_leaves_everything_unset_but_the_metadata() {
+fn empty_query_yields_defaults_and_empty_metadata() {
     let options = parse("").unwrap_or_default();
     assert_eq!(
         (options.replication_factor_min, options.replication_factor_max, options.shard_size),
@@ -48,7 +48,7 @@ fn undecodable_allocations_leave_an_empty_list() {
 }
 
 #[test]
-fn an_expiry_may_be_a_span_from_now() -> Result<(), String> {
+fn expire_in_is_relative_to_now() -> Result<(), String> {
     let before = Time::now();
     let options = parse("expire-in=1h30m")?;
     let span = options.expire_at.unix_nanos() - before.unix_nanos();
@@ -57,7 +57,7 @@ fn an_expiry_may_be_a_span_from_now() -> Result<(), String> {
 }
 
 #[test]
-fn the_first_bad_option_is_named_with_the_references_message() {
+fn first_invalid_option_gets_go_message() {
     let layout = r#" as "2006-01-02T15:04:05Z07:00": cannot parse "#;
     let no_peer = "multiaddress does not contain peer ID: protocol not found in multiaddr";
     let cases = [

@@ -32,7 +32,7 @@ use crate::http::respond::{Body, Response};
 /// A command without side effects that every daemon supports.
 const VERSION_PATH: &str = "/api/v0/version";
 /// Maximum number of cached (client, command) pairs. The cache is cleared when it is full.
-const MAX_REMEMBERED: usize = 4096;
+const MAX_CACHED_VERDICTS: usize = 4096;
 /// Interval between attempts to get the first verdict.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
@@ -47,11 +47,11 @@ pub(super) struct Verdicts {
     prober: Prober,
     headers: DaemonHeaders,
     /// The cached verdicts. The lock is never held across an await.
-    memory: Mutex<Memory>,
+    cache: Mutex<VerdictCache>,
 }
 
 #[derive(Default)]
-struct Memory {
+struct VerdictCache {
     /// Whether the daemon allows clients without a secret. If so, it allows every non-browser client. `None` if
     /// unknown.
     is_open: Option<bool>,
@@ -60,7 +60,7 @@ struct Memory {
 }
 
 /// The command and client headers of a request that needs authorisation.
-pub(super) struct Question {
+pub(super) struct AccessRequest {
     command: &'static str,
     method: Method,
     headers: HeaderMap,
@@ -79,15 +79,14 @@ enum Verdict {
 
 impl Verdicts {
     pub(super) fn new(prober: Prober, headers: DaemonHeaders) -> Self {
-        Self { prober, headers, memory: Mutex::default() }
+        Self { prober, headers, cache: Mutex::default() }
     }
 
     /// Returns the headers for the intercepted response if the request is allowed, or else the rejection to send.
-    pub(super) async fn check(&self, question: Question) -> Result<HeaderMap, Box<Response>> {
-        let preflight =
-            self.prober.send(Method::OPTIONS, question.command, question.preflight_headers()).await;
-        let headers = self.headers.of(preflight.as_ref().map(http::Response::headers)).await;
-        let needs_post = question.is_browser() || self.headers.was_refused();
+    pub(super) async fn check(&self, access: AccessRequest) -> Result<HeaderMap, Box<Response>> {
+        let preflight = self.prober.send(Method::OPTIONS, access.command, access.preflight_headers()).await;
+        let headers = self.headers.for_response(preflight.as_ref().map(http::Response::headers)).await;
+        let needs_post = access.is_browser() || self.headers.was_refused();
         let verdict = match preflight.map(verdict_of) {
             None => Verdict::Unknown,
             Some(Verdict::Allowed) if !needs_post => Verdict::Allowed,
@@ -95,18 +94,18 @@ impl Verdicts {
             // A server error may hide a rejection of this command, which a probe of `version` would not reveal.
             Some(Verdict::Unknown) => Verdict::Unknown,
             Some(Verdict::Allowed | Verdict::Unsupported) => {
-                let response = self.prober.send(Method::POST, VERSION_PATH, question.headers.clone()).await;
+                let response = self.prober.send(Method::POST, VERSION_PATH, access.headers.clone()).await;
                 response.map_or(Verdict::Unknown, verdict_of)
             }
         };
-        let mut memory = self.memory.lock();
+        let mut cache = self.cache.lock();
         match verdict {
-            Verdict::Allowed => memory.record(&question, true),
+            Verdict::Allowed => cache.record(&access, true),
             Verdict::Refused(response) => {
-                memory.record(&question, false);
+                cache.record(&access, false);
                 return Err(response);
             }
-            Verdict::Unknown | Verdict::Unsupported if memory.allows(&question) => {}
+            Verdict::Unknown | Verdict::Unsupported if cache.allows(&access) => {}
             Verdict::Unknown | Verdict::Unsupported => {
                 return Err(Box::new(error::with_status(StatusCode::SERVICE_UNAVAILABLE, NO_VERDICT)));
             }
@@ -117,46 +116,46 @@ impl Verdicts {
     /// Probes until it is known whether the daemon allows clients without a secret. This provides a cached verdict in
     /// case the daemon goes down before the first request.
     pub(super) async fn get_first_verdict(&self) {
-        while self.memory.lock().is_open.is_none() {
+        while self.cache.lock().is_open.is_none() {
             let response = self.prober.try_send(Method::POST, VERSION_PATH, HeaderMap::new()).await;
             match response.map_or(Verdict::Unknown, verdict_of) {
-                Verdict::Allowed => _ = self.memory.lock().is_open.get_or_insert(true),
-                Verdict::Refused(_) => self.memory.lock().is_open = Some(false),
+                Verdict::Allowed => _ = self.cache.lock().is_open.get_or_insert(true),
+                Verdict::Refused(_) => self.cache.lock().is_open = Some(false),
                 Verdict::Unknown | Verdict::Unsupported => tokio::time::sleep(RETRY_EVERY).await,
             }
         }
     }
 }
 
-impl Memory {
-    fn record(&mut self, question: &Question, is_allowed: bool) {
-        if !question.is_browser() {
+impl VerdictCache {
+    fn record(&mut self, access: &AccessRequest, is_allowed: bool) {
+        if !access.is_browser() {
             // An open daemon allows every non-browser client, even with a wrong secret. A rejection therefore means
             // that the daemon now requires a secret, which invalidates the cached verdicts.
             if !is_allowed && self.is_open.replace(false) == Some(true) {
                 self.allowed.clear();
             }
-            if is_allowed && !question.headers.contains_key(AUTHORIZATION) {
+            if is_allowed && !access.headers.contains_key(AUTHORIZATION) {
                 self.is_open = Some(true);
                 return;
             }
         }
-        if self.allowed.len() >= MAX_REMEMBERED {
+        if self.allowed.len() >= MAX_CACHED_VERDICTS {
             self.allowed.clear();
         }
         match is_allowed {
-            true => self.allowed.insert(question.digest()),
-            false => self.allowed.remove(&question.digest()),
+            true => self.allowed.insert(access.digest()),
+            false => self.allowed.remove(&access.digest()),
         };
     }
 
-    fn allows(&self, question: &Question) -> bool {
-        let needs_no_secret = question.is_authenticated || self.is_open == Some(true);
-        (needs_no_secret && !question.is_browser()) || self.allowed.contains(&question.digest())
+    fn allows(&self, access: &AccessRequest) -> bool {
+        let needs_no_secret = access.is_authenticated || self.is_open == Some(true);
+        (needs_no_secret && !access.is_browser()) || self.allowed.contains(&access.digest())
     }
 }
 
-impl Question {
+impl AccessRequest {
     /// Extracts the relevant parts of `request`. `command` is the request path without an argument.
     pub(super) fn new(command: &'static str, request: &Request) -> Self {
         let mut headers = HeaderMap::new();
@@ -166,13 +165,13 @@ impl Question {
             }
         }
         let is_authenticated = Caller::of(request).is_some();
-        let mut question = Self { command, method: request.method().clone(), headers, is_authenticated };
-        if !question.is_browser() {
+        let mut access = Self { command, method: request.method().clone(), headers, is_authenticated };
+        if !access.is_browser() {
             // Kubo rejects the user agent of a different Kubo version, but intercepted commands work with every
             // version.
-            question.headers.remove(USER_AGENT);
+            access.headers.remove(USER_AGENT);
         }
-        question
+        access
     }
 
     fn is_browser(&self) -> bool {

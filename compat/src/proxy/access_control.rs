@@ -91,8 +91,9 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
         let origin = request.headers().get(ORIGIN);
         if origin.is_some_and(|origin| origins.allows_origin(origin)) {
             let handler = Arc::clone(&handler);
-            let service = cors
-                .layer(service_fn(move |request| as_program(request, peer.clone(), Arc::clone(&handler))));
+            let service = cors.layer(service_fn(move |request| {
+                handle_as_non_browser(request, peer.clone(), Arc::clone(&handler))
+            }));
             return Box::pin(async move {
                 let Ok(response) = service.oneshot(request).await;
                 response
@@ -109,13 +110,17 @@ fn origin_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler
 }
 
 /// Handles a request with its browser headers removed, and strips the daemon's CORS headers from the response.
-async fn as_program(mut request: Request, peer: PeerAddr, handler: Handler) -> Result<Response, Infallible> {
+async fn handle_as_non_browser(
+    mut request: Request,
+    peer: PeerAddr,
+    handler: Handler,
+) -> Result<Response, Infallible> {
     for name in [ORIGIN, REFERER, USER_AGENT] {
         request.headers_mut().remove(name);
     }
     let mut response = handler(request, peer).await;
-    let of_cors = |name: &&HeaderName| name.as_str().starts_with("access-control-");
-    let names: Vec<HeaderName> = response.headers().keys().filter(of_cors).cloned().collect();
+    let is_cors_header = |name: &&HeaderName| name.as_str().starts_with("access-control-");
+    let names: Vec<HeaderName> = response.headers().keys().filter(is_cors_header).cloned().collect();
     for name in names {
         response.headers_mut().remove(name);
     }

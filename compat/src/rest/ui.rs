@@ -11,7 +11,7 @@ use crate::http::conn::{Handler, Request};
 use crate::http::respond::{self, Body, Response};
 
 /// URL prefix of the web UI.
-const PAGE: &str = "/ui/";
+const UI_PREFIX: &str = "/ui/";
 
 /// Content Security Policy: only same-origin scripts, styles and requests, and no conversion of strings to markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -58,13 +58,13 @@ const ASSETS: [Asset; 18] = assets! {
 
 /// Serves the web UI and passes all other requests to `handler`.
 pub(super) fn layer(handler: Handler) -> Handler {
-    std::sync::Arc::new(move |request, peer| match answer(&request) {
+    std::sync::Arc::new(move |request, peer| match serve_asset(&request) {
         Some(response) => Box::pin(async move { response }),
         None => handler(request, peer),
     })
 }
 
-fn answer(request: &Request) -> Option<Response> {
+fn serve_asset(request: &Request) -> Option<Response> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) || request.uri().scheme().is_some() {
         return None;
     }
@@ -72,7 +72,7 @@ fn answer(request: &Request) -> Option<Response> {
         "/" if wants_html(request.headers()) => Some(redirect()),
         "/ui" => Some(redirect()),
         path => {
-            let name = path.strip_prefix(PAGE)?;
+            let name = path.strip_prefix(UI_PREFIX)?;
             let name = if name.is_empty() { "index.html" } else { name };
             ASSETS.iter().find(|asset| asset.name == name).map(Asset::respond)
         }
@@ -87,7 +87,7 @@ fn wants_html(headers: &HeaderMap) -> bool {
 
 fn redirect() -> Response {
     let mut response = respond::empty(StatusCode::TEMPORARY_REDIRECT);
-    response.headers_mut().insert(LOCATION, HeaderValue::from_static(PAGE));
+    response.headers_mut().insert(LOCATION, HeaderValue::from_static(UI_PREFIX));
     response.headers_mut().insert(VARY, HeaderValue::from_static("Accept"));
     response
 }
@@ -120,26 +120,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_of_the_page_is_served_and_they_are_small() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/ui");
-        let files =
-            std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    fn all_ui_files_are_served_within_size_budget() {
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/ui");
+        let files = std::fs::read_dir(directory)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let files: BTreeSet<String> = files.filter(|name| name != "jsconfig.json").collect();
         assert_eq!(files, ASSETS.iter().map(|asset| asset.name.to_owned()).collect());
-        let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
-        ASSETS.iter().for_each(|asset| packed.write_all(asset.content.as_bytes()).unwrap());
-        let n_bytes = packed.finish().unwrap().len();
+        let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+        ASSETS.iter().for_each(|asset| gzip.write_all(asset.content.as_bytes()).unwrap());
+        let n_bytes = gzip.finish().unwrap().len();
         assert!(n_bytes < 200 << 10, "{n_bytes}");
     }
 
     #[test]
-    fn the_page_asks_no_other_host_and_makes_no_markup_of_text() {
+    fn ui_uses_no_external_hosts_or_html_injection() {
         for asset in &ASSETS {
             for (n, line) in asset.content.lines().enumerate() {
                 let is_name = line.contains("http://www.w3.org/2000/svg")
                     || line.contains("`http://${name}:${port}/ipfs/");
-                let place = format!("{}:{}: {line}", asset.name, n + 1);
-                assert!(is_name || !(line.contains("http://") || line.contains("https://")), "{place}");
+                let location = format!("{}:{}: {line}", asset.name, n + 1);
+                assert!(is_name || !(line.contains("http://") || line.contains("https://")), "{location}");
                 for word in [
                     "innerHTML",
                     "outerHTML",
@@ -148,7 +149,7 @@ mod tests {
                     "eval(",
                     "new Function",
                 ] {
-                    assert!(!line.contains(word), "{place}");
+                    assert!(!line.contains(word), "{location}");
                 }
             }
         }

@@ -9,31 +9,31 @@ use super::request::Payload;
 use super::{Error, RestClient};
 
 /// Maximum number of recorded requests. Further requests are dropped.
-const MAX_NOTED: usize = 10_000;
+const MAX_RECORDED: usize = 10_000;
 
 /// The write requests recorded by a dry-run client; see [`RestClient::rehearsing`].
 #[derive(Debug, Clone, Default)]
 pub struct Rehearsal {
     /// One line per request. The lock is never held across an await.
-    noted: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl Rehearsal {
     /// Returns the recorded requests, one line each, and clears the record.
     pub fn take(&self) -> Vec<String> {
-        std::mem::take(&mut self.noted.lock())
+        std::mem::take(&mut self.requests.lock())
     }
 
     /// Records a request and returns the error that the caller gets instead of a response.
-    pub(super) fn note(&self, method: &Method, target: &str, payload: &Payload) -> Error {
+    pub(super) fn record(&self, method: &Method, target: &str, payload: &Payload) -> Error {
         let body = match payload {
             Payload::None => String::new(),
             Payload::Document(bytes) => format!(" {}", String::from_utf8_lossy(bytes)),
             Payload::Files(_) => " (files)".to_owned(),
         };
-        let mut noted = self.noted.lock();
-        if noted.len() < MAX_NOTED {
-            noted.push(format!("{method} {target}{body}"));
+        let mut requests = self.requests.lock();
+        if requests.len() < MAX_RECORDED {
+            requests.push(format!("{method} {target}{body}"));
         }
         Error { code: 0, message: "the request was not sent".into() }
     }

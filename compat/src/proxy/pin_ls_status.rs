@@ -20,7 +20,7 @@ use crate::types::{Cid, GlobalPinInfo, PinInfoShort, TrackerStatus};
 const OPTION: &str = "cluster-status";
 
 /// Precedence of the peers' statuses, highest first. The highest status present is reported for the pin.
-const STRENGTH: [TrackerStatus; 7] = [
+const PRECEDENCE: [TrackerStatus; 7] = [
     TrackerStatus::PIN_ERROR,
     TrackerStatus::UNEXPECTEDLY_UNPINNED,
     TrackerStatus::PIN_QUEUED,
@@ -45,9 +45,9 @@ struct Line {
 
 impl Line {
     fn new(cid: &Cid, kind: &'static str, info: &GlobalPinInfo) -> Self {
-        let strongest = |row: &&PinInfoShort| STRENGTH.iter().position(|status| *status == row.status);
-        let shown = info.peer_map.values().filter(|row| STRENGTH.contains(&row.status)).min_by_key(strongest);
-        let (status, error) = match shown {
+        let rank = |row: &&PinInfoShort| PRECEDENCE.iter().position(|status| *status == row.status);
+        let reported = info.peer_map.values().filter(|row| PRECEDENCE.contains(&row.status)).min_by_key(rank);
+        let (status, error) = match reported {
             // A sharded pin counts as pinned, because its shards are separate pins with their own statuses.
             Some(row) if row.status == TrackerStatus::SHARDED => (TrackerStatus::PINNED, String::new()),
             Some(row) if row.error.is_empty() => (row.status, String::new()),
@@ -59,7 +59,7 @@ impl Line {
 }
 
 /// Returns whether the request asks for statuses.
-pub(super) fn is_asked(query: &Query) -> bool {
+pub(super) fn is_requested(query: &Query) -> bool {
     options::is_on(query, &[OPTION])
 }
 
@@ -99,9 +99,9 @@ mod tests {
     use crate::types::parse_cid;
 
     #[test]
-    fn the_strongest_state_of_the_peers_that_hold_a_pin_counts() {
+    fn highest_precedence_peer_status_is_reported() {
         let cid = parse_cid("QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq").unwrap();
-        let shown = |statuses: &[TrackerStatus]| {
+        let reported = |statuses: &[TrackerStatus]| {
             let mut info = GlobalPinInfo::default();
             for (n, status) in statuses.iter().enumerate() {
                 let error = if *status == TrackerStatus::PIN_ERROR { "no" } else { "" };
@@ -123,11 +123,11 @@ mod tests {
         };
         let (pinned, pinning, failed) =
             (TrackerStatus::PINNED, TrackerStatus::PINNING, TrackerStatus::PIN_ERROR);
-        assert_eq!(shown(&[pinned, TrackerStatus::REMOTE]), (pinned, String::new()));
-        assert_eq!(shown(&[pinned, pinning]), (pinning, String::new()));
-        assert_eq!(shown(&[pinning, failed]), (failed, "peer1: no".into()));
-        assert_eq!(shown(&[TrackerStatus::CLUSTER_ERROR, pinned]), (pinned, String::new()));
-        assert_eq!(shown(&[TrackerStatus::SHARDED]), (pinned, String::new()));
-        assert_eq!(shown(&[TrackerStatus::REMOTE]), (TrackerStatus::PIN_QUEUED, String::new()));
+        assert_eq!(reported(&[pinned, TrackerStatus::REMOTE]), (pinned, String::new()));
+        assert_eq!(reported(&[pinned, pinning]), (pinning, String::new()));
+        assert_eq!(reported(&[pinning, failed]), (failed, "peer1: no".into()));
+        assert_eq!(reported(&[TrackerStatus::CLUSTER_ERROR, pinned]), (pinned, String::new()));
+        assert_eq!(reported(&[TrackerStatus::SHARDED]), (pinned, String::new()));
+        assert_eq!(reported(&[TrackerStatus::REMOTE]), (TrackerStatus::PIN_QUEUED, String::new()));
     }
 }

@@ -16,26 +16,26 @@ use crate::go::time::Time;
 use crate::types::Cid;
 
 /// Maximum number of sort keys cached per listing. Each takes about 100 bytes.
-pub(super) const N_REMEMBERED: usize = 16_384;
+pub(super) const MAX_CACHED_KEYS: usize = 16_384;
 
 /// Maximum number of cached listings. The oldest is evicted first.
-const N_LISTS: usize = 16;
+const MAX_LISTINGS: usize = 16;
 
 /// How long a listing stays cached after its last page was served.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// Sort key of a pin in a list. Newer pins are greater, and the CID breaks ties.
-pub(super) type Place = (Time, Cid);
+pub(super) type SortKey = (Time, Cid);
 
 /// Keeps the `limit` items with the greatest keys, using memory for at most twice that many.
-pub(super) struct Newest<K, T> {
+pub(super) struct TopK<K, T> {
     limit: usize,
     items: Vec<(K, T)>,
     /// Keys at or below this value cannot be in the result.
     floor: Option<K>,
 }
 
-impl<K: Ord + Copy, T> Newest<K, T> {
+impl<K: Ord + Copy, T> TopK<K, T> {
     pub(super) fn new(limit: usize) -> Self {
         Self { limit, items: Vec::new(), floor: None }
     }
@@ -74,20 +74,20 @@ impl<K: Ord + Copy, T> Newest<K, T> {
 
 /// The cached remainder of a paginated listing.
 #[derive(Debug)]
-pub(super) struct List {
+pub(super) struct CachedListing {
     /// The filters of the listing.
     pub(super) filters: Filters,
     /// The `created` time of the last pin of the previous page.
     pub(super) boundary: Time,
     /// Sort keys of the next pins, newest first. They may not cover all remaining pins.
-    pub(super) next: VecDeque<Place>,
+    pub(super) next: VecDeque<SortKey>,
     /// Number of matching pins older than `boundary`, including those whose keys are not cached.
     pub(super) n_left: u64,
 }
 
-impl List {
+impl CachedListing {
     /// Returns whether `before` equals the boundary, possibly truncated to milliseconds or microseconds by the client.
-    fn goes_on_at(&self, before: Time) -> bool {
+    fn continues_at(&self, before: Time) -> bool {
         let cut = |unit: u32| {
             let nanos = self.boundary.subsec_nanos();
             Time::from_unix(self.boundary.unix(), nanos - nanos % unit)
@@ -98,34 +98,35 @@ impl List {
 
 /// Cache of listings whose next page has not been requested yet.
 #[derive(Default)]
-pub(super) struct Lists {
+pub(super) struct PageCache {
     /// Listings with their insertion time, oldest first. The lock is never held across an await.
-    waiting: Mutex<VecDeque<(Instant, List)>>,
+    cached: Mutex<VecDeque<(Instant, CachedListing)>>,
 }
 
-impl Lists {
+impl PageCache {
     /// Removes and returns the listing that continues at `before`. A repeated request for the same page misses the
     /// cache.
-    pub(super) fn take(&self, filters: &Filters, before: Time, now: Instant) -> Option<List> {
+    pub(super) fn take(&self, filters: &Filters, before: Time, now: Instant) -> Option<CachedListing> {
         if before.is_zero() {
             return None;
         }
-        let mut waiting = self.waiting.lock();
-        waiting.retain(|(since, _)| now.duration_since(*since) < PATIENCE);
-        let at = waiting.iter().rposition(|(_, list)| list.filters == *filters && list.goes_on_at(before))?;
-        waiting.remove(at).map(|(_, list)| list)
+        let mut cached = self.cached.lock();
+        cached.retain(|(since, _)| now.duration_since(*since) < CACHE_TTL);
+        let at =
+            cached.iter().rposition(|(_, list)| list.filters == *filters && list.continues_at(before))?;
+        cached.remove(at).map(|(_, list)| list)
     }
 
     /// Caches a listing, unless it has no keys left.
-    pub(super) fn put(&self, list: List, now: Instant) {
+    pub(super) fn put(&self, list: CachedListing, now: Instant) {
         if list.next.is_empty() {
             return;
         }
-        let mut waiting = self.waiting.lock();
-        if waiting.len() >= N_LISTS {
-            waiting.pop_front();
+        let mut cached = self.cached.lock();
+        if cached.len() >= MAX_LISTINGS {
+            cached.pop_front();
         }
-        waiting.push_back((now, list));
+        cached.push_back((now, list));
     }
 }
 
@@ -142,16 +143,16 @@ mod tests {
             .unwrap_or_else(|e| panic!("{e}"))
     }
 
-    fn list(query: &str, boundary: Time) -> List {
+    fn list(query: &str, boundary: Time) -> CachedListing {
         let cid =
             parse_cid("QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq").unwrap_or_else(|e| panic!("{e}"));
-        List { filters: filters(query), boundary, next: [(Time::ZERO, cid)].into(), n_left: 1 }
+        CachedListing { filters: filters(query), boundary, next: [(Time::ZERO, cid)].into(), n_left: 1 }
     }
 
     #[test]
-    fn the_newest_of_many_are_kept_in_bounded_memory() {
+    fn top_k_selects_greatest_keys_in_bounded_memory() {
         for limit in [0, 1, 7, 1000] {
-            let mut newest = Newest::new(limit);
+            let mut newest = TopK::new(limit);
             for n in 0..500_u64 {
                 newest.push(n.wrapping_mul(7919) % 500, n);
                 assert!(newest.items.len() <= limit * 2);
@@ -163,11 +164,11 @@ mod tests {
     }
 
     #[test]
-    fn a_list_goes_on_where_its_page_ended_and_only_once() {
-        let lists = Lists::default();
+    fn cached_listing_is_found_by_filters_and_boundary() {
+        let cache = PageCache::default();
         let now = Instant::now();
         let boundary = Time::from_unix(100, 123_456_789);
-        for (before, is_there) in [
+        for (before, is_present) in [
             (boundary, true),
             (Time::from_unix(100, 123_456_000), true),
             (Time::from_unix(100, 123_000_000), true),
@@ -175,22 +176,22 @@ mod tests {
             (Time::from_unix(100, 123_456_790), false),
             (Time::ZERO, false),
         ] {
-            lists.put(list("status=pinned", boundary), now);
-            assert!(lists.take(&filters("status=failed"), before, now).is_none());
-            assert_eq!(lists.take(&filters("status=pinned"), before, now).is_some(), is_there, "{before}");
-            while lists.take(&filters("status=pinned"), boundary, now).is_some() {}
+            cache.put(list("status=pinned", boundary), now);
+            assert!(cache.take(&filters("status=failed"), before, now).is_none());
+            assert_eq!(cache.take(&filters("status=pinned"), before, now).is_some(), is_present, "{before}");
+            while cache.take(&filters("status=pinned"), boundary, now).is_some() {}
         }
     }
 
     #[test]
-    fn few_lists_wait_and_not_for_ever() {
-        let lists = Lists::default();
+    fn cache_is_bounded_and_entries_expire() {
+        let cache = PageCache::default();
         let now = Instant::now();
         for n in 0..40 {
-            lists.put(list("", Time::from_unix(n, 5_000_000)), now);
+            cache.put(list("", Time::from_unix(n, 5_000_000)), now);
         }
-        assert_eq!(lists.waiting.lock().len(), N_LISTS);
-        assert!(lists.take(&filters(""), Time::from_unix(0, 5_000_000), now).is_none());
-        assert!(lists.take(&filters(""), Time::from_unix(39, 5_000_000), now + PATIENCE).is_none());
+        assert_eq!(cache.cached.lock().len(), MAX_LISTINGS);
+        assert!(cache.take(&filters(""), Time::from_unix(0, 5_000_000), now).is_none());
+        assert!(cache.take(&filters(""), Time::from_unix(39, 5_000_000), now + CACHE_TTL).is_none());
     }
 }
