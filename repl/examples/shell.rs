@@ -1,4 +1,6 @@
-//! The shell without HTTP over libp2p: builds in seconds. `cargo run -p cluster_repl --example shell -- --host …`
+//! The shell without support for HTTP over libp2p, which lets it build in seconds.
+//!
+//! Run it with `cargo run -p cluster_repl --example shell -- --host ADDRESS`.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! Answers as the shell handles them: rows of typed cells, which can be sorted, searched and drawn.
+//! Command output as rows of typed cells, which the shell can sort, search and render as tables.
 
 use std::cmp::Ordering;
 
@@ -9,54 +9,55 @@ use indicatif::ProgressBar;
 use crate::cli::exit;
 use crate::escape::clean;
 
-/// One value of a row.
+/// A typed value in a table row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cell {
-    /// Nothing, or not known.
+    /// An absent or unknown value.
     Empty,
-    /// Any text, as a peer sent it.
+    /// Untrusted text, not yet escaped.
     Text(String),
-    /// Content.
+    /// A content identifier.
     Cid(Cid),
-    /// A peer, shown by its name where that is known.
+    /// A peer, displayed by name if its name is known.
     Peer(PeerId),
-    /// Several peers, shown as the first.
+    /// A list of peers, each displayed like [`Cell::Peer`].
     Peers(Vec<PeerId>),
-    /// A peer's id, which is never replaced by a name.
+    /// A peer ID that is never replaced by the peer's name.
     Id(PeerId),
-    /// A moment.
+    /// A timestamp.
     Time(Time),
-    /// A size.
+    /// A size in bytes.
     Bytes(u64),
-    /// A number.
+    /// An integer.
     Number(i64),
-    /// Where a pin stands.
+    /// The tracker status of a pin.
     State(TrackerStatus),
 }
 
 impl Cell {
-    /// A text, or nothing where it is empty.
+    /// Returns a text cell, or [`Cell::Empty`] if the text is empty.
     pub fn text(text: impl Into<String>) -> Self {
         let text = text.into();
         if text.is_empty() { Self::Empty } else { Self::Text(text) }
     }
 
-    /// An error for people: see [`essence`].
+    /// Returns a cell with an error message, shortened by [`essence`].
     pub fn error(text: &str) -> Self {
         Self::text(essence(text))
     }
 
-    /// A moment, or nothing where it is Go's zero.
+    /// Returns a timestamp cell, or [`Cell::Empty`] for Go's zero time.
     pub fn time(time: Time) -> Self {
         if time.is_zero() { Self::Empty } else { Self::Time(time) }
     }
 
-    /// A number of any size.
+    /// Returns an integer cell. A number that does not fit becomes `i64::MAX`.
     pub fn number(number: impl TryInto<i64>) -> Self {
         Self::Number(number.try_into().unwrap_or(i64::MAX))
     }
 
-    /// The order in which rows are sorted: by value where kinds agree, empty ones last.
+    /// Compares two cells for sorting. Times, sizes and numbers compare by value, other cells as text, and empty cells
+    /// sort last.
     pub fn order(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Empty, Self::Empty) => Ordering::Equal,
@@ -69,7 +70,7 @@ impl Cell {
         }
     }
 
-    /// The value in full, for files, programs and searches.
+    /// Returns the full, unescaped value as text, for files, other programs and searches.
     pub fn plain(&self) -> String {
         match self {
             Self::Empty => String::new(),
@@ -85,7 +86,7 @@ impl Cell {
     }
 }
 
-/// An error in one line and without the requests that it quotes, `Post "http://…": `: what is left is the reason.
+/// Reduces an error message to its cause: joins its lines and removes quoted requests such as `Post "http://…": `.
 pub fn essence(error: &str) -> String {
     let mut text = error.split_whitespace().collect::<Vec<_>>().join(" ");
     for method in ["Get", "Post", "Put", "Delete"] {
@@ -97,73 +98,73 @@ pub fn essence(error: &str) -> String {
     text
 }
 
-/// One answer as rows under named columns.
+/// The table rows of one output item, with their column names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rows {
-    /// The names of the columns.
+    /// The column names.
     pub columns: &'static [&'static str],
-    /// As many cells a row as there are columns.
+    /// The rows, each with one cell per column.
     pub rows: Vec<Vec<Cell>>,
-    /// Columns at the left with the same value in every row; a table shows them once.
+    /// Number of leading columns that have the same value in every row. On a terminal, they are printed once.
     pub n_shared: usize,
 }
 
 impl Rows {
-    /// Rows that share nothing.
+    /// Creates rows that have no shared columns.
     pub fn new(columns: &'static [&'static str], rows: Vec<Vec<Cell>>) -> Self {
         Self { columns, rows, n_shared: 0 }
     }
 
-    /// One row.
+    /// Creates a single row.
     pub fn one(columns: &'static [&'static str], row: Vec<Cell>) -> Self {
         Self::new(columns, vec![row])
     }
 
-    /// Names and values of a thing that is shown alone; those without a value are left out.
+    /// Creates a card, which displays one object as a list of field names and values. Empty fields are omitted.
     pub fn card(fields: Vec<(&'static str, Cell)>) -> Self {
         let given = fields.into_iter().filter(|(_, value)| *value != Cell::Empty);
         Self::new(&CARD, given.map(|(name, value)| vec![Cell::Text(name.into()), value]).collect())
     }
 }
 
-/// The columns of [`Rows::card`], which have no heading.
+/// The column names of [`Rows::card`]. Tables print no header for them.
 pub const CARD: [&str; 2] = ["field", "value"];
 
-/// One answer in the forms that were requested.
+/// One item of a command's output, in the representations that the [`Sink`] requested.
 #[derive(Debug, Clone, Default)]
 pub struct Answer {
-    /// Typed values; `None` is an answer that is text.
+    /// The item as table rows, or `None` if the item is plain text.
     pub rows: Option<Rows>,
-    /// As ctl prints it.
+    /// The item as ctl prints it.
     pub text: String,
-    /// As the REST API sends it.
+    /// The item as the REST API sends it.
     pub json: String,
 }
 
-/// Forms besides rows that a reader needs.
+/// The representations that a [`Sink`] needs in addition to table rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Wants {
-    /// [`Answer::text`]
+    /// Whether [`Answer::text`] is needed.
     pub text: bool,
-    /// [`Answer::json`]
+    /// Whether [`Answer::json`] is needed.
     pub json: bool,
-    /// Whether a thing that comes alone may be shown as a card.
+    /// Whether a single object may be displayed as a card (see [`Rows::card`]).
     pub cards: bool,
 }
 
-/// Takes answers one by one.
+/// A consumer of a command's output items.
 pub trait Sink: Send {
-    /// What to bring.
+    /// Returns the representations that each item should include.
     fn wants(&self) -> Wants;
-    /// Takes an answer; `false` is a reader that wants no more.
+    /// Consumes one output item. Returns `false` if the sink accepts no more items.
     fn take(&mut self, answer: Answer) -> bool;
-    /// Nothing came for a moment: what is buffered should be shown.
+    /// Flushes buffered output because no item has arrived for a while. Returns `false` if the sink is closed.
     fn idle(&mut self) -> bool;
-    /// Whether a person watches.
+    /// Returns whether the output goes to a terminal that can display a progress bar.
     fn wants_progress(&self) -> bool;
-    /// A bar that stands below what is printed.
+    /// Keeps a progress bar below the printed output.
     fn show_progress(&mut self, bar: &ProgressBar);
-    /// A line for people that is no answer.
+    /// Prints a remark for the user that is not part of the command's output.
     fn note(&mut self, text: &str) {
         exit::print_error(&format!("{}\n", clean(text)));
     }

@@ -1,4 +1,4 @@
-//! What an operator reads first: the cluster in two lines.
+//! The two-line summary of the cluster that the interactive shell prints at startup.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use cluster_compat::types::{Id, Summary};
 
 use crate::escape::clean;
 
-/// Longest time that counts are waited for.
+/// Timeout for fetching the peer's identity, and again for fetching the cluster statistics.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Counts, as far as they came.
+/// The statistics in the banner. A field is `None` if its request failed or timed out.
 #[derive(Debug, Default)]
 struct Counts {
     id: Id,
@@ -20,7 +20,7 @@ struct Counts {
     n_alerts: Option<usize>,
 }
 
-/// The lines; an error is why the peer cannot be queried.
+/// Returns the banner text, or a message that explains why the peer cannot be queried.
 pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
     let late = |_| "the peer does not answer".to_owned();
     let id = tokio::time::timeout(TIMEOUT, client.id()).await.map_err(late)?;

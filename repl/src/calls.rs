@@ -1,4 +1,4 @@
-//! The commands of ctl, run for the shell: several CIDs at a time, rehearsed, with word of how far a wait is.
+//! Runs ctl commands inside the shell, adding support for multiple CIDs, `--dry-run` and progress during `--wait`.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -14,14 +14,14 @@ use crate::pipe::Pipe;
 use crate::screen::Screen;
 use crate::session::{Done, Fault, Session};
 
-/// CIDs of one request: servers read 4 KiB of address.
+/// Maximum number of CIDs in one request, because servers accept only 4 KiB of URL.
 const MAX_CIDS: usize = 40;
 
-/// Pause between looks at what is waited for.
+/// Interval between status requests during `--wait`.
 const WAITING_EVERY: Duration = Duration::from_secs(2);
 
 impl Session {
-    /// Runs a command of ctl; those that take one CID there take several here.
+    /// Runs a ctl command. Commands that accept one CID in ctl are run once for each CID given.
     pub(crate) async fn ctl(&mut self, run: &Run, pipe: &mut Pipe) -> Done {
         let is_dry = commands::rehearses(&run.path) && run.flags.bool(commands::DRY_RUN);
         let (client, rehearsal) = match is_dry {
@@ -36,7 +36,8 @@ impl Session {
         }
         let n_at_once = match run.path[..] {
             ["pin", "add" | "rm"] | ["recover"] => 1,
-            // they travel in the address of one request; a last one alone would be shown as a card
+            // The CIDs are sent in the URL, so they are split into batches. A final batch of one CID is avoided,
+            // because it would be displayed as a card.
             ["status"] if run.args.len() % MAX_CIDS == 1 => MAX_CIDS - 1,
             ["status"] => MAX_CIDS,
             _ => usize::MAX,
@@ -82,13 +83,12 @@ impl Session {
         Ok(())
     }
 
-    /// Remembers whether the peer answered.
     fn noticed(&mut self, result: &Result<(), Failure>) {
         let current = self.current;
         self.hosts[current].is_reached = !matches!(result, Err(Failure::Call(error)) if error.code == 0);
     }
 
-    /// A call whose failure shows whether the peer is there.
+    /// Records from the result of a request whether the peer is reachable, and converts the error.
     pub(crate) fn reached<T>(&mut self, result: cluster_compat::client::Result<T>) -> Result<T, Fault> {
         let current = self.current;
         self.hosts[current].is_reached = !matches!(&result, Err(error) if error.code == 0);
@@ -96,7 +96,7 @@ impl Session {
     }
 }
 
-/// Prints how many peers hold the awaited pin.
+/// Keeps the spinner updated with the number of peers that have pinned the CID.
 async fn show_wait_progress(client: &RestClient, screen: &Screen, cid: &str) -> Infallible {
     let Ok(cid) = parse_cid(cid) else { return std::future::pending().await };
     loop {

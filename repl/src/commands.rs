@@ -1,4 +1,4 @@
-//! The table of the shell's commands: all of ctl's, and its own. Parsing, help, completion and the manual read it.
+//! The shell's command table, which extends that of ctl. It drives parsing, help, completion and the manual page.
 
 use std::ffi::OsString;
 
@@ -8,7 +8,7 @@ use crate::cli::table::{App, Command, Flag, Run, Stop, Values, parse_flags};
 use crate::parse::Word;
 use crate::view::brief;
 
-/// The program's name.
+/// The name of the shell's executable.
 pub(crate) const NAME: &str = "ipfs-cluster-repl";
 
 const ABOUT: &str = "
@@ -22,7 +22,7 @@ script: no prompt, no questions; what would ask needs --yes.
 Exit codes: 0, 1 (a command failed), 2 (a line or a flag cannot be read).
 ";
 
-/// Commands of ctl that make no sense within a shell, or are answered by others.
+/// Commands of ctl that the shell omits because they are useless there or have replacements.
 const OUTSIDE: [&str; 6] = ["commands", "sync", "member", "completion", "man", "shell"];
 
 const FORMATS: &str = "
@@ -52,13 +52,13 @@ Fields:
   age              30m, 12h, 7d
 ";
 
-/// The program: ctl's flags and commands, and the shell's own.
+/// Returns the declaration of the shell: the flags and commands of ctl, plus the shell's own.
 pub(crate) fn app() -> App {
     let ctl = ctl::app();
     let mut flags = ctl.flags;
     for flag in &mut flags {
         flag.hidden = false;
-        // -f is a file here
+        // In the shell, `-f` means `--file` instead of `--force-http`.
         flag.names.retain(|name| *name != "f");
     }
     flags.extend(script_flags());
@@ -77,13 +77,13 @@ pub(crate) fn app() -> App {
     }
 }
 
-/// Help of ctl shows what the original has; here everything is shown.
+/// Makes a command and its subcommands visible. Only ctl hides the commands that the Go implementation lacks.
 fn unhide(command: &mut Command) {
     command.hidden = false;
     command.commands.iter_mut().for_each(unhide);
 }
 
-/// Flags of the ways in, the same for `ipfs-cluster-repl` and `ipfs-cluster-ctl shell`.
+/// Declares the script flags that `ipfs-cluster-repl` and `ipfs-cluster-ctl shell` share.
 pub(crate) fn script_flags() -> Vec<Flag> {
     vec![
         Flag::string("c", "run these `COMMANDS` and leave", ""),
@@ -93,7 +93,7 @@ pub(crate) fn script_flags() -> Vec<Flag> {
     ]
 }
 
-/// What the shell has beyond ctl.
+/// Declares the commands that exist only in the shell.
 fn own() -> Vec<Command> {
     vec![
         command(
@@ -187,19 +187,19 @@ Flags of this program, such as --basic-auth, hold for it too.
     ]
 }
 
-/// What a statement asks for.
+/// The action that a statement requests.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// A command of the table.
+    /// Run a command.
     Run(Run),
-    /// Help about a command, by its names.
+    /// Show the help page of the command with this path.
     Help(Vec<String>),
 }
 
-/// A flag of the shell that every command which writes has.
+/// Name of the flag that prints a write command's requests instead of sending them.
 pub(crate) const DRY_RUN: &str = "dry-run";
 
-/// Whether a command of ctl changes something.
+/// Returns whether a command modifies the cluster.
 pub(crate) fn writes(path: &[&str]) -> bool {
     matches!(
         path,
@@ -214,13 +214,13 @@ pub(crate) fn writes(path: &[&str]) -> bool {
     )
 }
 
-/// Whether a command can print its requests instead of sending them. `errors` writes with `retry` alone.
+/// Returns whether the shell adds `--dry-run` to a command. This includes `errors`, because `errors retry` writes.
 pub(crate) fn rehearses(path: &[&str]) -> bool {
-    // a rebalance has a dry run of its own, which the peer makes
+    // `rebalance` has its own `--dry-run` flag, which the peer implements.
     writes(path) && path != ["rebalance"] || path == ["errors"]
 }
 
-/// Finds the command of some words and reads its flags. The error is one line.
+/// Looks up the command that `words` name and parses its flags. Errors are one-line messages.
 pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     let texts: Vec<String> = words.iter().map(Word::to_string).collect();
     let mut path: Vec<&'static str> = Vec::new();
@@ -229,7 +229,7 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
     let command = loop {
         let at = path.join(" ");
         let Some((word, others)) = rest.split_first() else {
-            // a group alone lists what it is about
+            // A group without a subcommand runs its `ls` subcommand if it has one.
             match commands.iter().find(|command| command.name == "ls") {
                 Some(command) => {
                     path.push(command.name);
@@ -256,7 +256,7 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
         }
         commands = &command.commands;
     };
-    // these take other commands, or expressions, whose dashes are not theirs
+    // These commands take free text or expressions, in which a leading dash does not mark a flag.
     let (args, tail) = match path[..] {
         ["pins" | "source" | "find" | "history" | "set"]
             if rest.first().is_none_or(|word| !is_help(word)) =>
@@ -294,7 +294,7 @@ fn is_help(word: &str) -> bool {
     matches!(word, "--help" | "-h" | "-help")
 }
 
-/// The flags of `watch` among the words of the command it runs; all others are that command's.
+/// Extracts the flags of `watch` from `args` and returns the remaining words, which form the watched command.
 fn watched(flags: &[Flag], values: &mut Values, args: Vec<OsString>) -> Result<Vec<OsString>, Stop> {
     let mut rest = Vec::new();
     let mut args = args.into_iter();
@@ -326,7 +326,7 @@ fn unknown(at: &str, name: &str, commands: &[Command]) -> String {
     }
 }
 
-/// The name that differs in a letter or two.
+/// Returns the name with the smallest edit distance to `word`, if it is close enough to suggest.
 pub(crate) fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     if word.len() > 40 {
         return None;

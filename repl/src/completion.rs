@@ -1,4 +1,4 @@
-//! What can stand at the cursor: from the table of commands, and from what is known of the cluster.
+//! Tab completion and hints, based on the command table and on cached pins and peer names.
 
 use std::path::Path;
 
@@ -12,41 +12,41 @@ use crate::view::cut_middle;
 use cluster_compat::text::is_control;
 use cluster_compat::types::TrackerStatus;
 
-/// Candidates that the shell shows at once.
+/// Maximum number of completion candidates that the shell lists.
 pub(crate) const MAX_SHOWN: usize = 200;
 
-/// What completion knows.
+/// The data from which completion candidates are drawn.
 pub(crate) struct Context<'a> {
     pub(crate) app: &'a App,
     pub(crate) known: &'a Known,
     pub(crate) hosts: &'a [String],
-    /// Most pins or peers that are offered.
+    /// Maximum number of pins or peers to offer.
     pub(crate) most: usize,
 }
 
-/// Candidates for the word at the cursor.
+/// The completions for the word at the cursor.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Found {
-    /// Where the word begins.
+    /// Byte offset in the line at which the replaced text starts.
     pub(crate) start: usize,
-    /// What is shown and what is put in its place.
+    /// For each candidate, the text to display and the text to insert.
     pub(crate) candidates: Vec<(String, String)>,
-    /// Whether files can stand there too.
+    /// Whether the word should be completed as a file name.
     pub(crate) files: bool,
-    /// Whether pins or peers can, as far as they are known.
+    /// Whether the candidates depend on the cached pins or peers.
     pub(crate) known: bool,
 }
 
-/// The command that is being typed: its words, and the one at the cursor.
+/// The command being typed, split into its finished words and the partial word at the cursor.
 pub(crate) struct Typed<'a> {
     pub(crate) words: Vec<&'a str>,
     pub(crate) last: &'a str,
     start: usize,
-    /// Whether it stands behind a pipe.
+    /// Whether the command follows a `|`.
     is_stage: bool,
 }
 
-/// Reads a line up to the cursor.
+/// Splits the text before the cursor into the words of its last command.
 pub(crate) fn typed(line: &str) -> Typed<'_> {
     let (mut words, mut start, mut quote, mut is_stage) = (Vec::new(), 0, None, false);
     let mut is_escaped = false;
@@ -74,7 +74,7 @@ pub(crate) fn typed(line: &str) -> Typed<'_> {
     Typed { words, last: &line[start..], start, is_stage }
 }
 
-/// What can stand at the end of `line`.
+/// Returns the completions for the word at the end of `line`.
 pub(crate) fn complete(line: &str, context: &Context<'_>) -> Found {
     let mut typed = typed(line);
     let mut found = Found { start: typed.start, ..Found::default() };
@@ -103,8 +103,8 @@ fn offer<'a>(found: &mut Found, last: &str, names: impl Iterator<Item = &'a str>
     found.candidates.extend(fitting.map(|name| (name.to_owned(), format!("{} ", quote(name)))));
 }
 
-/// Returns the paths that complete a word, each as it is shown and as it is inserted. Names with control characters are
-/// left out, because the line editor would pass them to the terminal.
+/// Returns the paths that complete a word, each as display text and inserted text. Names with control characters are
+/// omitted, because the line editor would pass them to the terminal.
 pub(crate) fn files(word: &str) -> Vec<(String, String)> {
     let typed = unquote(word);
     let (directory, start) = typed.split_at(typed.rfind('/').map_or(0, |at| at + 1));
@@ -128,7 +128,7 @@ fn command(found: &mut Found, typed: &Typed<'_>, context: &Context<'_>) {
     let mut path: Vec<&str> = Vec::new();
     let mut words = &typed.words[..];
     if let ["watch" | "help", rest @ ..] = words {
-        // a command follows, behind the flags of watch
+        // The argument of `watch` and `help` is itself a command.
         words = rest;
     }
     while let [name, rest @ ..] = words {
@@ -237,7 +237,7 @@ fn values(found: &mut Found, last: &str, path: &[&str], flag: &str, context: &Co
     offer(found, last, one_of.iter().copied());
 }
 
-/// Completes the last item of a list with commas; what the list has already is not offered again.
+/// Completes the last item of a comma-separated list, excluding items that the list already contains.
 fn in_list(found: &mut Found, list: &str, complete: impl FnOnce(&mut Found, &str)) {
     let at = list.rfind(',').map_or(0, |at| at + 1);
     found.start += at;
@@ -246,7 +246,7 @@ fn in_list(found: &mut Found, list: &str, complete: impl FnOnce(&mut Found, &str
     found.candidates.retain(|(_, word)| !chosen.contains(&word.trim_end()));
 }
 
-/// Peers by the start of their id or of their name; the id is what is put in.
+/// Offers the peers whose ID or name starts with `last`. The completion inserts the ID.
 fn peer_ids(found: &mut Found, last: &str, context: &Context<'_>) {
     found.known = true;
     let peers = context.known.names.iter().map(|(id, name)| (id.to_string(), name));
@@ -256,7 +256,7 @@ fn peer_ids(found: &mut Found, last: &str, context: &Context<'_>) {
     found.candidates.extend(fitting.take(context.most).map(shown));
 }
 
-/// Pins by the start of their CID or by a part of their name; the CID is what is put in.
+/// Offers the pins whose CID starts with `last` or whose name contains it. The completion inserts the CID.
 fn pins(found: &mut Found, last: &str, context: &Context<'_>) {
     found.known = true;
     let lower = last.to_lowercase();
@@ -299,7 +299,7 @@ fn condition<'a>(found: &mut Found, last: &str, words: &[&str], peers: impl Iter
     }
 }
 
-/// What a command still takes, to be shown behind the cursor.
+/// Returns the arguments or subcommands that the typed command expects, for display after the cursor.
 pub(crate) fn hint(line: &str, app: &App) -> Option<String> {
     let typed = typed(line);
     if typed.is_stage || typed.words.is_empty() && typed.last.is_empty() {

@@ -1,4 +1,4 @@
-//! `connect`: several peers in one shell.
+//! The `connect` command, which adds a connection to another peer.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use crate::pipe::Pipe;
 use crate::session::{Address, Done, Fault, Host, Session};
 use crate::view::brief;
 
-/// Most peers of a shell.
+/// Maximum number of peers that one session can be connected to.
 const MAX_HOSTS: usize = 100;
 
-/// Where a peer listens that names no port.
+/// REST API port to use if an address has none.
 const DEFAULT_PORT: u16 = 9094;
 
 pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> Done {
@@ -48,7 +48,7 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
         live: Live::new(),
         is_reached: true,
     };
-    // a name that is used again means the new one
+    // Reusing a name replaces the earlier connection.
     match session.hosts.iter().position(|known| known.name == name) {
         Some(at) => {
             session.hosts[at] = host;
@@ -63,13 +63,13 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
     Ok(())
 }
 
-/// What the first peer is called until there is a second.
+/// Name of the session's first connection until a second one is added.
 pub(crate) const FIRST: &str = "main";
 
-/// Longest wait for the name of the first peer.
+/// Timeout for fetching the name of the first peer.
 const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Calls the first peer by its own name, now that names are shown.
+/// Renames the first connection after its peer, because the prompt shows names once there are two connections.
 async fn name_the_first(session: &mut Session) {
     let [first] = &mut session.hosts[..] else { return };
     if let Ok(Ok(id)) = tokio::time::timeout(NAME_TIMEOUT, first.client.id()).await {
@@ -80,16 +80,16 @@ async fn name_the_first(session: &mut Session) {
     }
 }
 
-/// Longest name of a host.
+/// Maximum length of a connection name, in characters.
 const MAX_NAME: usize = 40;
 
-/// A peer's name as it can stand in the prompt and behind `@`.
+/// Converts a peer name to a connection name that is safe to use in the prompt and after `@`.
 fn handle(peername: &str) -> String {
     let plain = |c: char| if c.is_alphanumeric() || "-_.".contains(c) { c } else { '-' };
     peername.trim().chars().take(MAX_NAME).map(plain).collect()
 }
 
-/// Reads a multiaddress or a URL.
+/// Parses a multiaddress or a URL.
 pub(crate) fn address(text: &str) -> Result<Address, String> {
     let shown = || brief(&without_password(text), 200);
     if text.starts_with('/') {
@@ -119,7 +119,7 @@ pub(crate) fn address(text: &str) -> Result<Address, String> {
     Ok(Address { multiaddress: format!("/{kind}/{bare}/tcp/{port}"), https: Some(https), credentials })
 }
 
-/// A URL as it may be shown.
+/// Removes the credentials from a URL so that it can be displayed.
 fn without_password(text: &str) -> String {
     let Some((before, host)) = text.rsplit_once('@') else { return text.to_owned() };
     match before.split_once("://") {

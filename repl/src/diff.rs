@@ -1,4 +1,4 @@
-//! `diff`: what two peers disagree on.
+//! The `diff` command: lists the pins whose status differs between two peers.
 
 use cluster_compat::text::one_line;
 use cluster_compat::types::{GlobalPinInfo, parse_peer_id};
@@ -23,7 +23,7 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
     if first == Some(second) {
         return Err(Fault::Usage("both are the same peer".into()));
     }
-    // a peer compares itself with another one without reading all pins
+    // The contacted peer can compare itself with another peer, which avoids downloading the status of every pin.
     let mut items = match (first == contacted, contacted == Some(second)) {
         (true, _) => client.differing(second),
         (_, true) => client.differing(first.unwrap_or(second)),
@@ -52,7 +52,8 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
     Ok(())
 }
 
-/// The values of both peers of a pin, where they differ; that it is for only one of them is no difference.
+/// Returns one row for each of the two peers if they disagree about a pin. A pin that is allocated to only one of them
+/// is not a disagreement.
 fn difference(info: &GlobalPinInfo, first: &str, second: &str, names: &Names) -> Option<Rows> {
     if info.agree(first, second) {
         return None;

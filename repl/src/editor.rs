@@ -1,4 +1,4 @@
-//! The line: rustyline with the shell's completion, hints and history.
+//! The line editor: rustyline with the shell's completion, hints and history.
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
@@ -18,28 +18,28 @@ use crate::completion::{self, Context};
 use crate::live::Live;
 use crate::parse;
 
-/// Lines that are remembered.
+/// Maximum number of lines in the history.
 const MAX_HISTORY: usize = 10_000;
 
-/// Longest line that is remembered.
+/// Maximum length of a line that is saved in the history.
 const MAX_REMEMBERED_BYTES: usize = 16 * 1024;
 
-/// What the helper needs of the session; set before each line, read at each key.
+/// The session state that completion needs. It is updated before each prompt.
 #[derive(Clone, Default)]
 pub(crate) struct Surroundings {
     pub(crate) live: Option<Live>,
     pub(crate) hosts: Vec<String>,
 }
 
-/// Completes, hints and validates.
+/// The rustyline helper that provides completion, hints and multi-line input.
 struct Assistant {
     app: crate::cli::table::App,
-    /// Taken for a copy.
+    /// Shared with [`Line`], and locked only to copy or replace the value.
     around: Arc<Mutex<Surroundings>>,
     colour: bool,
 }
 
-/// A hint that is only to be read.
+/// A usage hint that is displayed after the cursor but cannot be accepted as input.
 struct Usage(String);
 
 impl Hint for Usage {
@@ -98,24 +98,24 @@ impl Validator for Assistant {
 
 impl Helper for Assistant {}
 
-/// Reads lines and remembers them.
+/// A line editor with persistent history.
 pub(crate) struct Line {
     editor: Editor<Assistant, DefaultHistory>,
     around: Arc<Mutex<Surroundings>>,
     file: Option<PathBuf>,
 }
 
-/// How reading ended.
+/// The result of reading one line from the terminal.
 pub(crate) enum Read {
     Line(String),
-    /// Ctrl-C.
+    /// The user pressed Ctrl-C.
     Interrupted,
-    /// Ctrl-D, or a terminal that is gone.
+    /// The user pressed Ctrl-D, or the terminal was closed.
     End,
 }
 
 impl Line {
-    /// A line with the history of `file`, which is made where it is missing.
+    /// Creates an editor that keeps its history in `file`. A missing file is created when the first line is saved.
     pub(crate) fn new(file: Option<PathBuf>, colour: bool) -> Result<Self, String> {
         let config = Config::builder()
             .completion_type(CompletionType::List)
@@ -131,13 +131,13 @@ impl Line {
             colour,
         }));
         if let Some(path) = &file {
-            // a history that cannot be read begins anew
+            // If the history file is unreadable, start with an empty history.
             let _ = editor.load_history(path);
         }
         Ok(Self { editor, around, file })
     }
 
-    /// Reads a line.
+    /// Shows the prompt, reads a line and adds it to the history.
     pub(crate) fn read(&mut self, prompt: &str, around: Surroundings) -> Read {
         *self.around.lock() = around;
         loop {
@@ -153,36 +153,36 @@ impl Line {
         }
     }
 
-    /// Adds a line to the history, in memory and in the file, unless it may hold a secret.
+    /// Adds a line to the in-memory history and the history file, unless the line may contain a secret.
     fn remember(&mut self, line: &str) {
         let line = line.trim_end();
         if line.is_empty() || line.len() > MAX_REMEMBERED_BYTES || has_secret(line) {
             return;
         }
         if let (Ok(true), Some(path)) = (self.editor.add_history_entry(line), &self.file) {
-            // a disk that is full costs the history, not the shell
+            // A failure to save the history, for example on a full disk, must not end the shell.
             let _ = self.editor.append_history(path);
         }
     }
 
-    /// All lines that are remembered, the oldest first.
+    /// Returns the lines in the history, oldest first.
     pub(crate) fn remembered(&self) -> Vec<String> {
         let history = self.editor.history();
         let entry = |at| history.get(at, SearchDirection::Forward).ok().flatten();
         (0..history.len()).filter_map(|at| entry(at).map(|found| found.entry.into_owned())).collect()
     }
 
-    /// Prints above the line while it is edited.
+    /// Returns a function that prints above the prompt while the user is editing.
     pub(crate) fn printer(&mut self) -> Option<Box<dyn FnMut(String) + Send>> {
         let mut printer = self.editor.create_external_printer().ok()?;
         Some(Box::new(move |text| {
-            // where the terminal is gone it is not needed
+            // Printing fails if the terminal was closed, and then the text is no longer needed.
             let _ = rustyline::ExternalPrinter::print(&mut printer, text);
         }))
     }
 }
 
-/// Words that stand beside secrets.
+/// Substrings which suggest that a command line contains a secret.
 const SECRET_WORDS: [&str; 12] = [
     "-auth",
     "token",
@@ -198,16 +198,16 @@ const SECRET_WORDS: [&str; 12] = [
     "--user",
 ];
 
-/// Length of a cluster secret in hexadecimal.
+/// Number of hexadecimal digits in a cluster secret.
 const SECRET_DIGITS: usize = 64;
 
-/// Whether a line may hold a secret: too many are forgotten rather than one too few.
+/// Returns whether a line may contain a secret. The heuristic prefers false positives to false negatives.
 pub(crate) fn has_secret(line: &str) -> bool {
     let lower = line.to_lowercase();
     // A password may contain any character, so a colon anywhere before an `@` counts, except that of a scheme.
     let has_password =
         line.rsplit_once('@').is_some_and(|(before, _)| before.replace("://", "").contains(':'));
-    // A key can also take the place of the user name.
+    // An API key can also appear as the user name of a URL, without a password.
     let has_user = line.split_whitespace().any(|word| {
         let address =
             word.split_once("://").map(|(_, rest)| rest).or(lower.contains("connect").then_some(word));
@@ -224,7 +224,7 @@ pub(crate) fn has_secret(line: &str) -> bool {
         || SECRET_WORDS.iter().any(|word| lower.contains(word))
 }
 
-/// Asks a question on the terminal; only yes is yes.
+/// Asks a yes/no question on the terminal. Any reply other than `y` or `yes` means no.
 pub(crate) fn ask(question: &str) -> bool {
     let config = Config::builder().auto_add_history(false).build();
     let Ok(mut editor) = Editor::<(), DefaultHistory>::with_config(config) else { return false };
@@ -232,7 +232,7 @@ pub(crate) fn ask(question: &str) -> bool {
     matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }
 
-/// Where lines are remembered, with its folder made for the owner alone.
+/// Returns the path of the history file, creating its directory with mode 0700 if necessary.
 pub fn history_file(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     let state = match env("XDG_STATE_HOME").filter(|path| Path::new(path).is_absolute()) {
         Some(path) => PathBuf::from(path),

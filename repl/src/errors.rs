@@ -1,4 +1,4 @@
-//! `errors`: failed pins by their cause, and trying them again.
+//! The `errors` command: groups failed pins by cause and retries them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -18,19 +18,19 @@ use crate::pipe::Pipe;
 use crate::session::{Done, Fault, Session};
 use crate::view::{brief, relative};
 
-/// Most groups; errors that are in none of them count as others.
+/// Number of error groups after which errors with a new cause are counted under "other causes".
 const MAX_GROUPS: usize = 200;
 
-/// Most pins that are remembered for `errors retry`, some 100 bytes each.
+/// Maximum number of CIDs stored for `errors retry`. Each takes about 100 bytes.
 const MAX_REMEMBERED: usize = 100_000;
 
-/// Pins that are tried again at a time.
+/// Maximum number of concurrent recover requests.
 const MAX_RETRIED: usize = 16;
 
-/// Pins that have failed, got lost, or have no known state.
+/// Status filter for pins that failed, were unexpectedly unpinned, or whose state is unknown.
 const FAILED: TrackerStatus = TrackerStatus(TrackerStatus::ERROR.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0);
 
-/// Pins that failed on a peer for one reason.
+/// The pins that failed on one peer with the same status and cause.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Group {
     peer: String,
@@ -55,7 +55,7 @@ pub(crate) async fn run(session: &mut Session, run: &Run, args: &[&str], pipe: &
     }
 }
 
-/// Groups of all that failed, the largest first.
+/// Fetches all failed pins and returns them in groups, largest group first.
 async fn look(session: &mut Session) -> Result<Vec<Group>, Fault> {
     let client = session.host().client.clone();
     let mut groups: BTreeMap<(String, u64, String), Group> = BTreeMap::new();
@@ -87,7 +87,8 @@ async fn look(session: &mut Session) -> Result<Vec<Group>, Fault> {
     Ok(groups)
 }
 
-/// An error without what differs from pin to pin: ids, and how often it was tried.
+/// Removes the pin-specific parts of an error message (CIDs, peer IDs and retry counters), so that errors can be
+/// grouped.
 fn cause(error: &str) -> String {
     static IDS: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r"\b(Qm[1-9A-HJ-NP-Za-km-z]{44}|ba[a-z2-7]{50,}|12D3Koo\w{45,})\b").ok());
@@ -132,7 +133,7 @@ fn show(groups: &[Group], pipe: &mut Pipe) -> Done {
     Ok(())
 }
 
-/// Peers whose pings ran out: no request reaches them, so a list of errors has none of theirs.
+/// Reports the peers whose ping metric has expired. They are unreachable, so their errors are missing from the list.
 async fn gone(session: &Session, pipe: &mut Pipe) {
     let client = &session.host().client;
     let (pings, alerts) = tokio::join!(client.metrics("ping"), client.alerts());
@@ -149,7 +150,7 @@ async fn gone(session: &Session, pipe: &mut Pipe) {
     }
 }
 
-/// `errors retry`
+/// Runs the `errors retry` command.
 async fn retry(session: &mut Session, which: Option<&str>, is_dry: bool, pipe: &mut Pipe) -> Done {
     if session.groups.is_empty() || which.is_none() {
         session.groups = look(session).await?;
@@ -176,7 +177,7 @@ async fn retry(session: &mut Session, which: Option<&str>, is_dry: bool, pipe: &
     if is_dry {
         let (client, rehearsal) = client.rehearsing();
         for cid in cids {
-            // what would be sent is all that there is to know
+            // A dry run only records the request, so its result is irrelevant.
             let _ = client.recover(cid, false).await;
             if !pipe.print_line(&rehearsal.take().join("\n")) {
                 return Err(Fault::Gone);

@@ -1,6 +1,7 @@
-//! `where` expressions: `name~backup and (status=error or age>7d) and not peer=a`.
+//! Parses and evaluates `where` expressions such as `name~backup and (status=error or age>7d) and not peer=a`.
 //!
-//! Pure. An expression also knows which requests it needs: statuses, pins, or both, and which statuses suffice.
+//! This module performs no I/O. A filter also reports which data it needs (statuses, pins or both), so that the caller
+//! can avoid unnecessary requests.
 
 mod lookup;
 
@@ -14,10 +15,10 @@ use crate::parse::Word;
 use crate::pipe::expression;
 use crate::view::{Names, brief};
 
-/// Deepest nesting of parentheses and `not`.
+/// Maximum nesting depth of parentheses and `not`.
 const MAX_DEPTH: usize = 64;
 
-/// What can be compared, and how that is explained.
+/// The name and description of each field that a condition can use.
 pub(crate) const FIELDS: [(&str, &str); 13] = [
     ("name", "of the pin"),
     ("cid", "of the content"),
@@ -34,7 +35,7 @@ pub(crate) const FIELDS: [(&str, &str); 13] = [
     ("meta.KEY", "metadata"),
 ];
 
-/// What is compared.
+/// The pin attribute that a condition compares.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Field {
     Name,
@@ -80,7 +81,7 @@ enum Value {
     Text(String),
     Expression(Box<Regex>),
     Number(i64),
-    /// Unix nanoseconds, or nanoseconds.
+    /// A Unix timestamp or a duration, in nanoseconds.
     Nanos(i64),
     Status(TrackerStatus),
 }
@@ -98,12 +99,12 @@ enum Node {
     Test(Test),
 }
 
-/// A condition on pins.
+/// A parsed `where` expression.
 pub(crate) struct Filter {
     node: Node,
 }
 
-/// What is known of a pin when it is looked at.
+/// The data about one pin against which a filter is evaluated.
 pub(crate) struct Subject<'a> {
     pub(crate) cid: Cid,
     pub(crate) pin: Option<&'a Pin>,
@@ -113,7 +114,7 @@ pub(crate) struct Subject<'a> {
 }
 
 impl Filter {
-    /// Reads an expression.
+    /// Parses the words after `where`.
     pub(crate) fn parse(words: &[Word]) -> Result<Self, String> {
         let mut tokens = tokens(words)?;
         tokens.reverse();
@@ -125,12 +126,12 @@ impl Filter {
         }
     }
 
-    /// Whether the status of pins has to be requested from peers.
+    /// Returns whether evaluating the filter requires the status of each pin.
     pub(crate) fn needs_status(&self) -> bool {
         self.uses(&|field| matches!(field, Field::Status | Field::Error))
     }
 
-    /// Whether the pins themselves have to be read, beyond the fields that a status has.
+    /// Returns whether the filter uses pin fields that a status response does not include.
     pub(crate) fn needs_pin(&self) -> bool {
         let is_of_pin = |field: &Field| {
             matches!(field, Field::Expires | Field::Min | Field::Max | Field::Mode | Field::Type)
@@ -142,7 +143,7 @@ impl Filter {
         self.any(&mut |test| wanted(&test.field))
     }
 
-    /// Whether any of the conditions is wanted.
+    /// Returns whether any comparison in the expression satisfies the predicate.
     fn any(&self, wanted: &mut dyn FnMut(&Test) -> bool) -> bool {
         fn walk(node: &Node, wanted: &mut dyn FnMut(&Test) -> bool) -> bool {
             match node {
@@ -154,7 +155,7 @@ impl Filter {
         walk(&self.node, wanted)
     }
 
-    /// A peer that the expression names and the cluster does not have.
+    /// Returns the first peer name in the expression that does not belong to a known peer.
     pub(crate) fn unknown_peer(&self, names: &Names) -> Option<String> {
         let mut found = None;
         self.any(&mut |test| {
@@ -171,14 +172,14 @@ impl Filter {
         found
     }
 
-    /// Statuses that any match has one of; undefined is all.
+    /// Returns a status filter that every matching pin satisfies. `UNDEFINED` means that any status can match.
     pub(crate) fn statuses(&self) -> TrackerStatus {
         fn walk(node: &Node) -> Option<TrackerStatus> {
             match node {
                 Node::Test(Test { field: Field::Status, op: Op::Is, value: Value::Status(status) }) => {
                     Some(*status)
                 }
-                // a row with an error text has failed in one way or another
+                // Other comparisons and negations do not restrict the status.
                 Node::Test(_) | Node::Not(_) => None,
                 Node::All(nodes) => nodes.iter().filter_map(walk).min_by_key(|status| status.0.count_ones()),
                 Node::Any(nodes) => nodes
@@ -191,7 +192,7 @@ impl Filter {
         walk(&self.node).unwrap_or(TrackerStatus::UNDEFINED)
     }
 
-    /// Whether a pin is meant.
+    /// Returns whether a pin matches the filter.
     pub(crate) fn matches(&self, subject: &Subject<'_>) -> bool {
         holds(&self.node, subject)
     }
@@ -222,7 +223,7 @@ impl Test {
                 let Value::Status(wanted) = self.value else { return false };
                 match self.op {
                     Op::Is => rows.any(|status| status.0 & wanted.0 != 0),
-                    // a copy elsewhere does not show where it should be
+                    // `status!=X` ignores `remote` peers, because the pin is not allocated to them.
                     _ => rows.any(|status| status != TrackerStatus::REMOTE && status.0 & wanted.0 == 0),
                 }
             }),
@@ -245,7 +246,7 @@ impl Test {
                 let peers = pin.map(|pin| &pin.allocations).or(info.map(|info| &info.allocations));
                 let mut peers = peers.into_iter().flatten().flatten().peekable();
                 let has_it = match peers.peek() {
-                    // everywhere is on every peer there is
+                    // A pin without allocations is pinned on every peer.
                     None => names.keys().any(is_it),
                     Some(_) => peers.any(is_it),
                 };
@@ -256,7 +257,7 @@ impl Test {
             Field::Expires => {
                 let at = options.map_or(Time::ZERO, |options| options.expire_at);
                 match (&self.value, at.is_zero()) {
-                    // the one text that stands here is "never"
+                    // The only text value that `expires` accepts is "never".
                     (Value::Text(_), is_never) => is_never == (self.op == Op::Is),
                     (_, true) => false,
                     (_, false) => self.number(at.unix_nanos()),
@@ -278,7 +279,7 @@ impl Test {
         }
     }
 
-    /// Whether a text is or holds the value, whatever the operator denies.
+    /// Returns whether `text` equals or matches the value, ignoring any negation in the operator.
     fn positive(&self, text: &str) -> bool {
         match &self.value {
             Value::Text(value) => text == value,
@@ -310,7 +311,7 @@ enum Token {
     Open,
     Close,
     Op(Op),
-    /// A text, and whether it was quoted anywhere.
+    /// A field name, value or keyword, and whether any part of it was quoted.
     Text(String, bool),
 }
 
@@ -325,13 +326,13 @@ impl Token {
     }
 }
 
-/// Words hold texts, operators and parentheses; quoted characters are always text.
+/// Splits words into text, operator and parenthesis tokens. Quoted characters are always text.
 fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
     let mut found = Vec::new();
     for word in words {
         let chars = &word.chars;
         let mut text: Option<(String, bool)> = None;
-        // a value may hold anything but a closing parenthesis that nothing in it has opened
+        // A value may contain any character except an unbalanced closing parenthesis.
         let (mut at, mut is_value) = (0, matches!(found.last(), Some(Token::Op(_))));
         let mut n_open = 0;
         while let Some(&(c, is_quoted)) = chars.get(at) {
@@ -373,7 +374,7 @@ fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
 }
 
 struct Parser {
-    /// The next one last.
+    /// The remaining tokens in reverse order, so that `pop` returns the next token.
     tokens: Vec<Token>,
     depth: usize,
 }
@@ -503,7 +504,7 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
     Ok(value)
 }
 
-/// A date, with a time or without; without a zone it is in UTC.
+/// Parses a date with an optional time. The time zone defaults to UTC.
 fn moment(text: &str) -> Option<Time> {
     let whole = match text.len() {
         10 => format!("{text}T00:00:00Z"),
@@ -514,7 +515,7 @@ fn moment(text: &str) -> Option<Time> {
     Time::parse_rfc3339(&whole).ok()
 }
 
-/// `30s`, `30m`, `12h`, `7d`, `2w`, as nanoseconds.
+/// Parses a duration such as `30s`, `30m`, `12h`, `7d` or `2w` into nanoseconds.
 pub(crate) fn nanos(text: &str) -> Option<i64> {
     let at = text.find(|c: char| !c.is_ascii_digit())?;
     let n: i64 = text[..at].parse().ok()?;

@@ -1,4 +1,4 @@
-//! Expressions, what they match and how they fail.
+//! Tests for the parsing and evaluation of `where` expressions.
 
 use cluster_compat::types::{PinOptions, parse_cid};
 

@@ -1,4 +1,4 @@
-//! What is looked at before a command runs: its arguments, and whether a person has to agree.
+//! Checks that precede a command: argument validation and confirmation of risky operations.
 
 use cluster_compat::types::{parse_cid, parse_peer_id};
 
@@ -8,7 +8,7 @@ use crate::parse::Word;
 use crate::session::{Asks, Done, Fault, Session};
 use crate::view::{Names, brief};
 
-/// Arguments that name a CID or a peer, named when they do not.
+/// Checks that required arguments are present and that CID arguments are valid.
 pub(crate) fn check_arguments(run: &Run) -> Done {
     let args: Vec<String> = run.args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let name = run.path.join(" ");
@@ -41,12 +41,12 @@ pub(crate) fn check_arguments(run: &Run) -> Done {
     }
 }
 
-/// `1 pin`, `3 pins`
+/// Formats a count with its noun, for example `1 pin` or `3 pins`.
 pub(crate) fn counted(n: usize, what: &str) -> String {
     if n == 1 { format!("{n} {what}") } else { format!("{n} {what}s") }
 }
 
-/// What a command does that needs a yes; `None` needs none.
+/// Returns the confirmation question for a command, or `None` if the command needs no confirmation.
 fn question(run: &Run, names: &Names) -> Option<String> {
     if run.flags.bool(commands::DRY_RUN) {
         return None;
@@ -72,12 +72,12 @@ fn question(run: &Run, names: &Names) -> Option<String> {
     }
 }
 
-/// Asks where a command needs it.
+/// Asks for confirmation if the command is destructive or affects many pins.
 pub(crate) fn ask(session: &mut Session, run: &Run) -> Done {
     question(run, &session.host().live.known().names).map_or(Ok(()), |question| confirm(session, &question))
 }
 
-/// Asks before a command runs for each of some CIDs.
+/// Asks for confirmation before `| each` runs a write command on `n` CIDs.
 pub(crate) fn each(session: &mut Session, run: &Run, n: usize) -> Done {
     if n == 0 || !commands::writes(&run.path) || run.flags.bool(commands::DRY_RUN) {
         return Ok(());
@@ -85,7 +85,7 @@ pub(crate) fn each(session: &mut Session, run: &Run, n: usize) -> Done {
     confirm(session, &format!("Run {} for {}", run.path.join(" "), counted(n, "pin")))
 }
 
-/// Asks before `@all` writes.
+/// Asks for confirmation before `@all` runs a write command on every connected peer.
 pub(crate) fn all(session: &mut Session, words: &[Word]) -> Done {
     match commands::resolve(&session.app, words) {
         Ok(Action::Run(run)) if commands::writes(&run.path) && !run.flags.bool(commands::DRY_RUN) => {
@@ -96,7 +96,7 @@ pub(crate) fn all(session: &mut Session, words: &[Word]) -> Done {
     }
 }
 
-/// Asks a person; scripts have answered beforehand.
+/// Asks the user a yes/no question and fails unless the reply is yes. In a script, `--yes` decides the reply.
 pub(crate) fn confirm(session: &mut Session, question: &str) -> Done {
     let is_yes = match session.asks {
         Asks::Unattended(true) => true,

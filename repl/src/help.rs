@@ -1,4 +1,4 @@
-//! Help pages from the one table, and what errors of a peer mean to who reads them.
+//! The shell's help pages, generated from its command table.
 
 use cluster_compat::client;
 
@@ -10,7 +10,7 @@ use crate::session::Fault;
 use crate::view::brief;
 use crate::{commands, own};
 
-/// All commands on one screen, or the page of one.
+/// Returns the help page of the command at `path`, or the overview if `path` is empty.
 pub(crate) fn page(app: &App, path: &[String]) -> Result<String, Fault> {
     let mut found: Vec<&Command> = Vec::new();
     let mut commands = &app.commands;
@@ -41,10 +41,11 @@ fn row(group: &str, command: &Command) -> (String, String) {
     (name.trim().to_owned(), command.usage.to_owned())
 }
 
-/// What ctl does too, and the shell shows with its use: it is where most questions begin.
+/// The one ctl command that the overview lists with its summary, because most troubleshooting starts with it.
 const WITH_USE: &str = "why";
 
-/// All commands on a screen of 80 columns and 24 lines: those of ctl and of the session by name, the others with their use.
+/// Renders the command overview, which fits 80 columns by 24 lines. Commands of ctl and session commands are listed by
+/// name only, and the other commands with their summaries.
 fn overview(app: &App) -> String {
     let ctl = crate::cli::ctl::app();
     let names = |wanted: &dyn Fn(&Command) -> bool| {
@@ -72,7 +73,7 @@ fn overview(app: &App) -> String {
     )
 }
 
-/// The page of a command.
+/// Renders the help page of a command that has no subcommands.
 fn leaf(path: &[&Command]) -> String {
     let Some(command) = path.last() else { return String::new() };
     let names: Vec<&str> = path.iter().map(|command| command.name).collect();
@@ -92,7 +93,7 @@ fn leaf(path: &[&Command]) -> String {
     page
 }
 
-/// The error of a failed call, with what to try.
+/// Formats the error of a failed API call, with a suggestion for what to try next.
 pub(crate) fn of_call(error: &client::Error) -> String {
     match error.code {
         401 => "the peer wants credentials: --basic-auth USER:PASSWORD, or --token".to_owned(),
@@ -103,9 +104,9 @@ pub(crate) fn of_call(error: &client::Error) -> String {
     }
 }
 
-/// The same from the message alone.
+/// Appends a suggestion for what to try next to a recognized error message.
 pub(crate) fn of_message(message: &str) -> String {
-    // Get "http://127.0.0.1:9094/id": dial tcp 127.0.0.1:9094: connect: connection refused
+    // Example input: `Get "http://127.0.0.1:9094/id": dial tcp 127.0.0.1:9094: connect: connection refused`.
     if let Some((_, cause)) = message.split_once("\": dial ") {
         let cause = cause.strip_prefix("tcp ").or(cause.strip_prefix("unix ")).unwrap_or(cause);
         let cause = cause.replace(": connect: ", ": ");

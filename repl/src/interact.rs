@@ -1,4 +1,4 @@
-//! The loop of the shell on a terminal: read a line, run it, let Ctrl-C stop it.
+//! The interactive read-eval-print loop, including the handling of Ctrl-C.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -13,26 +13,26 @@ use crate::escape::clean;
 use crate::session::Session;
 use crate::{banner, guard, parse};
 
-/// How long the first prompt waits for the figures above it; later they appear above the line.
+/// How long the first prompt waits for the banner. A later banner is printed above the prompt.
 const BANNER_WAIT: Duration = Duration::from_millis(20);
 
-/// How long a prompt waits to see whether a peer that was away is back.
+/// Timeout for the check, before each prompt, whether an offline peer is reachable again.
 const PROBE_WAIT: Duration = Duration::from_millis(150);
 
-/// A second Ctrl-C within this time leaves.
+/// A second Ctrl-C within this interval exits the shell.
 const LEAVE_WITHIN: Duration = Duration::from_secs(1);
 
-/// Commands of one paste that run without a question.
+/// Maximum number of pasted commands that run without confirmation.
 const MAX_PASTED: usize = 20;
 
-/// Runs the shell until its user leaves. Blocks; `runtime` runs the requests and what goes on in the background.
+/// Runs the shell until the user exits. Blocks the calling thread; requests and background tasks run on `runtime`.
 pub(crate) fn interact(
     runtime: &Handle,
     mut session: Session,
     history: Option<PathBuf>,
 ) -> Result<(), String> {
     let mut line = Line::new(history, session.screen.colour)?;
-    // from here on Ctrl-C never ends the process, between two lines neither
+    // Once this handler is installed, Ctrl-C no longer kills the process, not even between two commands.
     let interrupts = {
         let _context = runtime.enter();
         signal(SignalKind::interrupt())
@@ -71,7 +71,7 @@ pub(crate) fn interact(
         session.typed = line.remembered();
         session.screen.hush();
         let outcome = runtime.block_on(async {
-            // one that came before this line is not about it
+            // Discard interrupts that arrived before this line started.
             while interrupts.recv().now_or_never().is_some() {}
             session.run_until(&text, interrupts.recv().map(drop)).await
         });
@@ -91,13 +91,13 @@ pub(crate) fn interact(
     }
 }
 
-/// Shows the figures of the cluster: at once where they are at hand, else above the first line when they come.
+/// Prints the banner. If the peer responds slowly, the banner is printed above the prompt when it arrives.
 fn greet(runtime: &Handle, session: &mut Session, line: &mut Line) {
     let _context = runtime.enter();
     let client = session.host().client.clone();
     let (tx, mut rx) = mpsc::channel(1);
     let task = async move {
-        // the caller may have stopped waiting
+        // Sending fails if the receiver has stopped waiting, which is harmless.
         let _ = tx.send(banner::lines(&client).await).await;
     };
     session.background.spawn(task);
@@ -122,7 +122,7 @@ fn greet(runtime: &Handle, session: &mut Session, line: &mut Line) {
     session.screen.print("help shows the commands\n");
 }
 
-/// Sees whether a peer that was away is back, and renews what is known of it.
+/// Checks whether an offline peer is reachable again, and refreshes the cache of a reachable peer.
 async fn look_back(session: &mut Session) {
     let current = session.current;
     let host = &mut session.hosts[current];

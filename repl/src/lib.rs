@@ -1,19 +1,23 @@
-//! The operator's console: the `cluster>` shell, and the commands of ctl that it shares.
+//! The interactive `cluster>` shell, and the commands of `ipfs-cluster-ctl`, which the shell also runs.
+//!
+//! Each layer imports only the layers below it:
 //!
 //! ```text
-//!   program (flags) ─┬─ interact (terminal) ─ editor ─┐
-//!                    └─ a script ─────────────────────┴─ Session ─ parse ─ commands (the one table)
-//!                                                          │
-//!         ctl's commands, pins, why, errors, diff, … ◄─────┘
-//!             └─ answers (rows, text, JSON) ─ Pipe (head, sort, …) ─ table · json · csv ─ Screen
+//! program, interactive    entry points and the read-eval-print loop
+//! session                 session state; dispatches each statement to a command
+//! shell::commands         shell commands; each takes only the state that it needs
+//! shell                   line parser, filters, output pipeline, screen, connections, completion
+//! cli::ctl                ctl commands
+//! render, answer          output items, tables and CSV
+//! cli, escape             command-line parser, help pages, escaping of untrusted text
 //! ```
 //!
-//! - The table in [`cli::ctl`] is ctl's; the shell adds its own commands to it, and nothing is listed twice.
-//! - A cluster is queried through `RestClient` alone, also one in this process (`RestClient::over`): what `format json`
-//!   shows is what travels.
-//! - Answers are passed on as they come; code that has to hold them is bounded, and prints its limit.
-//! - Text of others gets to a terminal only through `escape::clean` or ctl's `Lines`, and into a command line only
-//!   through `parse::quote`.
+//! - The shell extends the command table of [`cli::ctl`], so no command is declared twice.
+//! - All requests go through `RestClient`, even to a peer in the same process (`RestClient::over`). `format json`
+//!   therefore shows exactly what the REST API sends.
+//! - Output is streamed. Code that must buffer output has a limit, and reports an error that names the limit.
+//! - Untrusted text reaches a terminal only through `escape::clean` or ctl's `Lines`, and is inserted into a command
+//!   line only through `parse::quote`.
 
 pub mod answer;
 mod banner;

@@ -1,6 +1,6 @@
-//! What the shell knows of a cluster without a request: names of peers, and pins for completion.
+//! A cache of peer names and pins, used for completion and for displaying peers by name.
 //!
-//! Fetched in the background, again when it is old; a key or a command never waits for it longer than a moment.
+//! Background tasks refresh stale entries. Completion never waits for them, and a command waits only briefly.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,41 +16,41 @@ use tokio::task::JoinSet;
 use crate::escape::clean;
 use crate::view::Names;
 
-/// Pins that are kept for completion, some 150 bytes each.
+/// Maximum number of pins cached for completion. Each takes about 150 bytes.
 pub(crate) const MAX_PINS: usize = 10_000;
 
-/// Longest time that reading them may take.
+/// Timeout for fetching the cached pins.
 const PINS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Age after which pins are read again.
+/// Age after which the cached pins are refreshed.
 const MAX_AGE: Duration = Duration::from_secs(30);
 
-/// Age after which names are requested again: one small answer of the contacted peer.
+/// Age after which the cached peer names are refreshed. It is short because the responses are small.
 const MAX_AGE_OF_NAMES: Duration = Duration::from_secs(3);
 
-/// Longest time a command waits for the first names.
+/// How long a command waits for the first fetch of peer names.
 const NAMES_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// What is known at a moment.
+/// A snapshot of the cached peer names and pins.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Known {
-    /// Peers by id.
+    /// Peer names by peer ID.
     pub(crate) names: Names,
-    /// Whether they were requested from the peer.
+    /// Whether at least one fetch of the peer names has finished, successfully or not.
     pub(crate) has_asked: bool,
-    /// CIDs and names of the first pins.
+    /// The CID and name of up to [`MAX_PINS`] pins.
     pub(crate) pins: Arc<Vec<(String, String)>>,
 }
 
-/// Knowledge that renews itself. Clones share it.
+/// The cache of peer names and pins for one connection. Clones share the same cache.
 #[derive(Clone)]
 pub(crate) struct Live {
     known: Arc<watch::Sender<Known>>,
-    /// Held for a look.
+    /// The refresh state. The lock is never held across an `await`.
     fetching: Arc<Mutex<Fetching>>,
 }
 
-/// When each fetch began last, and those that go on.
+/// The start time of the latest refresh of each kind, and the running refresh tasks.
 #[derive(Default)]
 struct Fetching {
     names_at: Option<Instant>,
@@ -63,12 +63,12 @@ impl Live {
         Self { known: Arc::new(watch::channel(Known::default()).0), fetching: Arc::default() }
     }
 
-    /// What is known now.
+    /// Returns the cached data without waiting.
     pub(crate) fn known(&self) -> Known {
         self.known.borrow().clone()
     }
 
-    /// Begins to fetch what is due.
+    /// Starts background refreshes of the peer names and pins if they are stale.
     pub(crate) fn renew(&self, client: &RestClient) {
         self.renew_names(client);
         let mut fetching = self.lock();
@@ -77,23 +77,23 @@ impl Live {
         }
     }
 
-    /// Begins to fetch names where that is due; a script needs no more.
+    /// Starts a background refresh of only the peer names if they are stale. Scripts do not need the cached pins.
     fn renew_names(&self, client: &RestClient) {
         let mut fetching = self.lock();
-        // those that have ended
+        // Reap the refresh tasks that have finished.
         while fetching.tasks.try_join_next().is_some() {}
         if is_due(&mut fetching.names_at, MAX_AGE_OF_NAMES) {
             fetching.tasks.spawn(fetch_names(client.clone(), Arc::clone(&self.known)));
         }
     }
 
-    /// Forgets when it was fetched: the next renewal is due.
+    /// Marks the cached data as stale, so that the next refresh fetches it again.
     pub(crate) fn outdate(&self) {
         let mut fetching = self.lock();
         (fetching.names_at, fetching.pins_at) = (None, None);
     }
 
-    /// The names of peers; where none are known yet, waits a moment for them.
+    /// Returns the peer names, waiting briefly if they have never been fetched.
     pub(crate) async fn names(&self, client: &RestClient) -> Names {
         self.renew_names(client);
         let mut changes = self.known.subscribe();
@@ -109,7 +109,7 @@ impl Live {
     }
 }
 
-/// Whether something that began at a time is too old; then it begins now.
+/// Returns whether a refresh is due, and if so records the current time as its start.
 fn is_due(at: &mut Option<Instant>, age: Duration) -> bool {
     let is_due = at.is_none_or(|at| at.elapsed() > age);
     if is_due {
@@ -119,7 +119,7 @@ fn is_due(at: &mut Option<Instant>, age: Duration) -> bool {
 }
 
 impl Known {
-    /// The names and pins that a peer reports within a time limit, fetched once.
+    /// Fetches the peer names and pins once, keeping whatever arrives within `limit`.
     pub(crate) async fn within(client: &RestClient, limit: Duration) -> Self {
         let known = Arc::new(watch::channel(Self::default()).0);
         let names = tokio::time::timeout(limit, fetch_names(client.clone(), Arc::clone(&known)));
@@ -131,7 +131,7 @@ impl Known {
 }
 
 async fn fetch_names(client: RestClient, known: Arc<watch::Sender<Known>>) {
-    // peers that are gone are named by the pings that ran out
+    // The names of offline peers come from the alerts about their expired ping metrics.
     let (pings, alerts) = tokio::join!(client.metrics("ping"), client.alerts());
     let mut pings = pings.ok().flatten().unwrap_or_default();
     let gone = alerts.ok().flatten().unwrap_or_default().into_iter().map(|alert| alert.metric);
@@ -143,7 +143,7 @@ async fn fetch_names(client: RestClient, known: Arc<watch::Sender<Known>>) {
     });
 }
 
-/// CIDs and names of the first pins.
+/// Streams the CID and escaped name of up to [`MAX_PINS`] pins.
 fn pins(client: &RestClient) -> impl Stream<Item = (String, String)> + use<> {
     let pins = client.allocations("all").take(MAX_PINS).filter_map(|pin| async { pin.ok() });
     pins.map(|pin| (pin.cid.to_string(), clean(&pin.options.name).into_owned()))
@@ -155,7 +155,7 @@ async fn fetch_pins(client: RestClient, known: Arc<watch::Sender<Known>>) {
     }
 }
 
-/// The names in the pings.
+/// Extracts the escaped peer names from ping metrics.
 pub(crate) fn names(pings: &[Metric]) -> HashMap<PeerId, String> {
     let named = pings.iter().filter_map(|ping| {
         let value: serde_json::Value = serde_json::from_str(&ping.value).ok()?;

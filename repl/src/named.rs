@@ -1,4 +1,4 @@
-//! CIDs and peers as people give them: whole, as a table has shortened them, or by name.
+//! Resolves pin names, peer names and abbreviated IDs (as printed in tables) to full CIDs and peer IDs.
 
 use std::ffi::OsString;
 
@@ -9,10 +9,11 @@ use crate::cli::table::Run;
 use crate::session::{Fault, Session};
 use crate::view::{Names, brief};
 
-/// Pins that are named where a text means more than one.
+/// Maximum number of CIDs listed in the error for an ambiguous argument.
 const MAX_NAMED: usize = 5;
 
-/// The same command with whole CIDs. A shortened CID is as good as a whole one; a name is taken where nothing is removed.
+/// Replaces names and abbreviations in a command's arguments with full CIDs and peer IDs. `pin rm` and `pin update`
+/// accept abbreviated CIDs but not pin names.
 pub(crate) async fn whole(session: &mut Session, run: &Run) -> Result<Run, Fault> {
     match run.path[..] {
         ["peers", "rm" | "drain" | "undrain" | "replace"] => return with_peers(session, run).await,
@@ -43,7 +44,7 @@ pub(crate) async fn whole(session: &mut Session, run: &Run) -> Result<Run, Fault
     Ok(clone(run, args))
 }
 
-/// The same command with whole ids of peers.
+/// Replaces peer names and abbreviated IDs in a command's arguments or flags with full peer IDs.
 async fn with_peers(session: &Session, run: &Run) -> Result<Run, Fault> {
     let names = session.host().live.names(&session.host().client).await;
     let id = |text: &str| peer(text, &names).map(|id| id.to_string());
@@ -63,7 +64,7 @@ async fn with_peers(session: &Session, run: &Run) -> Result<Run, Fault> {
     Ok(whole)
 }
 
-/// The one peer that a text means: its id, whole or shortened, or its name.
+/// Resolves a full peer ID, an abbreviated ID or a peer name to exactly one peer.
 pub(crate) fn peer(text: &str, names: &Names) -> Result<PeerId, Fault> {
     if let Ok(peer) = parse_peer_id(text) {
         return Ok(peer);
@@ -104,7 +105,7 @@ fn clone(run: &Run, args: Vec<OsString>) -> Run {
     Run { path: run.path.clone(), globals: Default::default(), flags: run.flags.clone(), args }
 }
 
-/// The one pin that a text means.
+/// Resolves an abbreviated CID or a pin name to exactly one pin.
 async fn search(session: &mut Session, text: &str, is_short: bool) -> Result<Cid, Fault> {
     let client = session.host().client.clone();
     let is_it = |pin: &Pin| if is_short { cid_begins(&pin.cid, text) } else { pin.options.name == text };

@@ -1,4 +1,4 @@
-//! Word that something has happened in the cluster: a reason to look again before a pause is over.
+//! Triggers an early refresh of `watch` when the peer reports a cluster event.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use cluster_compat::types::{Event, EventFilter, EventKind};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::Instant;
 
-/// Shortest time between two looks that events cause: a busy cluster has hundreds a second.
+/// Minimum interval between refreshes triggered by events, because a busy cluster has hundreds of events per second.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 
-/// The events of a peer, until they end. A peer that has none is looked at after each pause.
+/// A subscription to the peer's events. If the stream fails or is unsupported, only the timer triggers refreshes.
 pub(crate) struct News {
     events: Option<Items<Event>>,
 }
@@ -20,7 +20,7 @@ impl News {
         Self { events: Some(client.events(None, &EventFilter::default())) }
     }
 
-    /// Waits until something has happened, or for so long.
+    /// Waits for the next event, but no longer than `longest`.
     pub(crate) async fn or_pause(&mut self, longest: Duration) {
         let start = Instant::now();
         let pause = tokio::time::sleep_until(start + longest);
@@ -28,7 +28,7 @@ impl News {
             () = pause => {}
             () = self.next() => {
                 tokio::time::sleep_until(start + longest.min(MIN_PAUSE)).await;
-                // what came meanwhile is seen by the same look
+                // Discard the events that arrived in the meantime, because the coming refresh covers them.
                 while let Some(events) = &mut self.events
                     && let Some(event) = events.next().now_or_never()
                 {

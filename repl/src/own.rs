@@ -1,4 +1,4 @@
-//! The shell's own commands.
+//! Commands that show or change the settings of the session.
 
 use std::ffi::OsString;
 
@@ -9,19 +9,19 @@ use crate::session::{Done, Fault, Host, Session};
 use crate::view::brief;
 use crate::{connect, diff, errors, pins, top, why};
 
-/// Commands about the shell itself.
+/// Names of the commands that manage the session rather than the cluster.
 pub(crate) const SESSION: [&str; 12] = [
     "connect", "use", "hosts", "format", "timing", "absolute", "set", "source", "history", "clear", "help",
     "exit",
 ];
 
-/// Whether a command is not one of ctl's.
+/// Returns whether the shell implements a command itself instead of delegating it to ctl.
 pub(crate) fn is_own(run: &Run) -> bool {
     is_of_the_session(run)
         || matches!(run.path[..], ["top" | "pins" | "errors" | "find" | "diff" | "why" | "repin"])
 }
 
-/// Whether a command is about the shell and asks no peer.
+/// Returns whether a command manages the session rather than the cluster.
 pub(crate) fn is_of_the_session(run: &Run) -> bool {
     run.path.len() == 1 && SESSION.contains(&run.path[0])
 }

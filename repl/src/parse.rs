@@ -1,32 +1,32 @@
-//! Lines as typed, split as a POSIX shell splits them: words, quotes, variables, pipes, redirections.
+//! Splits input like a POSIX shell, with words, quotes, variables, pipes and redirections.
 //!
 //! ```text
-//!   line ─► statements ─┬─ !program               the rest of the line is the system's shell's
+//!   line ─► statements ─┬─ !program               the rest of the line goes to `sh`
 //!                       └─ words | stage | stage > file
 //! ```
 //!
-//! Pure: what variables hold is an argument. Words remember which of their characters were quoted, so that an
-//! expression can distinguish an operator from a name that looks like one.
+//! This module performs no I/O; the caller supplies variable values. Each word records which of its characters were
+//! quoted, so that the filter parser can distinguish an operator from quoted text.
 
 use std::fmt;
 use std::ops::Range;
 
 use crate::view::brief;
 
-/// Longest line that is read: room for the CIDs of some 17,000 pins.
+/// Maximum length of a line or script. It is enough for about 17,000 CIDs.
 pub(crate) const MAX_LINE_BYTES: usize = 1024 * 1024;
 
-/// A word and which of its characters were quoted.
+/// A word of a command line, with a record of which characters were quoted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Word {
-    /// The characters; `true` where quoted.
+    /// Each character, paired with whether it was quoted.
     pub(crate) chars: Vec<(char, bool)>,
-    /// Before which of them stand quotes with nothing between.
+    /// The indexes in `chars` at which an empty pair of quotes appeared.
     pub(crate) empties: Vec<usize>,
 }
 
 impl Word {
-    /// A word without quotes.
+    /// Creates an unquoted word.
     #[cfg(test)]
     pub(crate) fn bare(text: &str) -> Self {
         Self { chars: text.chars().map(|c| (c, false)).collect(), empties: Vec::new() }
@@ -39,54 +39,54 @@ impl fmt::Display for Word {
     }
 }
 
-/// Where the output of a command goes.
+/// A redirection of a command's output to a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Redirect {
-    /// The file.
+    /// The path of the output file.
     pub(crate) path: String,
-    /// Whether what it holds stays.
+    /// Whether to append (`>>`) instead of truncating (`>`).
     pub(crate) append: bool,
 }
 
-/// One thing to do.
+/// One command with its pipeline stages and redirection.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Statement {
-    /// The command, its flags and arguments; empty where a program is run by itself.
+    /// The command with its flags and arguments. It is empty if the statement only runs an external program.
     pub(crate) words: Vec<Word>,
-    /// What its output goes through, each with its arguments.
+    /// The pipeline stages, each with its arguments.
     pub(crate) stages: Vec<Vec<Word>>,
-    /// A program at the end of the pipe, or alone, as the system's shell shall read it.
+    /// The command line after `!`, which is passed unparsed to `sh`.
     pub(crate) program: Option<String>,
-    /// A file at the end.
+    /// The file to which the output is redirected.
     pub(crate) redirect: Option<Redirect>,
-    /// Where it stands in the text: variables are read when its turn comes.
+    /// The statement's byte range in the input. The range is parsed again just before it runs, to expand variables.
     pub(crate) span: Range<usize>,
 }
 
-/// Why a line cannot be read.
+/// A syntax error in a command line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
-    /// The closing quote is missing.
+    /// A quote is not closed.
     #[error("the quote {0} is not closed")]
     Quote(char),
-    /// A pipe or a redirection leads nowhere.
+    /// Nothing follows `|`, `>` or `!`.
     #[error("nothing follows {0}")]
     Nothing(&'static str),
-    /// A pipe without a command before it.
+    /// No command precedes `|` or `>`.
     #[error("nothing stands before {0}")]
     NothingBefore(&'static str),
-    /// A variable that was never set.
+    /// The line uses an undefined variable.
     #[error("${0} is not set")]
     Unset(String),
-    /// More after the file of a redirection.
+    /// More input follows the file name of a redirection.
     #[error("nothing can follow the file of a redirection, but \"{0}\" does")]
     AfterFile(String),
-    /// See [`MAX_LINE_BYTES`].
+    /// The input is longer than [`MAX_LINE_BYTES`].
     #[error("the line has {0} bytes; {MAX_LINE_BYTES} are read at most")]
     TooLong(usize),
 }
 
-/// Whether a line goes on below: it ends in a backslash that is not itself escaped, or within quotes.
+/// Returns whether the input continues on the next line, because it ends in an unescaped backslash or inside quotes.
 pub(crate) fn goes_on(line: &str) -> bool {
     let n_slashes = line.chars().rev().take_while(|c| *c == '\\').count();
     if n_slashes % 2 == 1 {
@@ -95,12 +95,12 @@ pub(crate) fn goes_on(line: &str) -> bool {
     matches!(statements(line, &|_| Some(String::new())), Err(Error::Quote(_)))
 }
 
-/// Writes a text as one word that this shell and a POSIX shell read back unchanged. The text must not contain control
-/// characters. It uses backslashes, so that the common prefix of several words never leaves a quote open.
+/// Quotes text as one word that both this shell and a POSIX shell parse back unchanged. The text must not contain
+/// control characters. Backslashes are used so that the common prefix of several completions never leaves a quote open.
 pub(crate) fn quote(text: &str) -> String {
     let mut word = String::with_capacity(text.len());
     for c in text.chars() {
-        // `=` is plain in `peer=alpha`, but elsewhere it could become part of an operator.
+        // `=` needs no escaping in `peer=alpha`, but elsewhere it could become part of an operator.
         let is_plain = !c.is_ascii()
             || c.is_ascii_alphanumeric()
             || "-_./,:+@".contains(c)
@@ -131,7 +131,7 @@ pub(crate) fn unquote(word: &str) -> String {
     out
 }
 
-/// What may come next.
+/// A lexical token of a command line.
 enum Token {
     Word(Word),
     Pipe,
@@ -140,7 +140,7 @@ enum Token {
     Program(String),
 }
 
-/// Reads a line. `variable` returns the value of a name.
+/// Parses input into statements. `variable` returns the value of a variable by name.
 pub(crate) fn statements(
     line: &str,
     variable: &dyn Fn(&str) -> Option<String>,
@@ -220,16 +220,16 @@ pub(crate) fn statements(
 struct Reader<'a> {
     rest: &'a str,
     variable: &'a dyn Fn(&str) -> Option<String>,
-    /// Whether the next word is the name of a command, where `!` means a program.
+    /// Whether the next word starts a command, in which position `!` introduces an external program.
     starts_command: bool,
-    /// The word before, for [`is_field`].
+    /// The previous word, which determines whether `>` is a comparison or a redirection.
     last: Option<Word>,
 }
 
-/// Names after which `>` compares instead of writing to a file.
+/// Field names after which `>` is a comparison instead of a redirection.
 const COMPARED: [&str; 8] = ["created", "added", "expires", "since", "tries", "min", "max", "size"];
 
-/// Whether `>` after this word compares.
+/// Returns whether a `>` after this word is a comparison.
 fn is_field(word: &Word) -> bool {
     let text = word.to_string();
     let name = text.trim_start_matches('(');
@@ -303,7 +303,7 @@ impl Reader<'_> {
                         word.chars.push((next, true));
                         chars.next();
                     }
-                    // at the end of the line there is nothing to escape
+                    // A backslash at the end of the input is dropped.
                     None => {}
                     Some(_) => word.chars.push(('\\', true)),
                 },
@@ -331,7 +331,7 @@ impl Reader<'_> {
     }
 }
 
-/// The name after a `$`, and how many bytes it takes, with braces around it.
+/// Returns the variable name that follows a `$`, and its length in bytes including any braces.
 fn variable_name(rest: &str) -> (&str, usize) {
     if let Some(inner) = rest.strip_prefix('{') {
         return inner.find('}').map_or(("", 0), |end| (&inner[..end], end + 2));

@@ -1,4 +1,4 @@
-//! `pins` and `find`: the pinset by conditions, as it comes.
+//! The `pins`, `find` and `repin` commands, which search the pinset and reallocate pins.
 
 use std::time::Duration;
 
@@ -19,24 +19,24 @@ use crate::pipe::Pipe;
 use crate::session::{Done, Fault, Session};
 use crate::view::{Names, brief};
 
-/// Silence after which rows that are buffered are shown.
+/// Time without a new item after which buffered rows are printed.
 const IDLE_AFTER: Duration = Duration::from_millis(120);
 
-/// Pins that are read at a time where a status alone is not enough.
+/// Maximum number of concurrent pin requests when a filter needs both the status and the pin.
 const MAX_READ: usize = 32;
 
-/// What `pins` is followed by: the condition, and what sorts and limits the answers.
+/// The arguments of `pins`: the `where` condition, and the pipeline stages that implement `sort` and `limit`.
 struct Query<'a> {
     condition: &'a [Word],
     stages: Vec<Vec<Word>>,
 }
 
-/// Reads `[where CONDITION] [sort FIELD [desc]] [limit N]`; `words` come without `pins`.
+/// Parses `[where CONDITION] [sort FIELD [desc]] [limit N]`. `words` excludes the command name.
 fn query(words: &[Word]) -> Result<Query<'_>, String> {
     let is =
         |word: &Word, name: &str| word.chars.iter().all(|(_, quoted)| !quoted) && word.to_string() == name;
     let starts = |words: &[Word]| {
-        // "sort" and "limit" may be what a name is compared with
+        // After a comparison operator, "sort" and "limit" are values instead of keywords.
         let ends = (0..words.len()).find(|at| {
             (is(&words[*at], "sort") || is(&words[*at], "limit"))
                 && (*at == 0 || !words[at - 1].to_string().ends_with(['=', '~', '<', '>']))
@@ -76,12 +76,12 @@ fn query(words: &[Word]) -> Result<Query<'_>, String> {
     Ok(Query { condition, stages })
 }
 
-/// What sorts and limits the answers of `pins`, as stages of its pipe.
+/// Converts the `sort` and `limit` clauses of `pins` to pipeline stages.
 pub(crate) fn stages(words: &[Word]) -> Result<Vec<Vec<Word>>, String> {
     query(words).map(|query| query.stages)
 }
 
-/// `pins`
+/// Runs the `pins` command.
 pub(crate) async fn pins(session: &mut Session, words: &[Word], pipe: &mut Pipe) -> Done {
     let query = query(words).map_err(Fault::Usage)?;
     let client = session.host().client.clone();
@@ -107,7 +107,7 @@ pub(crate) async fn pins(session: &mut Session, words: &[Word], pipe: &mut Pipe)
     found(session, pins.boxed(), pipe, &matches).await
 }
 
-/// Pins that match, with where they stand.
+/// Prints the status of each pin that matches a filter on status or error text.
 async fn by_status(
     session: &mut Session,
     client: &RestClient,
@@ -120,7 +120,7 @@ async fn by_status(
     let needs_pin = filter.needs_pin();
     let items = match filter.query(now) {
         Some(query) => client.every_status(&query, &wanted, false),
-        // few pins have most of the statuses, and a peer may have all pins
+        // Filter by status instead of by peer: most statuses apply to few pins, whereas one peer may hold all pins.
         None => client.status_all(&wanted, false),
     };
     let with_pins = items.map(|item| async {
@@ -131,7 +131,7 @@ async fn by_status(
         };
         match pin {
             Ok(pin) => Ok(Some((info, pin))),
-            // it left the pinset meanwhile
+            // The pin was removed after its status was read.
             Err(error) if error.code == 404 => Ok(None),
             Err(error) => Err(error),
         }
@@ -151,7 +151,7 @@ async fn by_status(
     Ok(())
 }
 
-/// The next item; it fails once the pipe has no reader.
+/// Waits for the next item, flushing the pipeline while the stream is idle. Fails if the output is closed.
 async fn next<S: Stream + Unpin>(items: &mut S, pipe: &mut Pipe) -> Result<Option<S::Item>, Fault> {
     loop {
         match tokio::time::timeout(IDLE_AFTER, items.next()).await {
@@ -162,7 +162,7 @@ async fn next<S: Stream + Unpin>(items: &mut S, pipe: &mut Pipe) -> Result<Optio
     }
 }
 
-/// Gives an answer of the API to the pipe.
+/// Sends an API response to the output pipeline.
 pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> Done {
     let wants = pipe.wants();
     let mut given = Answer { rows: answer.rows(false), ..Answer::default() };
@@ -175,7 +175,7 @@ pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> D
     if pipe.take(given) { Ok(()) } else { Err(Fault::Gone) }
 }
 
-/// Pins that match, as the pinset has them; ends with their number.
+/// Prints the matching pins from a full scan, followed by the numbers of matching and scanned pins.
 async fn list(
     session: &mut Session,
     items: Items<Pin>,
@@ -187,7 +187,7 @@ async fn list(
     Ok(())
 }
 
-/// The same of pins that a peer has looked up.
+/// Prints the matching pins from an index query, followed by their number.
 async fn found(
     session: &mut Session,
     items: Items<Pin>,
@@ -199,7 +199,7 @@ async fn found(
     Ok(())
 }
 
-/// Shows pins that match; how many those were, and of how many.
+/// Prints the matching pins. Returns the numbers of matching and scanned pins.
 async fn shown(
     session: &mut Session,
     mut items: Items<Pin>,
@@ -218,7 +218,7 @@ async fn shown(
     Ok((n_found, n_seen))
 }
 
-/// How many pins were found, for people.
+/// Prints the number of matching pins below the table.
 fn footer(pipe: &mut Pipe, n_found: u64, n_seen: Option<u64>) {
     let pins = if n_found == 1 { "pin" } else { "pins" };
     match n_seen {
@@ -227,7 +227,7 @@ fn footer(pipe: &mut Pipe, n_found: u64, n_seen: Option<u64>) {
     }
 }
 
-/// `find`
+/// Runs the `find` command.
 pub(crate) async fn find(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> Done {
     let text = args.join(" ");
     if text.is_empty() {
@@ -248,7 +248,8 @@ pub(crate) async fn find(session: &mut Session, args: &[&str], pipe: &mut Pipe) 
     found(session, client.every_pin(&query), pipe, &|_| true).await
 }
 
-/// Waits until the figures of peers that are gone have run out: as long as they count, such a peer is chosen again.
+/// Waits until the metrics of the pin's offline peers have expired. Until then, the allocator would choose those peers
+/// again.
 async fn until_forgotten(session: &Session, client: &RestClient, cid: Cid) -> Done {
     session.screen.work();
     loop {
@@ -265,7 +266,8 @@ async fn until_forgotten(session: &Session, client: &RestClient, cid: Cid) -> Do
     }
 }
 
-/// `repin`: writes pins anew as they are, so that peers are chosen for what is missing.
+/// Runs the `repin` command, which pins each CID again with its current options so that missing replicas are
+/// reallocated.
 pub(crate) async fn repin(session: &mut Session, run: &Run, args: &[&str], pipe: &mut Pipe) -> Done {
     if args.is_empty() {
         return Err(Fault::Usage("what is needed is repin CID".into()));

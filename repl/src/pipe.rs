@@ -1,6 +1,6 @@
-//! What answers pass between a command and the place they are printed: `| head 5`, `| sort name`, `> file`.
+//! The output pipeline between a command and its destination, for example `| sort name | head 5 > file`.
 //!
-//! Answers go through one by one. `sort` and `tail`, which have to hold them, state a limit.
+//! Output items are streamed one at a time. Only `sort` and `tail` buffer items, and both have a limit.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -23,49 +23,49 @@ use crate::session::Fault;
 use crate::table::Table;
 use crate::view::{Tone, View, brief};
 
-/// Most answers that `sort` and `tail` hold, some 500 bytes each.
+/// Maximum number of items that `sort`, `tail` and `each` buffer. An item takes about 500 bytes.
 const MAX_HELD: usize = 100_000;
 
-/// Text that is printed in one go.
+/// Amount of buffered text that triggers a write.
 const CHUNK_BYTES: usize = 16 * 1024;
 
-/// Longest time that text waits for more.
+/// Time since the last write after which a new item triggers a write.
 const PRINT_EVERY: Duration = Duration::from_millis(50);
 
-/// Largest compiled search expression.
+/// Size limit for a compiled regular expression.
 const MAX_REGEX_BYTES: usize = 1 << 20;
 
-/// How answers are printed.
+/// The output format of the shell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Format {
-    /// For people.
+    /// An aligned, human-readable table.
     #[default]
     Table,
-    /// As the REST API sends them, a line each.
+    /// The JSON that the REST API sends, one document per line.
     Json,
-    /// For spreadsheets.
+    /// Comma-separated values for spreadsheets.
     Csv,
-    /// As ctl prints them.
+    /// The text format of `ipfs-cluster-ctl`.
     Ctl,
 }
 
 impl Format {
-    /// Names and formats.
+    /// Every output format with its name.
     pub(crate) const ALL: [(&'static str, Self); 4] =
         [("table", Self::Table), ("json", Self::Json), ("csv", Self::Csv), ("ctl", Self::Ctl)];
 
-    /// A format by its name.
+    /// Looks up an output format by name.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(known, _)| *known == name).map(|(_, format)| *format)
     }
 
-    /// Its name.
+    /// Returns the name of the output format.
     pub(crate) fn name(self) -> &'static str {
         Self::ALL.iter().find(|(_, format)| *format == self).map_or("", |(name, _)| name)
     }
 }
 
-/// Names and uses of all stages, for help and completion.
+/// The name, argument synopsis and description of each pipeline stage, for help and completion.
 pub(crate) const STAGES: [(&str, &str, &str); 11] = [
     ("head", "N", "the first answers"),
     ("tail", "N", "the last answers"),
@@ -88,39 +88,39 @@ enum Stage {
     Sort { field: String, is_down: bool, buffered: Vec<(Cell, Answer)>, n_wanted: Option<usize> },
 }
 
-/// Where text ends.
+/// The destination of a pipeline's formatted text.
 enum End {
     Screen(Screen),
     File(BufWriter<File>, String),
     Program(Program),
 }
 
-/// The way of the answers of one command.
+/// The output pipeline of one command: it filters, formats and writes the command's output items.
 pub(crate) struct Pipe {
     stages: Vec<Stage>,
     format: Format,
     view: View,
     table: Table,
-    /// Columns of the last heading in CSV.
+    /// The columns of the most recent CSV header.
     heading: &'static [&'static str],
-    /// Text on its way to the end.
+    /// Formatted text that has not been written yet.
     text: String,
     printed_at: Instant,
     clock: fn() -> Time,
     end: End,
-    /// Whether what is printed may get to a terminal, through a program too.
+    /// Whether the output may reach a terminal, directly or through a program, and must therefore be escaped.
     is_shown: bool,
-    /// The last CID that passed.
+    /// The most recently printed CID, which becomes the variable `$_`.
     pub(crate) last_cid: Option<String>,
-    /// CIDs for `each`, where that is requested.
+    /// The CIDs collected for `| each`, or `None` if the pipeline has no `each` stage.
     pub(crate) collected: Option<Vec<String>>,
-    /// Why no more is taken.
+    /// The error that stopped the pipeline.
     failure: Option<String>,
-    /// Answers that got to the end.
+    /// Number of items that passed all stages and were printed.
     pub(crate) n_printed: u64,
 }
 
-/// The stages of a line that its answers pass.
+/// Arguments for [`Pipe::new`].
 pub(crate) struct PipeArgs<'a> {
     pub(crate) stages: &'a [Vec<Word>],
     pub(crate) program: Option<&'a str>,
@@ -128,12 +128,12 @@ pub(crate) struct PipeArgs<'a> {
     pub(crate) format: Format,
     pub(crate) view: View,
     pub(crate) screen: &'a Screen,
-    /// What the time is: long commands show times from when they print, not from when they began.
+    /// Returns the current time. Relative times are computed from the first output, not from the command's start.
     pub(crate) clock: fn() -> Time,
 }
 
 impl Pipe {
-    /// Reads the stages, then opens the end. The error names what is wrong.
+    /// Parses the stages, then opens the output file or starts the external program.
     pub(crate) fn new(args: PipeArgs<'_>) -> Result<Self, Fault> {
         let PipeArgs { stages, program, redirect, mut format, mut view, screen, clock } = args;
         let (mut read, mut collected) = (Vec::new(), None);
@@ -192,12 +192,12 @@ impl Pipe {
         })
     }
 
-    /// Takes a text that is no answer: notes below a table, pages.
+    /// Sends plain text through the pipeline, one item per line. Returns `false` if no more output is accepted.
     pub(crate) fn print_line(&mut self, text: &str) -> bool {
         text.lines().all(|line| self.take(Answer { text: format!("{line}\n"), ..Answer::default() }))
     }
 
-    /// A remark below a table, for people alone.
+    /// Prints a remark below a table, but only if the table goes directly to a terminal.
     pub(crate) fn note(&mut self, text: &str) {
         if self.is_for_people() && self.collected.is_none() {
             self.table.flush(&self.view, &mut self.text);
@@ -206,7 +206,7 @@ impl Pipe {
         }
     }
 
-    /// A page that is ready to be shown, with its colours; it is about a CID.
+    /// Prints a preformatted, possibly coloured report about `cid`. Returns `false` if no more output is accepted.
     pub(crate) fn page(&mut self, text: &str, cid: Cid) -> bool {
         self.table.flush(&self.view, &mut self.text);
         let is_read = if self.stages.is_empty() {
@@ -219,28 +219,28 @@ impl Pipe {
         is_read
     }
 
-    /// Whether lines are picked from a page: then everything it prints is one plain line.
+    /// Returns whether the pipeline has stages. If so, a report must not be coloured or wrapped.
     pub(crate) fn picks(&self) -> bool {
         !self.stages.is_empty()
     }
 
-    /// How values look at the end.
+    /// Returns the display settings of the pipeline's destination.
     pub(crate) fn view(&self) -> &View {
         &self.view
     }
 
-    /// Whether a page may come, which has lines and no fields.
+    /// Returns whether the pipeline accepts a preformatted report, which has lines but no fields.
     pub(crate) fn takes_pages(&self) -> bool {
         let needs_fields = self.stages.iter().any(|stage| matches!(stage, Stage::Sort { .. }));
         self.format == Format::Table && !needs_fields && self.collected.is_none()
     }
 
-    /// Whether people read the tables at the end, and not a file, a program or a search.
+    /// Returns whether tables go directly to a terminal, without any stage, file or program in between.
     pub(crate) fn is_for_people(&self) -> bool {
         self.view.is_terminal() && self.format == Format::Table && self.stages.is_empty()
     }
 
-    /// Lets out what was buffered; the exit code of a program at the end. An error is why something was not printed.
+    /// Flushes all stages and closes the destination. Returns the last printed CID and the CIDs collected for `each`.
     pub(crate) fn finish(mut self) -> Result<(Option<String>, Vec<String>), String> {
         for at in 0..self.stages.len() {
             let buffered: Vec<Answer> = match &mut self.stages[at] {
@@ -250,7 +250,7 @@ impl Pipe {
                     let rows = Rows::one(&CARD, vec![Cell::text("count"), Cell::number(*n)]);
                     let text = format!("{n}\n");
                     let json = n.to_string();
-                    // alone it needs no name
+                    // The count is printed as a bare number, except in CSV.
                     let rows = Some(rows).filter(|_| self.format == Format::Csv);
                     vec![Answer { rows, text, json }]
                 }
@@ -282,7 +282,7 @@ impl Pipe {
         Ok((self.last_cid, self.collected.unwrap_or_default()))
     }
 
-    /// Lets an answer go on from a stage.
+    /// Sends an item through the stages, starting at index `from`. Returns `false` if no more items are accepted.
     fn pass(&mut self, from: usize, answer: Answer) -> bool {
         let Some(stage) = self.stages.get_mut(from) else { return self.arrive(answer) };
         match stage {
@@ -334,7 +334,7 @@ impl Pipe {
         }
     }
 
-    /// Prints an answer, or collects its CID.
+    /// Handles an item that has passed all stages: prints it, or collects its CID for `each`.
     fn arrive(&mut self, answer: Answer) -> bool {
         let cid = answer.rows.as_ref().and_then(|rows| {
             rows.rows.iter().flatten().find_map(|cell| match cell {
@@ -379,7 +379,7 @@ impl Pipe {
 
     fn json(&mut self, document: &str) {
         if self.is_shown && clean(document) != document {
-            // the same document, with escapes that JSON knows
+            // Replace unsafe characters with JSON escapes, so that the document keeps its meaning.
             for c in document.chars() {
                 if clean(c.encode_utf8(&mut [0; 4])).len() > c.len_utf8() {
                     let mut units = [0; 2];
@@ -453,7 +453,7 @@ impl Sink for Pipe {
         if is_one || !matches!(self.format, Format::Table | Format::Csv) {
             return self.pass(0, answer);
         }
-        // rows that have nothing in common are searched and sorted one by one
+        // Split independent rows into separate items, so that the stages filter and sort each row.
         let Some(Rows { columns, rows, .. }) = answer.rows else { return true };
         rows.into_iter()
             .all(|row| self.pass(0, Answer { rows: Some(Rows::one(columns, row)), ..Answer::default() }))
@@ -498,7 +498,7 @@ fn holds(answer: &Answer, expression: &Regex, view: &View) -> bool {
 
 fn key(answer: &Answer, field: &str) -> Option<Cell> {
     let rows = answer.rows.as_ref()?;
-    // conditions call two of them otherwise
+    // Accept the names that `where` expressions use for these two columns.
     let field = match field.to_ascii_lowercase().as_str() {
         "created" => "added".to_owned(),
         "status" => "state".to_owned(),
@@ -510,13 +510,13 @@ fn key(answer: &Answer, field: &str) -> Option<Cell> {
 
 fn sort(buffered: &mut [(Cell, Answer)], is_down: bool) {
     buffered.sort_by(|(a, _), (b, _)| match is_down {
-        // what is empty stays last
+        // Empty cells sort last in descending order too.
         true if *a != Cell::Empty && *b != Cell::Empty => b.order(a),
         _ => a.order(b),
     });
 }
 
-/// Reads a stage.
+/// Parses a pipeline stage.
 fn stage(words: &[String]) -> Result<Stage, String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let number = |name: &str, text: &str| {
@@ -553,7 +553,7 @@ fn sorting(field: &str, is_down: bool) -> Stage {
     Stage::Sort { field: field.to_owned(), is_down, buffered: Vec::new(), n_wanted: None }
 }
 
-/// A search expression; letter case counts where it holds capitals.
+/// Compiles a regular expression. It is case-sensitive only if it contains an upper-case letter.
 pub(crate) fn expression(text: &str) -> Result<Regex, String> {
     RegexBuilder::new(text)
         .case_insensitive(!text.contains(char::is_uppercase))

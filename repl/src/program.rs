@@ -1,4 +1,4 @@
-//! The ways into the shell: `ipfs-cluster-repl`, `ipfs-cluster-ctl shell`, and a daemon's own.
+//! Entry points of the shell, for `ipfs-cluster-repl`, `ipfs-cluster-ctl shell` and the shell embedded in the daemon.
 
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
@@ -19,25 +19,25 @@ use crate::pipe::Format;
 use crate::session::{Address, Connector, Fault, Session, SessionArgs};
 use crate::{Screen, editor, interact, script};
 
-/// Threads for what goes on beside the command that runs.
+/// Number of runtime worker threads for background tasks.
 const N_WORKERS: usize = 2;
 
-/// A variable of the environment.
+/// A function that looks up an environment variable.
 pub type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// How addresses that name a peer are dialled, by a holder of the secret if there is one.
+/// Creates the dialer for libp2p API addresses from the optional cluster secret.
 pub type DialerOf = fn(Option<[u8; 32]>) -> Dialer;
 
-/// What the shell is to do.
+/// The mode in which the shell runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Way {
-    /// Talk to a person.
+    /// Read commands from the terminal.
     Interactive,
-    /// Run this text.
+    /// Run the given script text and exit.
     Script(String),
 }
 
-/// `ipfs-cluster-repl`, with its arguments; the exit code.
+/// Runs `ipfs-cluster-repl` with the given arguments and returns its exit code.
 pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
     let app = commands::app();
     let (values, rest) = match app.globals(args, env) {
@@ -45,7 +45,7 @@ pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
         Err(Done { stdout, stderr, code }) => {
             exit::print(&stdout);
             exit::print_error(&stderr);
-            // here a mistake on the command line is 2
+            // The shell reports all usage errors with exit code 2.
             return if code == 0 { 0 } else { 2 };
         }
     };
@@ -79,7 +79,8 @@ fn finished(result: Result<(), Failure>) -> u8 {
     }
 }
 
-/// The shell with the connection of `globals` and the script of `flags` ([`commands::script_flags`]); the exit code.
+/// Runs the shell and returns its exit code. `globals` holds the connection flags, and `flags` holds the script flags
+/// such as `-c` and `--file`.
 pub fn shell(globals: &Values, flags: &Values, args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
     let way = match way(flags, &args) {
         Ok(way) => way,
@@ -108,12 +109,12 @@ pub fn shell(globals: &Values, flags: &Values, args: Vec<OsString>, env: Env<'_>
     }
     let code =
         run(runtime.handle(), session, way, flags.bool("keep-going"), &args, editor::history_file(env));
-    // the program does not wait for a request whose caller is gone
+    // Do not wait for abandoned requests before exiting.
     runtime.shutdown_background();
     code
 }
 
-/// Runs a session one way or the other; the exit code. Blocks.
+/// Runs a session interactively or on a script, and returns the exit code. Blocks the calling thread.
 pub fn run(
     runtime: &Handle,
     mut session: Session,
@@ -135,14 +136,14 @@ pub fn run(
     runtime.block_on(session.run(&text)).unwrap_or(0)
 }
 
-/// What the flags, the arguments and standard input ask for.
+/// Chooses between interactive and script mode from the flags, the arguments and standard input.
 fn way(flags: &Values, args: &[OsString]) -> Result<Way, String> {
     let (commands, file) = (flags.string("c"), flags.string("file"));
     match (flags.is_set("c"), flags.is_set("file")) {
         (true, true) => Err("-c and -f cannot both be given".into()),
         (true, false) => Ok(Way::Script(commands.to_owned())),
         (false, true) => script::read(file).map(Way::Script),
-        // a command like one of ctl's
+        // The arguments form a single command, as with ctl.
         (false, false) if !args.is_empty() => {
             let quoted = |arg: &OsString| format!("'{}'", arg.to_string_lossy().replace('\'', "'\\''"));
             Ok(Way::Script(args.iter().map(quoted).collect::<Vec<_>>().join(" ")))
@@ -152,12 +153,12 @@ fn way(flags: &Values, args: &[OsString]) -> Result<Way, String> {
     }
 }
 
-/// A client for an address, with the flags of ctl at their defaults.
+/// Creates an API client for an address, using the default values of ctl's flags.
 pub async fn client_of(address: Address, dialer: DialerOf) -> Result<RestClient, String> {
     connector(&Values::defaults(&crate::cli::ctl::app().flags), dialer)(address).await
 }
 
-/// The client that the flags of the program ask for, or what a person should read.
+/// Creates an API client from the global flags. Errors are messages for the user.
 async fn client(globals: &Values, dialer: DialerOf) -> Result<RestClient, String> {
     connect(globals, &dialer).await.map_err(|failure| match Fault::from(failure) {
         Fault::Message(text) | Fault::Usage(text) => text.trim_start_matches("creating configs: ").to_owned(),
@@ -165,7 +166,7 @@ async fn client(globals: &Values, dialer: DialerOf) -> Result<RestClient, String
     })
 }
 
-/// Makes clients as the flags of the program want them, for other addresses.
+/// Returns a connector that applies the program's global flags to other addresses.
 fn connector(globals: &Values, dialer: DialerOf) -> Connector {
     let globals = Arc::new(globals.clone());
     Arc::new(move |address: Address| {

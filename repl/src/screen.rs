@@ -1,4 +1,4 @@
-//! Where the shell prints: a terminal, a pipe, or the memory of a test.
+//! The shell's output device: a terminal, a pipe, or an in-memory buffer.
 
 use std::io::{self, IsTerminal as _, Read as _, Write};
 use std::process::{Child, Command, Stdio};
@@ -16,43 +16,43 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr
 use crate::escape::clean;
 use crate::view::Tone;
 
-/// Columns of a terminal of unknown width.
+/// Terminal width to assume if it cannot be detected.
 const DEFAULT_COLUMNS: usize = 80;
 
-/// Lines of a terminal of unknown height.
+/// Terminal height to assume if it cannot be detected.
 const DEFAULT_LINES: usize = 24;
 
-/// Narrowest and widest terminal that tables are made for.
+/// The range to which the terminal width is clamped for table layout.
 const COLUMNS: std::ops::RangeInclusive<usize> = 20..=1000;
 
-/// Silence after which the shell prints that it still waits.
+/// Time without output after which a spinner appears.
 const BUSY_AFTER: Duration = Duration::from_millis(800);
 
-/// Where the shell prints. Clones print to the same place.
+/// The shell's output device. Clones write to the same destination.
 #[derive(Clone)]
 pub struct Screen {
     to: To,
-    /// Prints that a request takes its time, until there is other output. The lock is taken for a look.
+    /// The spinner of the running command. The next output removes it.
     busy: Arc<Mutex<Option<Busy>>>,
-    /// Modes of the terminal as they were before keys became silent; taken for a look.
+    /// The terminal modes to restore after echo was disabled.
     modes: Arc<Mutex<Option<Termios>>>,
-    /// A bar that text is printed above; taken for a copy.
+    /// The progress bar that must stay below the printed output.
     bar: Arc<Mutex<Option<ProgressBar>>>,
-    /// Whether people read it.
+    /// Whether the output is a terminal.
     pub(crate) is_terminal: bool,
-    /// Whether states have colours.
+    /// Whether the output uses colours.
     pub(crate) colour: bool,
 }
 
 #[derive(Clone)]
 enum To {
     Stdout,
-    /// Written by the shell, read by its owner; locked for a copy.
+    /// A shared buffer, and the width of the terminal that it simulates, if any.
     Memory(Arc<Mutex<Vec<u8>>>, Option<usize>),
 }
 
 impl Screen {
-    /// Standard output. Colours are for terminals that know them, unless `NO_COLOR` is there.
+    /// Creates a screen for standard output. Colours are used if it is a capable terminal and `NO_COLOR` is not set.
     pub fn stdout(env: &dyn Fn(&str) -> Option<String>) -> Self {
         let is_terminal = io::stdout().is_terminal();
         let is_dumb = matches!(env("TERM").as_deref(), None | Some("" | "dumb"));
@@ -67,7 +67,7 @@ impl Screen {
         }
     }
 
-    /// Memory: as a terminal of some columns, or as a pipe.
+    /// Creates a screen that writes to a buffer. It simulates a terminal if `columns` is set, and a pipe otherwise.
     pub fn memory(columns: Option<usize>) -> (Self, Arc<Mutex<Vec<u8>>>) {
         let memory = Arc::new(Mutex::new(Vec::new()));
         let to = To::Memory(Arc::clone(&memory), columns);
@@ -84,14 +84,14 @@ impl Screen {
         )
     }
 
-    /// The same size and colours, but into memory.
+    /// Creates an in-memory screen with the same colour setting, for capturing the output of a watched command.
     pub(crate) fn captured(&self) -> (Self, Arc<Mutex<Vec<u8>>>) {
-        // a column is left for marks
+        // Reserve one column for the mark that `watch` puts before changed lines.
         let (screen, memory) = Self::memory(self.columns().map(|columns| columns.saturating_sub(1)));
         (Self { colour: self.colour, ..screen }, memory)
     }
 
-    /// Columns, where people read it.
+    /// Returns the terminal width, or `None` if the output is not a terminal.
     pub(crate) fn columns(&self) -> Option<usize> {
         match &self.to {
             _ if !self.is_terminal => None,
@@ -104,7 +104,7 @@ impl Screen {
         }
     }
 
-    /// Lines, where people read it.
+    /// Returns the terminal height, or a default if it is unknown.
     pub(crate) fn lines(&self) -> usize {
         let lines = match &self.to {
             To::Stdout => crossterm::terminal::size().map_or(0, |(_, lines)| usize::from(lines)),
@@ -113,32 +113,32 @@ impl Screen {
         if lines == 0 { DEFAULT_LINES } else { lines }
     }
 
-    /// Whether it is a terminal that can be drawn on.
+    /// Returns whether the output is a real terminal that supports cursor movement.
     pub(crate) fn is_live(&self) -> bool {
         let is_dumb = matches!(std::env::var("TERM").as_deref(), Err(_) | Ok("" | "dumb"));
         matches!(self.to, To::Stdout) && self.is_terminal && !is_dumb
     }
 
-    /// Keys that are typed while a command runs are for the next line: until [`Screen::echo`] they are not shown, where
-    /// they would stand among its output.
+    /// Disables terminal echo until [`Screen::echo`] is called, so that keys typed ahead do not appear in the output of
+    /// the running command.
     pub(crate) fn hush(&self) {
         let Some(before) = tcgetattr(io::stdin()).ok().filter(|_| self.is_live()) else { return };
         let mut silent = before.clone();
         silent.local_modes.remove(LocalModes::ECHO);
-        // a terminal that refuses shows them, as it did
+        // If the terminal rejects the change, echo stays on and there is nothing to restore.
         if tcsetattr(io::stdin(), OptionalActions::Now, &silent).is_ok() {
             *self.modes.lock() = Some(before);
         }
     }
 
-    /// Shows keys again.
+    /// Restores terminal echo.
     pub(crate) fn echo(&self) {
         if let Some(before) = self.modes.lock().take() {
             let _ = tcsetattr(io::stdin(), OptionalActions::Now, &before);
         }
     }
 
-    /// Something begins that may take its time.
+    /// Starts a spinner that becomes visible if no output appears within [`BUSY_AFTER`].
     pub(crate) fn work(&self) {
         if self.is_live() {
             *self.busy.lock() = Some(Busy::start());
@@ -152,13 +152,13 @@ impl Screen {
         }
     }
 
-    /// Prints above a bar from now on, until the work ends.
+    /// Replaces the spinner with a progress bar. Output is printed above the bar until [`Screen::rest`] is called.
     pub(crate) fn show_progress(&self, bar: &ProgressBar) {
         self.rest();
         *self.bar.lock() = Some(bar.clone());
     }
 
-    /// It has ended, or begins to print.
+    /// Removes the spinner and the progress bar.
     pub(crate) fn rest(&self) {
         drop(self.busy.lock().take());
         let bar = self.bar.lock().take();
@@ -167,7 +167,7 @@ impl Screen {
         }
     }
 
-    /// Prints an error in one line.
+    /// Prints an error message as one escaped line.
     pub(crate) fn complain(&self, text: &str) {
         self.rest();
         let text = clean(text.trim_end()).into_owned();
@@ -181,15 +181,15 @@ impl Screen {
         }
     }
 
-    /// Empties a terminal.
+    /// Clears the terminal.
     pub(crate) fn clear(&self) {
         if self.is_live() {
-            // a terminal that is gone needs no clearing
+            // An error means that the terminal was closed, and is ignored.
             let _ = execute!(io::stdout(), Clear(ClearType::All), MoveTo(0, 0));
         }
     }
 
-    /// Prints; `false` where the reader is gone.
+    /// Prints text. Returns `false` if the output is closed.
     pub(crate) fn print(&self, text: &str) -> bool {
         drop(self.busy.lock().take());
         let bar = self.bar.lock().clone();
@@ -212,9 +212,9 @@ impl Screen {
         }
     }
 
-    /// Starts a program of the system's shell that prints to the same place.
+    /// Starts a command line with `sh -c`. The program's output goes to this screen.
     pub(crate) fn start(&self, line: &str, takes_input: bool) -> io::Result<Program> {
-        // it may want to be typed to
+        // Restore echo, because the program may read from the terminal.
         self.echo();
         let is_stdout = matches!(self.to, To::Stdout);
         let mut child = Command::new("sh")
@@ -239,15 +239,15 @@ impl Screen {
     }
 }
 
-/// What was printed into memory.
+/// Returns the text that was written to an in-memory screen.
 pub fn contents(memory: &Mutex<Vec<u8>>) -> String {
     String::from_utf8_lossy(&memory.lock()).into_owned()
 }
 
-/// A line with the time that a request takes already; removed when dropped.
+/// A spinner that shows the elapsed time of a command. Dropping it removes it from the terminal.
 struct Busy {
     bar: ProgressBar,
-    /// Closed to end it.
+    /// Dropping this sender stops the spinner's thread.
     stop: Option<mpsc::SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -275,24 +275,24 @@ impl Busy {
 impl Drop for Busy {
     fn drop(&mut self) {
         drop(self.stop.take());
-        // it clears its line before something else is printed
+        // Wait for the thread to clear the spinner's line before anything else is printed.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
 
-/// A program that runs.
+/// A running external program. Dropping it kills the process.
 pub(crate) struct Program {
     child: Child,
     copying: Option<JoinHandle<()>>,
 }
 
 impl Program {
-    /// Gives it bytes; `false` where it takes no more.
+    /// Writes to the program's standard input. Returns `false` if the program has closed it.
     pub(crate) fn feed(&mut self, bytes: &[u8]) -> bool {
         self.child.stdin.as_mut().is_some_and(|stdin| stdin.write_all(bytes).is_ok())
     }
 
-    /// Waits for its end; the exit code, or 128 and the signal.
+    /// Waits for the program to exit. Returns its exit code, or 128 plus the number of the signal that killed it.
     pub(crate) fn wait(&mut self) -> io::Result<i32> {
         drop(self.child.stdin.take());
         let status = self.child.wait()?;
@@ -306,7 +306,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // one that has ended is not there to be killed
+        // Killing fails harmlessly if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

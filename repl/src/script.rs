@@ -1,4 +1,4 @@
-//! Files of commands.
+//! Reads shell scripts from files and standard input.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -8,14 +8,14 @@ pub(crate) use cluster_compat::go::system::error_text as cause;
 use crate::parse::MAX_LINE_BYTES;
 use crate::view::brief;
 
-/// Reads a file, or what comes on standard input, as a whole: a script with a mistake runs nothing.
+/// Reads a whole script file, so that it can be checked for syntax errors before any command runs.
 pub(crate) fn read(path: &str) -> Result<String, String> {
     let shown = brief(path, 200);
     let file = File::open(path).map_err(|error| format!("{shown}: {}", cause(&error)))?;
     text(file, &shown)
 }
 
-/// Reads a script; `name` is for errors.
+/// Reads a script and checks its size and encoding. `name` identifies the source in error messages.
 pub(crate) fn text(from: impl std::io::Read, name: &str) -> Result<String, String> {
     let mut bytes = Vec::new();
     let limit = MAX_LINE_BYTES as u64;

@@ -1,11 +1,11 @@
-//! One conversation: peers that are connected, settings, variables; a line in, its answers out.
+//! A shell session: holds the connections, settings and variables, and dispatches each statement to a command.
 //!
 //! ```text
 //!   line ─ parse ─ statements ─ commands::resolve ─┬─ ctl's commands ─┐
 //!                                                  └─ the shell's own ┴─ Pipe ─ Screen
 //! ```
 //!
-//! [`Session::run_until`] stops a line wherever it is; the session lives on.
+//! [`Session::run_until`] can cancel a line at any `await` and leaves the session usable.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -28,53 +28,53 @@ use crate::screen::Screen;
 use crate::view::{View, brief};
 use crate::{guard, help, named, own, watch};
 
-/// Deepest nesting of scripts that run scripts.
+/// Maximum nesting depth of the `source` command.
 const MAX_SCRIPT_DEPTH: usize = 16;
 
-/// Makes a client for an address.
+/// A function that creates an API client for an address.
 pub type Connector = Arc<dyn Fn(Address) -> BoxFuture<'static, Result<RestClient, String>> + Send + Sync>;
 
-/// Where a peer is, as typed after `connect`.
+/// The address of a peer's REST API, parsed from the argument of `connect`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Address {
-    /// Its multiaddress.
+    /// The address as a multiaddress.
     pub multiaddress: String,
-    /// HTTP over TLS, where the address has `https`.
+    /// Whether to use HTTPS. `None` leaves the choice to the program's flags.
     pub https: Option<bool>,
-    /// `user:password`, where the address has them.
+    /// The `user:password` credentials from the URL, if any.
     pub credentials: Option<String>,
 }
 
-/// A connected peer.
+/// A connection to a peer's REST API.
 pub(crate) struct Host {
     pub(crate) name: String,
-    /// Its address as text, without credentials.
+    /// The address for display, without credentials.
     pub(crate) address: String,
     pub(crate) client: RestClient,
     pub(crate) live: Live,
-    /// Whether the last call got an answer.
+    /// Whether the peer responded to the last request.
     pub(crate) is_reached: bool,
 }
 
-/// Asks a person, or does not.
+/// How confirmation questions are answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Asks {
-    /// On the terminal.
+    /// The user replies on the terminal.
     Terminal,
-    /// There is no user to answer: `true` is yes to all.
+    /// Every question gets this fixed reply, where `true` means yes.
     Unattended(bool),
 }
 
-/// Why a command ended early.
+/// The reason why a shell command ended early.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// What a person should read.
+    /// The command failed with this message for the user (exit code 1).
     Message(String),
-    /// The line cannot be read, or names nothing that there is.
+    /// The command has a syntax error or names something that does not exist (exit code 2).
     Usage(String),
-    /// The reader of the answers is gone.
+    /// The consumer of the output accepts no more, as with `| head` or a broken pipe.
     Gone,
-    /// The shell shall end.
+    /// The user asked to exit the shell.
     Exit,
 }
 
@@ -97,26 +97,26 @@ impl From<Failure> for Fault {
     }
 }
 
-/// The result of a command.
+/// The result of a shell command.
 pub(crate) type Done = Result<(), Fault>;
 
-/// What a session is made from.
+/// Arguments for [`Session::new`].
 pub struct SessionArgs {
-    /// The first peer.
+    /// The client for the first peer.
     pub client: RestClient,
-    /// Its address, for people.
+    /// The address of the first peer, for display.
     pub address: String,
-    /// For `connect`.
+    /// Creates clients for the `connect` command.
     pub connector: Connector,
-    /// Where answers are printed.
+    /// The device to which output is printed.
     pub screen: Screen,
-    /// Whether a person is there to be asked; if not, whether the answer is yes.
+    /// The fixed reply to all confirmation questions, or `None` to ask on the terminal.
     pub asks: Option<bool>,
-    /// What the time is; a test has its own.
+    /// Returns the current time. Tests can substitute a fixed clock.
     pub clock: fn() -> Time,
 }
 
-/// A conversation with one cluster or several.
+/// A shell session with connections to one or more peers.
 pub struct Session {
     pub(crate) app: App,
     pub(crate) hosts: Vec<Host>,
@@ -130,19 +130,19 @@ pub struct Session {
     pub(crate) is_absolute: bool,
     pub(crate) keeps_going: bool,
     pub(crate) variables: BTreeMap<String, String>,
-    /// The groups of the last `errors`, for `errors retry`.
+    /// The error groups from the last `errors` command, which `errors retry N` refers to.
     pub(crate) groups: Vec<Group>,
-    /// Lines that were typed, for `history`.
+    /// The lines that the `history` command prints.
     pub(crate) typed: Vec<String>,
-    /// What goes on while lines are read; it ends with the session.
+    /// Background tasks, which are aborted when the session is dropped.
     pub(crate) background: JoinSet<()>,
     script_depth: usize,
-    /// What `current` was between the last two commands of the line.
+    /// The connection that was selected before the running top-level statement. It is restored on cancellation.
     chosen: usize,
 }
 
 impl Session {
-    /// A session with one peer, which is not queried yet.
+    /// Creates a session with one connection. No request is sent yet.
     pub fn new(args: SessionArgs) -> Self {
         let host = Host {
             name: crate::connect::FIRST.to_owned(),
@@ -172,12 +172,12 @@ impl Session {
         }
     }
 
-    /// The peer that is queried.
+    /// Returns the selected connection.
     pub(crate) fn host(&self) -> &Host {
         &self.hosts[self.current]
     }
 
-    /// What stands before the line.
+    /// Returns the prompt, which shows the selected connection and whether its peer is offline.
     pub(crate) fn prompt(&self) -> String {
         let host = self.host();
         match (host.is_reached, self.hosts.len()) {
@@ -188,13 +188,14 @@ impl Session {
         }
     }
 
-    /// Like [`Session::run`], or `None` where `stop` comes first: then the session is as the last command that ended left it.
+    /// Like [`Session::run`], but cancels the running command and returns `None` if `stop` completes first. The effects
+    /// of the commands that already finished are kept.
     pub(crate) async fn run_until(
         &mut self,
         text: &str,
         stop: impl Future<Output = ()>,
     ) -> Option<Option<u8>> {
-        // commands change these for the commands that they run, and a stopped one does not come to change them back
+        // `watch`, `each` and `source` change this state temporarily, and cannot restore it if they are cancelled.
         let before = (self.screen.clone(), self.asks, self.script_depth);
         let arguments = self.arguments();
         let outcome = tokio::select! {
@@ -210,10 +211,10 @@ impl Session {
         outcome
     }
 
-    /// Runs a script or a line; the exit code: 0, 1 where a command failed, 2 where something cannot be read. `None`
-    /// is the end of the shell.
+    /// Runs a line or a script and returns the exit code: 0 on success, 1 if a command failed, and 2 for a usage error.
+    /// Returns `None` if the user asked to exit the shell.
     pub async fn run(&mut self, text: &str) -> Option<u8> {
-        // read as a whole first: a script that cannot be read runs nothing
+        // Parse the whole text first, so that a script with a syntax error runs no command.
         let spans: Vec<Range<usize>> = match parse::statements(text, &|_| Some(String::new())) {
             Ok(statements) => statements.into_iter().map(|statement| statement.span).collect(),
             Err(error) => {
@@ -247,7 +248,7 @@ impl Session {
         Some(code)
     }
 
-    /// Runs one statement, with the variables as they are now.
+    /// Expands the current variable values in one statement and runs it.
     async fn read_and_run(&mut self, text: &str) -> Done {
         let variables = &self.variables;
         let statements = parse::statements(text, &|name| variables.get(name).cloned())
@@ -294,7 +295,7 @@ impl Session {
                 }
             }
             match self.command(statement, &statement.words[1..]).await {
-                // one that is away does not keep the others from answering
+                // A failure on one peer must not prevent the command from running on the others.
                 Err(Fault::Message(text)) if name == "all" => {
                     self.complain(&text);
                     result =
@@ -311,7 +312,7 @@ impl Session {
         result
     }
 
-    /// The place of a connected peer.
+    /// Returns the index of the connection with the given name.
     pub(crate) fn host_named(&self, name: &str) -> Result<usize, Fault> {
         self.hosts.iter().position(|host| host.name == name).ok_or_else(|| {
             let known: Vec<&str> = self.hosts.iter().map(|host| host.name.as_str()).collect();
@@ -323,7 +324,7 @@ impl Session {
         })
     }
 
-    /// Runs a command, its output through the stages of the statement.
+    /// Runs the command in `words` and sends its output through the statement's pipeline.
     pub(crate) async fn command(&mut self, statement: &Statement, words: &[Word]) -> Done {
         let action = commands::resolve(&self.app, words).map_err(Fault::Usage)?;
         let mut stages = Vec::new();
@@ -338,7 +339,7 @@ impl Session {
             _ => {}
         }
         stages.extend(statement.stages.iter().cloned());
-        // what stands behind `each` is for the command that it runs
+        // The stages after `each` apply to the output of the command that `each` runs.
         let each_at = stages.iter().position(|stage| stage[0].to_string() == "each");
         let behind = each_at.map(|at| stages.split_off(at + 1));
         let needs_names = matches!(&action, Action::Run(run) if !own::is_of_the_session(run));
@@ -356,11 +357,11 @@ impl Session {
             Action::Help(path) => help::page(&self.app, &path).map(|text| _ = pipe.print_line(&text)),
             Action::Run(run) => self.action(&run, words, &mut pipe).await,
         };
-        // what was found before a failure is shown
+        // Flush the pipeline even if the command failed, so that partial results are printed.
         let finished = pipe.finish();
         self.screen.rest();
         match done {
-            // the reader has enough
+            // A closed output is not an error; `| head` closes it deliberately.
             Ok(()) | Err(Fault::Gone) => {}
             Err(fault) => return Err(fault),
         }
@@ -386,7 +387,7 @@ impl Session {
         self.ctl(run, pipe).await
     }
 
-    /// `| each COMMAND`; `statement` has what stands behind it.
+    /// Runs the command of an `| each` stage on the collected CIDs. `statement` holds the rest of the pipeline.
     async fn each(&mut self, command: &[Word], cids: Vec<String>, statement: Statement) -> Done {
         let Some(first) = command.first() else {
             return Err(Fault::Usage("each: what is needed is | each COMMAND, as in | each pin rm".into()));
@@ -413,7 +414,7 @@ impl Session {
         done
     }
 
-    /// How values look now.
+    /// Returns the current display settings. With `needs_names`, waits briefly for the peer names.
     pub(crate) async fn view(&self, needs_names: bool) -> View {
         let host = self.host();
         let names = if needs_names { host.live.names(&host.client).await } else { host.live.known().names };
@@ -426,7 +427,7 @@ impl Session {
         }
     }
 
-    /// `source`
+    /// Runs the `source` command.
     pub(crate) async fn source(&mut self, path: &str, arguments: &[String]) -> Done {
         if self.script_depth >= MAX_SCRIPT_DEPTH {
             return Err(Fault::Message(format!(
@@ -448,14 +449,14 @@ impl Session {
         }
     }
 
-    /// `$1` to `$9`
+    /// Sets the script arguments `$1` to `$9`.
     pub fn set_arguments(&mut self, arguments: &[String]) {
         for (n, argument) in arguments.iter().take(9).enumerate() {
             self.variables.insert((n + 1).to_string(), argument.clone());
         }
     }
 
-    /// `$1` to `$9` as they are.
+    /// Returns the script arguments `$1` to `$9` that are set, as names and values.
     fn arguments(&self) -> Vec<(String, String)> {
         (1..=9)
             .filter_map(|n: u8| self.variables.get_key_value(&n.to_string()))
@@ -470,13 +471,13 @@ impl Session {
         self.variables.extend(arguments);
     }
 
-    /// Prints an error where errors are shown.
+    /// Prints an error message to the session's screen.
     pub(crate) fn complain(&self, text: &str) {
         self.screen.complain(text);
     }
 }
 
-/// `took 12 ms`
+/// Formats the duration of a command, for example `took 12 ms`.
 fn took(span: Duration) -> String {
     match span.as_millis() {
         ms @ 0..10_000 => format!("took {ms} ms"),

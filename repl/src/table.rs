@@ -1,36 +1,37 @@
-//! Tables that fit the terminal and are drawn while their rows still come.
+//! Renders streamed rows as a table that fits the terminal.
 //!
-//! The first rows decide how wide the columns are; they are buffered until there are some, or until nothing comes for a
-//! moment. On a terminal ids lose their middle and texts their end; in a file or a pipe nothing is shortened.
+//! The first rows determine the column widths. They are buffered until there are enough of them or the stream is idle.
+//! On a terminal, IDs are shortened in the middle and other text at the end. Output to a file or pipe is never
+//! shortened.
 
 use std::fmt::Write as _;
 
 use crate::answer::{CARD, Cell, Rows};
 use crate::view::{Tone, View, cut, cut_middle, width};
 
-/// Rows that decide on the widths.
+/// Number of rows that are buffered to determine the column widths.
 const N_MEASURED: usize = 64;
 
-/// Space between columns.
+/// Number of spaces between columns.
 const GAP: usize = 2;
 
-/// Narrowest column of ids.
+/// Minimum width to which a column of IDs is shrunk.
 const MIN_ID: usize = 13;
 
-/// Narrowest column of texts, its heading aside.
+/// Minimum width to which a text column is shrunk, unless its header is wider.
 const MIN_TEXT: usize = 8;
 
-/// A table in the making.
+/// A table that is rendered incrementally.
 #[derive(Default)]
 pub(crate) struct Table {
     columns: &'static [&'static str],
-    /// Rows that wait for the widths, each with the cells it does not repeat.
+    /// Rows buffered until the column widths are known. `None` marks a shared cell that is not repeated.
     buffered: Vec<Vec<Option<Cell>>>,
     widths: Vec<usize>,
 }
 
 impl Table {
-    /// Takes the rows of an answer; writes what can be drawn to `out`.
+    /// Adds the rows of one output item, and appends the lines that are ready to `out`.
     pub(crate) fn take(&mut self, rows: Rows, view: &View, out: &mut String) {
         if rows.columns != self.columns {
             self.flush(view, out);
@@ -51,7 +52,7 @@ impl Table {
         }
     }
 
-    /// Draws what is buffered.
+    /// Computes the column widths from the buffered rows and renders those rows.
     pub(crate) fn flush(&mut self, view: &View, out: &mut String) {
         if self.buffered.is_empty() {
             return;
@@ -62,7 +63,7 @@ impl Table {
             let head = self.columns.iter().zip(&self.widths);
             let mut line = String::new();
             for (name, width) in head.filter(|(_, width)| **width > 0) {
-                // writing into a String cannot fail
+                // Writing to a `String` cannot fail.
                 let _ = write!(line, "{:w$}", cut(&name.to_uppercase(), *width), w = width + GAP);
             }
             out.push_str(line.trim_end());
@@ -73,7 +74,7 @@ impl Table {
         }
     }
 
-    /// How wide each column is; 0 is one that is empty in all rows.
+    /// Computes the width of each column. A column that is empty in all rows gets width 0 and is hidden.
     fn measure(&self, rows: &[Vec<Option<Cell>>], view: &View) -> Vec<usize> {
         let mut wanted = vec![0; self.columns.len()];
         let mut least = vec![0; self.columns.len()];
@@ -100,7 +101,7 @@ impl Table {
             }
         }
         let Some(room) = view.width else { return wanted };
-        // ids give way first, then the widest
+        // Shrink ID columns first, and then the column that is furthest above its minimum width.
         let gaps = GAP * wanted.iter().filter(|width| **width > 0).count().saturating_sub(1);
         while wanted.iter().sum::<usize>() + gaps > room {
             let shrinkable = (0..wanted.len()).filter(|at| wanted[*at] > least[*at]);
@@ -137,7 +138,7 @@ impl Table {
     }
 }
 
-/// A text over as many lines as it needs, `indent` before all but the first.
+/// Word-wraps text to `max` columns, putting `indent` before every line except the first.
 pub(crate) fn wrap(text: &str, max: usize, indent: &str, out: &mut String) {
     let mut used = 0;
     for word in text.split_inclusive(' ') {
@@ -148,7 +149,7 @@ pub(crate) fn wrap(text: &str, max: usize, indent: &str, out: &mut String) {
             out.push_str(indent);
             used = 0;
         }
-        // a word that is longer than the line is broken where the line ends
+        // A word that is longer than a line is broken at the line's end.
         for c in word.chars() {
             let n = unicode_width::UnicodeWidthChar::width(c).unwrap_or(0);
             if used + n > max && c != ' ' && used > 0 {

@@ -1,7 +1,7 @@
-//! `top`: the cluster live on a full screen.
+//! The `top` command: a full-screen, live dashboard of the cluster.
 //!
-//! One task asks the contacted peer, at most every [`LOOK_EVERY`]; the screen shows its last look. Nothing here costs more
-//! the larger the pinset is: states other than pinned are read from the tables of operations.
+//! A background task polls the contacted peer every [`LOOK_EVERY`], and the screen shows the latest result. The cost
+//! does not grow with the pinset, because the statuses come from the trackers' tables of pending and failed operations.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
@@ -26,19 +26,19 @@ use crate::live::names;
 use crate::session::{Done, Fault, Session};
 use crate::view::{Tone, relative, width};
 
-/// Pause between looks.
+/// Interval between polls of the cluster.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// Longest time for a key before the screen is drawn again.
+/// Maximum wait for a key press before the screen is redrawn.
 const KEY_WAIT: Duration = Duration::from_millis(100);
 
-/// Most operations that are counted in one look.
+/// Maximum number of pending or failed pins that one poll counts.
 const MAX_COUNTED: usize = 50_000;
 
-/// Alerts that are looked at.
+/// Maximum number of alerts that one poll processes.
 const MAX_ALERTS: usize = 100;
 
-/// What is under way or failed.
+/// Status filter for operations that are queued, in progress or failed.
 const MOVING: TrackerStatus = TrackerStatus(
     TrackerStatus::PIN_ERROR.0
         | TrackerStatus::UNPIN_ERROR.0
@@ -47,7 +47,7 @@ const MOVING: TrackerStatus = TrackerStatus(
         | TrackerStatus::QUEUED.0,
 );
 
-/// A peer as it is listed.
+/// One row of the dashboard's peer table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct PeerLine {
     name: String,
@@ -58,7 +58,7 @@ struct PeerLine {
     seen_at: Time,
 }
 
-/// One look at the cluster.
+/// The state of the cluster from one poll.
 #[derive(Debug, Clone, Default)]
 struct Look {
     at: Time,
@@ -81,7 +81,7 @@ async fn look(client: &RestClient) -> Result<Look, cluster_compat::client::Error
         client.bandwidth()
     );
     let alerts = alerts.ok().flatten().unwrap_or_default();
-    // peers that are gone are named by the pings that ran out
+    // The names of offline peers come from the alerts about their expired ping metrics.
     let gone = alerts.iter().map(|alert| &alert.metric).filter(|metric| metric.name == "ping");
     let names = names(&pings.iter().chain(gone).cloned().collect::<Vec<_>>());
     let name = |peer: &PeerId| names.get(peer).cloned().unwrap_or_else(|| peer.to_string());
@@ -138,10 +138,10 @@ async fn look(client: &RestClient) -> Result<Look, cluster_compat::client::Error
     })
 }
 
-/// By what peers are sorted.
+/// The columns by which the peer table can be sorted.
 const ORDERS: [&str; 5] = ["name", "queue", "errors", "free", "seen"];
 
-/// What the keys have chosen.
+/// The dashboard settings that the user changes with keys.
 #[derive(Debug, Default)]
 struct Chosen {
     order: usize,
@@ -151,7 +151,7 @@ struct Chosen {
 }
 
 impl Chosen {
-    /// Takes a key; `false` leaves.
+    /// Handles a key press. Returns `false` if the key exits `top`.
     fn on_key(&mut self, code: KeyCode, has_control: bool) -> bool {
         match code {
             KeyCode::Char('c' | 'd') if has_control => return false,
@@ -186,7 +186,7 @@ impl Chosen {
     }
 }
 
-/// The terminal as it was before, when this is dropped.
+/// A guard that restores the terminal when it is dropped.
 struct Restored;
 
 impl Drop for Restored {
@@ -208,7 +208,7 @@ pub(crate) async fn run(session: &mut Session) -> Done {
         loop {
             match look(&client).await {
                 Ok(look) => drop(tx.send_replace(look)),
-                // what was seen last stays
+                // Keep the last successful result on the screen, and add the error.
                 Err(error) => tx.send_modify(|look| look.failure = Some(crate::help::of_call(&error))),
             }
             tokio::time::sleep(LOOK_EVERY).await;
@@ -224,7 +224,7 @@ pub(crate) async fn run(session: &mut Session) -> Done {
         }
         let drawn = terminal.draw(|frame| draw(frame, &shown, &chosen, session.screen.colour));
         drawn.map_err(|error| Fault::Message(format!("top: {error}")))?;
-        // the looks go on in other threads while this one waits for a key
+        // This call blocks the thread, while the polling task continues on the runtime's worker threads.
         let key = event::poll(KEY_WAIT).and_then(|is_there| is_there.then(event::read).transpose());
         match key.map_err(|error| Fault::Message(format!("top: {error}")))? {
             Some(Event::Key(key)) if key.kind != KeyEventKind::Release => {

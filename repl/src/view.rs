@@ -1,7 +1,7 @@
-//! How values look: times counted from now, sizes with units, peers by name, colour for state alone.
+//! Formats values for display: relative times, sizes with units, peers by name, and colours for statuses.
 //!
-//! All that others have written passes [`clean`] before it gets to a terminal: no control character, no escape
-//! sequence and no change of the writing direction ever does.
+//! All untrusted text passes through [`clean`], so control characters, escape sequences and bidirectional overrides
+//! never reach a terminal.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -16,25 +16,25 @@ use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 use crate::answer::Cell;
 use crate::escape::clean;
 
-/// Names of peers by their ids.
+/// Peer names by peer ID.
 pub(crate) type Names = Arc<HashMap<PeerId, String>>;
 
-/// How values are shown.
+/// Settings that determine how values are displayed.
 #[derive(Debug, Clone)]
 pub(crate) struct View {
-    /// Columns of the terminal; `None` is a file or a program, where nothing is shortened.
+    /// The terminal width, or `None` for a file or program, in which case nothing is shortened.
     pub(crate) width: Option<usize>,
-    /// Whether states have colours.
+    /// Whether statuses are coloured.
     pub(crate) colour: bool,
-    /// Whether times are dates instead of spans.
+    /// Whether times are displayed as dates instead of relative to now.
     pub(crate) absolute: bool,
-    /// How peers are called.
+    /// The names by which peers are displayed.
     pub(crate) names: Names,
-    /// What times are counted from.
+    /// The time from which relative times are computed.
     pub(crate) now: Time,
 }
 
-/// What is good, waits, failed, or is of no concern here.
+/// The semantic colour of a piece of text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tone {
     Plain,
@@ -45,7 +45,7 @@ pub(crate) enum Tone {
 }
 
 impl Tone {
-    /// Of a status.
+    /// Returns the tone for a tracker status.
     pub(crate) fn of(status: TrackerStatus) -> Self {
         let is = |other: TrackerStatus| status.0 & other.0 != 0;
         match () {
@@ -57,7 +57,7 @@ impl Tone {
         }
     }
 
-    /// `text` in the colour of the tone.
+    /// Returns `text` in the colour of this tone, or unchanged if `colour` is `false`.
     pub(crate) fn paint(self, text: &str, colour: bool) -> String {
         let colour = match self {
             _ if !colour => return text.to_owned(),
@@ -71,19 +71,19 @@ impl Tone {
     }
 }
 
-/// A text of at most `max` columns for an error message, cleaned.
+/// Escapes text and truncates it to `max` columns, for quoting in an error message.
 pub(crate) fn brief(text: &str, max: usize) -> String {
-    // a character is a byte at least; what is cut off need not be cleaned
+    // Cut the text before escaping it, so that the cost does not depend on the input's length.
     let end = text.char_indices().nth(max + 1).map_or(text.len(), |(at, _)| at);
     cut(&clean(&text[..end]), max)
 }
 
-/// Columns a text takes.
+/// Returns the display width of text in terminal columns.
 pub(crate) fn width(text: &str) -> usize {
     text.width()
 }
 
-/// The first columns of a text, with `…` where something is missing.
+/// Truncates text to `max` columns, ending it with `…` if anything was removed.
 pub(crate) fn cut(text: &str, max: usize) -> String {
     if width(text) <= max {
         return text.to_owned();
@@ -103,7 +103,7 @@ pub(crate) fn cut(text: &str, max: usize) -> String {
     out
 }
 
-/// An id without its middle: the ends are what people compare.
+/// Shortens an ID by replacing its middle with `…`, because users compare IDs by their ends.
 pub(crate) fn cut_middle(text: &str, max: usize) -> String {
     let n = text.chars().count();
     if n <= max || max < 5 {
@@ -116,7 +116,7 @@ pub(crate) fn cut_middle(text: &str, max: usize) -> String {
     format!("{left}…{right}")
 }
 
-/// `3 m ago`, `in 2 h`.
+/// Formats a time relative to `now`, for example `3 m ago` or `in 2 h`.
 pub(crate) fn relative(now: Time, then: Time) -> String {
     let seconds = now.unix().saturating_sub(then.unix());
     let text = span(seconds.unsigned_abs());
@@ -127,7 +127,7 @@ pub(crate) fn relative(now: Time, then: Time) -> String {
     }
 }
 
-/// A span in its largest unit: `59 s`, `3 m`, `2 h`, `5 d`, `3 y`.
+/// Formats a duration with a single unit, for example `59 s`, `3 m`, `2 h`, `5 d` or `3 y`.
 pub(crate) fn span(seconds: u64) -> String {
     const DAY: u64 = 24 * 3600;
     match seconds {
@@ -139,7 +139,7 @@ pub(crate) fn span(seconds: u64) -> String {
     }
 }
 
-/// `2026-05-11 10:20:30`, in the zone the time came with.
+/// Formats a time as `2026-05-11 10:20:30`, in its own time zone.
 pub(crate) fn date(time: Time) -> String {
     let text = time.to_string();
     match (text.get(..10), text.get(11..19)) {
@@ -149,17 +149,17 @@ pub(crate) fn date(time: Time) -> String {
 }
 
 impl View {
-    /// Whether this is read by people.
+    /// Returns whether the output goes to a terminal.
     pub(crate) fn is_terminal(&self) -> bool {
         self.width.is_some()
     }
 
-    /// A moment.
+    /// Formats a time, relative to now on a terminal unless absolute times are enabled.
     pub(crate) fn time(&self, time: Time) -> String {
         if self.absolute || !self.is_terminal() { date(time) } else { relative(self.now, time) }
     }
 
-    /// A peer by its name, or by its id where it reports no name.
+    /// Formats a peer by its name, or by its ID if the name is unknown.
     pub(crate) fn peer(&self, peer: &PeerId) -> String {
         match self.names.get(peer) {
             Some(name) => clean(name).into_owned(),
@@ -168,7 +168,7 @@ impl View {
         }
     }
 
-    /// A cell as text, cleaned, in its full length.
+    /// Formats a cell as escaped text, without fitting it to a column.
     pub(crate) fn cell(&self, cell: &Cell) -> String {
         match cell {
             Cell::Text(text) => clean(text).into_owned(),
@@ -176,7 +176,7 @@ impl View {
             Cell::Peers(peers) => {
                 let mut text = String::new();
                 for (n, peer) in peers.iter().enumerate() {
-                    // writing into a String cannot fail
+                    // Writing to a `String` cannot fail.
                     let _ = write!(text, "{}{}", if n == 0 { "" } else { " " }, self.peer(peer));
                 }
                 text
@@ -187,7 +187,7 @@ impl View {
         }
     }
 
-    /// The colour of a cell.
+    /// Returns the tone of a cell. Only statuses are coloured.
     pub(crate) fn tone(cell: &Cell) -> Tone {
         match cell {
             Cell::State(status) => Tone::of(*status),

@@ -1,4 +1,4 @@
-//! `watch`: a command again and again, and as soon as something happens; redrawn in place, with a mark at what changed.
+//! The `watch` command: reruns a command periodically and on cluster events, and marks the lines that changed.
 
 use std::collections::HashSet;
 use std::io::Write as _;
@@ -22,11 +22,11 @@ use crate::screen::{Screen, contents};
 use crate::session::{Done, Fault, Session};
 use crate::view::{brief, cut};
 
-/// Shortest pause between runs.
+/// Minimum interval between runs of the watched command.
 const MIN_EVERY: Duration = Duration::from_millis(100);
 
-/// The screen as it was before, with what was seen last below it, when this is dropped: also where Ctrl-C ends the
-/// command.
+/// A guard for the terminal's alternate screen. Dropping it, also on Ctrl-C, restores the normal screen and prints the
+/// last output there.
 struct Full(Screen, String);
 
 impl Full {
@@ -39,7 +39,7 @@ impl Full {
 
 impl Drop for Full {
     fn drop(&mut self) {
-        // a terminal that is gone needs no tidying
+        // An error means that the terminal was closed, and is ignored.
         let _ = execute!(std::io::stdout(), LeaveAlternateScreen, EnableLineWrap, cursor::Show);
         self.0.print(&self.1);
     }
@@ -52,7 +52,7 @@ fn pause(name: &str, text: &str) -> Result<Duration, Fault> {
     Ok(span)
 }
 
-/// Runs the command of `statement`, which begins with `watch`.
+/// Runs a statement that starts with `watch`.
 pub(crate) async fn run(session: &mut Session, run: &Run, statement: &Statement) -> Done {
     let every = pause("every", run.flags.string("every"))?.max(MIN_EVERY);
     let timeout = match run.flags.string("timeout") {
@@ -127,7 +127,7 @@ pub(crate) async fn run(session: &mut Session, run: &Run, statement: &Statement)
     outcome
 }
 
-/// The words of the watched command, with their quotes: those of the line less the flags of `watch`.
+/// Returns the words of the watched command, with their quoting preserved and the flags of `watch` removed.
 fn watched(words: &[Word], run: &Run) -> Vec<Word> {
     let mut rest = words.iter().skip(1);
     let args = run.args.iter().filter_map(|arg| {
@@ -137,7 +137,7 @@ fn watched(words: &[Word], run: &Run) -> Vec<Word> {
     args.cloned().collect()
 }
 
-/// One run, into memory.
+/// Runs a statement once and captures its output.
 async fn once(session: &mut Session, statement: &Statement) -> (String, Done) {
     let (screen, memory) = session.screen.captured();
     let before = std::mem::replace(&mut session.screen, screen);
@@ -146,33 +146,34 @@ async fn once(session: &mut Session, statement: &Statement) -> (String, Done) {
     (contents(&memory), done)
 }
 
-/// Whether a cell of a table means that all peers have a state, or holds another text.
+/// Returns whether the output satisfies `--until`. If `until` names a status, all peers must have that status.
+/// Otherwise the output must contain the text.
 fn holds(text: &str, until: &str) -> bool {
     let states: HashSet<&str> = text
         .split_whitespace()
         .filter(|word| TrackerStatus::all().any(|status| status.name() == Some(word)))
         .collect();
     match TrackerStatus::all().any(|status| status.name() == Some(until)) {
-        // who holds nothing of it need not
+        // `remote` peers are ignored, because the pin is not allocated to them.
         true => states.contains(until) && states.iter().all(|state| *state == until || *state == "remote"),
         false => text.contains(until),
     }
 }
 
-/// A line without the times that pass by themselves, and the spaces around them.
+/// Removes relative times from a line, so that the passing of time does not count as a change.
 fn timeless(line: &str) -> String {
     static TIMES: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r"\s*\b(now|in \d+ [smhdy]|\d+ [smhdy] ago)\b\s*").ok());
     TIMES.as_ref().map_or_else(|| line.to_owned(), |times| times.replace_all(line, "").into_owned())
 }
 
-/// Draws as much as fits, `*` before lines that were not there before.
+/// Draws the lines that fit on the screen, and marks with `*` those that the previous output did not have.
 fn draw(screen: &Screen, title: &str, text: &str, before: Option<&str>) {
     let columns = screen.columns().unwrap_or(80);
     let known: HashSet<String> = before.unwrap_or(text).lines().map(timeless).collect();
     let mut out = Vec::new();
     let head = cut(&format!("{}   Ctrl-C leaves", brief(title, columns.saturating_sub(20))), columns);
-    // writing into memory cannot fail
+    // Writing to a `Vec` cannot fail.
     let _ = queue!(out, cursor::MoveTo(0, 0));
     let _ = write!(out, "{head}");
     let _ = queue!(out, Clear(ClearType::UntilNewLine));

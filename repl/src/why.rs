@@ -1,6 +1,6 @@
-//! `why`: one page about one CID, and what to do next.
+//! The `why` report, which explains the state of one CID and suggests what to do next.
 //!
-//! The page is made from one answer of the API alone, so that `ipfs-cluster-ctl why` prints the same.
+//! The report is built from a single API response, so ctl and the shell print the same content.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -21,16 +21,16 @@ use crate::session::{Done, Fault, Session};
 use crate::table::{Table, wrap};
 use crate::view::{Tone, View, brief, relative, span};
 
-/// Width of the labels at the left of the page.
+/// Width of the label column of the report.
 const LABEL: usize = 10;
 
-/// Age of a ping, in seconds, up to which its peer is taken to live.
+/// Age of a ping, in seconds, below which its sender is considered alive.
 const LATELY_SECS: i64 = 10;
 
-/// Candidates whose figures are shown.
+/// Maximum number of candidate peers listed for each allocation metric.
 const MAX_VALUES: usize = 8;
 
-/// Columns of a page that no terminal limits.
+/// Width of the report if the output is not a terminal.
 const PLAIN_WIDTH: usize = 100;
 
 pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> Done {
@@ -63,10 +63,10 @@ async fn one(session: &mut Session, text: &str, pipe: &mut Pipe) -> Done {
     crate::pins::show(&Explained { why, view: Some(pipe.view().clone()) }, pipe)
 }
 
-/// The page as an answer of ctl.
+/// The `why` report as an output item.
 pub(crate) struct Explained {
     pub(crate) why: Why,
-    /// How the shell shows values; ctl does not change it.
+    /// The shell's display settings, or `None` for the defaults of ctl.
     pub(crate) view: Option<View>,
 }
 
@@ -88,12 +88,12 @@ impl Serialize for Explained {
     }
 }
 
-/// The page.
+/// Renders the report at the width of the terminal.
 pub(crate) fn page(why: &Why, view: &View) -> String {
     lines(why, view, view.width.unwrap_or(PLAIN_WIDTH))
 }
 
-/// The page, its sentences broken at a width.
+/// Renders the report, wrapped at `width` columns.
 fn lines(why: &Why, view: &View, width: usize) -> String {
     let mut names = HashMap::clone(&view.names);
     let named = why.peers.iter().filter(|peer| !peer.peername.is_empty());
@@ -167,7 +167,7 @@ fn in_the_pinset(pin: &Pin, view: &View) -> String {
     }
 }
 
-/// How many copies there are of how many.
+/// Formats the current, missing and wanted numbers of replicas.
 fn copies_now(why: &Why, pin: &Pin) -> String {
     if pin.pin_type == PinType::Meta {
         return format!("those of its shards; wanted: {}", copies(pin));
@@ -190,7 +190,7 @@ fn name(peer: &WhyPeer, view: &View) -> String {
     if peer.peername.is_empty() { view.peer(&peer.peer) } else { clean(&peer.peername).into_owned() }
 }
 
-/// A row for each peer that has to do with the pin.
+/// Returns a table row for each peer. In a cluster of more than 10 peers, peers unrelated to the pin are omitted.
 fn peers(why: &Why, with_errors: bool) -> Rows {
     let matters = |peer: &&WhyPeer| {
         peer.allocated || peer.held == Some(true) || !peer.error.is_empty() || why.peers.len() <= 10
@@ -225,19 +225,19 @@ fn peers(why: &Why, with_errors: bool) -> Rows {
     Rows::new(columns, rows.collect())
 }
 
-/// By which metrics the peers were chosen: what decided, then the figures of each candidate.
+/// Explains the allocation: first the metrics that decided it, then each candidate's metric values.
 fn chosen(why: &Why, view: &View) -> Vec<String> {
     let Some(pin) = why.pin.as_ref().filter(|pin| !pin.is_pin_everywhere()) else { return Vec::new() };
     let metrics = why.choice.as_ref().map_or(&why.metrics, |choice| &choice.metrics);
     let mut names: Vec<&str> = metrics.iter().map(|metric| metric.name.as_str()).collect();
     names.dedup();
-    // an original peer sends its own figures at first, which do not explain a choice
+    // At first, a Go peer may report only its own metrics, which do not explain the allocation.
     let is_known = |peer: &PeerId| metrics.iter().any(|metric| metric.peer.as_ref() == Some(peer));
     if names.is_empty() || !pin.allocations.iter().flatten().any(is_known) {
         return Vec::new();
     }
     let of = |name: &str| metrics.iter().filter(|metric| metric.name == name).collect::<Vec<&Metric>>();
-    // what is the same everywhere decides nothing
+    // A metric with the same value on all peers did not influence the allocation.
     let is_decisive = |name: &&&str| {
         let mut values = of(name).into_iter().map(|metric| (&metric.value, metric.weight));
         let first = values.next();
@@ -280,7 +280,7 @@ fn value(metric: &Metric, is_chosen: &dyn Fn(&PeerId) -> bool, view: &View) -> S
     format!("{}{mark} {value}", view.peer(peer))
 }
 
-/// What to do, the most urgent first; peers that need the same are named together.
+/// Returns the suggested next steps. Peers that need the same remedy share one line.
 pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
     let cid = if view.is_terminal() { "$_".to_owned() } else { why.cid.to_string() };
     let Some(pin) = &why.pin else {
@@ -317,12 +317,12 @@ pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
     found.into_iter().map(|(text, names)| format!("{}: {text}", names.join(", "))).collect()
 }
 
-/// Whether a ping arrived so lately that the peer must live.
+/// Returns whether the peer's last ping is recent enough to show that the peer is alive.
 fn is_seen_lately(peer: &WhyPeer, view: &View) -> bool {
     peer.last_seen.is_some_and(|at| view.now.unix().saturating_sub(at.unix()) < LATELY_SECS)
 }
 
-/// What helps a peer that should hold a pin and does not.
+/// Suggests a remedy for an allocated peer that does not hold the pin.
 fn remedy(peer: &WhyPeer, cid: &str, view: &View) -> String {
     let error = peer.error.to_lowercase();
     let holds = |texts: &[&str]| texts.iter().any(|text| error.contains(text));

@@ -1,4 +1,4 @@
-//! Pages about pins that are well, waiting, failed, lost or unknown.
+//! Tests for the `why` report on healthy, pending, failed, lost and unknown pins.
 
 use super::*;
 

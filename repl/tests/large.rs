@@ -1,6 +1,6 @@
-//! A pinset of any size costs the shell no more memory than a small one, and its first rows come at once.
+//! Checks that the shell streams a large pinset: its memory use is bounded and the first rows appear immediately.
 //!
-//! `PINS=1000000 cargo test --release -p cluster_repl --test large -- --nocapture` prints the figures.
+//! `PINS=1000000 cargo test --release -p cluster_repl --test large -- --nocapture` prints the measurements.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
 use std::io::{BufRead as _, BufReader, Read as _, Write};
@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 use cluster_compat::client::Dialer;
 
-/// Makes this test the shell, for this address.
+/// Environment variable that makes the test process act as the shell. Its value is the API address.
 const BE_THE_SHELL: &str = "CLUSTER_REPL_TEST_HOST";
 
-/// Pins of the list, unless `PINS` is set.
+/// Number of pins to list, unless the `PINS` environment variable is set.
 const N_PINS: u64 = 50_000;
 
-/// Most memory the shell may hold, whatever it lists.
+/// Limit on the shell's peak resident memory, regardless of the number of pins.
 const MAX_KIB: u64 = 50 * 1024;
 
 #[test]
@@ -32,7 +32,7 @@ fn the_program_that_lists() {
     ) as i32);
 }
 
-/// Answers one request: `/pins` with errors of many pins, all else with an empty list.
+/// Serves one request: `/pins` returns `n_pins` failed pins, and every other path returns an empty list.
 fn answer(stream: TcpStream, n_pins: u64) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?).lines();
     let first = lines.next().unwrap_or_else(|| Ok(String::new()))?;
@@ -93,6 +93,6 @@ fn a_large_list_begins_at_once_and_is_not_held() {
     println!("{n_rows} pins: the first after {first:?}, all after {:?}, {memory} KiB", begun.elapsed());
     assert_eq!(n_rows, n_pins);
     assert!(memory > 0 && memory < MAX_KIB, "{memory} KiB");
-    // a busy machine may take its time to start a program; a list that is read first would take far longer
+    // The limit allows for a slow process start on a busy machine. Buffering a very large list would take longer.
     assert!(first < Duration::from_secs(5), "{first:?}");
 }

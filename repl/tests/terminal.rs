@@ -1,6 +1,7 @@
-//! The shell in a pseudo-terminal: keys, completion, history, Ctrl-C, sizes, `top`, pastes, and a daemon that goes away.
+//! Tests the shell in a pseudo-terminal: completion, history, Ctrl-C, resizing, `top`, pastes and an offline peer.
 //!
-//! The program in the terminal is this test itself, started again with a variable that makes it the shell.
+//! Each test starts its own executable in the terminal, with an environment variable that makes the child run the
+//! shell.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
 use std::io::{Read, Write};
@@ -19,10 +20,10 @@ use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system}
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Makes this test the shell, for this address.
+/// Environment variable that makes the test process act as the shell. Its value is the API address.
 const BE_THE_SHELL: &str = "CLUSTER_REPL_TEST_HOST";
 
-/// Longest wait for something on the screen.
+/// Timeout for expected output to appear on the screen.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
@@ -35,7 +36,7 @@ fn the_program_in_the_terminal() {
     std::process::exit(cluster_repl::main(vec!["--host".into(), host.into()], &env, dialer).into());
 }
 
-/// A terminal with the shell in it.
+/// A pseudo-terminal in which the shell runs.
 struct Terminal {
     master: Box<dyn MasterPty + Send>,
     keys: Box<dyn Write + Send>,
@@ -83,7 +84,7 @@ impl Terminal {
         self.keys.flush().unwrap();
     }
 
-    /// Waits until the screen is as wanted.
+    /// Waits until the screen contents satisfy `wanted`, and returns them.
     #[track_caller]
     fn until(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
         let begun = Instant::now();
@@ -104,7 +105,7 @@ impl Terminal {
         self.until(text, |screen| screen.contains(text))
     }
 
-    /// Waits for a prompt with nothing behind it.
+    /// Waits until the last line of the screen is an empty prompt.
     #[track_caller]
     fn prompts(&self, prompt: &str) {
         self.until(prompt, |screen| {
@@ -117,7 +118,8 @@ impl Terminal {
         self.master.resize(size(cols, rows)).unwrap();
     }
 
-    /// Presses Ctrl-D at the prompt; pressed while a command still prints, Linux turns it into another key.
+    /// Exits the shell with Ctrl-D. It waits for the prompt first, because Linux translates Ctrl-D while a command
+    /// runs.
     #[track_caller]
     fn leaves(mut self) {
         self.prompts("cluster>");
@@ -180,7 +182,7 @@ async fn keys_complete_remember_and_search() {
     terminal.press("connect http://me:password@127.0.0.1:1\r");
     terminal.shows("cannot be reached at 127.0.0.1:1");
     terminal.prompts("cluster>");
-    // the line above what was typed last, past the one with a password
+    // The Up key recalls `version`, because the later line contained a password and was not saved.
     terminal.press("\x1b[A");
     terminal.until("the last line", |screen| screen.trim_end().ends_with("cluster> version"));
     terminal.press("\x15\x12stat");
@@ -214,7 +216,7 @@ async fn a_long_list_stops_at_ctrl_c_and_tables_follow_the_size() {
     terminal.resize(60, 20);
     terminal.press("pins | tail 3\r");
     let text = terminal.until("three rows", |screen| screen.matches("bafkqac").count() == 3);
-    // the line that is typed may still stand there as it was before the new size
+    // The echoed command line may still have the layout from before the resize.
     let mut rows = text.lines().filter(|line| !line.starts_with("cluster>"));
     assert!(rows.all(|line| line.chars().count() <= 60), "{text}");
     terminal.press("top\r");
@@ -232,7 +234,7 @@ async fn pastes_ask_once_and_a_daemon_may_go_away_and_come_back() {
     let (host, (guard, serving)) = serve(&cluster, &any_port()).await;
     let mut terminal = Terminal::start(&host, "xterm-256color");
     terminal.prompts("cluster>");
-    // a terminal without brackets around a paste sends lines as fast as it can
+    // Without bracketed paste, a terminal sends the pasted lines as ordinary key presses.
     terminal.press("set a 1\rset b 2\rset c 3\rset | grep ^[abc]= | count\r");
     terminal.shows("\n3\n");
     let lines: String = (0..30).map(|n| format!("set x{n} y\n")).collect();
@@ -283,7 +285,7 @@ async fn completing_the_name_of_a_peer_runs_no_program() {
     let (host, _guard) = serve(&cluster, &any_port()).await;
     let mut terminal = Terminal::start(&host, "xterm-256color");
     terminal.prompts("cluster>");
-    // Names arrive in the background, and a Tab before that does nothing.
+    // Peer names are fetched in the background, and Tab does nothing until they have arrived.
     terminal.press("pins where peer=be");
     let begun = Instant::now();
     while !terminal.shows("peer=be").contains("peer=beta") {

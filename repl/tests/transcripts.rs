@@ -1,6 +1,6 @@
-//! Transcripts of `fixtures/repl`: what is typed and what the shell answers, over clusters in memory.
+//! Replays the transcripts in `fixtures/repl` against in-memory clusters and compares the shell's output.
 //!
-//! `BLESS=1` writes down what it answers; read the difference before you keep it.
+//! `BLESS=1` rewrites the transcripts with the current output. Review the diff before you commit it.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use futures::FutureExt as _;
 use serde_json::json;
 use test_support::replay::{Head, difference, replay};
 
-/// Content of the clusters.
+/// The CIDs used in the test clusters.
 const CIDS: [&str; 5] = [
     "QmP63DkAFEnDYNjDYBpyNDfttu1fvUw99x1brscPzpqmmq",
     "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN",
@@ -32,7 +32,7 @@ fn ago(seconds: i64) -> Time {
     Time::now().add(Duration::from_secs(-seconds)).truncate_to_secs()
 }
 
-/// A cluster of three: alpha is queried, beta has trouble, gamma is gone.
+/// Builds a cluster of three peers: alpha is the contacted peer, beta has a failed pin, and gamma is offline.
 fn three() -> FakeCluster {
     let cluster = FakeCluster::new();
     let day = 86_400;
@@ -145,7 +145,7 @@ fn three() -> FakeCluster {
     cluster
 }
 
-/// A cluster by the name that a transcript gives.
+/// Builds the test cluster that a transcript's header names.
 fn cluster(name: &str) -> Option<FakeCluster> {
     match name {
         "three" => Some(three()),
@@ -176,7 +176,7 @@ async fn connect(address: Address) -> Result<RestClient, String> {
     RestClient::over(Arc::new(found)).map_err(|error| error.message)
 }
 
-/// Runs the lines of a transcript; the same with what is answered now.
+/// Runs the commands of a transcript and returns the transcript with the current output.
 async fn replayed(transcript: &str) -> String {
     let head = Head::of(transcript);
     let cluster = cluster(&head.cluster).unwrap_or_else(|| panic!("there is no cluster {}", head.cluster));
@@ -197,7 +197,7 @@ async fn transcripts_are_answered_as_they_were() {
     assert!(names.len() >= 8, "transcripts are missing");
     for path in names {
         let expected = std::fs::read_to_string(&path).unwrap();
-        // those over real peers are replayed by `cargo test --test it shell`
+        // Transcripts that need real peers are replayed by `cargo test --test it shell`.
         if Head::of(&expected).cluster == "real" {
             continue;
         }

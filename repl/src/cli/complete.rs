@@ -1,24 +1,24 @@
-//! Completions for shells, and which commands give them: made from the tables that parsing reads.
+//! Completion scripts for bash, zsh and fish, generated from the command tables.
 //!
-//! Each script walks the words typed so far the way [`super::table`] does: a flag that takes a value takes the next
-//! word, other flags are passed over, the name of a command goes one level down. What it offers then are the
-//! commands of that level, or its flags where a dash was typed, or files. Scripts of programs that know values, pins
-//! and peers ask for them with `PROGRAM completion values LINE`: see [`offers`](super::offers).
+//! Each script parses the words typed so far like [`super::table`]: a flag with a value consumes the next word, other
+//! flags are skipped, and a command name descends one level. The script then offers the commands of that level, its
+//! flags if the word starts with a dash, or file names. If the program can complete flag values, pins and peers, the
+//! script gets them from `PROGRAM completion values LINE`; see [`offers`](super::offers).
 
 use super::exit::Failure;
 use super::man;
 use super::table::{App, Command, Flag, Kind, Run};
 
-/// Any word at this place goes one level down.
+/// Wildcard in a command path that matches any word.
 const ANY: &str = "*";
 
-/// The argument of `completion` before a line whose end the program shall complete.
+/// The `completion` subcommand with which a script asks the program to complete a line.
 const VALUES: &str = "values";
 
-/// The shells that there are scripts for.
+/// The shells for which completion scripts can be generated.
 pub(crate) const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
-/// The commands that give completions and manual pages.
+/// Returns the declarations of the `completion` and `man` commands.
 pub fn commands() -> [Command; 2] {
     let command = |name, args_usage, usage, description| Command {
         name,
@@ -44,7 +44,7 @@ $ PROGRAM completion fish | source
     ]
 }
 
-/// The line that a script asks the program to complete, if that is what it was started for.
+/// Returns the line to complete if the program was started as `completion values LINE`.
 pub fn line(run: &Run) -> Option<String> {
     match (&run.path[..], &run.args[..]) {
         (["completion"], [what, line]) if what == VALUES => Some(line.to_string_lossy().into_owned()),
@@ -52,7 +52,8 @@ pub fn line(run: &Run) -> Option<String> {
     }
 }
 
-/// What one of [`commands`] prints, for a program that completes lines or does not; `None` is another command.
+/// Returns the output of the `completion` or `man` command, or `None` for any other command. `has_values` states
+/// whether the program supports `completion values`.
 pub fn answer(app: &App, run: &Run, has_values: bool) -> Option<Result<String, Failure>> {
     match run.path[..] {
         ["completion"] => {
@@ -65,33 +66,34 @@ pub fn answer(app: &App, run: &Run, has_values: bool) -> Option<Result<String, F
     }
 }
 
-/// What can stand at one place of a command line.
+/// The completion candidates at one level of the command hierarchy.
 pub struct Level {
-    /// The commands before it.
+    /// The command names that lead to this level, separated by spaces.
     path: String,
-    /// Names and usages of what can follow.
+    /// The name and description of each subcommand.
     commands: Vec<(String, String)>,
-    /// Flags: name with dashes, usage, whether a value follows.
+    /// For each flag: its name with dashes, its description, and whether it takes a value.
     flags: Vec<(String, String, bool)>,
-    /// A shell command that prints names which can follow too, a line each; then any word goes a level down.
+    /// A shell command that prints further candidates, one per line. If it is set, any word descends one level.
     lister: Option<String>,
-    /// Whether the program is asked for values of flags and arguments; files are offered if not.
+    /// Whether the script asks the program for flag values and arguments. Otherwise it offers file names.
     has_values: bool,
 }
 
-/// The levels of a program that is asked for values of flags and arguments.
+/// Returns the completion levels of a program that supports `completion values`.
 pub fn levels_with_values(app: &App) -> Vec<Level> {
     levels(app).into_iter().map(|level| Level { has_values: true, ..level }).collect()
 }
 
-/// The levels of a program.
+/// Returns the completion levels of a program.
 pub fn levels(app: &App) -> Vec<Level> {
     let mut levels = Vec::new();
     walk("", &app.commands, &app.flags, &mut levels);
     levels
 }
 
-/// The levels of a program whose first word is a name of the user's, printed by `lister`.
+/// Returns the completion levels of a program whose first argument is a user-defined name. The shell command `lister`
+/// prints the existing names, and `named` declares the commands that follow a name.
 pub fn levels_of_named(app: &App, named: &App, lister: &str) -> Vec<Level> {
     let mut levels = levels(app);
     if let Some(first) = levels.first_mut() {
@@ -126,7 +128,7 @@ fn walk(path: &str, commands: &[Command], flags: &[Flag], levels: &mut Vec<Level
     }
 }
 
-/// The script of a shell.
+/// Generates the completion script for `shell`.
 pub fn script(program: &str, levels: &[Level], shell: &str) -> Result<String, Failure> {
     match shell {
         "bash" => Ok(bash(program, levels)),
@@ -138,7 +140,7 @@ pub fn script(program: &str, levels: &[Level], shell: &str) -> Result<String, Fa
     }
 }
 
-/// A text in single quotes.
+/// Wraps text in single quotes for a POSIX shell.
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "'\\''"))
 }
@@ -429,7 +431,7 @@ mod tests {
         }
     }
 
-    /// What bash offers for a line whose last word is being typed.
+    /// Returns the completions that bash offers for the last of `words`, or `None` if bash is not installed.
     fn offered(script: &str, function: &str, words: &[&str]) -> Option<String> {
         let line: Vec<String> = words.iter().map(|word| quoted(word)).collect();
         let ask = format!(
@@ -469,7 +471,8 @@ mod tests {
     #[test]
     fn bash_asks_the_program_for_values() {
         let script = script("prog", &levels_with_values(&app()), "bash").unwrap();
-        // the program gives the line back that it is asked about; descriptions are never run
+        // The fake program echoes the line that it is asked to complete. Its description contains a command
+        // substitution, which the script must not execute.
         let prog = r#"prog() { [[ $3 != *files* ]] && printf '%s\t$(echo run)\nother\n' "Q:$3" "x=Qed"; }"#;
         for (words, expected) in [
             (&["prog", "pin", "ls", "Q"][..], "Q:prog pin ls Q"),

@@ -1,109 +1,109 @@
-//! Declarations of programs, commands and flags, which the parser and the help pages read.
+//! Types that declare programs, commands and flags. The parser and the help pages are driven by these declarations.
 
 use cluster_compat::go::time::Duration;
 
-/// A program.
+/// The declaration of a command-line program.
 #[derive(Debug, Clone, Default)]
 pub struct App {
-    /// Its name; that of a program within another has two words.
+    /// The program name. A nested program has a name of two words.
     pub name: String,
-    /// One line about it.
+    /// One-line summary of the program.
     pub usage: String,
-    /// What `--version` prints after the name.
+    /// The version that `--version` prints after the program name.
     pub version: String,
-    /// Paragraphs for the help page; a line end first and last.
+    /// Long description for the help page. It starts and ends with a newline.
     pub description: &'static str,
-    /// Flags before the command.
+    /// Global flags, which precede the command.
     pub flags: Vec<Flag>,
-    /// The commands.
+    /// The top-level commands.
     pub commands: Vec<Command>,
-    /// Whether a line without a known command is an error: help and exit code 1. If not, help and exit code 0,
-    /// and an unknown word is no help topic.
+    /// Whether a missing or unknown command prints the help page and exits with code 1. If `false`, a missing command
+    /// prints the help page with code 0, and an unknown command is reported as an unknown help topic.
     pub needs_command: bool,
 }
 
-/// A command, or a group of commands.
+/// The declaration of a command or of a group of subcommands.
 #[derive(Debug, Clone, Default)]
 pub struct Command {
-    /// Its name.
+    /// The command name.
     pub name: &'static str,
-    /// One line about it.
+    /// One-line summary of the command.
     pub usage: &'static str,
-    /// What it takes; empty: `[arguments...]`.
+    /// Synopsis of the positional arguments. If it is empty, the help page shows `[arguments...]`.
     pub args_usage: &'static str,
-    /// Paragraphs for the help page; a line end first and last.
+    /// Long description for the help page. It starts and ends with a newline.
     pub description: &'static str,
-    /// Its flags.
+    /// The flags of the command.
     pub flags: Vec<Flag>,
-    /// The commands of a group.
+    /// The subcommands, if this command is a group.
     pub commands: Vec<Command>,
-    /// Not listed in help.
+    /// Whether the command is omitted from help pages.
     pub hidden: bool,
 }
 
-/// A flag.
+/// The declaration of a command-line flag.
 #[derive(Debug, Clone)]
 pub struct Flag {
-    /// Its names, the first is the canonical one.
+    /// The canonical name of the flag, followed by its aliases.
     pub names: Vec<&'static str>,
-    /// One line about it; a word in back-quotes names the value.
+    /// One-line description of the flag. A word in backticks becomes the placeholder for the value.
     pub usage: &'static str,
-    /// What it holds, with the default.
+    /// The value type and default of the flag.
     pub kind: Kind,
-    /// The variable that gives the value where the command line does not.
+    /// The environment variable that supplies the value if the flag is not given.
     pub env: Option<&'static str>,
-    /// Not listed in help.
+    /// Whether the flag is omitted from help pages.
     pub hidden: bool,
 }
 
-/// What a flag holds, with its default.
+/// The value type of a flag, with its default value.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Kind {
-    /// True when given.
+    /// A switch that is `true` if the flag is given.
     Bool,
-    /// A text.
+    /// A string value.
     String(String),
-    /// A number, with Go's prefixes.
+    /// An integer, which may have one of Go's base prefixes such as `0x`.
     Int(i64),
-    /// A duration as Go writes it.
+    /// A duration in Go syntax, such as `1h30m`.
     Duration(Duration),
-    /// A text each time it is given.
+    /// A list of strings, with one element for each occurrence of the flag.
     List,
 }
 
 impl Flag {
-    /// A flag without a value. `names` is `name, alias`.
+    /// Declares a boolean flag. `names` has the form `name, alias`.
     pub fn bool(names: &'static str, usage: &'static str) -> Self {
         Self::new(names, usage, Kind::Bool)
     }
 
-    /// A text with a default.
+    /// Declares a string flag with a default value.
     pub fn string(names: &'static str, usage: &'static str, default: impl Into<String>) -> Self {
         Self::new(names, usage, Kind::String(default.into()))
     }
 
-    /// A number with a default.
+    /// Declares an integer flag with a default value.
     pub fn int(names: &'static str, usage: &'static str, default: i64) -> Self {
         Self::new(names, usage, Kind::Int(default))
     }
 
-    /// A duration with a default.
+    /// Declares a duration flag with a default value.
     pub fn duration(names: &'static str, usage: &'static str, default: Duration) -> Self {
         Self::new(names, usage, Kind::Duration(default))
     }
 
-    /// Texts.
+    /// Declares a string flag that can be repeated.
     pub fn list(names: &'static str, usage: &'static str) -> Self {
         Self::new(names, usage, Kind::List)
     }
 
-    /// The variable that gives the value where the command line does not.
+    /// Sets the environment variable that supplies the value if the flag is not given.
     #[must_use]
     pub fn env(self, name: &'static str) -> Self {
         Self { env: Some(name), ..self }
     }
 
-    /// Not listed in help.
+    /// Omits the flag from help pages.
     #[must_use]
     pub fn hidden(self) -> Self {
         Self { hidden: true, ..self }
@@ -113,13 +113,13 @@ impl Flag {
         Self { names: names.split(", ").collect(), usage, kind, env: None, hidden: false }
     }
 
-    /// The canonical name.
+    /// Returns the canonical name of the flag.
     pub fn name(&self) -> &'static str {
         self.names.first().copied().unwrap_or_default()
     }
 }
 
-/// A command without subcommands.
+/// Declares a command without subcommands.
 pub(crate) fn command(
     name: &'static str,
     args_usage: &'static str,
@@ -130,7 +130,7 @@ pub(crate) fn command(
     Command { name, usage, args_usage, description, flags, ..Command::default() }
 }
 
-/// The same command, not listed in help.
+/// Marks a command as omitted from help pages.
 pub(super) fn hidden(command: Command) -> Command {
     Command { hidden: true, ..command }
 }

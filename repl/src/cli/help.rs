@@ -1,11 +1,11 @@
-//! Help pages as urfave/cli v1 lays them out.
+//! Renders help pages in the layout of the Go library urfave/cli v1.
 
 use super::declare::{App, Command, Flag, Kind};
 
-/// Stands for the program's name in descriptions of commands that several programs have.
+/// Placeholder for the program name in descriptions of commands that several programs share.
 pub(super) const PROGRAM: &str = "PROGRAM";
 
-/// The page of a program.
+/// Renders the help page of a program.
 pub fn app(app: &App) -> String {
     let mut page = format!("NAME:\n   {} - {}\n\n", app.name, app.usage);
     page += &format!("USAGE:\n   {} [global options] command [command options] [arguments...]\n\n", app.name);
@@ -18,7 +18,7 @@ pub fn app(app: &App) -> String {
     page + &aligned(&options(app.flags.iter().chain(&help)))
 }
 
-/// The page of a group.
+/// Renders the help page of a command group.
 pub fn group(program: &str, path: &[&Command]) -> String {
     let name = full_name(program, path);
     let Some(group) = path.last() else { return String::new() };
@@ -30,7 +30,7 @@ pub fn group(program: &str, path: &[&Command]) -> String {
     page + "   \n"
 }
 
-/// The page of a command.
+/// Renders the help page of a command.
 pub fn leaf(program: &str, path: &[&Command]) -> String {
     let name = full_name(program, path);
     let Some(command) = path.last() else { return String::new() };
@@ -58,7 +58,7 @@ fn described(description: &str) -> String {
     if description.is_empty() { String::new() } else { format!("DESCRIPTION:\n   {description}\n\n") }
 }
 
-/// Names and usages; `help` last.
+/// Returns the name and summary of each visible command, followed by `help` if `with_help` is set.
 pub fn commands(commands: &[Command], with_help: bool) -> Vec<(String, String)> {
     let listed = commands.iter().filter(|command| !command.hidden);
     let mut rows: Vec<_> =
@@ -69,12 +69,12 @@ pub fn commands(commands: &[Command], with_help: bool) -> Vec<(String, String)> 
     rows
 }
 
-/// Names and usages of the flags that are not hidden.
+/// Returns the names and description of each visible flag.
 pub fn options<'a>(flags: impl Iterator<Item = &'a Flag>) -> Vec<(String, String)> {
     flags.filter(|flag| !flag.hidden).map(option).collect()
 }
 
-/// `--long value, -s value` and `usage (default: X) [$ENV]`.
+/// Formats a flag as the two columns `--long value, -s value` and `usage (default: X) [$ENV]`.
 fn option(flag: &Flag) -> (String, String) {
     let (placeholder, usage) = match flag.usage.split('`').collect::<Vec<_>>()[..] {
         [before, word, after] => (word, format!("{before}{word}{after}")),
@@ -97,8 +97,8 @@ fn option(flag: &Flag) -> (String, String) {
     (names.join(", "), format!("{usage}{default}{env}"))
 }
 
-/// Two columns, indented by three, two spaces between. A line end inside a row ends the block: what follows is
-/// aligned on its own.
+/// Aligns rows in two columns, indented by three spaces and separated by two. The rows after a multi-line row are
+/// aligned separately.
 pub fn aligned(rows: &[(String, String)]) -> String {
     let mut text = String::new();
     let mut rest = rows;

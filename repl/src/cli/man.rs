@@ -1,9 +1,9 @@
-//! Manual pages, made from the tables that parsing reads.
+//! Manual pages, generated from the command tables.
 
 use super::help::{PROGRAM, options};
 use super::table::{App, Command, Flag};
 
-/// The page of a program, in the man macros of roff.
+/// Renders the manual page of a program in roff format.
 pub fn page(app: &App) -> String {
     let mut page = opening(app, "[global options] command [command options] [arguments...]");
     section(&mut page, "GLOBAL OPTIONS", &app.flags);
@@ -12,7 +12,8 @@ pub fn page(app: &App) -> String {
     page.replace(PROGRAM, &escaped(&app.name))
 }
 
-/// The page of a program whose first word is a name, with the commands of that level.
+/// Renders the manual page of a program whose first argument is a cluster name. `named` declares the commands that
+/// follow the name.
 pub fn page_of_named(app: &App, named: &App) -> String {
     let mut page = opening(app, "[global options] <clusterName> [subcommand]...");
     section(&mut page, "GLOBAL OPTIONS", &app.flags);
@@ -59,7 +60,7 @@ fn commands(page: &mut String, path: &str, list: &[Command]) {
     }
 }
 
-/// A description as paragraphs; lines that are indented or begin with a prompt stay lines.
+/// Converts a description to roff paragraphs. A paragraph with indented lines or `$` prompts keeps its line breaks.
 fn paragraphs(text: &str) -> String {
     let mut page = String::new();
     for paragraph in text.trim_matches('\n').split("\n\n").filter(|paragraph| !paragraph.is_empty()) {
@@ -79,7 +80,7 @@ fn paragraphs(text: &str) -> String {
     page
 }
 
-/// Text that roff prints as it is.
+/// Escapes text so that roff prints it literally.
 fn escaped(text: &str) -> String {
     let text = text.replace('\\', "\\e").replace('-', "\\-");
     if text.starts_with(['.', '\'']) { format!("\\&{text}") } else { text }

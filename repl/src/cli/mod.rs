@@ -1,10 +1,11 @@
-//! Command lines as tables, and the commands of ctl: what every program of the project parses and prints with.
+//! Command-line parsing and help for all programs of the project, and the commands of ctl.
 //!
-//! - [`table`] describes programs, commands and flags once, for parsing, help and tests; [`help`] prints the pages.
-//! - [`complete`] and [`man`] print completions for shells and manual pages from the same tables; [`offers`] has the
-//!   words that completions ask the program for.
-//! - [`exit`] has the final messages: `error <doing>: <cause>` and the exit codes scripts depend on.
-//! - [`ctl`] is `ipfs-cluster-ctl` but for the process around it; the shell runs the same commands.
+//! - [`table`] parses command lines from declarations of programs, commands and flags. [`help`] renders their help
+//!   pages.
+//! - [`complete`] and [`man`] generate shell completion scripts and manual pages from the same declarations. [`offers`]
+//!   supplies the values that those scripts request at run time.
+//! - [`exit`] prints final messages (`error <doing>: <cause>`) and defines exit codes, on which scripts depend.
+//! - [`ctl`] implements the commands of `ipfs-cluster-ctl`. The shell runs the same commands.
 
 pub mod complete;
 pub mod ctl;

@@ -1,7 +1,8 @@
-//! Words at the end of a command line that only the program knows: values of flags, pins, peers. The scripts of
-//! [`complete`](super::complete) ask for them while a person waits for a key.
+//! Dynamic completion of flag values, pins and peers. The scripts from [`complete`](crate::cli::complete) run the
+//! program to get these candidates when the user presses Tab.
 //!
-//! Pins and peers come from the peer that the line names, within a moment. If it does not answer, none are offered.
+//! Pins and peers are fetched from the peer that the command line selects. If that peer does not respond in time, none
+//! are offered.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -13,11 +14,11 @@ use crate::completion::{self, Context, Found, typed};
 use crate::live::{Known, MAX_PINS};
 use crate::parse::unquote;
 
-/// Longest wait for the peer: a person has pressed a key.
+/// Timeout for connecting to the peer, and again for querying it. It is short because the user is waiting.
 const PATIENCE: Duration = Duration::from_millis(700);
 
-/// Prints what can stand at the end of `line`, which begins with the program: a word a line, a tab and what it is. Exit
-/// code 1 is a place for files.
+/// Prints the completions for `line`, which starts with the program name. Each output line has a candidate, optionally
+/// followed by a tab and a description. Exit code 1 tells the script to complete file names instead.
 pub fn print(
     app: &App,
     line: &str,
@@ -34,7 +35,8 @@ pub fn print(
     Ok(())
 }
 
-/// Words and what they are; `None` is a place for files. `known` asks the peer that the flags before the command name.
+/// Returns candidates with their descriptions, or `None` if file names should be completed. The callback fetches pins
+/// and peers from the peer that the global flags select.
 fn offers(app: &App, line: &str, known: &dyn Fn(Vec<OsString>) -> Known) -> Option<Vec<(String, String)>> {
     let typed = typed(line);
     let mut words = typed.words.get(1..).unwrap_or_default();
@@ -66,7 +68,7 @@ fn offers(app: &App, line: &str, known: &dyn Fn(Vec<OsString>) -> Known) -> Opti
         found = found_with(&known(globals));
     }
     let Found { start, candidates, files, .. } = found;
-    // of `--filter=a,b` the shells replace what follows the sign
+    // In `--filter=a,b`, the shells replace everything after the equals sign.
     let is_flag = typed.last.starts_with('-');
     let value = typed.last.find('=').filter(|_| is_flag).map_or(0, |at| at + 1);
     let before = line.get(command.len() + value..start).unwrap_or_default();
@@ -77,20 +79,20 @@ fn offers(app: &App, line: &str, known: &dyn Fn(Vec<OsString>) -> Known) -> Opti
     (!files).then(|| words.collect())
 }
 
-/// A flag that stands before the command.
+/// Looks up the global flag that `word` names.
 fn flag<'a>(app: &'a App, word: &str) -> Option<&'a Flag> {
     let name = word.trim_start_matches('-').split('=').next().unwrap_or_default();
     app.flags.iter().find(|flag| flag.names.contains(&name))
 }
 
-/// Values of a flag that stands before the command.
+/// Returns the possible values of a global flag that start with `typed`.
 fn of_global(flag: &Flag, typed: &str) -> Vec<(String, String)> {
     let values: &[&str] = if flag.name() == "encoding" { &["text", "json"] } else { &[] };
     let fitting = values.iter().filter(|value| value.starts_with(typed));
     fitting.map(|value| ((*value).to_owned(), String::new())).collect()
 }
 
-/// The pins and peers that the peer reports in time.
+/// Fetches the pins and peer names that the selected peer returns before the timeout.
 fn known(
     app: &App,
     globals: Vec<OsString>,
@@ -108,7 +110,7 @@ fn known(
             _ => Known::default(),
         }
     });
-    // requests still under way are dropped
+    // Do not wait for requests that are still in flight.
     runtime.shutdown_background();
     known
 }
@@ -124,7 +126,7 @@ mod tests {
     const PEER: &str = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
     const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
-    /// What is offered, and the flags that the peer was queried with.
+    /// Returns the completions for a line, and the global flags with which the peer was queried, if it was.
     fn offered(line: &str) -> (String, Option<Vec<OsString>>) {
         let requested = RefCell::new(None);
         let known = |globals| {

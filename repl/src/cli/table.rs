@@ -1,9 +1,9 @@
-//! Commands and flags as tables: one description feeds parsing, help and tests.
+//! The table-driven command-line parser. The same declarations drive parsing, help pages and tests.
 //!
-//! Syntax and messages are those of Go's `flag` and urfave/cli v1, which service and ctl are known for: `-name` as good as
-//! `--name`, no bundling, flags of a command anywhere among its arguments, `--` ends them.
+//! Syntax and error messages match Go's `flag` package and urfave/cli v1. `-name` is equivalent to `--name`, short
+//! flags cannot be bundled, a command's flags may appear anywhere among its arguments, and `--` ends the flags.
 //!
-//! Parsing has no side effects: [`App::parse`] returns what to print and the exit code, or which command to run.
+//! Parsing has no side effects. [`App::parse`] returns either the command to run, or text to print with an exit code.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -12,51 +12,51 @@ pub use super::declare::{App, Command, Flag, Kind};
 use super::help;
 pub use super::values::Values;
 
-/// What a command line means.
+/// The result of parsing a command line.
 #[derive(Debug)]
 pub enum Parsed {
-    /// Nothing is left but to print this and end.
+    /// The program should print a message and exit.
     Done(Done),
-    /// A command is to run.
+    /// The program should run a command.
     Run(Run),
 }
 
-/// What a program prints before it exits.
+/// The output and exit code of a command line that runs no command, such as `--help` or a usage error.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Done {
-    /// For standard output, with its line ends.
+    /// Text for standard output, including its newlines.
     pub stdout: String,
-    /// For standard error, with its line ends.
+    /// Text for standard error, including its newlines.
     pub stderr: String,
-    /// The exit code.
+    /// The process exit code.
     pub code: u8,
 }
 
-/// A command with its flags and arguments.
+/// A parsed command with its flags and arguments.
 #[derive(Debug)]
 pub struct Run {
-    /// The names from the program's commands down, without the program's.
+    /// The command name followed by any subcommand names, for example `["pin", "add"]`.
     pub path: Vec<&'static str>,
-    /// The flags before the command.
+    /// The values of the global flags.
     pub globals: Values,
-    /// The flags of the command.
+    /// The values of the command's own flags.
     pub flags: Values,
-    /// Everything else.
+    /// The positional arguments.
     pub args: Vec<OsString>,
 }
 
-/// How parsing of one level's flags ended.
+/// The reason why flag parsing stopped early.
 pub enum Stop {
-    /// `--help` or `-h`.
+    /// The user gave `--help` or `-h`.
     Help,
-    /// A mistake: `flag provided but not defined: -x`.
+    /// A usage error, such as `flag provided but not defined: -x`.
     Usage(String),
-    /// A flag under two of its names.
+    /// The same flag was given under two of its names.
     TwoForms(String),
 }
 
-/// Parses flags out of `args` into `values`. With `anywhere`, flags after arguments count too; otherwise the first
-/// argument ends them. Gives what is left.
+/// Parses the flags in `args` into `values` and returns the remaining arguments. Unless `anywhere` is set, the first
+/// positional argument ends the flags.
 pub fn parse_flags(
     flags: &[Flag],
     values: &mut Values,
@@ -115,7 +115,7 @@ pub fn parse_flags(
     Ok(rest)
 }
 
-/// Puts the variables of `flags` over their defaults.
+/// Overrides the defaults of `flags` with the values of their environment variables.
 pub fn apply_env(
     flags: &[Flag],
     values: &mut Values,
@@ -129,7 +129,7 @@ pub fn apply_env(
     Ok(())
 }
 
-/// Which help page, as the first words of its command.
+/// Identifies a help page by the path of its command.
 enum Page<'a> {
     App,
     Group(&'a [&'a Command]),
@@ -137,7 +137,7 @@ enum Page<'a> {
 }
 
 impl App {
-    /// Returns what a command line means. `args` come without the program's name.
+    /// Parses a command line. `args` excludes the program name.
     pub fn parse(&self, args: Vec<OsString>, env: &dyn Fn(&str) -> Option<String>) -> Parsed {
         match self.walk(args, env) {
             Ok(run) => Parsed::Run(run),
@@ -150,7 +150,7 @@ impl App {
         self.descend(globals, rest)
     }
 
-    /// Reads the flags before the command; gives them and what follows.
+    /// Parses the global flags and returns their values with the remaining arguments.
     pub fn globals(
         &self,
         args: Vec<OsString>,
@@ -203,7 +203,7 @@ impl App {
         }
     }
 
-    /// `help`, or `help COMMAND`, which shows groups as it shows commands.
+    /// Handles `help` and `help COMMAND`. The latter renders a group in the layout of a single command.
     fn help_on<'a>(
         &self,
         path: &[&'a Command],
@@ -250,12 +250,12 @@ impl App {
     }
 }
 
-/// The end of a line that asked for nothing but this text.
+/// Returns a result that prints `stdout` and exits with code 0.
 pub fn printed(stdout: String) -> Done {
     Done { stdout, ..Done::default() }
 }
 
-/// The end of a line that requested help on something unknown.
+/// Returns the error for an unknown help topic, with exit code 3.
 pub fn no_topic(word: &str) -> Done {
     Done { stderr: format!("No help topic for '{word}'\n"), code: 3, ..Done::default() }
 }
@@ -342,7 +342,7 @@ mod tests {
         assert_eq!(run("add -rmin -1").flags.int("rmin"), -1);
     }
 
-    /// Each text as the service of 1.1.6 reads it.
+    /// The expected values are those that `ipfs-cluster-service` 1.1.6 parses.
     #[test]
     fn integers_may_have_a_prefix_and_underscores_between_digits() {
         for (text, number) in [("1_0", 10), ("0x_1f", 31), ("017", 15), ("0b11", 3), ("+5", 5)] {

@@ -1,4 +1,4 @@
-//! The values of flags: what was typed, parsed as Go's `flag` package parses it.
+//! Flag values, parsed by the rules of Go's `flag` package.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use cluster_compat::go::time::Duration;
 
 use super::declare::{Flag, Kind};
 
-/// The values of flags, by any of their names.
+/// Parsed flag values, which can be looked up by a flag's name or any of its aliases.
 #[derive(Debug, Clone, Default)]
 pub struct Values {
-    /// Canonical name by name.
+    /// Maps each flag name and alias to the canonical name.
     names: BTreeMap<&'static str, &'static str>,
     values: BTreeMap<&'static str, Given>,
 }
@@ -31,7 +31,7 @@ enum Value {
 }
 
 impl Values {
-    /// The defaults of `flags`.
+    /// Returns the default values of `flags`.
     pub fn defaults(flags: &[Flag]) -> Self {
         let mut values = Self::default();
         for flag in flags {
@@ -50,7 +50,7 @@ impl Values {
         values
     }
 
-    /// Makes room for a flag that has no default.
+    /// Registers the name of a flag that has no default value.
     pub fn declare(&mut self, name: &'static str) {
         self.names.insert(name, name);
     }
@@ -59,17 +59,17 @@ impl Values {
         self.names.get(name).and_then(|name| self.values.get(name)).map(|given| &given.value)
     }
 
-    /// Whether the flag was given, or its variable exists.
+    /// Returns whether the flag was set on the command line or by its environment variable.
     pub fn is_set(&self, name: &str) -> bool {
         self.names.get(name).and_then(|name| self.values.get(name)).is_some_and(|given| given.is_set)
     }
 
-    /// A flag without a value.
+    /// Returns the value of a boolean flag, or `false` if there is no such flag.
     pub fn bool(&self, name: &str) -> bool {
         matches!(self.get(name), Some(Value::Bool(true)))
     }
 
-    /// A text.
+    /// Returns the value of a string flag, or an empty string if there is no such flag.
     pub fn string(&self, name: &str) -> &str {
         match self.get(name) {
             Some(Value::String(text)) => text,
@@ -77,7 +77,7 @@ impl Values {
         }
     }
 
-    /// A number.
+    /// Returns the value of an integer flag, or 0 if there is no such flag.
     pub fn int(&self, name: &str) -> i64 {
         match self.get(name) {
             Some(Value::Int(number)) => *number,
@@ -85,7 +85,7 @@ impl Values {
         }
     }
 
-    /// A duration.
+    /// Returns the value of a duration flag, or zero if there is no such flag.
     pub fn duration(&self, name: &str) -> Duration {
         match self.get(name) {
             Some(Value::Duration(span)) => *span,
@@ -93,7 +93,7 @@ impl Values {
         }
     }
 
-    /// Texts, in the order given.
+    /// Returns the values of a repeatable flag in command-line order.
     pub fn list(&self, name: &str) -> &[String] {
         match self.get(name) {
             Some(Value::List(texts)) => texts,
@@ -101,17 +101,17 @@ impl Values {
         }
     }
 
-    /// Puts a text in the place of another.
+    /// Overrides the value of a string flag.
     pub fn put(&mut self, name: &'static str, text: String) {
         self.values.insert(name, Given { value: Value::String(text), is_set: true });
     }
 
-    /// Switches a flag.
+    /// Overrides the value of a boolean flag.
     pub fn put_bool(&mut self, name: &'static str, value: bool) {
         self.values.insert(name, Given { value: Value::Bool(value), is_set: true });
     }
 
-    /// Sets `flag` from `text`; `typed` is the name for errors.
+    /// Parses `text` and stores it as the value of `flag`. Error messages call the flag `typed`.
     pub fn set(&mut self, flag: &Flag, typed: &str, text: &str) -> Result<(), String> {
         let invalid = |reason: &str| format!("invalid value {text:?} for flag -{typed}: {reason}");
         let value = match flag.kind {

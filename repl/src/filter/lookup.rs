@@ -1,4 +1,4 @@
-//! What a peer can look up of an expression, so that not all pins are read.
+//! Predicate pushdown: converts a filter to queries on the peer's index, so that the shell need not read every pin.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{NameMatch, PinQuery};
@@ -8,7 +8,7 @@ use crate::named;
 use crate::view::Names;
 
 impl Filter {
-    /// What a peer can look up of the expression; every match is among what that finds. `None` is all pins.
+    /// Returns an index query whose result includes every match of the filter, or `None` if all pins must be read.
     pub(crate) fn query(&self, now: Time) -> Option<PinQuery> {
         let mut query = PinQuery::default();
         for node in self.tests() {
@@ -42,7 +42,8 @@ impl Filter {
         (query != PinQuery::default()).then_some(query)
     }
 
-    /// The same of pins alone, where a peer counts too: its own pins, and those for all peers. None is all pins.
+    /// Like [`Filter::query`], but also converts `peer=X` to two queries: pins allocated to that peer, and pins
+    /// allocated everywhere. An empty list means that all pins must be read.
     pub(crate) fn queries(&self, now: Time, names: &Names) -> Vec<PinQuery> {
         if let Some(query) = self.query(now) {
             return vec![query];
@@ -59,7 +60,7 @@ impl Filter {
         vec![own, PinQuery { is_everywhere: true, ..PinQuery::default() }]
     }
 
-    /// Conditions that hold for every match.
+    /// Returns the top-level conjuncts, which every matching pin satisfies.
     fn tests(&self) -> &[Node] {
         match &self.node {
             Node::All(nodes) => nodes,
@@ -68,7 +69,7 @@ impl Filter {
     }
 }
 
-/// The text of an expression that is no more than a text and anchors, and where names have it.
+/// If a regular expression is a literal with optional anchors, returns the literal and how to match names against it.
 fn literal(expression: &str) -> Option<(&str, NameMatch)> {
     let text = expression.strip_prefix("(?i)").unwrap_or(expression);
     let text = text.strip_suffix('$').unwrap_or(text);
@@ -78,7 +79,7 @@ fn literal(expression: &str) -> Option<(&str, NameMatch)> {
     (!text.is_empty() && text.chars().all(is_plain)).then_some((text, matching))
 }
 
-/// The first whole second after a time.
+/// Returns the first whole second after a Unix time in nanoseconds.
 fn just_after(nanos: i64) -> Time {
     Time::from_unix_nanos(nanos.saturating_add(1_000_000_000)).truncate_to_secs()
 }

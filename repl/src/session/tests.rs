@@ -1,4 +1,4 @@
-//! A line that is stopped leaves no half-made change behind.
+//! Tests that cancelling a line leaves the session in a consistent state.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ const PIN: &str = concat!(
     r#""peername":"alpha","status":"pin_error","timestamp":"2026-05-01T10:00:00Z","error":"late"}}}"#
 );
 
-/// A peer that answers all but what begins with one of `silent`; then it signals `requested`, and keeps the connection.
+/// Serves a fake REST API. A request that starts with one of `silent` gets no response and is signalled on `requested`.
 async fn peer(listener: TcpListener, silent: [&'static str; 2], requested: tokio::sync::mpsc::Sender<()>) {
     let mut open = Vec::new();
     while let Ok((stream, _)) = listener.accept().await {
@@ -79,7 +79,7 @@ async fn a_stopped_line_leaves_the_session_as_it_was() {
     assert_eq!(session.variables.get("1"), None);
     session.run("set seen yes; set").await;
     assert!(contents(&memory).contains("seen"), "{}", contents(&memory));
-    // a choice that had been made stays
+    // The effect of a `use` command that finished before the cancellation is kept.
     let stopped = session.run_until("use main; version", async { requested.recv().await.unwrap() }).await;
     assert_eq!((stopped, session.current), (None, 0));
 }

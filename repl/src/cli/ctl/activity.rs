@@ -1,4 +1,4 @@
-//! `activity`: what the members' IPFS daemons are fetching, and what waits for them.
+//! The `activity` command: what each member's IPFS daemon is fetching, and how many operations are queued.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Activity, Waiting};
@@ -12,7 +12,7 @@ use crate::view::span;
 const COLUMNS: [&str; 11] =
     ["peer", "cid", "name", "blocks", "per second", "since", "new", "retries", "unpins", "failed", "error"];
 
-/// `activity`
+/// Runs the `activity` command.
 pub(super) async fn activity(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.stream(request.client.activity(&request.arg(0))).await
 }
@@ -21,7 +21,7 @@ fn name(activity: &Activity) -> String {
     if activity.peername.is_empty() { activity.peer.to_string() } else { activity.peername.clone() }
 }
 
-/// Seconds between two moments.
+/// Returns the seconds from `from` to `to`, or 0 if `to` is earlier.
 fn seconds(from: Time, to: Time) -> u64 {
     u64::try_from(to.unix().saturating_sub(from.unix())).unwrap_or(0)
 }

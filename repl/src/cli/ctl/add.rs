@@ -1,4 +1,4 @@
-//! Adding files.
+//! The `add` command: uploads files to a peer and optionally waits until they are pinned.
 
 use std::time::Duration;
 
@@ -19,19 +19,19 @@ use super::wait::wait;
 use super::{Request, metadata};
 use crate::answer::Rows;
 
-/// The default of `--hash`.
+/// Default value of the `--hash` flag.
 const DEFAULT_HASH: &str = "sha2-256";
 
-/// Pins that are waited for at the same time.
+/// Maximum number of pins that `--wait` polls concurrently.
 const MAX_WAITING: usize = 8;
 
-/// How often the progress bar is drawn: time passes while the peer takes nothing.
+/// Redraw interval of the progress bar, which must keep updating while the upload is stalled.
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 
-/// Codec of shards and cluster DAGs.
+/// Multicodec code of DAG-CBOR, the codec of shards and cluster DAGs.
 const DAG_CBOR: u64 = 0x71;
 
-/// An added element, maybe printed as its CID alone. JSON is the same either way.
+/// An added file or directory. With `quiet`, its text output is only the CID; the JSON output is unaffected.
 struct Added {
     output: AddedOutput,
     quiet: bool,
@@ -56,7 +56,7 @@ impl Serialize for Added {
     }
 }
 
-/// `add`
+/// Runs the `add` command.
 pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flags = request.flags;
     if request.args.is_empty() {
@@ -87,7 +87,8 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     let is_buffered = flags.bool("no-stream");
     let is_car = flags.string("format") == "car";
     let mut buffered: Vec<Added> = Vec::new();
-    // What a wait is for: the last root, all roots of a CAR, or all that a sharded one is made of.
+    // `--wait` waits for the last root, for all roots of a CAR file, or for all shards and the cluster DAG of a sharded
+    // add.
     let mut awaited: Vec<Cid> = Vec::new();
     let mut result = Ok(());
     let mut outputs = request.client.add(&query, Box::new(files));
@@ -103,7 +104,7 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
                 }
                 let added = Added { output: item, quiet };
                 if is_last_only {
-                    // the final root, which its last shards follow
+                    // Keep only the content root. The peer may report further shards after it.
                     if !is_index {
                         buffered = vec![added];
                     }
@@ -119,7 +120,7 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     if let Some(bar) = bar {
         bar.finish_and_clear();
     }
-    // What was added is shown even if the end failed.
+    // Print the items that were added even if the upload then failed.
     match &buffered[..] {
         [] => {}
         [last] if !is_buffered => output.show(last)?,
@@ -145,20 +146,20 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     Ok(())
 }
 
-/// Whether an event is about a shard or a cluster DAG.
+/// Returns whether an item in the `add` response describes a shard or a cluster DAG.
 pub(super) fn is_index(output: &AddedOutput, name: &str) -> bool {
     let is_numbered = output.name.strip_prefix("shard-").is_some_and(|n| n.parse::<u64>().is_ok());
     output.cid.is_some_and(|cid| cid.codec() == DAG_CBOR)
         && (is_numbered || output.name.strip_suffix("-clusterDAG") == Some(name))
 }
 
-/// What is requested, as parameters and as the query that is sent. Layout and format go as they were typed: it is
-/// the peer that refuses wrong ones.
+/// Converts the flags into add parameters and the URL query to send. Layout and format are sent unchecked, because the
+/// peer validates them.
 fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Failure> {
     let flags = request.flags;
     let user_allocations = match flags.string("allocations") {
         "" => None,
-        // Bad ids are left out here. main.go:541
+        // Invalid peer IDs are silently dropped. Go: `main.go:541`.
         text => Some(text.split(',').filter_map(|text| parse_peer_id(text).ok()).collect()),
     };
     let defaults = AddParams::default();
@@ -197,7 +198,7 @@ fn parameters(request: &Request<'_>) -> Result<(AddParams, Query), Failure> {
     Ok((params, query))
 }
 
-/// How much has been sent, on standard error; of how much, and how long it takes, where that is known.
+/// Creates the upload progress bar on standard error. It shows the remaining time if `total` is known.
 fn progress_bar(total: Option<u64>) -> ProgressBar {
     let template = match total {
         Some(_) => "{bar:30} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left",

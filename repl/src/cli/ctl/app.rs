@@ -1,4 +1,6 @@
-//! The commands and flags of ctl. Names, usages and defaults are those of the reference; descriptions are ours.
+//! Declares the commands and flags of ctl.
+//!
+//! Names, usage lines and defaults match the Go implementation. The long descriptions differ.
 
 use cluster_compat::go::time::Duration;
 use cluster_compat::types::DEFAULT_SHARD_SIZE;
@@ -9,10 +11,10 @@ use crate::cli::complete;
 use crate::cli::declare::{command, hidden};
 use crate::cli::table::{App, Command, Flag};
 
-/// The version that ctl prints and compares with.
+/// The ipfs-cluster version that ctl reports.
 const VERSION: &str = "1.1.6";
 
-/// The default of `--host`.
+/// Default value of the `--host` flag.
 const DEFAULT_HOST: &str = "/ip4/127.0.0.1/tcp/9094";
 
 const ABOUT: &str = "
@@ -32,7 +34,7 @@ const WAIT_TIMEOUT: &str = "How long to --wait (in seconds). Default: forever";
 const ALLOCATIONS: &str = "Optional comma-separated list of peer IDs";
 const METADATA: &str = "Pin metadata: key=value. Can be added multiple times";
 
-/// The program.
+/// Returns the declaration of `ipfs-cluster-ctl` with all its commands and flags.
 pub fn app() -> App {
     let mut app = App {
         name: "ipfs-cluster-ctl".to_owned(),
@@ -148,7 +150,7 @@ With --after it goes on where an earlier run has ended: each event has an id.
                 "\nThe same as ipfs-cluster-repl, for the same peer.\n",
                 crate::commands::script_flags(),
             )),
-            // Commands of old releases, answered by what replaced them.
+            // These commands existed in old ipfs-cluster releases. They run their replacements.
             hidden(command(
                 "sync",
                 "[CID]",

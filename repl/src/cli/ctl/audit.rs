@@ -1,4 +1,4 @@
-//! `audit`: pins that lack copies or have too many.
+//! The `audit` command: lists pins that have too few or too many replicas.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{AuditPeer, AuditRow, PeerId};
@@ -10,13 +10,13 @@ use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
 use crate::cli::exit;
 
-/// The exit code where copies are missing.
+/// Exit code of `audit` if any replica is missing.
 const COPIES_ARE_MISSING: u8 = 4;
 
-/// The note for a pin that `rebalance` would spread.
+/// Remark on a pin whose replicas `rebalance` would spread over more failure domains.
 const SHARED_ZONE: &str = "Replicas share a failure domain";
 
-/// Sums over the rows.
+/// Totals over all rows of an audit.
 #[derive(Default)]
 struct Totals {
     n_pins: u64,
@@ -35,7 +35,7 @@ impl Totals {
         self.surplus = self.surplus.saturating_add(row.surplus);
     }
 
-    /// The last line. The number of all pins is known only where all were listed.
+    /// Formats the summary line. It includes the total number of pins only if all pins were listed.
     fn line(&self, is_whole: bool) -> String {
         let all = if is_whole { format!(" of {}", self.n_pins) } else { String::new() };
         let zones = match self.n_shared_zone {
@@ -49,7 +49,7 @@ impl Totals {
     }
 }
 
-/// `audit`
+/// Runs the `audit` command.
 pub(super) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let is_whole = request.flags.bool("all");
     let mut totals = Totals::default();
@@ -69,12 +69,12 @@ pub(super) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Res
     }
 }
 
-/// How many copies are wanted: `2`, or `2 to 3`.
+/// Formats the replication factor, for example `2` or `2 to 3`.
 fn wanted(row: &AuditRow) -> String {
     if row.min == row.max { row.min.to_string() } else { format!("{} to {}", row.min, row.max) }
 }
 
-/// Each peer with what is wrong there.
+/// Formats the peers of an audit row, each with the problem found on that peer.
 fn peers(row: &AuditRow) -> String {
     let name_of = |id: &PeerId| {
         let named = row.peers.iter().find(|peer| peer.peer == *id && !peer.peername.is_empty());

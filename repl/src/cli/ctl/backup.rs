@@ -1,4 +1,4 @@
-//! `backup`: saves the pinset of a running peer to a file.
+//! The `backup` command: saves the pinset of a running peer to a file.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -18,7 +18,7 @@ const DOING: &str = "making the backup";
 const NOT_OFFERED: &str = "this peer does not offer backups: it runs the Go implementation or an older release. \
                            Contact another peer, or stop this one and run `ipfs-cluster-service state export -f FILE`";
 
-/// The `backup` command.
+/// Declares the `backup` command.
 pub(super) fn backup_command() -> Command {
     hidden(command(
         "backup",
@@ -37,7 +37,7 @@ Restore it with \"ipfs-cluster-service state import <file>\".
     ))
 }
 
-/// `backup`
+/// Runs the `backup` command.
 pub(super) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let path = match request.args {
         [path] if !path.is_empty() && path != "-" => Path::new(path),

@@ -1,4 +1,4 @@
-//! `events`: what happens in the cluster, as it happens.
+//! The `events` command: streams cluster events as they occur.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Event, EventFilter, EventKind, PeerId};
@@ -10,7 +10,7 @@ use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
 use crate::view::brief;
 
-/// `events`
+/// Runs the `events` command.
 pub(super) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flag = |name| request.flags.string(name);
     let filter = EventFilter::parse(flag("type"), flag("cid"), flag("peer"))
@@ -29,7 +29,7 @@ pub(super) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Re
             last = Some(event.id);
         }
     });
-    // that nothing has happened is for programs that keep the id
+    // Keep-alive events are hidden. They only advance the event ID from which a client can resume.
     let is_shown = |event: &Result<Event, _>| {
         future::ready(!matches!(event, Ok(event) if event.kind == EventKind::Alive))
     };

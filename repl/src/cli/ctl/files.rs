@@ -1,4 +1,4 @@
-//! What `ctl add` sends: files, folders and links of this machine, its standard input, and URLs.
+//! The sources of an `add` upload: local files, directories and symbolic links, standard input, and URLs.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::Metadata;
@@ -16,58 +16,57 @@ use indicatif::{ProgressBar, ProgressStyle};
 use tokio::fs::File;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
-/// The argument that means standard input where no file is called so and something is to be read.
+/// The argument that selects standard input, provided that no file has this name.
 const STDIN: &str = "-";
 
-/// The name of standard input that was given none.
+/// File name given to standard input if `--stdin-name` is not set.
 const STDIN_NAME: &str = "stdin";
 
-/// Bytes read from a file at once.
+/// Size of the buffer for reading a file.
 const READ_BYTES: usize = 256 * 1024;
 
-/// Files and folders that are counted before an upload for its progress bar.
+/// Maximum number of files and directories that are scanned to compute the total for the progress bar.
 const MAX_COUNTED: usize = 100_000;
 
-/// The progress bar of an upload that has left: the peer still has blocks to write.
+/// Progress bar template for the time after the last byte is sent, while the peer still writes blocks.
 const ALL_IS_SENT: &str = "{spinner} {bytes} sent, waiting for the peer, {elapsed}";
 
-/// How arguments are read.
+/// Options that control which files are uploaded.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Rules {
-    /// Folders are taken with what they hold.
+    /// Whether directories are uploaded with their contents.
     pub(super) recursive: bool,
-    /// Names with a leading dot inside folders are taken too.
+    /// Whether directory entries whose names start with a dot are included.
     pub(super) hidden: bool,
-    /// Only URLs are taken.
+    /// Whether `--nocopy` is set, which allows only URLs.
     pub(super) no_copy: bool,
 }
 
-/// Standard input, if an argument asks for it.
+/// Standard input as an upload source.
 pub(super) struct Stdin {
-    /// What it is called in the upload; with a name it is taken even if it is empty.
+    /// File name in the upload. If a name is set, standard input is uploaded even if it is empty.
     pub(super) name: Option<String>,
-    /// Where it is read from.
     pub(super) reader: Box<dyn AsyncBufRead + Send + Unpin>,
 }
 
-/// Files on their way.
+/// An upload that opens and reads its sources lazily.
 pub(super) struct Files {
     rules: Rules,
-    /// What is still to send, last one first.
+    /// Stack of sources that have not been sent yet. The next source is at the end.
     todo: Vec<Source>,
     stdin: Stdin,
     current: Content,
     progress: Option<ProgressBar>,
 }
 
-/// Something to send, and its path in the upload.
+/// A source to upload. `name` is its path inside the upload.
 enum Source {
     Local { path: PathBuf, name: Vec<u8> },
     Web { url: String, name: Vec<u8> },
     Stdin { name: Vec<u8> },
 }
 
-/// The content of the current entry.
+/// The reader for the content of the current upload entry.
 enum Content {
     None,
     File { file: File, path: PathBuf },
@@ -77,7 +76,7 @@ enum Content {
 }
 
 impl Files {
-    /// Looks at the arguments; the error is the reference's, before anything is sent.
+    /// Validates the arguments before anything is sent. Error messages match the Go implementation.
     pub(super) async fn new(arguments: &[OsString], rules: Rules, mut stdin: Stdin) -> Result<Self, String> {
         let mut todo = Vec::with_capacity(arguments.len());
         for argument in arguments {
@@ -100,7 +99,8 @@ impl Files {
         Ok(Self { rules, todo, stdin, current: Content::None, progress: None })
     }
 
-    /// Bytes of all files of this machine; `None` where something else is sent too, or too much to be counted first.
+    /// Returns the total size of the local files. Returns `None` if the upload includes a URL or standard input, or has
+    /// too many files to scan in advance.
     pub(super) fn local_bytes(&self) -> Option<u64> {
         let (mut total, mut n_seen) = (0, 0);
         let mut paths: Vec<PathBuf> = Vec::new();
@@ -124,13 +124,13 @@ impl Files {
         Some(total)
     }
 
-    /// Shows bytes on a bar as they are read.
+    /// Attaches a progress bar that advances as bytes are read.
     pub(super) fn with_progress(mut self, bar: ProgressBar) -> Self {
         self.progress = Some(bar);
         self
     }
 
-    /// Opens an entry of this machine; what a folder holds is next.
+    /// Opens a local entry. The children of a directory are queued to be sent next.
     async fn open(&mut self, path: PathBuf, name: Vec<u8>) -> api::Result<Entry> {
         let about = about(&path).map_err(api::Error::internal)?;
         let kind = if about.is_symlink() {
@@ -154,7 +154,7 @@ impl Files {
 }
 
 impl Stdin {
-    /// Whether [`STDIN`] is no file, and there is something to read.
+    /// Returns whether `-` selects standard input: no file is named `-`, and the input has a name or some content.
     async fn is_meant(&mut self) -> bool {
         std::fs::symlink_metadata(STDIN).is_err()
             && (self.name.is_some() || self.reader.fill_buf().await.is_ok_and(|bytes| !bytes.is_empty()))
@@ -214,7 +214,7 @@ impl Upload for Files {
     }
 }
 
-/// A local argument.
+/// Resolves a local path argument to an upload source.
 fn local(argument: &OsStr, rules: Rules) -> Result<Source, String> {
     let path = if argument == "." {
         std::env::current_dir()
@@ -234,7 +234,7 @@ fn local(argument: &OsStr, rules: Rules) -> Result<Source, String> {
     Ok(Source::Local { path, name })
 }
 
-/// What a path is; only files, folders and links can be sent.
+/// Returns the metadata of a path. Fails unless the path is a file, directory or symbolic link.
 fn about(path: &Path) -> Result<Metadata, String> {
     let about = std::fs::symlink_metadata(path)
         .map_err(|error| format!("lstat {}: {}", path.display(), error_text(&error)))?;
@@ -246,14 +246,14 @@ fn about(path: &Path) -> Result<Metadata, String> {
     }
 }
 
-/// Names in a folder.
+/// Returns the entry names of a directory, including dot files only if `hidden` is set.
 fn list(folder: &Path, hidden: bool) -> io::Result<Vec<OsString>> {
     let names = std::fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.file_name()));
     let is_wanted = |name: &OsString| hidden || !name.as_bytes().starts_with(b".");
     names.filter(|name| name.as_ref().map_or(true, is_wanted)).collect()
 }
 
-/// Go's `filepath.Clean`.
+/// Normalizes a path lexically, like Go's `filepath.Clean`.
 fn clean(path: &Path) -> PathBuf {
     let mut out = PathBuf::new();
     for part in path.components() {
@@ -276,7 +276,7 @@ fn failed(what: &str, path: &Path, error: &io::Error) -> api::Error {
     api::Error::internal(format!("{what} {}: {}", path.display(), error_text(error)))
 }
 
-/// Whether the reference takes an argument for a URL: a scheme that starts with `http`.
+/// Returns whether an argument is a URL. As in the Go implementation, any scheme that starts with `http` counts.
 fn has_http_scheme(argument: &str) -> bool {
     argument.split_once(':').is_some_and(|(scheme, _)| {
         scheme.to_ascii_lowercase().starts_with("http")
@@ -284,7 +284,7 @@ fn has_http_scheme(argument: &str) -> bool {
     })
 }
 
-/// Go's `path.Base` of a URL's path.
+/// Returns the last segment of a URL's path, like Go's `path.Base`.
 fn url_base(url: &str) -> String {
     let after_scheme = url.split_once("://").map_or("", |(_, rest)| rest);
     let path = after_scheme.find('/').map_or("", |at| &after_scheme[at..]);
@@ -296,7 +296,7 @@ fn url_base(url: &str) -> String {
     }
 }
 
-/// The body of a URL.
+/// Requests a URL and returns the response body as a stream.
 async fn fetch(url: &str) -> Result<BoxStream<'static, reqwest::Result<Bytes>>, String> {
     let answer = reqwest::get(url).await.map_err(|error| web_error(url, &error))?;
     if !answer.status().is_success() {
@@ -305,13 +305,13 @@ async fn fetch(url: &str) -> Result<BoxStream<'static, reqwest::Result<Bytes>>, 
     Ok(answer.bytes_stream().boxed())
 }
 
-/// Why a URL could not be read, in Go's shape; errors of TLS and HTTP have the texts of our libraries.
+/// Formats a download error like Go's HTTP client. TLS and HTTP errors keep the wording of the Rust libraries.
 fn web_error(url: &str, error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(found) = cause.source() {
         cause = found;
         let Some(io) = found.downcast_ref::<io::Error>() else { continue };
-        // an error of TLS travels inside one of the connection
+        // An I/O error can wrap a TLS error, so continue with the inner error.
         if io.get_ref().is_some() {
             continue;
         }
@@ -373,7 +373,7 @@ mod tests {
         assert_eq!(sent(&[top.join("sub/..")], rules).await, expected);
         let all = sent(std::slice::from_ref(&top), Rules { hidden: true, ..rules }).await;
         assert_eq!(all[1], "d/.hidden=h");
-        // A hidden file that is named is sent, and so is a link.
+        // A hidden file or a symbolic link is uploaded if it is given as an argument.
         assert_eq!(sent(&[top.join(".hidden"), top.join("l")], rules).await, [".hidden=h", "l->a"]);
     }
 

@@ -1,5 +1,6 @@
-//! What ctl prints, in text: each kind of answer, byte by byte as the reference does. (Go:
-//! `cmd/ipfs-cluster-ctl/formatters.go`)
+//! Text output of ctl for each type of API response, identical byte for byte to the Go implementation.
+//!
+//! Go: `cmd/ipfs-cluster-ctl/formatters.go`.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -15,12 +16,13 @@ use cluster_compat::types::{
 use super::rows;
 use crate::answer::{Cell, Rows};
 
-/// An answer that can be printed as text. Lines are complete.
+/// An API response that can be printed as text.
 pub trait Text {
-    /// Appends the lines; `now` is what relative times are counted from.
+    /// Appends the response as complete lines. Relative times are computed from `now`.
     fn text(&self, now: Time, out: &mut Lines);
 
-    /// The same as rows of a table; `None` where lines are all there is. Alone it may show more of itself.
+    /// Returns the response as table rows, or `None` if it has no tabular form. A response that is displayed on its own
+    /// may include more detail.
     fn rows(&self, _is_alone: bool) -> Option<Rows> {
         None
     }
@@ -32,19 +34,19 @@ pub trait Text {
 pub struct Lines(String);
 
 impl Lines {
-    /// Returns the text of some answers.
+    /// Formats a list of responses as text.
     pub(crate) fn of<T: Text>(answers: &[T], now: Time) -> String {
         let mut lines = Self::default();
         answers.iter().for_each(|answer| answer.text(now, &mut lines));
         lines.0
     }
 
-    /// Appends to the current line.
+    /// Appends escaped text to the current line.
     pub(crate) fn push(&mut self, text: impl Display) {
         self.0.push_str(&one_line(&text.to_string()));
     }
 
-    /// Appends to the current line and ends it.
+    /// Appends escaped text to the current line and ends the line.
     pub(crate) fn line(&mut self, text: impl Display) {
         self.push(text);
         self.end_line();
@@ -147,7 +149,7 @@ impl Text for GlobalPinInfo {
     }
 }
 
-/// `2006-01-02 15:04:05`, in the zone the time came with.
+/// Formats a time as `2006-01-02 15:04:05`, in its own time zone.
 fn date_and_time(time: Time) -> String {
     let text = time.to_string();
     match (text.get(..10), text.get(11..19)) {
@@ -307,7 +309,7 @@ impl Text for GlobalRepoGc {
     }
 }
 
-/// How long ago, or from now, as go-humanize prints it.
+/// Formats a relative time such as `3 minutes ago`, like the go-humanize library.
 fn relative(now: Time, then: Time) -> String {
     const SECOND: i64 = 1_000_000_000;
     const MINUTE: i64 = 60 * SECOND;
@@ -316,7 +318,7 @@ fn relative(now: Time, then: Time) -> String {
     const WEEK: i64 = 7 * DAY;
     const MONTH: i64 = 30 * DAY;
     const YEAR: i64 = 12 * MONTH;
-    /// Upper bound, what is counted, its name.
+    /// For each range of durations: its exclusive upper bound, the unit to divide by (0 for none), and the label.
     const STEPS: [(i64, i64, &str); 15] = [
         (2 * SECOND, 0, "1 second"),
         (MINUTE, SECOND, "seconds"),

@@ -1,4 +1,4 @@
-//! The connectivity graph as a DOT file. (Go: `cmd/ipfs-cluster-ctl/graph.go`)
+//! Renders the connectivity graph in the DOT language. Go: `cmd/ipfs-cluster-ctl/graph.go`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -6,7 +6,7 @@ use std::fmt::Write;
 use cluster_compat::text::one_line;
 use cluster_compat::types::ConnectGraph;
 
-/// Colours and shape of a kind of node.
+/// The colour and shape of one kind of graph node.
 struct Look {
     colour: &'static str,
     shape: &'static str,
@@ -19,7 +19,7 @@ const OTHER: Look = Look { colour: "darkorange3", shape: "box3d", is_self: false
 const IPFS: Look = Look { colour: "turquoise3", shape: "cylinder", is_self: false };
 const ERRORED: Look = Look { colour: "firebrick1", shape: "cylinder", is_self: false };
 
-/// The graph; with `all_ipfs_peers`, swarm peers outside the cluster are nodes too.
+/// Renders the graph as DOT. With `all_ipfs_peers`, IPFS nodes outside the cluster are included.
 pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
     let mut swarm: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (id, peers) in &graph.ipfs_links {
@@ -95,7 +95,7 @@ pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
     out
 }
 
-/// An edge between nodes of the graph; one to a node outside is left out.
+/// Writes an edge, unless one of its ends is not in the graph.
 fn write_edge(out: &mut String, from: Option<&String>, to: Option<&String>, attributes: &str) {
     if let (Some(from), Some(to)) = (from, to) {
         let _ = writeln!(out, "{from} -> {to}{attributes}");
@@ -120,7 +120,7 @@ fn escape(text: &str) -> String {
     one_line(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-/// First two and last six characters.
+/// Abbreviates a peer ID to its first two and last six characters.
 fn shorten(id: &str) -> String {
     match (id.get(..2), id.len().checked_sub(6).and_then(|at| id.get(at..))) {
         (Some(first), Some(last)) => format!("{first}*{last}"),
@@ -132,7 +132,7 @@ fn shorten(id: &str) -> String {
 mod tests {
     use super::*;
 
-    /// The example of the specification, with a daemon that did not answer.
+    /// Renders two cluster peers, one of which has an IPFS daemon that did not respond.
     #[test]
     fn two_peers_one_without_its_daemon() {
         let one = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";

@@ -1,10 +1,10 @@
-//! Monitoring: the connectivity graph, metrics, alerts, bandwidth; and garbage collection.
+//! The `health` commands (connectivity graph, metrics, alerts, bandwidth, Raft state) and `ipfs gc`.
 
 use super::graph::dot;
 use super::output::{Failure, Output};
 use super::{Request, write_file};
 
-/// `health graph`
+/// Runs the `health graph` command.
 pub(super) async fn graph(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let graph = request.client.connect_graph().await?;
     let text = dot(&graph, request.flags.bool("all-ipfs-peers"));
@@ -14,7 +14,7 @@ pub(super) async fn graph(request: &Request<'_>, output: &mut Output<'_>) -> Res
     }
 }
 
-/// `health metrics`
+/// Runs the `health metrics` command.
 pub(super) async fn metrics(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     match request.arg(0).as_str() {
         "" => output.list(request.client.metric_names().await?.as_deref()),
@@ -22,22 +22,22 @@ pub(super) async fn metrics(request: &Request<'_>, output: &mut Output<'_>) -> R
     }
 }
 
-/// `health alerts`
+/// Runs the `health alerts` command.
 pub(super) async fn alerts(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.list(request.client.alerts().await?.as_deref())
 }
 
-/// `health bandwidth`
+/// Runs the `health bandwidth` command.
 pub(super) async fn bandwidth(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.show(&request.client.bandwidth().await?)
 }
 
-/// `health raft`
+/// Runs the `health raft` command.
 pub(super) async fn raft(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.show(&request.client.raft_health().await?)
 }
 
-/// `ipfs gc`
+/// Runs the `ipfs gc` command.
 pub(super) async fn gc(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.show(&request.client.repo_gc(request.local()).await?)
 }

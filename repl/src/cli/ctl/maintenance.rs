@@ -1,4 +1,4 @@
-//! Stopping a peer on purpose: `peers maintenance` and `peers safe-to-stop`.
+//! Commands for planned downtime: `peers maintenance` and `peers safe-to-stop`.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Maintenance, PinAtRisk};
@@ -13,10 +13,10 @@ use crate::cli::declare::{command, hidden};
 use crate::cli::exit;
 use crate::cli::table::Command;
 
-/// The exit code if a peer is not safe to stop. `audit` has the same for missing replicas.
+/// Exit code if a peer is not safe to stop. `audit` uses the same code for missing replicas.
 const NOT_SAFE: u8 = 4;
 
-/// The commands below `peers`.
+/// Declares the maintenance subcommands of `peers`.
 pub(super) fn commands() -> Vec<Command> {
     vec![
         hidden(command(
@@ -46,7 +46,7 @@ Peers can be given by name or id.
     ]
 }
 
-/// `peers maintenance`
+/// Runs the `peers maintenance` command.
 pub(super) async fn set(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let is_on = match request.arg(0).as_str() {
         "on" => true,
@@ -61,7 +61,7 @@ pub(super) async fn set(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     output.show(&request.client.set_maintenance(&peer, is_on).await?)
 }
 
-/// `peers safe-to-stop`
+/// Runs the `peers safe-to-stop` command.
 pub(super) async fn safe_to_stop(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     if request.args.len() > 1 {
         return Err(Failure::new("", "peers safe-to-stop takes one peer at a time"));
@@ -85,7 +85,7 @@ fn state(maintenance: &Maintenance) -> String {
     }
 }
 
-/// A peer and its maintenance in one line.
+/// Formats a peer and its maintenance state as one line.
 pub(super) fn line(maintenance: &Maintenance) -> String {
     format!("{} | {} | {}", maintenance.id, maintenance.peername, state(maintenance))
 }

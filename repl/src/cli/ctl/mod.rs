@@ -1,13 +1,14 @@
-//! `ipfs-cluster-ctl`: sends requests to a peer over HTTP and prints the answers.
+//! The commands of `ipfs-cluster-ctl`, which send requests to a peer's REST API and print the responses.
 //!
 //! ```text
 //! arguments ─ app (table) ─ Request ─ commands ─ RestClient ─ Output ─ exit code
 //! ```
 //!
-//! - Answers go to standard output, also when the peer refuses; what ctl itself cannot do goes to standard error.
-//! - Exit codes: 0, 1 (ctl could not ask), 2 (the peer refused), 3 (no such command), 4 (`audit`: copies are missing),
-//!   62 (waited too long).
-//! - Everything typed is read before anything is sent.
+//! - Responses go to standard output, including error responses. Local errors go to standard error.
+//! - Exit codes: 0 (success), 1 (local or connection error), 2 (error response), 3 (unknown command), 4 (`audit` found
+//!   missing replicas, or a peer is not safe to stop), 62 (`--wait` timed out).
+//! - All arguments are parsed before the first request is sent.
+//! - These modules do not import the shell. The shell runs them with an [`Output`] that writes to its pipeline.
 
 mod activity;
 mod add;
@@ -49,7 +50,7 @@ use self::output::{Failure, Output};
 use crate::cli::table::{Command, Run, Values};
 use crate::why::Explained;
 
-/// What commands work with.
+/// The inputs of a ctl command: the API client, the parsed flags and the positional arguments.
 struct Request<'a> {
     client: RestClient,
     flags: &'a Values,
@@ -57,23 +58,23 @@ struct Request<'a> {
 }
 
 impl Request<'_> {
-    /// The n-th argument; `""` if there is none.
+    /// Returns the positional argument at index `n`, or an empty string if there is none.
     fn arg(&self, n: usize) -> String {
         self.args.get(n).map(|arg| arg.to_string_lossy().into_owned()).unwrap_or_default()
     }
 
-    /// All arguments as CIDs.
+    /// Parses all positional arguments as CIDs.
     fn cids(&self) -> Result<Vec<Cid>, Failure> {
         (0..self.args.len()).map(|n| cid(&self.arg(n))).collect()
     }
 
-    /// `--local`
+    /// Returns whether the `--local` flag is set.
     fn local(&self) -> bool {
         self.flags.bool("local")
     }
 }
 
-/// `key=value` pairs.
+/// Parses the `key=value` pairs of the `--metadata` flag.
 fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let split = |pair: &String| {
         pair.split_once('=')
@@ -83,12 +84,12 @@ fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     pairs.iter().map(split).collect()
 }
 
-/// A CID argument.
+/// Parses a CID argument.
 fn cid(text: &str) -> Result<Cid, Failure> {
     parse_cid(text).map_err(|error| Failure::new("parsing cid", error))
 }
 
-/// Runs a command with `client`.
+/// Runs a parsed ctl command against the peer that `client` connects to.
 pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), Failure> {
     let request = Request { client, flags: &run.flags, args: &run.args };
     match run.path[..] {
@@ -140,10 +141,10 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
     }
 }
 
-/// How addresses that name a peer are reached, by a holder of the secret if there is one.
+/// Creates the dialer for libp2p API addresses from the optional cluster secret.
 pub type DialerOf<'a> = &'a (dyn Fn(Option<[u8; 32]>) -> Dialer + Sync);
 
-/// A client for the endpoints of the global flags, which are checked in the order of the reference.
+/// Creates an API client from the global flags. The flags are validated in the same order as in the Go implementation.
 pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClient, Failure> {
     let secret =
         hex_secret(globals.string("secret")).map_err(|error| Failure::new("parsing secret", error))?;
@@ -189,7 +190,7 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
     }
 }
 
-/// Why a libp2p endpoint cannot be used; `None` for the others.
+/// Returns the reason why a libp2p endpoint is unusable, or `None` if it is usable or is not a libp2p endpoint.
 fn libp2p_fault(host: &Multiaddr, secret_len: usize) -> Option<String> {
     let text = host.to_string();
     if multiaddr_peer(host).is_none() && !text.starts_with("/dnsaddr/") {
@@ -206,7 +207,7 @@ fn libp2p_fault(host: &Multiaddr, secret_len: usize) -> Option<String> {
     }
 }
 
-/// A secret in hexadecimal; the error is that of Go's `encoding/hex`.
+/// Decodes a hexadecimal secret. Error messages match Go's `encoding/hex`.
 fn hex_secret(text: &str) -> Result<Vec<u8>, String> {
     if let Some(bad) = text.chars().find(|c| !c.is_ascii_hexdigit()) {
         return Err(format!("encoding/hex: invalid byte: U+{:04X} '{bad}'", u32::from(bad)));
@@ -214,7 +215,7 @@ fn hex_secret(text: &str) -> Result<Vec<u8>, String> {
     hex::decode(text).map_err(|_| "encoding/hex: odd length hex string".into())
 }
 
-/// The paths of all commands of the reference, a line each.
+/// Lists the full name of every command that the Go implementation has, one per line.
 fn commands() -> String {
     fn walk(parent: &str, commands: &[Command], out: &mut String) {
         let is_ours = |name| {
@@ -237,7 +238,7 @@ fn commands() -> String {
     out
 }
 
-/// Writes a file, created or truncated.
+/// Creates or truncates a file and writes `content` to it.
 fn write_file(path: &str, content: &[u8]) -> Result<(), Failure> {
     std::fs::File::create(path)
         .and_then(|mut file| file.write_all(content))

@@ -1,4 +1,4 @@
-//! Moving pins: `peers drain`, `undrain` and `replace`, `pin move`, `rebalance`, `moves`.
+//! Commands that move replicas: `peers drain`, `peers undrain`, `peers replace`, `pin move`, `rebalance` and `moves`.
 
 use std::fmt::Write as _;
 
@@ -14,11 +14,11 @@ use crate::answer::{Cell, Rows};
 use crate::cli::declare::{command, hidden};
 use crate::cli::table::{Command, Flag};
 
-/// The commands of this file, which the original does not have.
+/// Names of the move and maintenance commands, which the Go implementation does not have.
 pub(super) const NAMES: [&str; 8] =
     ["drain", "undrain", "replace", "move", "rebalance", "moves", "maintenance", "safe-to-stop"];
 
-/// What `peers` has besides.
+/// Declares the `drain`, `undrain` and `replace` subcommands of `peers`.
 pub(super) fn of_peers() -> Vec<Command> {
     vec![
         hidden(command(
@@ -54,7 +54,7 @@ the new one gets the content from the other peers that have it.
     ]
 }
 
-/// What `pin` has besides.
+/// Declares the `move` subcommand of `pin`.
 pub(super) fn of_pins() -> Vec<Command> {
     vec![hidden(command(
         "move",
@@ -71,7 +71,7 @@ the pin changes. Peers can be given by name or id.
     ))]
 }
 
-/// `rebalance`
+/// Declares the `rebalance` command.
 pub(super) fn rebalance_command() -> Command {
     hidden(command(
         "rebalance",
@@ -89,7 +89,7 @@ replication factor -1 stay. \"moves ls\" shows the progress, \"moves cancel\" st
     ))
 }
 
-/// `moves`
+/// Declares the `moves` command and its subcommands.
 pub(super) fn moves_command() -> Command {
     let ls = command(
         "ls",
@@ -108,7 +108,7 @@ pub(super) fn moves_command() -> Command {
     hidden(group("moves", "Follow or cancel pin moves and a rebalance", vec![ls, cancel]))
 }
 
-/// `moves ls`
+/// Runs the `moves ls` command.
 pub(super) async fn progress_of_moves(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let members = request.client.moves().await?;
     let n_left: u64 = members.iter().map(|member| member.left).sum();
@@ -116,7 +116,7 @@ pub(super) async fn progress_of_moves(request: &Request<'_>, output: &mut Output
     output.conclude(&format!("Moves left: {n_left}"))
 }
 
-/// `moves cancel`
+/// Runs the `moves cancel` command.
 pub(super) async fn cancel(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let cids = request.cids()?;
     let mut members = if cids.is_empty() { request.client.cancel_moves(None).await? } else { Vec::new() };
@@ -128,23 +128,23 @@ pub(super) async fn cancel(request: &Request<'_>, output: &mut Output<'_>) -> Re
     output.conclude(&format!("Moves cancelled: {n_cancelled}"))
 }
 
-/// `peers drain`
+/// Runs the `peers drain` command.
 pub(super) async fn drain(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.show(&request.client.drain(&peer(request, 0)?, None).await?)
 }
 
-/// `peers undrain`
+/// Runs the `peers undrain` command.
 pub(super) async fn undrain(request: &Request<'_>) -> Result<(), Failure> {
     Ok(request.client.undrain(&peer(request, 0)?).await?)
 }
 
-/// `peers replace`
+/// Runs the `peers replace` command.
 pub(super) async fn replace(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let (old, new) = (peer(request, 0)?, peer(request, 1)?);
     output.show(&request.client.drain(&old, Some(&new)).await?)
 }
 
-/// `pin move`
+/// Runs the `pin move` command.
 pub(super) async fn move_pin(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let cid = cid(&request.arg(0))?;
     let to = request.flags.string("to");
@@ -155,7 +155,7 @@ pub(super) async fn move_pin(request: &Request<'_>, output: &mut Output<'_>) -> 
     output.show(&request.client.move_pin(cid, to, from).await?)
 }
 
-/// `rebalance`
+/// Runs the `rebalance` command.
 pub(super) async fn rebalance(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let max_bytes = match request.flags.int("max-bytes") {
         0 => None,
@@ -179,7 +179,7 @@ pub(super) async fn rebalance(request: &Request<'_>, output: &mut Output<'_>) ->
     output.conclude(&format!("{n_moves} {pins} {verb}, {}", size::bytes(n_bytes)))
 }
 
-/// A peer that has to be named.
+/// Returns the required peer name or ID at argument index `n`.
 pub(super) fn peer(request: &Request<'_>, n: usize) -> Result<String, Failure> {
     match request.arg(n) {
         text if text.is_empty() => Err(Failure::new("", "a peer is missing, by name or id")),
@@ -187,7 +187,7 @@ pub(super) fn peer(request: &Request<'_>, n: usize) -> Result<String, Failure> {
     }
 }
 
-/// A drained peer in a line: who it is and how far.
+/// Formats a draining peer and its progress as one line.
 pub(super) fn line(drain: &Drain) -> String {
     format!("{} | {} | {}", drain.id, drain.peername, progress(drain))
 }
@@ -199,7 +199,7 @@ fn progress(drain: &Drain) -> String {
         Some(0) => "drained, no pin is left to move".to_owned(),
         Some(n) => format!("drained, {} left to move", pins(n)),
     };
-    // a string takes all of it
+    // Writing to a `String` cannot fail.
     if let Some(to) = drain.to {
         let _ = write!(text, " to {to}");
     }

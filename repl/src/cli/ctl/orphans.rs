@@ -1,4 +1,4 @@
-//! `orphans`: pins of the IPFS daemons that the pinset does not have.
+//! The `orphans` commands: list and remove pins that an IPFS daemon holds although the pinset does not assign them.
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::Orphan;
@@ -9,7 +9,7 @@ use super::format::{Lines, Text, put};
 use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
 
-/// `orphans ls`
+/// Runs the `orphans ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let mut orphans = request.client.orphans(request.local());
     if !request.flags.bool("all") {
@@ -24,7 +24,7 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     output.stream(orphans).await
 }
 
-/// `orphans rm`
+/// Runs the `orphans rm` command.
 pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let (cids, local) = (request.cids()?, request.local());
     if cids.is_empty() {

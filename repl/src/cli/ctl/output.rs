@@ -1,4 +1,4 @@
-//! Answers on standard output, as text or as JSON, and how a command ends.
+//! Writes the results of ctl commands as text or JSON, or passes them to the shell, and maps failures to exit codes.
 
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
@@ -16,19 +16,19 @@ use super::format::{Lines, Text};
 use crate::answer::{Answer, Sink, essence};
 use crate::cli::exit;
 
-/// Why a command ended early.
+/// The reason why a ctl command failed.
 #[derive(Debug)]
 pub enum Failure {
-    /// A line for standard error.
+    /// A local error, which is printed to standard error.
     Line(exit::Failure),
-    /// The peer refused, or does not answer: shown where answers are shown.
+    /// The peer returned an error or did not respond. The error is printed to standard output.
     Call(client::Error),
-    /// The reader of the answers is gone.
+    /// The consumer of the output has closed it, as with a broken pipe.
     Gone,
 }
 
 impl Failure {
-    /// `error <doing>: <cause>`
+    /// Creates a local error with the message `error <doing>: <cause>`.
     pub fn new(doing: &str, cause: impl std::fmt::Display) -> Self {
         Self::Line(exit::Failure::new(doing, cause))
     }
@@ -44,52 +44,52 @@ impl From<WaitError> for Failure {
     fn from(error: WaitError) -> Self {
         let failure = exit::Failure::new("waiting for pin status", &error);
         Self::Line(match error {
-            // Go's `ETIME`. main.go:99
+            // Exit code 62 is `ETIME`. Go: `main.go:99`.
             WaitError::DeadlineExceeded => failure.with_code(62),
             WaitError::Failed(_) | WaitError::Call(_) => failure,
         })
     }
 }
 
-/// A failed call as JSON.
+/// The JSON form of a failed API call.
 #[derive(Serialize)]
 struct Refusal<'a> {
     code: u16,
     message: &'a str,
 }
 
-/// Where answers go.
+/// The destination for the results of a ctl command.
 pub struct Output<'a> {
     is_json: bool,
     to: To<'a>,
-    /// Answers so far.
+    /// Number of items passed to `show` or `stream` so far.
     n_given: usize,
-    /// Stands on the terminal below what is printed.
+    /// The progress bar that must stay below the printed output.
     bar: Option<ProgressBar>,
 }
 
 enum To<'a> {
-    /// Text or JSON, byte by byte as the reference prints it.
+    /// A writer that receives text or JSON, identical to the output of the Go implementation.
     Bytes(&'a mut dyn Write),
-    /// The shell.
+    /// The shell's output pipeline.
     Sink(&'a mut dyn Sink),
 }
 
-/// Silence after which the shell shows what it holds back.
+/// Time without a new item after which the shell flushes its buffered output.
 const IDLE_AFTER: Duration = Duration::from_millis(120);
 
 impl<'a> Output<'a> {
-    /// Prints text, or JSON.
+    /// Creates an output that writes text, or JSON if `is_json` is set.
     pub fn new(is_json: bool, writer: &'a mut dyn Write) -> Self {
         Self { is_json, to: To::Bytes(writer), n_given: 0, bar: None }
     }
 
-    /// Gives answers to the shell.
+    /// Creates an output that passes items to a sink, such as the shell's pipeline.
     pub fn to(sink: &'a mut dyn Sink) -> Self {
         Self { is_json: false, to: To::Sink(sink), n_given: 0, bar: None }
     }
 
-    /// Whether a person watches, to whom a progress bar can be shown that no flag requested.
+    /// Returns whether to show a progress bar by default, which requires an interactive terminal.
     pub(super) fn wants_progress(&self) -> bool {
         match &self.to {
             To::Bytes(_) => {
@@ -99,12 +99,12 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Whether there was any answer.
+    /// Returns whether `show` or `stream` has output at least one item.
     pub(super) fn has_given(&self) -> bool {
         self.n_given > 0
     }
 
-    /// A line for people, on standard error.
+    /// Prints a remark for the user to standard error.
     pub(super) fn note(&mut self, text: &str) {
         match &mut self.to {
             To::Bytes(_) => print_error_line(text),
@@ -112,7 +112,7 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Lets what is printed go around a progress bar.
+    /// Registers a progress bar, so that later output is printed above it.
     pub(super) fn show_progress(&mut self, bar: &ProgressBar) {
         match &mut self.to {
             To::Bytes(_) => self.bar = Some(bar.clone()),
@@ -120,7 +120,7 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Gives an answer to the shell.
+    /// Converts a response to the representations that the sink needs and sends it to the sink.
     fn give<T: Text + Serialize>(sink: &mut dyn Sink, answer: &T, is_alone: bool) -> Result<(), Failure> {
         let wants = sink.wants();
         let mut given = Answer { rows: answer.rows(is_alone && wants.cards), ..Answer::default() };
@@ -133,7 +133,7 @@ impl<'a> Output<'a> {
         if sink.take(given) { Ok(()) } else { Err(Failure::Gone) }
     }
 
-    /// Prints one answer.
+    /// Prints a single response.
     pub fn show<T: Text + Serialize>(&mut self, answer: &T) -> Result<(), Failure> {
         self.n_given += 1;
         match &mut self.to {
@@ -143,7 +143,7 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Prints a list: one document, or the lines of each item.
+    /// Prints a list, either as one JSON document or as the text lines of each item.
     pub fn list<T: Text + Serialize>(&mut self, items: Option<&[T]>) -> Result<(), Failure> {
         match &mut self.to {
             To::Sink(sink) => {
@@ -154,7 +154,7 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Prints answers as they come.
+    /// Prints the items of a stream as they arrive.
     pub async fn stream<T: Text + Serialize>(
         &mut self,
         mut items: impl Stream<Item = client::Result<T>> + Unpin,
@@ -178,7 +178,7 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Prints a last line for people; answers in JSON end without it.
+    /// Prints a closing summary line. The line is omitted from JSON output.
     pub(super) fn conclude(&mut self, line: &str) -> Result<(), Failure> {
         match &mut self.to {
             To::Bytes(_) if self.is_json => Ok(()),
@@ -190,7 +190,7 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Prints text as it is, in either encoding. The caller escapes untrusted text in it.
+    /// Prints text unchanged, regardless of the encoding. The caller must escape untrusted parts.
     pub fn raw(&mut self, text: &str) -> Result<(), Failure> {
         match &mut self.to {
             To::Bytes(writer) => {
@@ -218,7 +218,7 @@ impl<'a> Output<'a> {
         self.raw(&Lines::of(items, Time::now()))
     }
 
-    /// Prints how a command ended; returns its exit code.
+    /// Prints the error of a failed command, if any, and returns the exit code.
     pub fn finish(&mut self, result: Result<(), Failure>) -> u8 {
         match result {
             Ok(()) => 0,
@@ -230,9 +230,9 @@ impl<'a> Output<'a> {
                 failure.code
             }
             Err(Failure::Call(error)) => {
-                // The reference prints no reason, so that goes to standard error.
+                // The Go implementation prints no detailed reason, so the reason goes to standard error.
                 let (message, reason) = split_reason(&error.message);
-                // A reader that left gets no error.
+                // A write error is ignored, because it means that standard output is closed.
                 let _ = if self.is_json {
                     self.document(&Refusal { code: error.code, message })
                 } else {

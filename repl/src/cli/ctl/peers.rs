@@ -1,24 +1,24 @@
-//! Who the contacted peer is, and the other members.
+//! Commands about the contacted peer and the cluster's members: `id`, `version`, `peers ls` and `peers rm`.
 
 use cluster_compat::types::parse_peer_id;
 
 use super::Request;
 use super::output::{Failure, Output};
 
-/// `id`
+/// Runs the `id` command.
 pub(super) async fn id(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.show(&request.client.id().await?)
 }
 
-/// `version`
+/// Runs the `version` command.
 pub(super) async fn version(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.show(&request.client.version().await?)
 }
 
-/// `peers ls`
+/// Runs the `peers ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.stream(request.client.peers()).await?;
-    // an original peer has no such list
+    // A Go peer does not have the following endpoints, so their errors are ignored.
     for missing in request.client.missing_peers().await.unwrap_or_default() {
         let since = missing.missing_since.to_string();
         output.note(&format!("{} | {} | missing since {since}", missing.id, missing.peername));
@@ -32,7 +32,7 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     Ok(())
 }
 
-/// `peers rm`
+/// Runs the `peers rm` command.
 pub(super) async fn rm(request: &Request<'_>) -> Result<(), Failure> {
     let peer = parse_peer_id(&request.arg(0)).map_err(|error| Failure::new("parsing peer ID", error))?;
     Ok(request.client.peer_rm(peer).await?)

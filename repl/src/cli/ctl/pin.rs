@@ -1,4 +1,4 @@
-//! Writing and reading the pinset.
+//! The `pin` commands, which read and modify the pinset.
 
 use std::time::Duration as StdDuration;
 
@@ -11,10 +11,10 @@ use cluster_compat::types::{
 use super::output::{Failure, Output};
 use super::{Request, cid, metadata, query};
 
-/// Pause before a status is requested, and between looks while waiting. main.go:42
+/// Delay before the first status request after a write, and the polling interval of `--wait`. Go: `main.go:42`.
 pub(super) const WAIT_EVERY: StdDuration = StdDuration::from_secs(1);
 
-/// `pin add`
+/// Runs the `pin add` command.
 pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flags = request.flags;
     let (mut min, mut max) = (flags.int("replication-min"), flags.int("replication-max"));
@@ -48,14 +48,14 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     follow(request, output, &pin, TrackerStatus::PINNED).await
 }
 
-/// `pin rm`
+/// Runs the `pin rm` command.
 pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let path = path(&request.arg(0))?;
     let pin = request.client.unpin_path(&path).await?;
     follow(request, output, &pin, TrackerStatus::UNPINNED).await
 }
 
-/// `pin update`
+/// Runs the `pin update` command.
 pub(super) async fn update(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let from = parse_cid(&request.arg(0)).map_err(|error| Failure::new("parsing from Cid", error))?;
     let options = PinOptions {
@@ -69,7 +69,7 @@ pub(super) async fn update(request: &Request<'_>, output: &mut Output<'_>) -> Re
     follow(request, output, &pin, TrackerStatus::PINNED).await
 }
 
-/// `pin ls`
+/// Runs the `pin ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     match request.arg(0).as_str() {
         "" => list(request, output).await,
@@ -92,7 +92,7 @@ async fn list(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Fail
     }
 }
 
-/// `pin edit`
+/// Runs the `pin edit` command.
 pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flags = request.flags;
     let cid = cid(&request.arg(0))?;
@@ -121,17 +121,17 @@ pub(super) async fn edit(request: &Request<'_>, output: &mut Output<'_>) -> Resu
     output.show(&request.client.edit(cid, &edit).await?)
 }
 
-/// The pin types of a filter as the API takes them; unknown names are left out.
+/// Normalizes a pin type filter for the API, dropping unknown type names.
 fn types(filter: &str) -> String {
     PinTypes::parse(filter).map(|types| types.to_string()).unwrap_or_default()
 }
 
-/// A CID or path argument, as the API takes it.
+/// Converts a CID or path argument to the path that the API expects.
 fn path(argument: &str) -> Result<String, Failure> {
     parse_path(argument).map_err(|error| Failure::new("", error))
 }
 
-/// Waits if asked to, then prints the pin or its status.
+/// Finishes a write: waits for `target` if `--wait` is set, then prints the pin or its status.
 async fn follow(
     request: &Request<'_>,
     output: &mut Output<'_>,
@@ -163,7 +163,7 @@ async fn follow(
     output.show(&status)
 }
 
-/// When a pin expires that lives so long from now; empty is never.
+/// Converts an `--expire-in` duration to an expiry time. An empty string gives the zero time, which means never.
 pub(super) fn expire_at(expire_in: &str) -> Result<Time, Failure> {
     if expire_in.is_empty() {
         return Ok(Time::ZERO);

@@ -1,4 +1,4 @@
-//! Conditions, order and pages of `pin ls` and `status`.
+//! The search, sort and pagination flags of `pin ls` and `status`.
 
 use cluster_compat::go::query::Query;
 use cluster_compat::types::{Page, PinQuery, PinTypes};
@@ -10,10 +10,11 @@ use super::metadata;
 use super::output::{Failure, Output};
 use crate::cli::table::{Flag, Values};
 
-/// Flags whose texts the API takes as they are.
+/// Flags whose values are passed to the API unchanged.
 const TEXTS: [&str; 8] = ["name", "match", "text", "peer", "after", "before", "sort", "cursor"];
 
-/// The flags. The original's help has none of them, so the description of each command explains them.
+/// Declares the query flags. They are hidden so that the flag list matches the Go implementation; the command
+/// descriptions explain them instead.
 pub(super) fn flags() -> Vec<Flag> {
     let flags = [
         Flag::string("name, n", "only pins with this name", ""),
@@ -60,7 +61,7 @@ Options that show a part of the list, in an order or page by page:
 }
 pub(super) use query_help;
 
-/// What the flags ask for, if they ask for anything.
+/// Builds the pin query from the flags. Returns `None` if no query flag is set.
 pub(super) fn of(flags: &Values, types: PinTypes) -> Result<Option<PinQuery>, Failure> {
     let mut query = Query::default();
     for name in TEXTS {
@@ -79,7 +80,7 @@ pub(super) fn of(flags: &Values, types: PinTypes) -> Result<Option<PinQuery>, Fa
     Ok(query.map(|query| PinQuery { types, ..query }))
 }
 
-/// Names the query flags that were given beside a CID, where they have no effect.
+/// Warns about query flags that were given together with a CID and therefore have no effect.
 pub(super) fn warn_ignored(given: &Values, output: &mut Output<'_>) {
     let names = flags().into_iter().map(|flag| flag.name()).filter(|name| given.is_set(name));
     let ignored: Vec<String> = names.map(|name| format!("--{name}")).collect();
@@ -88,7 +89,7 @@ pub(super) fn warn_ignored(given: &Values, output: &mut Output<'_>) {
     }
 }
 
-/// Shows a page, and how to get the next one.
+/// Prints one page of results, followed by the cursor for the next page.
 pub(super) async fn show<T: Text + Serialize>(page: Page<T>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.stream(stream::iter(page.items.into_iter().map(Ok))).await?;
     if let Some(next) = page.next {

@@ -1,4 +1,4 @@
-//! What ctl prints as lines, as the rows of a table.
+//! Converts API responses to table rows for the shell.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ pub(super) fn id(id: &Id, is_alone: bool) -> Rows {
     Rows::card(fields)
 }
 
-/// How many copies a pin shall have.
+/// Formats the replication factor of a pin, for example `2`, `2 to 3` or `everywhere`.
 pub(crate) fn copies(pin: &Pin) -> String {
     let (min, max) = (pin.options.replication_factor_min, pin.options.replication_factor_max);
     match () {
@@ -98,7 +98,8 @@ pub(crate) fn pin(pin: &Pin, is_alone: bool) -> Rows {
     Rows::card(fields)
 }
 
-/// One row a peer. Peers that only have the pin as one for others are left out of a list, unless there are no others.
+/// Returns one status row per peer. In a list, peers with the status `remote` are omitted unless they retain a replica
+/// or all peers are `remote`.
 pub(super) fn status(info: &GlobalPinInfo, is_alone: bool) -> Rows {
     let is_remote = |status: TrackerStatus| status == TrackerStatus::REMOTE;
     let has_others = info.peer_map.values().any(|short| !is_remote(short.status));
@@ -106,7 +107,7 @@ pub(super) fn status(info: &GlobalPinInfo, is_alone: bool) -> Rows {
         .peer_map
         .iter()
         .filter(|(_, short)| is_alone || !has_others || !is_remote(short.status) || short.retained.is_some());
-    // by name: the order of ids has no meaning
+    // Sort by name, because the order of peer IDs means nothing to the user.
     let mut shown: Vec<_> = shown.collect();
     shown.sort_by_key(|(_, short)| &short.peername);
     let rows = shown.into_iter().map(|(id, short)| {
@@ -141,7 +142,7 @@ pub(super) fn status(info: &GlobalPinInfo, is_alone: bool) -> Rows {
     Rows { columns, rows: rows.collect(), n_shared: 2 }
 }
 
-/// The name of a peer in a status, or its id.
+/// Returns the name that a status response gives for a peer, or else the peer's ID.
 pub(super) fn name_in(info: &GlobalPinInfo, peer: &cluster_compat::types::PeerId) -> String {
     let named = info.peer_map.get(&peer.to_string()).filter(|short| !short.peername.is_empty());
     named.map_or_else(|| peer.to_string(), |short| short.peername.clone())
@@ -177,7 +178,7 @@ pub(super) fn alert(alert: &Alert) -> Rows {
 
 pub(super) fn bandwidth(stats: &BTreeMap<String, Bandwidth>) -> Rows {
     let bytes = |n: i64| Cell::Bytes(u64::try_from(n).unwrap_or(0));
-    // a rate is a share of bytes; decimals have no meaning here
+    // Rates are rounded down to whole bytes per second.
     let rate = |rate: f64| Cell::Bytes(rate.max(0.0) as u64);
     let rows = stats.iter().map(|(protocol, stat)| {
         let protocol = Cell::text(protocol);
@@ -212,7 +213,7 @@ pub(super) fn garbage(gc: &GlobalRepoGc) -> Rows {
     Rows::new(&["peer", "removed", "failed", "error"], rows.collect())
 }
 
-/// What a member does for the log.
+/// Returns the Raft role of a member.
 pub(super) fn role(health: &RaftHealth, member: &RaftMember) -> &'static str {
     match () {
         () if Some(member.peer) == health.leader => "leader",

@@ -1,5 +1,7 @@
-//! Why a list is empty. The reference leaves out peers whose IPFS daemon does not answer, so a list that no peer could
-//! make looks like the list of an empty cluster.
+//! Explains an empty status list.
+//!
+//! The Go implementation omits peers whose IPFS daemon does not respond. If all daemons are down, the list therefore
+//! looks like that of an empty cluster.
 
 use std::time::Duration;
 
@@ -11,14 +13,14 @@ use super::output::{Failure, Output};
 use crate::answer::essence;
 use crate::cli::exit;
 
-/// Longest wait for the members to report whether their daemons answer.
+/// Timeout for asking the members whether their IPFS daemons respond.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Most members that are named.
+/// Maximum number of failing members named in the error message.
 const MAX_NAMED: usize = 5;
 
-/// Names the members whose daemons do not answer, if nothing was listed. If no daemon answers, the command fails with
-/// the exit code of a request that was refused.
+/// If nothing was listed, names the members whose IPFS daemons do not respond. If no daemon responds, the command fails
+/// with exit code 2, as for an error response.
 pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     if output.has_given() {
         return Ok(());
@@ -46,7 +48,7 @@ pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> R
     Ok(())
 }
 
-/// Why a member does not know what its daemon holds.
+/// Returns the error that prevents a member from querying its IPFS daemon, if any.
 fn failure(member: &Id) -> Option<String> {
     let cause = [&member.error, &member.ipfs.error].into_iter().find(|cause| !cause.is_empty())?;
     let name = match (&member.peername[..], member.id) {

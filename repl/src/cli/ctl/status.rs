@@ -1,4 +1,4 @@
-//! Where pins stand on the peers, and trying again.
+//! The `status`, `recover` and `sync` commands, which show the state of pins on each peer and retry failed pins.
 
 use cluster_compat::client::status_filter;
 use cluster_compat::types::{PinTypes, TrackerStatus};
@@ -7,7 +7,7 @@ use futures::StreamExt;
 use super::output::{Failure, Output};
 use super::{Request, cid, query, silence};
 
-/// `status`
+/// Runs the `status` command.
 pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let cids = request.cids()?;
     if !cids.is_empty() {
@@ -35,7 +35,7 @@ pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
     }
 }
 
-/// `recover`
+/// Runs the `recover` command.
 pub(super) async fn recover(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     match request.arg(0).as_str() {
         "" => {
@@ -46,7 +46,7 @@ pub(super) async fn recover(request: &Request<'_>, output: &mut Output<'_>) -> R
     }
 }
 
-/// `sync`, of old releases: recovers, then shows the status.
+/// Runs the legacy `sync` command, which recovers failed pins and then shows the status.
 pub(super) async fn sync(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     if request.args.is_empty() {
         let mut queued = request.client.recover_all(request.local());

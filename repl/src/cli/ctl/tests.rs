@@ -1,4 +1,4 @@
-//! Whole command lines against the REST API of a cluster in memory.
+//! Runs complete ctl command lines against the REST API of an in-memory cluster.
 #![expect(clippy::disallowed_methods, reason = "the guards of the tests end the servers")]
 
 use std::path::Path;
@@ -18,12 +18,12 @@ use super::output::Output;
 use super::{app, connect};
 use crate::cli::table::Parsed;
 
-/// A peer that is not a member.
+/// The ID of a peer that is not a member of the cluster.
 const OTHER: &str = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
 
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
-/// A REST API over `cluster`, and the address to ask it at. It ends with the guard.
+/// Serves the REST API of `cluster` and returns its address. The server stops when the guard is dropped.
 async fn served(cluster: &FakeCluster) -> (String, tokio_util::sync::DropGuard) {
     let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().to_string();
@@ -33,12 +33,12 @@ async fn served(cluster: &FakeCluster) -> (String, tokio_util::sync::DropGuard) 
     (address, stop.drop_guard())
 }
 
-/// No address of these tests names a peer.
+/// Returns a dialer that always fails. These tests use no libp2p addresses.
 fn unreachable() -> Dialer {
     Dialer::new(|address| Box::pin(async move { Err(format!("{address} is not dialled here")) }))
 }
 
-/// Runs a command line; its exit code and what it printed.
+/// Runs a ctl command line and returns its exit code and output.
 async fn ctl(host: &str, line: &[&str]) -> (u8, String) {
     let args = ["--host", host].iter().chain(line).map(Into::into).collect();
     let run = match app().parse(args, &|_| None) {

@@ -11,7 +11,7 @@ use crate::answer::{Cell, Rows};
 use crate::cli::declare::{command, hidden};
 use crate::cli::table::{Command, Flag};
 
-/// The `token` command with its subcommands.
+/// Declares the `token` command and its subcommands.
 pub(super) fn command_group() -> Command {
     let create = command(
         "create",
@@ -50,7 +50,7 @@ Each scope includes those above it:
     hidden(group("token", "Manage scoped API tokens", vec![create, ls, revoke]))
 }
 
-/// `token create`
+/// Runs the `token create` command.
 pub(super) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let flag = |name: &str| request.flags.string(name);
     if !request.args.is_empty() || flag("name").is_empty() || flag("scope").is_empty() {
@@ -66,7 +66,7 @@ pub(super) async fn create(request: &Request<'_>, output: &mut Output<'_>) -> Re
     Ok(())
 }
 
-/// `token ls`
+/// Runs the `token ls` command.
 pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     if !request.args.is_empty() {
         return Err(Failure::new("", "token ls takes no argument"));
@@ -74,13 +74,13 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
     output.list(Some(&request.client.tokens().await?))
 }
 
-/// `token revoke`
+/// Runs the `token revoke` command.
 pub(super) async fn revoke(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let given = request.arg(0);
     if request.args.len() != 1 || given.is_empty() {
         return Err(Failure::new("", "token revoke takes the name, the id or the secret of one token"));
     }
-    // Only the id within a secret is sent, because a reverse proxy may log the path.
+    // If the user gave a secret, send only the token ID in it, because a reverse proxy may log the URL path.
     let revocation = request.client.revoke_token(token_id_of(&given).unwrap_or(&given)).await?;
     output.list(Some(&revocation.revoked))?;
     warn(output, &revocation.warning);
@@ -109,7 +109,8 @@ impl Text for Token {
     }
 }
 
-/// The secret alone, so that a script can capture it. It has no table, which might shorten it.
+/// Prints only the secret, so that a script can capture it. There is no table form, because a table might truncate the
+/// secret.
 impl Text for CreatedToken {
     fn text(&self, _: Time, out: &mut Lines) {
         put_line!(out, "{}", self.token);

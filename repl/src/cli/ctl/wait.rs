@@ -1,4 +1,4 @@
-//! Waiting for a pin. On a terminal a line shows on how many peers it is and how many blocks the others have.
+//! Implements `--wait`. On a terminal, a progress line shows how many peers have finished and how far the others are.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use super::Request;
 use super::output::{Failure, Output};
 use crate::answer::essence;
 
-/// How often the line is drawn.
+/// Redraw interval of the progress line.
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 
-/// Peers whose state is shown, of those that are not done.
+/// Maximum number of unfinished or failed peers that are named.
 const MAX_SHOWN: usize = 3;
 
-/// Waits until enough peers have the status.
+/// Waits until enough peers report the target status for a pin.
 pub(super) async fn wait(
     request: &Request<'_>,
     output: &mut Output<'_>,
@@ -45,10 +45,10 @@ pub(super) async fn wait(
     }
 }
 
-/// Shows how far the peers are, as long as it is polled.
+/// Updates the progress line with each peer's state until the future is dropped.
 async fn watch(client: &RestClient, wait: &Wait, bar: &ProgressBar) -> Infallible {
     loop {
-        // a peer that cannot be queried ends the wait itself
+        // A request error is ignored here, because the concurrent wait reports it.
         if let Ok(status) = client.status(wait.cid, false).await {
             let fetching = ClusterApi::fetching(client, wait.cid).await.unwrap_or_default();
             bar.set_message(how_far(&status, &fetching, wait.target));
@@ -57,7 +57,7 @@ async fn watch(client: &RestClient, wait: &Wait, bar: &ProgressBar) -> Infallibl
     }
 }
 
-/// `pinned on 1 of 3 peers; beta: 120 blocks; gamma: pin_queued`
+/// Formats the progress line, for example `pinned on 1 of 3 peers; beta: 120 blocks; gamma: pin_queued`.
 fn how_far(status: &GlobalPinInfo, fetching: &[Fetching], target: TrackerStatus) -> String {
     let concerned = status.peer_map.iter().filter(|(_, info)| info.status != TrackerStatus::REMOTE);
     let (done, others): (Vec<_>, Vec<_>) = concerned.partition(|(_, info)| info.status == target);
@@ -77,7 +77,7 @@ fn name(peername: &str, id: &str) -> String {
     if peername.is_empty() { id.to_owned() } else { crate::escape::clean(peername).into_owned() }
 }
 
-/// The failure of a wait, with the errors of the peers.
+/// Adds the error messages of the failed peers to the error of a wait.
 async fn with_reasons(client: &RestClient, wait: &Wait, error: WaitError) -> Failure {
     let status = client.status(wait.cid, false).await.unwrap_or_default();
     let failed = status.peer_map.iter().filter(|(_, info)| !info.error.is_empty());
