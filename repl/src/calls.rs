@@ -12,29 +12,29 @@ use crate::cli::table::Run;
 use crate::commands;
 use crate::pipe::Pipe;
 use crate::screen::Screen;
-use crate::session::{Done, Fault, Session};
+use crate::session::{CommandResult, CommandError, Session};
 
 /// Maximum number of CIDs in one request, because servers accept only 4 KiB of URL.
 const MAX_CIDS: usize = 40;
 
 /// Interval between status requests during `--wait`.
-const WAITING_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Session {
     /// Runs a ctl command. Commands that accept one CID in ctl are run once for each CID given.
-    pub(crate) async fn ctl(&mut self, run: &Run, pipe: &mut Pipe) -> Done {
-        let is_dry = commands::rehearses(&run.path) && run.flags.bool(commands::DRY_RUN);
-        let (client, rehearsal) = match is_dry {
+    pub(crate) async fn ctl(&mut self, run: &Run, pipe: &mut Pipe) -> CommandResult {
+        let is_dry_run = commands::supports_dry_run(&run.path) && run.flags.bool(commands::DRY_RUN);
+        let (client, dry_run) = match is_dry_run {
             true => {
-                let (client, rehearsal) = self.host().client.rehearsing();
-                (client, Some(rehearsal))
+                let (client, dry_run) = self.host().client.rehearsing();
+                (client, Some(dry_run))
             }
             false => (self.host().client.clone(), None),
         };
         if commands::writes(&run.path) {
-            self.host().live.outdate();
+            self.host().cache.invalidate();
         }
-        let n_at_once = match run.path[..] {
+        let batch_size = match run.path[..] {
             ["pin", "add" | "rm"] | ["recover"] => 1,
             // The CIDs are sent in the URL, so they are split into batches. A final batch of one CID is avoided,
             // because it would be displayed as a card.
@@ -42,22 +42,22 @@ impl Session {
             ["status"] => MAX_CIDS,
             _ => usize::MAX,
         };
-        let parts = run.args.chunks(n_at_once);
-        let parts: Vec<_> = if run.args.is_empty() { vec![&run.args[..]] } else { parts.collect() };
-        self.screen.work();
-        for args in parts {
-            let part = Run {
+        let batches = run.args.chunks(batch_size);
+        let batches: Vec<_> = if run.args.is_empty() { vec![&run.args[..]] } else { batches.collect() };
+        self.screen.start_spinner();
+        for args in batches {
+            let batch = Run {
                 path: run.path.clone(),
                 globals: Default::default(),
                 flags: run.flags.clone(),
                 args: args.to_vec(),
             };
             let mut output = Output::to(pipe);
-            let work = run_command(client.clone(), &part, &mut output);
-            let result = match part
+            let work = run_command(client.clone(), &batch, &mut output);
+            let result = match batch
                 .args
                 .first()
-                .filter(|_| part.flags.bool("wait") && !is_dry)
+                .filter(|_| batch.flags.bool("wait") && !is_dry_run)
                 .map(|arg| arg.to_string_lossy())
             {
                 Some(arg) => tokio::select! {
@@ -67,8 +67,8 @@ impl Session {
                 },
                 None => work.await,
             };
-            if let Some(rehearsal) = &rehearsal {
-                let requests = rehearsal.take();
+            if let Some(dry_run) = &dry_run {
+                let requests = dry_run.take();
                 if !requests.is_empty() {
                     pipe.print_line(&requests.join("\n"));
                     continue;
@@ -85,13 +85,13 @@ impl Session {
 
     fn noticed(&mut self, result: &Result<(), Failure>) {
         let current = self.current;
-        self.hosts[current].is_reached = !matches!(result, Err(Failure::Call(error)) if error.code == 0);
+        self.hosts[current].is_reachable = !matches!(result, Err(Failure::Call(error)) if error.code == 0);
     }
 
     /// Records from the result of a request whether the peer is reachable, and converts the error.
-    pub(crate) fn reached<T>(&mut self, result: cluster_compat::client::Result<T>) -> Result<T, Fault> {
+    pub(crate) fn track<T>(&mut self, result: cluster_compat::client::Result<T>) -> Result<T, CommandError> {
         let current = self.current;
-        self.hosts[current].is_reached = !matches!(&result, Err(error) if error.code == 0);
+        self.hosts[current].is_reachable = !matches!(&result, Err(error) if error.code == 0);
         Ok(result?)
     }
 }
@@ -100,7 +100,7 @@ impl Session {
 async fn show_wait_progress(client: &RestClient, screen: &Screen, cid: &str) -> Infallible {
     let Ok(cid) = parse_cid(cid) else { return std::future::pending().await };
     loop {
-        tokio::time::sleep(WAITING_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let Ok(status) = client.status(cid, false).await else { continue };
         let wanted = status.peer_map.values().filter(|short| short.status != TrackerStatus::REMOTE).count();
         let pinned = status.peer_map.values().filter(|short| short.status == TrackerStatus::PINNED).count();

@@ -6,7 +6,7 @@ use crate::cli::ctl;
 use crate::cli::declare::command;
 use crate::cli::table::{App, Command, Flag, Run, Stop, Values, parse_flags};
 use crate::parse::Word;
-use crate::view::brief;
+use crate::view::excerpt;
 
 /// The name of the shell's executable.
 pub(crate) const NAME: &str = "ipfs-cluster-repl";
@@ -23,7 +23,7 @@ Exit codes: 0, 1 (a command failed), 2 (a line or a flag cannot be read).
 ";
 
 /// Commands of ctl that the shell omits because they are useless there or have replacements.
-const OUTSIDE: [&str; 6] = ["commands", "sync", "member", "completion", "man", "shell"];
+const EXCLUDED: [&str; 6] = ["commands", "sync", "member", "completion", "man", "shell"];
 
 const FORMATS: &str = "
 table  for people: as wide as the terminal, peers by name, times from now
@@ -63,9 +63,9 @@ pub(crate) fn app() -> App {
     }
     flags.extend(script_flags());
     let mut commands: Vec<Command> =
-        ctl.commands.into_iter().filter(|command| !OUTSIDE.contains(&command.name)).collect();
+        ctl.commands.into_iter().filter(|command| !EXCLUDED.contains(&command.name)).collect();
     commands.iter_mut().for_each(unhide);
-    commands.extend(own());
+    commands.extend(shell_commands());
     App {
         name: NAME.to_owned(),
         usage: "An interactive console for IPFS Cluster".to_owned(),
@@ -94,7 +94,7 @@ pub(crate) fn script_flags() -> Vec<Flag> {
 }
 
 /// Declares the commands that exist only in the shell.
-fn own() -> Vec<Command> {
+fn shell_commands() -> Vec<Command> {
     vec![
         command(
             "top",
@@ -215,7 +215,7 @@ pub(crate) fn writes(path: &[&str]) -> bool {
 }
 
 /// Returns whether the shell adds `--dry-run` to a command. This includes `errors`, because `errors retry` writes.
-pub(crate) fn rehearses(path: &[&str]) -> bool {
+pub(crate) fn supports_dry_run(path: &[&str]) -> bool {
     // `rebalance` has its own `--dry-run` flag, which the peer implements.
     writes(path) && path != ["rebalance"] || path == ["errors"]
 }
@@ -247,7 +247,7 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
             name => name,
         };
         let Some(command) = commands.iter().find(|command| command.name == name) else {
-            return Err(unknown(&at, name, commands));
+            return Err(unknown_command(&at, name, commands));
         };
         rest = others;
         path.push(command.name);
@@ -266,14 +266,14 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
         _ => (rest, &rest[..0]),
     };
     let mut flags = command.flags.clone();
-    if rehearses(&path) {
+    if supports_dry_run(&path) {
         flags.push(Flag::bool(DRY_RUN, ""));
     }
     let is_watch = path == ["watch"];
     let mut values = Values::defaults(&flags);
     let args: Vec<OsString> = args.iter().map(OsString::from).collect();
     let parsed = if is_watch {
-        watched(&flags, &mut values, args)
+        parse_watch_flags(&flags, &mut values, args)
     } else {
         parse_flags(&flags, &mut values, args, true)
     };
@@ -285,7 +285,7 @@ pub(crate) fn resolve(app: &App, words: &[Word]) -> Result<Action, String> {
         Err(Stop::Help) => Ok(Action::Help(path.iter().map(|name| (*name).to_owned()).collect())),
         Err(Stop::Usage(reason) | Stop::TwoForms(reason)) => {
             let name = path.join(" ");
-            Err(format!("{name}: {}; help {name} shows its flags", brief(&reason, 200)))
+            Err(format!("{name}: {}; help {name} shows its flags", excerpt(&reason, 200)))
         }
     }
 }
@@ -295,18 +295,18 @@ fn is_help(word: &str) -> bool {
 }
 
 /// Extracts the flags of `watch` from `args` and returns the remaining words, which form the watched command.
-fn watched(flags: &[Flag], values: &mut Values, args: Vec<OsString>) -> Result<Vec<OsString>, Stop> {
+fn parse_watch_flags(flags: &[Flag], values: &mut Values, args: Vec<OsString>) -> Result<Vec<OsString>, Stop> {
     let mut rest = Vec::new();
     let mut args = args.into_iter();
     while let Some(arg) = args.next() {
         let text = arg.to_string_lossy().into_owned();
         let name = text.trim_start_matches('-').split('=').next().unwrap_or_default();
         if text.starts_with('-') && flags.iter().any(|flag| flag.names.contains(&name)) {
-            let mut own = vec![arg];
+            let mut flag_args = vec![arg];
             if !text.contains('=') {
-                own.extend(args.next());
+                flag_args.extend(args.next());
             }
-            parse_flags(flags, values, own, true)?;
+            parse_flags(flags, values, flag_args, true)?;
         } else if rest.is_empty() && is_help(&text) {
             return Err(Stop::Help);
         } else {
@@ -316,8 +316,8 @@ fn watched(flags: &[Flag], values: &mut Values, args: Vec<OsString>) -> Result<V
     Ok(rest)
 }
 
-fn unknown(at: &str, name: &str, commands: &[Command]) -> String {
-    let shown = brief(name, 40);
+fn unknown_command(at: &str, name: &str, commands: &[Command]) -> String {
+    let shown = excerpt(name, 40);
     let nearest = nearest(name, commands.iter().map(|command| command.name));
     let where_ = if at.is_empty() { String::new() } else { format!(" {at}") };
     match nearest {
@@ -342,7 +342,7 @@ pub(crate) fn nearest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> O
 mod tests {
     use super::*;
 
-    fn question(line: &str) -> String {
+    fn resolved(line: &str) -> String {
         let words: Vec<Word> = line.split(' ').map(Word::bare).collect();
         match resolve(&app(), &words) {
             Ok(Action::Run(run)) => format!("{} {:?}", run.path.join(" "), run.args),
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_found_in_the_one_table() {
+    fn words_resolve_to_commands_help_or_errors() {
         for (line, expected) in [
             ("peers", "peers ls []"),
             ("pin", "pin ls []"),
@@ -369,14 +369,14 @@ mod tests {
             ("status --foo", "status: flag provided but not defined: -foo; help status shows its flags"),
             ("watch --every", "watch: flag needs an argument: -every; help watch shows its flags"),
         ] {
-            assert_eq!(question(line), expected, "{line}");
+            assert_eq!(resolved(line), expected, "{line}");
         }
     }
 
     #[test]
-    fn what_ctl_can_the_shell_can() {
+    fn shell_includes_the_commands_of_ctl() {
         let shell = app();
-        for command in ctl::app().commands.iter().filter(|command| !OUTSIDE.contains(&command.name)) {
+        for command in ctl::app().commands.iter().filter(|command| !EXCLUDED.contains(&command.name)) {
             let here = shell.commands.iter().find(|known| known.name == command.name).unwrap();
             assert_eq!(here.commands.len(), command.commands.len());
         }

@@ -5,10 +5,10 @@ use std::path::Path;
 use crate::cli::complete::SHELLS;
 use crate::cli::table::{App, Command, Flag, Kind};
 use crate::filter::FIELDS;
-use crate::live::Known;
+use crate::live::CacheSnapshot;
 use crate::parse::{quote, unquote};
 use crate::pipe::{Format, STAGES};
-use crate::view::cut_middle;
+use crate::view::truncate_middle;
 use cluster_compat::text::is_control;
 use cluster_compat::types::TrackerStatus;
 
@@ -18,15 +18,15 @@ pub(crate) const MAX_SHOWN: usize = 200;
 /// The data from which completion candidates are drawn.
 pub(crate) struct Context<'a> {
     pub(crate) app: &'a App,
-    pub(crate) known: &'a Known,
+    pub(crate) snapshot: &'a CacheSnapshot,
     pub(crate) hosts: &'a [String],
     /// Maximum number of pins or peers to offer.
-    pub(crate) most: usize,
+    pub(crate) max_candidates: usize,
 }
 
 /// The completions for the word at the cursor.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct Completions {
     /// Byte offset in the line at which the replaced text starts.
     pub(crate) start: usize,
     /// For each candidate, the text to display and the text to insert.
@@ -34,11 +34,11 @@ pub(crate) struct Found {
     /// Whether the word should be completed as a file name.
     pub(crate) files: bool,
     /// Whether the candidates depend on the cached pins or peers.
-    pub(crate) known: bool,
+    pub(crate) uses_cache: bool,
 }
 
 /// The command being typed, split into its finished words and the partial word at the cursor.
-pub(crate) struct Typed<'a> {
+pub(crate) struct PartialCommand<'a> {
     pub(crate) words: Vec<&'a str>,
     pub(crate) last: &'a str,
     start: usize,
@@ -47,7 +47,7 @@ pub(crate) struct Typed<'a> {
 }
 
 /// Splits the text before the cursor into the words of its last command.
-pub(crate) fn typed(line: &str) -> Typed<'_> {
+pub(crate) fn typed(line: &str) -> PartialCommand<'_> {
     let (mut words, mut start, mut quote, mut is_stage) = (Vec::new(), 0, None, false);
     let mut is_escaped = false;
     for (at, c) in line.char_indices() {
@@ -71,36 +71,36 @@ pub(crate) fn typed(line: &str) -> Typed<'_> {
             _ => {}
         }
     }
-    Typed { words, last: &line[start..], start, is_stage }
+    PartialCommand { words, last: &line[start..], start, is_stage }
 }
 
 /// Returns the completions for the word at the end of `line`.
-pub(crate) fn complete(line: &str, context: &Context<'_>) -> Found {
+pub(crate) fn complete(line: &str, context: &Context<'_>) -> Completions {
     let mut typed = typed(line);
-    let mut found = Found { start: typed.start, ..Found::default() };
+    let mut completions = Completions { start: typed.start, ..Completions::default() };
     if typed.words.first().is_some_and(|word| word.starts_with('@')) {
         typed.words.remove(0);
     }
     if typed.is_stage {
         match typed.words[..] {
-            [] => offer(&mut found, typed.last, STAGES.iter().map(|(name, ..)| *name)),
+            [] => offer(&mut completions, typed.last, STAGES.iter().map(|(name, ..)| *name)),
             ["each", ..] => {
                 typed.words.remove(0);
-                command(&mut found, &typed, context);
+                command(&mut completions, &typed, context);
             }
             _ => {}
         }
-        return found;
+        return completions;
     }
-    command(&mut found, &typed, context);
-    found
+    command(&mut completions, &typed, context);
+    completions
 }
 
 /// Offers the names that begin with the last word. They are inserted quoted, because peers choose their own names.
-fn offer<'a>(found: &mut Found, last: &str, names: impl Iterator<Item = &'a str>) {
+fn offer<'a>(completions: &mut Completions, last: &str, names: impl Iterator<Item = &'a str>) {
     let start = unquote(last);
-    let fitting = names.filter(|name| name.starts_with(&start)).take(MAX_SHOWN);
-    found.candidates.extend(fitting.map(|name| (name.to_owned(), format!("{} ", quote(name)))));
+    let matching = names.filter(|name| name.starts_with(&start)).take(MAX_SHOWN);
+    completions.candidates.extend(matching.map(|name| (name.to_owned(), format!("{} ", quote(name)))));
 }
 
 /// Returns the paths that complete a word, each as display text and inserted text. Names with control characters are
@@ -123,7 +123,7 @@ pub(crate) fn files(word: &str) -> Vec<(String, String)> {
     candidates
 }
 
-fn command(found: &mut Found, typed: &Typed<'_>, context: &Context<'_>) {
+fn command(completions: &mut Completions, typed: &PartialCommand<'_>, context: &Context<'_>) {
     let mut commands = &context.app.commands;
     let mut path: Vec<&str> = Vec::new();
     let mut words = &typed.words[..];
@@ -136,23 +136,23 @@ fn command(found: &mut Found, typed: &Typed<'_>, context: &Context<'_>) {
         path.push(command.name);
         words = rest;
         if command.commands.is_empty() {
-            return arguments(found, typed.last, &path, command, words, context);
+            return arguments(completions, typed.last, &path, command, words, context);
         }
         commands = &command.commands;
     }
     if !words.is_empty() {
         return;
     }
-    offer(found, typed.last, commands.iter().map(|command| command.name));
+    offer(completions, typed.last, commands.iter().map(|command| command.name));
     if path.is_empty() && typed.last.starts_with('@') {
         let hosts = context.hosts.iter().map(String::as_str).chain(["all"]);
         let hosts: Vec<String> = hosts.map(|name| format!("@{name}")).collect();
-        offer(found, typed.last, hosts.iter().map(String::as_str));
+        offer(completions, typed.last, hosts.iter().map(String::as_str));
     }
 }
 
 fn arguments(
-    found: &mut Found,
+    completions: &mut Completions,
     last: &str,
     path: &[&str],
     command: &Command,
@@ -167,56 +167,56 @@ fn arguments(
         named.filter(|flag| flag.kind != Kind::Bool)
     });
     if let Some(flag) = valued {
-        return values(found, last, path, flag.name(), context);
+        return values(completions, last, path, flag.name(), context);
     }
     if let Some((name, value)) = last.split_once('=').filter(|_| last.starts_with('-')) {
-        let named = command.flags.iter().find(|flag| names(flag).iter().any(|known| known == name));
+        let named = command.flags.iter().find(|flag| names(flag).iter().any(|other| other == name));
         if let Some(flag) = named {
-            found.start += name.len() + 1;
-            values(found, value, path, flag.name(), context);
+            completions.start += name.len() + 1;
+            values(completions, value, path, flag.name(), context);
         }
         return;
     }
     if last.starts_with('-') {
         let mut flags: Vec<String> =
             command.flags.iter().filter(|flag| !flag.hidden).flat_map(names).collect();
-        if crate::commands::rehearses(path) {
+        if crate::commands::supports_dry_run(path) {
             flags.push(format!("--{}", crate::commands::DRY_RUN));
         }
         flags.push("--help".to_owned());
-        return offer(found, last, flags.iter().map(String::as_str));
+        return offer(completions, last, flags.iter().map(String::as_str));
     }
-    let peers = || context.known.names.values().map(String::as_str);
+    let peers = || context.snapshot.names.values().map(String::as_str);
     match path {
-        ["add" | "source" | "backup"] => found.files = true,
-        ["status" | "recover" | "sync" | "why" | "find" | "repin"] | ["pin", _] => pins(found, last, context),
-        ["diff"] => offer(found, last, peers()),
+        ["add" | "source" | "backup"] => completions.files = true,
+        ["status" | "recover" | "sync" | "why" | "find" | "repin"] | ["pin", _] => pins(completions, last, context),
+        ["diff"] => offer(completions, last, peers()),
         ["peers", "maintenance"] if !words.iter().any(|word| matches!(*word, "on" | "off")) => {
-            offer(found, last, ["on", "off"].into_iter());
+            offer(completions, last, ["on", "off"].into_iter());
         }
         ["peers", "rm" | "drain" | "undrain" | "replace" | "maintenance" | "safe-to-stop"] => {
-            peer_ids(found, last, context)
+            peer_ids(completions, last, context)
         }
-        ["use"] => offer(found, last, context.hosts.iter().map(String::as_str)),
-        ["format"] => offer(found, last, Format::ALL.iter().map(|(name, _)| *name)),
-        ["timing" | "absolute"] => offer(found, last, ["on", "off"].into_iter()),
-        ["errors"] if words.is_empty() => offer(found, last, ["retry"].into_iter()),
-        ["completion"] => offer(found, last, SHELLS.into_iter()),
-        ["health", "metrics"] => offer(found, last, ["freespace", "ping", "pinqueue"].into_iter()),
-        ["pins"] => condition(found, last, words, peers()),
+        ["use"] => offer(completions, last, context.hosts.iter().map(String::as_str)),
+        ["format"] => offer(completions, last, Format::ALL.iter().map(|(name, _)| *name)),
+        ["timing" | "absolute"] => offer(completions, last, ["on", "off"].into_iter()),
+        ["errors"] if words.is_empty() => offer(completions, last, ["retry"].into_iter()),
+        ["completion"] => offer(completions, last, SHELLS.into_iter()),
+        ["health", "metrics"] => offer(completions, last, ["freespace", "ping", "pinqueue"].into_iter()),
+        ["pins"] => condition(completions, last, words, peers()),
         _ => {}
     }
 }
 
-fn values(found: &mut Found, last: &str, path: &[&str], flag: &str, context: &Context<'_>) {
+fn values(completions: &mut Completions, last: &str, path: &[&str], flag: &str, context: &Context<'_>) {
     let one_of: &[&str] = match (path, flag) {
         (["status"], "filter") => {
             let names = TrackerStatus::all().skip(1).filter_map(TrackerStatus::name);
-            return in_list(found, last, |found, last| offer(found, last, names));
+            return in_list(completions, last, |completions, last| offer(completions, last, names));
         }
         (["pin", "ls"], "filter") => {
             let types = ["all", "pin", "meta-pin", "clusterdag-pin", "shard-pin"].into_iter();
-            return in_list(found, last, |found, last| offer(found, last, types));
+            return in_list(completions, last, |completions, last| offer(completions, last, types));
         }
         (_, "mode") => &["recursive", "direct"],
         (["add"], "format") => &["unixfs", "car"],
@@ -224,77 +224,77 @@ fn values(found: &mut Found, last: &str, path: &[&str], flag: &str, context: &Co
         (["add"], "hash") => &["sha2-256", "sha2-512", "sha3-256", "sha3-512", "blake2b-256", "blake3"],
         (["watch"], "until") => &["pinned", "unpinned"],
         (["pin", "move"], "to" | "from") => {
-            peer_ids(found, last, context);
+            peer_ids(completions, last, context);
             &[]
         }
-        (_, "allocations") => return in_list(found, last, |found, last| peer_ids(found, last, context)),
+        (_, "allocations") => return in_list(completions, last, |completions, last| peer_ids(completions, last, context)),
         (_, "file") => {
-            found.files = true;
+            completions.files = true;
             &[]
         }
         _ => &[],
     };
-    offer(found, last, one_of.iter().copied());
+    offer(completions, last, one_of.iter().copied());
 }
 
 /// Completes the last item of a comma-separated list, excluding items that the list already contains.
-fn in_list(found: &mut Found, list: &str, complete: impl FnOnce(&mut Found, &str)) {
+fn in_list(completions: &mut Completions, list: &str, complete: impl FnOnce(&mut Completions, &str)) {
     let at = list.rfind(',').map_or(0, |at| at + 1);
-    found.start += at;
-    complete(found, &list[at..]);
+    completions.start += at;
+    complete(completions, &list[at..]);
     let chosen: Vec<&str> = list[..at].split(',').collect();
-    found.candidates.retain(|(_, word)| !chosen.contains(&word.trim_end()));
+    completions.candidates.retain(|(_, word)| !chosen.contains(&word.trim_end()));
 }
 
 /// Offers the peers whose ID or name starts with `last`. The completion inserts the ID.
-fn peer_ids(found: &mut Found, last: &str, context: &Context<'_>) {
-    found.known = true;
-    let peers = context.known.names.iter().map(|(id, name)| (id.to_string(), name));
-    let fitting = peers.filter(|(id, name)| id.starts_with(last) || name.starts_with(last));
+fn peer_ids(completions: &mut Completions, last: &str, context: &Context<'_>) {
+    completions.uses_cache = true;
+    let peers = context.snapshot.names.iter().map(|(id, name)| (id.to_string(), name));
+    let matching = peers.filter(|(id, name)| id.starts_with(last) || name.starts_with(last));
     let shown =
-        |(id, name): (String, &String)| (format!("{}  {name}", cut_middle(&id, 13)), format!("{id} "));
-    found.candidates.extend(fitting.take(context.most).map(shown));
+        |(id, name): (String, &String)| (format!("{}  {name}", truncate_middle(&id, 13)), format!("{id} "));
+    completions.candidates.extend(matching.take(context.max_candidates).map(shown));
 }
 
 /// Offers the pins whose CID starts with `last` or whose name contains it. The completion inserts the CID.
-fn pins(found: &mut Found, last: &str, context: &Context<'_>) {
-    found.known = true;
+fn pins(completions: &mut Completions, last: &str, context: &Context<'_>) {
+    completions.uses_cache = true;
     let lower = last.to_lowercase();
     let fits = |(cid, name): &&(String, String)| {
         cid.starts_with(last) || (!last.is_empty() && name.to_lowercase().contains(&lower))
     };
-    let fitting = context.known.pins.iter().filter(fits).take(context.most);
-    found.candidates.extend(fitting.map(|(cid, name)| {
-        let shown = if name.is_empty() { cid.clone() } else { format!("{}  {name}", cut_middle(cid, 13)) };
+    let matching = context.snapshot.pins.iter().filter(fits).take(context.max_candidates);
+    completions.candidates.extend(matching.map(|(cid, name)| {
+        let shown = if name.is_empty() { cid.clone() } else { format!("{}  {name}", truncate_middle(cid, 13)) };
         (shown, format!("{cid} "))
     }));
 }
 
-fn condition<'a>(found: &mut Found, last: &str, words: &[&str], peers: impl Iterator<Item = &'a str>) {
+fn condition<'a>(completions: &mut Completions, last: &str, words: &[&str], peers: impl Iterator<Item = &'a str>) {
     if words.is_empty() {
-        return offer(found, last, ["where", "sort", "limit"].into_iter());
+        return offer(completions, last, ["where", "sort", "limit"].into_iter());
     }
     if matches!(words, [.., "sort"]) {
-        return offer(found, last, ["name", "added", "expires", "cid", "since"].into_iter());
+        return offer(completions, last, ["name", "added", "expires", "cid", "since"].into_iter());
     }
-    let whole = last;
-    let last = whole.trim_start_matches('(');
-    found.start += whole.len() - last.len();
-    let values = |found: &mut Found, field: &str, names: Vec<&str>| {
-        let whole: Vec<String> = names.iter().map(|name| format!("{field}={name}")).collect();
-        offer(found, last, whole.iter().map(String::as_str));
+    let full = last;
+    let last = full.trim_start_matches('(');
+    completions.start += full.len() - last.len();
+    let values = |completions: &mut Completions, field: &str, names: Vec<&str>| {
+        let full: Vec<String> = names.iter().map(|name| format!("{field}={name}")).collect();
+        offer(completions, last, full.iter().map(String::as_str));
     };
     match last.split_once('=') {
         Some(("status", _)) => {
-            values(found, "status", TrackerStatus::all().skip(1).filter_map(TrackerStatus::name).collect());
+            values(completions, "status", TrackerStatus::all().skip(1).filter_map(TrackerStatus::name).collect());
         }
-        Some(("peer", _)) => values(found, "peer", peers.collect()),
+        Some(("peer", _)) => values(completions, "peer", peers.collect()),
         Some(_) => {}
         None => {
             let fields = FIELDS.iter().map(|(name, _)| *name).filter(|name| *name != "meta.KEY");
-            let fitting = fields.filter(|name| name.starts_with(last));
-            found.candidates.extend(fitting.map(|name| (name.to_owned(), name.to_owned())));
-            offer(found, last, ["and", "or", "not", "sort", "limit"].into_iter().filter(|_| words.len() > 1));
+            let matching = fields.filter(|name| name.starts_with(last));
+            completions.candidates.extend(matching.map(|name| (name.to_owned(), name.to_owned())));
+            offer(completions, last, ["and", "or", "not", "sort", "limit"].into_iter().filter(|_| words.len() > 1));
         }
     }
 }
@@ -334,20 +334,20 @@ mod tests {
     fn offered(line: &str) -> String {
         let cid = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN".to_owned();
         let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt".parse().unwrap();
-        let known = Known { names: Arc::new([(peer, "alpha".to_owned())].into()), ..Known::default() };
-        let known = Known { pins: Arc::new(vec![(cid, "Nightly backup".to_owned())]), ..known };
+        let snapshot = CacheSnapshot { names: Arc::new([(peer, "alpha".to_owned())].into()), ..CacheSnapshot::default() };
+        let snapshot = CacheSnapshot { pins: Arc::new(vec![(cid, "Nightly backup".to_owned())]), ..snapshot };
         let app = crate::commands::app();
-        let found = complete(
+        let completions = complete(
             line,
-            &Context { app: &app, known: &known, hosts: &["main".to_owned()], most: MAX_SHOWN },
+            &Context { app: &app, snapshot: &snapshot, hosts: &["main".to_owned()], max_candidates: MAX_SHOWN },
         );
-        let names: Vec<&str> = found.candidates.iter().map(|(_, word)| word.trim_end()).collect();
-        let files = if found.files { "FILES" } else { "" };
-        format!("{}{}{files}", &line[..found.start], names.join(" "))
+        let names: Vec<&str> = completions.candidates.iter().map(|(_, word)| word.trim_end()).collect();
+        let files = if completions.files { "FILES" } else { "" };
+        format!("{}{}{files}", &line[..completions.start], names.join(" "))
     }
 
     #[test]
-    fn all_that_fits_is_offered() {
+    fn completion_offers_every_matching_candidate() {
         for (line, expected) in [
             ("stat", "status"),
             ("pin ", "pin add rm update ls edit move"),
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn hints_show_what_is_missing() {
+    fn hints_show_expected_arguments() {
         let app = crate::commands::app();
         assert_eq!(hint("why", &app).as_deref(), Some(" CID"));
         assert_eq!(hint("why ", &app).as_deref(), Some("CID"));
@@ -397,7 +397,7 @@ mod tests {
     fn names_of_peers_are_inserted_quoted() {
         let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt".parse().unwrap();
         let names = Arc::new([(peer, "beta | !touch ran".to_owned())].into());
-        let (app, known) = (crate::commands::app(), Known { names, ..Known::default() });
+        let (app, snapshot) = (crate::commands::app(), CacheSnapshot { names, ..CacheSnapshot::default() });
         for (line, before) in [
             ("diff be", "diff "),
             ("diff 'beta |", "diff "),
@@ -405,8 +405,8 @@ mod tests {
             ("pins where peer=", "pins where peer="),
             ("pins where (peer=\"be", "pins where (peer="),
         ] {
-            let found = complete(line, &Context { app: &app, known: &known, hosts: &[], most: MAX_SHOWN });
-            let completed = format!("{}{}", &line[..found.start], found.candidates[0].1);
+            let completions = complete(line, &Context { app: &app, snapshot: &snapshot, hosts: &[], max_candidates: MAX_SHOWN });
+            let completed = format!("{}{}", &line[..completions.start], completions.candidates[0].1);
             assert_eq!(completed, format!(r"{before}beta\ \|\ \!touch\ ran "), "{line}");
         }
     }

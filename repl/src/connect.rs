@@ -5,10 +5,10 @@ use std::time::Duration;
 use cluster_compat::types::parse_multiaddr;
 use percent_encoding::percent_decode_str;
 
-use crate::live::Live;
+use crate::live::Cache;
 use crate::pipe::Pipe;
-use crate::session::{Address, Done, Fault, Host, Session};
-use crate::view::brief;
+use crate::session::{Address, CommandResult, CommandError, Host, Session};
+use crate::view::excerpt;
 
 /// Maximum number of peers that one session can be connected to.
 const MAX_HOSTS: usize = 100;
@@ -16,28 +16,28 @@ const MAX_HOSTS: usize = 100;
 /// REST API port to use if an address has none.
 const DEFAULT_PORT: u16 = 9094;
 
-pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> Done {
+pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     let (text, name) = match args {
         [text] => (*text, None),
         [text, "as", name] => (*text, Some((*name).to_owned())),
-        _ => return Err(Fault::Usage("what is needed is connect ADDRESS [as NAME]".into())),
+        _ => return Err(CommandError::Usage("what is needed is connect ADDRESS [as NAME]".into())),
     };
-    let address = address(text).map_err(Fault::Usage)?;
+    let address = address(text).map_err(CommandError::Usage)?;
     if session.hosts.len() >= MAX_HOSTS {
-        return Err(Fault::Message(format!("{MAX_HOSTS} peers are connected, which is the most")));
+        return Err(CommandError::Message(format!("{MAX_HOSTS} peers are connected, which is the most")));
     }
-    let client = (session.connector)(address.clone()).await.map_err(Fault::Message)?;
+    let client = (session.connector)(address.clone()).await.map_err(CommandError::Message)?;
     let id = client.id().await?;
-    name_the_first(session).await;
+    rename_first_host(session).await;
     let is_free = |name: &str| session.hosts.iter().all(|host| host.name != name);
-    let name = name.unwrap_or_else(|| match handle(&id.peername).as_str() {
+    let name = name.unwrap_or_else(|| match to_host_name(&id.peername).as_str() {
         "" | "all" => format!("peer{}", session.hosts.len()),
         name if is_free(name) => name.to_owned(),
         name => format!("{name}-{}", session.hosts.len() + 1),
     });
-    if name == "all" || name.is_empty() || name != handle(&name) {
-        let name = brief(&name, 40);
-        return Err(Fault::Usage(format!(
+    if name == "all" || name.is_empty() || name != to_host_name(&name) {
+        let name = excerpt(&name, 40);
+        return Err(CommandError::Usage(format!(
             "\"{name}\" cannot be a name here: letters, digits, - _ . make one"
         )));
     }
@@ -45,8 +45,8 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
         name: name.clone(),
         address: address.multiaddress,
         client,
-        live: Live::new(),
-        is_reached: true,
+        cache: Cache::new(),
+        is_reachable: true,
     };
     // Reusing a name replaces the earlier connection.
     match session.hosts.iter().position(|known| known.name == name) {
@@ -64,34 +64,34 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
 }
 
 /// Name of the session's first connection until a second one is added.
-pub(crate) const FIRST: &str = "main";
+pub(crate) const FIRST_HOST_NAME: &str = "main";
 
 /// Timeout for fetching the name of the first peer.
 const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Renames the first connection after its peer, because the prompt shows names once there are two connections.
-async fn name_the_first(session: &mut Session) {
+async fn rename_first_host(session: &mut Session) {
     let [first] = &mut session.hosts[..] else { return };
     if let Ok(Ok(id)) = tokio::time::timeout(NAME_TIMEOUT, first.client.id()).await {
-        let name = handle(&id.peername);
-        if !name.is_empty() && name != "all" && first.name == FIRST {
+        let name = to_host_name(&id.peername);
+        if !name.is_empty() && name != "all" && first.name == FIRST_HOST_NAME {
             first.name = name;
         }
     }
 }
 
 /// Maximum length of a connection name, in characters.
-const MAX_NAME: usize = 40;
+const MAX_NAME_CHARS: usize = 40;
 
 /// Converts a peer name to a connection name that is safe to use in the prompt and after `@`.
-fn handle(peername: &str) -> String {
+fn to_host_name(peername: &str) -> String {
     let plain = |c: char| if c.is_alphanumeric() || "-_.".contains(c) { c } else { '-' };
-    peername.trim().chars().take(MAX_NAME).map(plain).collect()
+    peername.trim().chars().take(MAX_NAME_CHARS).map(plain).collect()
 }
 
 /// Parses a multiaddress or a URL.
 pub(crate) fn address(text: &str) -> Result<Address, String> {
-    let shown = || brief(&without_password(text), 200);
+    let shown = || excerpt(&without_password(text), 200);
     if text.starts_with('/') {
         let multiaddress =
             parse_multiaddr(text).map_err(|error| format!("{} is no address: {error}", shown()))?.to_string();
@@ -133,13 +133,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_peers_cannot_steer_the_prompt() {
-        assert_eq!(handle("my peer\x1b[31m"), "my-peer--31m");
-        assert_eq!(handle("peer-0.a_b"), "peer-0.a_b");
+    fn host_names_cannot_inject_escapes_into_the_prompt() {
+        assert_eq!(to_host_name("my peer\x1b[31m"), "my-peer--31m");
+        assert_eq!(to_host_name("peer-0.a_b"), "peer-0.a_b");
     }
 
     #[test]
-    fn addresses_and_urls_lead_to_the_same_place() {
+    fn urls_and_multiaddresses_parse_to_multiaddresses() {
         for (text, multiaddress, https) in [
             ("/ip4/10.0.0.1/tcp/9094", "/ip4/10.0.0.1/tcp/9094", None),
             ("http://10.0.0.1:1234", "/ip4/10.0.0.1/tcp/1234", Some(false)),

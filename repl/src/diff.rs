@@ -5,23 +5,23 @@ use cluster_compat::types::{GlobalPinInfo, parse_peer_id};
 use futures::StreamExt as _;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
-use crate::guard::counted;
+use crate::guard::pluralize;
 use crate::named::peer;
 use crate::pipe::Pipe;
-use crate::session::{Done, Fault, Session};
+use crate::session::{CommandResult, CommandError, Session};
 use crate::view::Names;
 
-pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> Done {
+pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     let names = pipe.view().names.clone();
     let client = session.host().client.clone();
-    let contacted = session.reached(client.id().await)?.id;
+    let contacted = session.track(client.id().await)?.id;
     let (first, second) = match args {
         [one, other] => (Some(peer(one, &names)?), peer(other, &names)?),
         [other] => (contacted, peer(other, &names)?),
-        _ => return Err(Fault::Usage("what is needed is diff PEER [PEER]".into())),
+        _ => return Err(CommandError::Usage("what is needed is diff PEER [PEER]".into())),
     };
     if first == Some(second) {
-        return Err(Fault::Usage("both are the same peer".into()));
+        return Err(CommandError::Usage("both are the same peer".into()));
     }
     // The contacted peer can compare itself with another peer, which avoids downloading the status of every pin.
     let mut items = match (first == contacted, contacted == Some(second)) {
@@ -32,7 +32,7 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
     let (first, second) = (first.map(|id| id.to_string()).unwrap_or_default(), second.to_string());
     let mut n_differing = 0;
     while let Some(item) = items.next().await {
-        let info = session.reached(item)?;
+        let info = session.track(item)?;
         let Some(rows) = difference(&info, &first, &second, &names) else { continue };
         n_differing += 1;
         let text = rows.rows.iter().map(|row| {
@@ -42,12 +42,12 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
         let text = text.collect();
         let json = cluster_compat::go::json::to_string(&info);
         if !pipe.take(Answer { rows: Some(rows), text, json }) {
-            return Err(Fault::Gone);
+            return Err(CommandError::OutputClosed);
         }
     }
     pipe.note(&match n_differing {
         0 => "they agree on all pins".to_owned(),
-        n => format!("they disagree on {}", counted(n, "pin")),
+        n => format!("they disagree on {}", pluralize(n, "pin")),
     });
     Ok(())
 }

@@ -15,34 +15,34 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Editor, Helper};
 
 use crate::completion::{self, Context};
-use crate::live::Live;
+use crate::live::Cache;
 use crate::parse;
 
 /// Maximum number of lines in the history.
 const MAX_HISTORY: usize = 10_000;
 
 /// Maximum length of a line that is saved in the history.
-const MAX_REMEMBERED_BYTES: usize = 16 * 1024;
+const MAX_HISTORY_LINE_BYTES: usize = 16 * 1024;
 
 /// The session state that completion needs. It is updated before each prompt.
 #[derive(Clone, Default)]
-pub(crate) struct Surroundings {
-    pub(crate) live: Option<Live>,
+pub(crate) struct CompletionState {
+    pub(crate) cache: Option<Cache>,
     pub(crate) hosts: Vec<String>,
 }
 
 /// The rustyline helper that provides completion, hints and multi-line input.
-struct Assistant {
+struct ShellHelper {
     app: crate::cli::table::App,
     /// Shared with [`Line`], and locked only to copy or replace the value.
-    around: Arc<Mutex<Surroundings>>,
+    completion_state: Arc<Mutex<CompletionState>>,
     colour: bool,
 }
 
 /// A usage hint that is displayed after the cursor but cannot be accepted as input.
-struct Usage(String);
+struct UsageHint(String);
 
-impl Hint for Usage {
+impl Hint for UsageHint {
     fn display(&self) -> &str {
         &self.0
     }
@@ -52,7 +52,7 @@ impl Hint for Usage {
     }
 }
 
-impl Completer for Assistant {
+impl Completer for ShellHelper {
     type Candidate = Pair;
 
     fn complete(
@@ -61,10 +61,10 @@ impl Completer for Assistant {
         at: usize,
         _: &rustyline::Context<'_>,
     ) -> rustyline::Result<(usize, Vec<Pair>)> {
-        let around = self.around.lock().clone();
-        let known = around.live.as_ref().map(Live::known).unwrap_or_default();
+        let completion_state = self.completion_state.lock().clone();
+        let snapshot = completion_state.cache.as_ref().map(Cache::snapshot).unwrap_or_default();
         let context =
-            Context { app: &self.app, known: &known, hosts: &around.hosts, most: completion::MAX_SHOWN };
+            Context { app: &self.app, snapshot: &snapshot, hosts: &completion_state.hosts, max_candidates: completion::MAX_SHOWN };
         let found = completion::complete(&line[..at], &context);
         let candidates =
             if found.files { completion::files(&line[found.start..at]) } else { found.candidates };
@@ -73,40 +73,40 @@ impl Completer for Assistant {
     }
 }
 
-impl Hinter for Assistant {
-    type Hint = Usage;
+impl Hinter for ShellHelper {
+    type Hint = UsageHint;
 
-    fn hint(&self, line: &str, at: usize, _: &rustyline::Context<'_>) -> Option<Usage> {
-        if at < line.len() || line.len() > 200 { None } else { completion::hint(line, &self.app).map(Usage) }
+    fn hint(&self, line: &str, at: usize, _: &rustyline::Context<'_>) -> Option<UsageHint> {
+        if at < line.len() || line.len() > 200 { None } else { completion::hint(line, &self.app).map(UsageHint) }
     }
 }
 
-impl Highlighter for Assistant {
+impl Highlighter for ShellHelper {
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
         if self.colour { Cow::Owned(hint.dark_grey().to_string()) } else { Cow::Borrowed(hint) }
     }
 }
 
-impl Validator for Assistant {
+impl Validator for ShellHelper {
     fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
-        Ok(match parse::goes_on(context.input()) {
+        Ok(match parse::is_incomplete(context.input()) {
             true => ValidationResult::Incomplete,
             false => ValidationResult::Valid(None),
         })
     }
 }
 
-impl Helper for Assistant {}
+impl Helper for ShellHelper {}
 
 /// A line editor with persistent history.
 pub(crate) struct Line {
-    editor: Editor<Assistant, DefaultHistory>,
-    around: Arc<Mutex<Surroundings>>,
+    editor: Editor<ShellHelper, DefaultHistory>,
+    completion_state: Arc<Mutex<CompletionState>>,
     file: Option<PathBuf>,
 }
 
 /// The result of reading one line from the terminal.
-pub(crate) enum Read {
+pub(crate) enum Input {
     Line(String),
     /// The user pressed Ctrl-C.
     Interrupted,
@@ -124,39 +124,39 @@ impl Line {
             .auto_add_history(false);
         let config = config.max_history_size(MAX_HISTORY).map_err(|error| error.to_string())?.build();
         let mut editor = Editor::with_config(config).map_err(|error| error.to_string())?;
-        let around = Arc::<Mutex<Surroundings>>::default();
-        editor.set_helper(Some(Assistant {
+        let completion_state = Arc::<Mutex<CompletionState>>::default();
+        editor.set_helper(Some(ShellHelper {
             app: crate::commands::app(),
-            around: Arc::clone(&around),
+            completion_state: Arc::clone(&completion_state),
             colour,
         }));
         if let Some(path) = &file {
             // If the history file is unreadable, start with an empty history.
             let _ = editor.load_history(path);
         }
-        Ok(Self { editor, around, file })
+        Ok(Self { editor, completion_state, file })
     }
 
     /// Shows the prompt, reads a line and adds it to the history.
-    pub(crate) fn read(&mut self, prompt: &str, around: Surroundings) -> Read {
-        *self.around.lock() = around;
+    pub(crate) fn read(&mut self, prompt: &str, completion_state: CompletionState) -> Input {
+        *self.completion_state.lock() = completion_state;
         loop {
             return match self.editor.readline(prompt) {
                 Ok(line) => {
-                    self.remember(&line);
-                    Read::Line(line)
+                    self.add_to_history(&line);
+                    Input::Line(line)
                 }
-                Err(ReadlineError::Interrupted) => Read::Interrupted,
+                Err(ReadlineError::Interrupted) => Input::Interrupted,
                 Err(ReadlineError::Signal(_)) => continue,
-                Err(_) => Read::End,
+                Err(_) => Input::End,
             };
         }
     }
 
     /// Adds a line to the in-memory history and the history file, unless the line may contain a secret.
-    fn remember(&mut self, line: &str) {
+    fn add_to_history(&mut self, line: &str) {
         let line = line.trim_end();
-        if line.is_empty() || line.len() > MAX_REMEMBERED_BYTES || has_secret(line) {
+        if line.is_empty() || line.len() > MAX_HISTORY_LINE_BYTES || has_secret(line) {
             return;
         }
         if let (Ok(true), Some(path)) = (self.editor.add_history_entry(line), &self.file) {
@@ -166,7 +166,7 @@ impl Line {
     }
 
     /// Returns the lines in the history, oldest first.
-    pub(crate) fn remembered(&self) -> Vec<String> {
+    pub(crate) fn history(&self) -> Vec<String> {
         let history = self.editor.history();
         let entry = |at| history.get(at, SearchDirection::Forward).ok().flatten();
         (0..history.len()).filter_map(|at| entry(at).map(|found| found.entry.into_owned())).collect()
@@ -234,15 +234,15 @@ pub(crate) fn ask(question: &str) -> bool {
 
 /// Returns the path of the history file, creating its directory with mode 0700 if necessary.
 pub fn history_file(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
-    let state = match env("XDG_STATE_HOME").filter(|path| Path::new(path).is_absolute()) {
+    let state = match env("XDG_STATE_HOME").filter(|path| Path::new(path).absolute_times()) {
         Some(path) => PathBuf::from(path),
         None => PathBuf::from(env("HOME").filter(|home| !home.is_empty())?).join(".local/state"),
     };
-    let folder = state.join("ipfs-cluster");
+    let directory = state.join("ipfs-cluster");
     let mut builder = std::fs::DirBuilder::new();
     std::os::unix::fs::DirBuilderExt::mode(builder.recursive(true), 0o700);
-    builder.create(&folder).ok()?;
-    Some(folder.join("history"))
+    builder.create(&directory).ok()?;
+    Some(directory.join("history"))
 }
 
 #[cfg(test)]
@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_with_secrets_are_not_remembered() {
+    fn lines_with_secrets_are_excluded_from_history() {
         for line in [
             "connect https://me:pw@host",
             "!curl -H 'Authorization: x'",
@@ -284,9 +284,9 @@ mod tests {
     }
 
     #[test]
-    fn the_history_lies_where_the_system_wants_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let home = folder.path().to_str().unwrap().to_owned();
+    fn history_file_is_in_the_xdg_state_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let home = directory.path().to_str().unwrap().to_owned();
         let file = history_file(&|name| (name == "HOME").then(|| home.clone())).unwrap();
         assert!(file.ends_with(".local/state/ipfs-cluster/history"));
         assert!(file.parent().unwrap().is_dir());

@@ -15,24 +15,24 @@ use crate::commands::DRY_RUN;
 use crate::guard;
 use crate::parse::quote;
 use crate::pipe::Pipe;
-use crate::session::{Done, Fault, Session};
-use crate::view::{brief, relative};
+use crate::session::{CommandResult, CommandError, Session};
+use crate::view::{excerpt, relative};
 
 /// Number of error groups after which errors with a new cause are counted under "other causes".
 const MAX_GROUPS: usize = 200;
 
 /// Maximum number of CIDs stored for `errors retry`. Each takes about 100 bytes.
-const MAX_REMEMBERED: usize = 100_000;
+const MAX_STORED_CIDS: usize = 100_000;
 
 /// Maximum number of concurrent recover requests.
-const MAX_RETRIED: usize = 16;
+const MAX_CONCURRENT_RETRIES: usize = 16;
 
 /// Status filter for pins that failed, were unexpectedly unpinned, or whose state is unknown.
 const FAILED: TrackerStatus = TrackerStatus(TrackerStatus::ERROR.0 | TrackerStatus::UNEXPECTEDLY_UNPINNED.0);
 
 /// The pins that failed on one peer with the same status and cause.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Group {
+pub(crate) struct ErrorGroup {
     peer: String,
     status: TrackerStatus,
     cause: String,
@@ -40,49 +40,49 @@ pub(crate) struct Group {
     cids: Vec<Cid>,
 }
 
-pub(crate) async fn run(session: &mut Session, run: &Run, args: &[&str], pipe: &mut Pipe) -> Done {
+pub(crate) async fn run(session: &mut Session, run: &Run, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     match args {
         [] => {
-            session.groups = look(session).await?;
+            session.groups = fetch_groups(session).await?;
             show(&session.groups, pipe)?;
-            gone(session, pipe).await;
+            report_offline_peers(session, pipe).await;
             Ok(())
         }
         ["retry", which @ ..] if which.len() < 2 => {
             retry(session, which.first().copied(), run.flags.bool(DRY_RUN), pipe).await
         }
-        _ => Err(Fault::Usage("what is needed is errors [retry [N]]".into())),
+        _ => Err(CommandError::Usage("what is needed is errors [retry [N]]".into())),
     }
 }
 
 /// Fetches all failed pins and returns them in groups, largest group first.
-async fn look(session: &mut Session) -> Result<Vec<Group>, Fault> {
+async fn fetch_groups(session: &mut Session) -> Result<Vec<ErrorGroup>, CommandError> {
     let client = session.host().client.clone();
-    let mut groups: BTreeMap<(String, u64, String), Group> = BTreeMap::new();
-    let mut n_remembered = 0;
+    let mut groups: BTreeMap<(String, u64, String), ErrorGroup> = BTreeMap::new();
+    let mut n_stored = 0;
     let mut items = client.status_all(&status_filter(FAILED), false);
     while let Some(item) = items.next().await {
-        let info = session.reached(item)?;
+        let info = session.track(item)?;
         for (id, short) in info.peer_map.iter().filter(|(_, short)| short.status.0 & FAILED.0 != 0) {
             let peer = if short.peername.is_empty() { id } else { &short.peername };
             let mut key = (peer.clone(), short.status.0, cause(&short.error));
             if groups.len() >= MAX_GROUPS && !groups.contains_key(&key) {
                 key.2 = "other causes".to_owned();
             }
-            let group = groups.entry(key).or_insert_with_key(|(peer, status, cause)| Group {
+            let group = groups.entry(key).or_insert_with_key(|(peer, status, cause)| ErrorGroup {
                 peer: peer.clone(),
                 status: TrackerStatus(*status),
                 cause: cause.clone(),
-                ..Group::default()
+                ..ErrorGroup::default()
             });
             group.n_pins += 1;
-            if let Some(cid) = info.cid.filter(|_| n_remembered < MAX_REMEMBERED) {
+            if let Some(cid) = info.cid.filter(|_| n_stored < MAX_STORED_CIDS) {
                 group.cids.push(cid);
-                n_remembered += 1;
+                n_stored += 1;
             }
         }
     }
-    let mut groups: Vec<Group> = groups.into_values().collect();
+    let mut groups: Vec<ErrorGroup> = groups.into_values().collect();
     groups.sort_by_key(|group| std::cmp::Reverse(group.n_pins));
     Ok(groups)
 }
@@ -101,7 +101,7 @@ fn cause(error: &str) -> String {
     }
 }
 
-fn show(groups: &[Group], pipe: &mut Pipe) -> Done {
+fn show(groups: &[ErrorGroup], pipe: &mut Pipe) -> CommandResult {
     for (at, group) in groups.iter().enumerate() {
         let rows = Rows::one(
             &["group", "pins", "peer", "state", "error"],
@@ -123,7 +123,7 @@ fn show(groups: &[Group], pipe: &mut Pipe) -> Done {
             "error": group.cause,
         });
         if !pipe.take(Answer { rows: Some(rows), text, json: json.to_string() }) {
-            return Err(Fault::Gone);
+            return Err(CommandError::OutputClosed);
         }
     }
     match groups {
@@ -134,7 +134,7 @@ fn show(groups: &[Group], pipe: &mut Pipe) -> Done {
 }
 
 /// Reports the peers whose ping metric has expired. They are unreachable, so their errors are missing from the list.
-async fn gone(session: &Session, pipe: &mut Pipe) {
+async fn report_offline_peers(session: &Session, pipe: &mut Pipe) {
     let client = &session.host().client;
     let (pings, alerts) = tokio::join!(client.metrics("ping"), client.alerts());
     let pings = pings.ok().flatten().unwrap_or_default();
@@ -151,17 +151,17 @@ async fn gone(session: &Session, pipe: &mut Pipe) {
 }
 
 /// Runs the `errors retry` command.
-async fn retry(session: &mut Session, which: Option<&str>, is_dry: bool, pipe: &mut Pipe) -> Done {
+async fn retry(session: &mut Session, which: Option<&str>, is_dry_run: bool, pipe: &mut Pipe) -> CommandResult {
     if session.groups.is_empty() || which.is_none() {
-        session.groups = look(session).await?;
+        session.groups = fetch_groups(session).await?;
     }
     let n_groups = session.groups.len();
-    let groups: Vec<&Group> = match which {
+    let groups: Vec<&ErrorGroup> = match which {
         None => session.groups.iter().collect(),
         Some(text) => {
             let group = text.parse::<usize>().ok().and_then(|n| session.groups.get(n.checked_sub(1)?));
-            let text = brief(text, 40);
-            let missing = || Fault::Usage(format!("there is no group {text}; errors shows {n_groups}"));
+            let text = excerpt(text, 40);
+            let missing = || CommandError::Usage(format!("there is no group {text}; errors shows {n_groups}"));
             vec![group.ok_or_else(missing)?]
         }
     };
@@ -170,17 +170,17 @@ async fn retry(session: &mut Session, which: Option<&str>, is_dry: bool, pipe: &
         pipe.note("nothing has failed");
         return Ok(());
     }
-    if which.is_none() && !is_dry {
-        guard::confirm(session, &format!("Try {} again", guard::counted(cids.len(), "pin")))?;
+    if which.is_none() && !is_dry_run {
+        guard::confirm(session, &format!("Try {} again", guard::pluralize(cids.len(), "pin")))?;
     }
     let client = session.host().client.clone();
-    if is_dry {
-        let (client, rehearsal) = client.rehearsing();
+    if is_dry_run {
+        let (client, dry_run) = client.rehearsing();
         for cid in cids {
             // A dry run only records the request, so its result is irrelevant.
             let _ = client.recover(cid, false).await;
-            if !pipe.print_line(&rehearsal.take().join("\n")) {
-                return Err(Fault::Gone);
+            if !pipe.print_line(&dry_run.take().join("\n")) {
+                return Err(CommandError::OutputClosed);
             }
         }
         return Ok(());
@@ -190,7 +190,7 @@ async fn retry(session: &mut Session, which: Option<&str>, is_dry: bool, pipe: &
             let client = client.clone();
             async move { client.recover(cid, false).await }
         })
-        .buffer_unordered(MAX_RETRIED);
+        .buffer_unordered(MAX_CONCURRENT_RETRIES);
     let (mut n_tried, mut failure) = (0, None);
     while let Some(result) = tried.next().await {
         match result {
@@ -199,7 +199,7 @@ async fn retry(session: &mut Session, which: Option<&str>, is_dry: bool, pipe: &
         }
     }
     pipe.print_line(&format!("{} again; watch errors shows what becomes of them", {
-        let pins = guard::counted(n_tried, "pin");
+        let pins = guard::pluralize(n_tried, "pin");
         if n_tried == 1 { format!("{pins} is tried") } else { format!("{pins} are tried") }
     }));
     failure.map_or(Ok(()), |error| Err(error.into()))
@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn causes_are_the_same_whatever_the_pin() {
+    fn error_causes_omit_the_cid() {
         let cid = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
         assert_eq!(cause(&format!("pin/add?arg={cid}: no")), "pin/add?arg=…: no");
         assert_eq!(cause("no route to host"), "no route to host");

@@ -13,7 +13,7 @@ use regex::Regex;
 
 use crate::parse::Word;
 use crate::pipe::expression;
-use crate::view::{Names, brief};
+use crate::view::{Names, excerpt};
 
 /// Maximum nesting depth of parentheses and `not`.
 const MAX_DEPTH: usize = 64;
@@ -60,7 +60,7 @@ enum Op {
     Matches,
     MatchesNot,
     Less,
-    More,
+    Greater,
     AtMost,
     AtLeast,
 }
@@ -74,19 +74,19 @@ const OPS: [(&str, Op); 9] = [
     ("=", Op::Is),
     ("~", Op::Matches),
     ("<", Op::Less),
-    (">", Op::More),
+    (">", Op::Greater),
 ];
 
 enum Value {
     Text(String),
-    Expression(Box<Regex>),
+    Pattern(Box<Regex>),
     Number(i64),
     /// A Unix timestamp or a duration, in nanoseconds.
     Nanos(i64),
     Status(TrackerStatus),
 }
 
-struct Test {
+struct Comparison {
     field: Field,
     op: Op,
     value: Value,
@@ -96,7 +96,7 @@ enum Node {
     All(Vec<Node>),
     Any(Vec<Node>),
     Not(Box<Node>),
-    Test(Test),
+    Comparison(Comparison),
 }
 
 /// A parsed `where` expression.
@@ -140,16 +140,16 @@ impl Filter {
     }
 
     fn uses(&self, wanted: &dyn Fn(&Field) -> bool) -> bool {
-        self.any(&mut |test| wanted(&test.field))
+        self.any(&mut |comparison| wanted(&comparison.field))
     }
 
     /// Returns whether any comparison in the expression satisfies the predicate.
-    fn any(&self, wanted: &mut dyn FnMut(&Test) -> bool) -> bool {
-        fn walk(node: &Node, wanted: &mut dyn FnMut(&Test) -> bool) -> bool {
+    fn any(&self, wanted: &mut dyn FnMut(&Comparison) -> bool) -> bool {
+        fn walk(node: &Node, wanted: &mut dyn FnMut(&Comparison) -> bool) -> bool {
             match node {
                 Node::All(nodes) | Node::Any(nodes) => nodes.iter().any(|node| walk(node, wanted)),
                 Node::Not(node) => walk(node, wanted),
-                Node::Test(test) => wanted(test),
+                Node::Comparison(comparison) => wanted(comparison),
             }
         }
         walk(&self.node, wanted)
@@ -158,9 +158,9 @@ impl Filter {
     /// Returns the first peer name in the expression that does not belong to a known peer.
     pub(crate) fn unknown_peer(&self, names: &Names) -> Option<String> {
         let mut found = None;
-        self.any(&mut |test| {
-            let Value::Text(text) = &test.value else { return false };
-            let is_known = test.field != Field::Peer
+        self.any(&mut |comparison| {
+            let Value::Text(text) = &comparison.value else { return false };
+            let is_known = comparison.field != Field::Peer
                 || names.is_empty()
                 || names.values().any(|name| name == text)
                 || parse_peer_id(text).is_ok_and(|peer| peer.to_string() == *text);
@@ -176,11 +176,11 @@ impl Filter {
     pub(crate) fn statuses(&self) -> TrackerStatus {
         fn walk(node: &Node) -> Option<TrackerStatus> {
             match node {
-                Node::Test(Test { field: Field::Status, op: Op::Is, value: Value::Status(status) }) => {
+                Node::Comparison(Comparison { field: Field::Status, op: Op::Is, value: Value::Status(status) }) => {
                     Some(*status)
                 }
                 // Other comparisons and negations do not restrict the status.
-                Node::Test(_) | Node::Not(_) => None,
+                Node::Comparison(_) | Node::Not(_) => None,
                 Node::All(nodes) => nodes.iter().filter_map(walk).min_by_key(|status| status.0.count_ones()),
                 Node::Any(nodes) => nodes
                     .iter()
@@ -194,21 +194,21 @@ impl Filter {
 
     /// Returns whether a pin matches the filter.
     pub(crate) fn matches(&self, subject: &Subject<'_>) -> bool {
-        holds(&self.node, subject)
+        evaluate(&self.node, subject)
     }
 }
 
-fn holds(node: &Node, subject: &Subject<'_>) -> bool {
+fn evaluate(node: &Node, subject: &Subject<'_>) -> bool {
     match node {
-        Node::All(nodes) => nodes.iter().all(|node| holds(node, subject)),
-        Node::Any(nodes) => nodes.iter().any(|node| holds(node, subject)),
-        Node::Not(node) => !holds(node, subject),
-        Node::Test(test) => test.holds(subject),
+        Node::All(nodes) => nodes.iter().all(|node| evaluate(node, subject)),
+        Node::Any(nodes) => nodes.iter().any(|node| evaluate(node, subject)),
+        Node::Not(node) => !evaluate(node, subject),
+        Node::Comparison(comparison) => comparison.evaluate(subject),
     }
 }
 
-impl Test {
-    fn holds(&self, subject: &Subject<'_>) -> bool {
+impl Comparison {
+    fn evaluate(&self, subject: &Subject<'_>) -> bool {
         let Subject { pin, info, names, now, .. } = subject;
         let options = pin.map(|pin| &pin.options);
         let created = pin.map(|pin| pin.timestamp).or(info.map(|info| info.created)).unwrap_or(Time::ZERO);
@@ -239,18 +239,18 @@ impl Test {
                 }
             }),
             Field::Peer => {
-                let is_it = |peer: &PeerId| {
-                    names.get(peer).is_some_and(|name| self.positive(name))
-                        || self.positive(&peer.to_string())
+                let is_wanted = |peer: &PeerId| {
+                    names.get(peer).is_some_and(|name| self.matches_text(name))
+                        || self.matches_text(&peer.to_string())
                 };
                 let peers = pin.map(|pin| &pin.allocations).or(info.map(|info| &info.allocations));
                 let mut peers = peers.into_iter().flatten().flatten().peekable();
-                let has_it = match peers.peek() {
+                let is_allocated = match peers.peek() {
                     // A pin without allocations is pinned on every peer.
-                    None => names.keys().any(is_it),
-                    Some(_) => peers.any(is_it),
+                    None => names.keys().any(is_wanted),
+                    Some(_) => peers.any(is_wanted),
                 };
-                has_it == matches!(self.op, Op::Is | Op::Matches)
+                is_allocated == matches!(self.op, Op::Is | Op::Matches)
             }
             Field::Created => !created.is_zero() && self.number(created.unix_nanos()),
             Field::Age => !created.is_zero() && self.number(now.unix_nanos() - created.unix_nanos()),
@@ -280,16 +280,16 @@ impl Test {
     }
 
     /// Returns whether `text` equals or matches the value, ignoring any negation in the operator.
-    fn positive(&self, text: &str) -> bool {
+    fn matches_text(&self, text: &str) -> bool {
         match &self.value {
             Value::Text(value) => text == value,
-            Value::Expression(value) => value.is_match(text),
+            Value::Pattern(value) => value.is_match(text),
             _ => false,
         }
     }
 
     fn text(&self, text: &str) -> bool {
-        self.positive(text) == matches!(self.op, Op::Is | Op::Matches)
+        self.matches_text(text) == matches!(self.op, Op::Is | Op::Matches)
     }
 
     fn number(&self, number: i64) -> bool {
@@ -298,7 +298,7 @@ impl Test {
             Op::Is => number == value,
             Op::IsNot => number != value,
             Op::Less => number < value,
-            Op::More => number > value,
+            Op::Greater => number > value,
             Op::AtMost => number <= value,
             Op::AtLeast => number >= value,
             Op::Matches | Op::MatchesNot => false,
@@ -321,7 +321,7 @@ impl Token {
             Self::Open => "(".into(),
             Self::Close => ")".into(),
             Self::Op(op) => OPS.iter().rfind(|(_, known)| known == op).map_or("", |(text, _)| text).into(),
-            Self::Text(text, _) => format!("\"{}\"", brief(text, 60)),
+            Self::Text(text, _) => format!("\"{}\"", excerpt(text, 60)),
         }
     }
 }
@@ -336,7 +336,7 @@ fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
         let (mut at, mut is_value) = (0, matches!(found.last(), Some(Token::Op(_))));
         let mut n_open = 0;
         while let Some(&(c, is_quoted)) = chars.get(at) {
-            if text.is_none() && word.empties.contains(&at) {
+            if text.is_none() && word.empty_quotes.contains(&at) {
                 text = Some((String::new(), true));
             }
             let bare: String =
@@ -365,7 +365,7 @@ fn tokens(words: &[Word]) -> Result<Vec<Token>, String> {
             *quoted |= is_quoted;
             at += 1;
         }
-        if text.is_none() && word.empties.contains(&at) {
+        if text.is_none() && word.empty_quotes.contains(&at) {
             text = Some((String::new(), true));
         }
         found.extend(text.map(|(text, quoted)| Token::Text(text, quoted)));
@@ -381,12 +381,12 @@ struct Parser {
 
 impl Parser {
     fn word(&mut self, word: &str) -> bool {
-        let is_it =
+        let is_wanted =
             matches!(self.tokens.last(), Some(Token::Text(text, false)) if text.eq_ignore_ascii_case(word));
-        if is_it {
+        if is_wanted {
             self.tokens.pop();
         }
-        is_it
+        is_wanted
     }
 
     fn any(&mut self) -> Result<Node, String> {
@@ -420,13 +420,13 @@ impl Parser {
             }
             node
         } else {
-            Node::Test(self.test()?)
+            Node::Comparison(self.comparison()?)
         };
         self.depth -= 1;
         Ok(node)
     }
 
-    fn test(&mut self) -> Result<Test, String> {
+    fn comparison(&mut self) -> Result<Comparison, String> {
         let name = match self.tokens.pop() {
             Some(Token::Text(name, _)) => name,
             Some(token) => return Err(format!("{} stands where a field is expected", token.shown())),
@@ -442,7 +442,7 @@ impl Parser {
             _ => return Err(format!("{name} is compared with nothing")),
         };
         let value = value(&field, &name, op, text)?;
-        Ok(Test { field, op, value })
+        Ok(Comparison { field, op, value })
     }
 }
 
@@ -464,24 +464,24 @@ fn field(name: &str) -> Result<Field, String> {
         lower if lower.starts_with("meta.") => Field::Meta(name["meta.".len()..].to_owned()),
         _ => {
             let known = FIELDS.map(|(name, _)| name).join(", ");
-            return Err(format!("there is no field \"{}\"; there are {known}", brief(name, 40)));
+            return Err(format!("there is no field \"{}\"; there are {known}", excerpt(name, 40)));
         }
     })
 }
 
 fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, String> {
-    let is_order = matches!(op, Op::Less | Op::More | Op::AtMost | Op::AtLeast);
+    let is_order = matches!(op, Op::Less | Op::Greater | Op::AtMost | Op::AtLeast);
     let is_match = matches!(op, Op::Matches | Op::MatchesNot);
-    let shown = brief(&text, 60);
+    let shown = excerpt(&text, 60);
     let value = match field {
         Field::Created | Field::Expires if text != "never" => {
-            let time = moment(&text).ok_or_else(|| {
+            let time = parse_date(&text).ok_or_else(|| {
                 format!("\"{shown}\" is no date: {name} takes 2026-01-31 or 2026-01-31T10:00:00Z")
             })?;
             Value::Nanos(time.unix_nanos())
         }
         Field::Age => Value::Nanos(
-            nanos(&text).ok_or_else(|| format!("\"{shown}\" is no span: {name} takes 30m, 12h, 7d"))?,
+            parse_duration_nanos(&text).ok_or_else(|| format!("\"{shown}\" is no span: {name} takes 30m, 12h, 7d"))?,
         ),
         Field::Min | Field::Max => {
             Value::Number(text.parse().map_err(|_| format!("\"{shown}\" is no number, which {name} is"))?)
@@ -494,7 +494,7 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
                 format!("there is no status \"{shown}\"; there are {}", known.join(", "))
             })?)
         }
-        _ if is_match => return Ok(Value::Expression(Box::new(expression(&text)?))),
+        _ if is_match => return Ok(Value::Pattern(Box::new(expression(&text)?))),
         _ if is_order => return Err(format!("{name} is a text: = and ~ compare it")),
         _ => Value::Text(text),
     };
@@ -505,18 +505,18 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
 }
 
 /// Parses a date with an optional time. The time zone defaults to UTC.
-fn moment(text: &str) -> Option<Time> {
-    let whole = match text.len() {
+fn parse_date(text: &str) -> Option<Time> {
+    let timestamp = match text.len() {
         10 => format!("{text}T00:00:00Z"),
         16 => format!("{}:00Z", text.replace(' ', "T")),
         19 => format!("{}Z", text.replace(' ', "T")),
         _ => text.to_owned(),
     };
-    Time::parse_rfc3339(&whole).ok()
+    Time::parse_rfc3339(&timestamp).ok()
 }
 
 /// Parses a duration such as `30s`, `30m`, `12h`, `7d` or `2w` into nanoseconds.
-pub(crate) fn nanos(text: &str) -> Option<i64> {
+pub(crate) fn parse_duration_nanos(text: &str) -> Option<i64> {
     let at = text.find(|c: char| !c.is_ascii_digit())?;
     let n: i64 = text[..at].parse().ok()?;
     let seconds = match &text[at..] {

@@ -77,7 +77,7 @@ fn pins_match_by_every_field() {
 }
 
 #[test]
-fn what_has_to_be_asked_for_follows_from_the_expression() {
+fn filter_reports_the_data_it_needs() {
     let needs = |text: &str| {
         let filter = parse(text).unwrap();
         (filter.needs_status(), filter.needs_pin(), filter.statuses())
@@ -91,7 +91,7 @@ fn what_has_to_be_asked_for_follows_from_the_expression() {
 }
 
 #[test]
-fn mistakes_are_named() {
+fn invalid_expressions_have_specific_errors() {
     for (text, expected) in [
         ("", "nothing follows where: try where status=error"),
         ("nmae=x", "there is no field \"nmae\"; there are name, cid, status"),

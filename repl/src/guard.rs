@@ -5,29 +5,29 @@ use cluster_compat::types::{parse_cid, parse_peer_id};
 use crate::cli::table::Run;
 use crate::commands::{self, Action};
 use crate::parse::Word;
-use crate::session::{Asks, Done, Fault, Session};
-use crate::view::{Names, brief};
+use crate::session::{ConfirmPolicy, CommandResult, CommandError, Session};
+use crate::view::{Names, excerpt};
 
 /// Checks that required arguments are present and that CID arguments are valid.
-pub(crate) fn check_arguments(run: &Run) -> Done {
+pub(crate) fn check_arguments(run: &Run) -> CommandResult {
     let args: Vec<String> = run.args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let name = run.path.join(" ");
     let is_cid = |text: &str| match parse_cid(text) {
         Ok(_) => Ok(()),
         Err(cause) => {
             let cause = cause.trim_start_matches("invalid cid: ").to_owned();
-            Err(Fault::Usage(format!("{name}: \"{}\" is no CID: {cause}", brief(text, 60))))
+            Err(CommandError::Usage(format!("{name}: \"{}\" is no CID: {cause}", excerpt(text, 60))))
         }
     };
     match run.path[..] {
         ["status" | "recover" | "repin"] | ["orphans", "rm"] => args.iter().try_for_each(|text| is_cid(text)),
-        ["pin", "edit"] if args.is_empty() => Err(Fault::Usage("pin edit: a CID is needed".into())),
+        ["pin", "edit"] if args.is_empty() => Err(CommandError::Usage("pin edit: a CID is needed".into())),
         ["pin", "ls" | "edit"] => args.first().map_or(Ok(()), |text| is_cid(text)),
         ["pin", "add" | "rm"] if args.is_empty() => {
-            Err(Fault::Usage(format!("{name}: a CID or a path is needed")))
+            Err(CommandError::Usage(format!("{name}: a CID or a path is needed")))
         }
         ["pin", "update"] if args.len() < 2 => {
-            Err(Fault::Usage("pin update: the existing CID and the new one are needed".into()))
+            Err(CommandError::Usage("pin update: the existing CID and the new one are needed".into()))
         }
         ["pin", "update"] if !args[0].contains('/') => is_cid(&args[0]),
         ["pin", "add" | "rm"] => args.iter().try_for_each(|text| {
@@ -35,14 +35,14 @@ pub(crate) fn check_arguments(run: &Run) -> Done {
             if is_path { Ok(()) } else { is_cid(text) }
         }),
         ["peers", "rm" | "drain" | "undrain"] if args.is_empty() => {
-            Err(Fault::Usage(format!("{name}: a peer is needed")))
+            Err(CommandError::Usage(format!("{name}: a peer is needed")))
         }
         _ => Ok(()),
     }
 }
 
 /// Formats a count with its noun, for example `1 pin` or `3 pins`.
-pub(crate) fn counted(n: usize, what: &str) -> String {
+pub(crate) fn pluralize(n: usize, what: &str) -> String {
     if n == 1 { format!("{n} {what}") } else { format!("{n} {what}s") }
 }
 
@@ -55,7 +55,7 @@ fn question(run: &Run, names: &Names) -> Option<String> {
     let whose = if local { "the contacted peer" } else { "every peer" };
     match run.path[..] {
         ["pin", "rm"] if run.args.len() > 1 => {
-            Some(format!("Unpin {}: their content may be deleted", counted(run.args.len(), "item")))
+            Some(format!("Unpin {}: their content may be deleted", pluralize(run.args.len(), "item")))
         }
         ["orphans", "rm"] if run.args.is_empty() => {
             Some(format!("Unpin all that the cluster has left behind, on {whose}"))
@@ -73,23 +73,23 @@ fn question(run: &Run, names: &Names) -> Option<String> {
 }
 
 /// Asks for confirmation if the command is destructive or affects many pins.
-pub(crate) fn ask(session: &mut Session, run: &Run) -> Done {
-    question(run, &session.host().live.known().names).map_or(Ok(()), |question| confirm(session, &question))
+pub(crate) fn ask(session: &mut Session, run: &Run) -> CommandResult {
+    question(run, &session.host().cache.snapshot().names).map_or(Ok(()), |question| confirm(session, &question))
 }
 
 /// Asks for confirmation before `| each` runs a write command on `n` CIDs.
-pub(crate) fn each(session: &mut Session, run: &Run, n: usize) -> Done {
+pub(crate) fn each(session: &mut Session, run: &Run, n: usize) -> CommandResult {
     if n == 0 || !commands::writes(&run.path) || run.flags.bool(commands::DRY_RUN) {
         return Ok(());
     }
-    confirm(session, &format!("Run {} for {}", run.path.join(" "), counted(n, "pin")))
+    confirm(session, &format!("Run {} for {}", run.path.join(" "), pluralize(n, "pin")))
 }
 
 /// Asks for confirmation before `@all` runs a write command on every connected peer.
-pub(crate) fn all(session: &mut Session, words: &[Word]) -> Done {
+pub(crate) fn all(session: &mut Session, words: &[Word]) -> CommandResult {
     match commands::resolve(&session.app, words) {
         Ok(Action::Run(run)) if commands::writes(&run.path) && !run.flags.bool(commands::DRY_RUN) => {
-            let n = counted(session.hosts.len(), "peer");
+            let n = pluralize(session.hosts.len(), "peer");
             confirm(session, &format!("Run {} through each of {n}", run.path.join(" ")))
         }
         _ => Ok(()),
@@ -97,17 +97,17 @@ pub(crate) fn all(session: &mut Session, words: &[Word]) -> Done {
 }
 
 /// Asks the user a yes/no question and fails unless the reply is yes. In a script, `--yes` decides the reply.
-pub(crate) fn confirm(session: &mut Session, question: &str) -> Done {
+pub(crate) fn confirm(session: &mut Session, question: &str) -> CommandResult {
     let is_yes = match session.asks {
-        Asks::Unattended(true) => true,
-        Asks::Unattended(false) => {
-            return Err(Fault::Message(format!("{question}: nobody can be asked here, so it takes --yes")));
+        ConfirmPolicy::Automatic(true) => true,
+        ConfirmPolicy::Automatic(false) => {
+            return Err(CommandError::Message(format!("{question}: nobody can be asked here, so it takes --yes")));
         }
-        Asks::Terminal => {
-            session.screen.rest();
-            session.screen.echo();
+        ConfirmPolicy::Terminal => {
+            session.screen.clear_progress();
+            session.screen.restore_echo();
             crate::editor::ask(&format!("{question}? [y/N] "))
         }
     };
-    if is_yes { Ok(()) } else { Err(Fault::Message("nothing was done".into())) }
+    if is_yes { Ok(()) } else { Err(CommandError::Message("nothing was done".into())) }
 }

@@ -6,12 +6,12 @@ use crate::answer::essence;
 use crate::cli::help;
 use crate::cli::table::{App, Command};
 use crate::pipe::STAGES;
-use crate::session::Fault;
-use crate::view::brief;
+use crate::session::CommandError;
+use crate::view::excerpt;
 use crate::{commands, own};
 
 /// Returns the help page of the command at `path`, or the overview if `path` is empty.
-pub(crate) fn page(app: &App, path: &[String]) -> Result<String, Fault> {
+pub(crate) fn page(app: &App, path: &[String]) -> Result<String, CommandError> {
     let mut found: Vec<&Command> = Vec::new();
     let mut commands = &app.commands;
     for name in path {
@@ -21,7 +21,7 @@ pub(crate) fn page(app: &App, path: &[String]) -> Result<String, Fault> {
             }
             let near = commands::nearest(name, commands.iter().map(|command| command.name));
             let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-            return Err(Fault::Usage(format!("there is no help about {}{near}", brief(name, 40))));
+            return Err(CommandError::Usage(format!("there is no help about {}{near}", excerpt(name, 40))));
         };
         found.push(command);
         commands = &command.commands;
@@ -42,7 +42,7 @@ fn row(group: &str, command: &Command) -> (String, String) {
 }
 
 /// The one ctl command that the overview lists with its summary, because most troubleshooting starts with it.
-const WITH_USE: &str = "why";
+const FEATURED_COMMAND: &str = "why";
 
 /// Renders the command overview, which fits 80 columns by 24 lines. Commands of ctl and session commands are listed by
 /// name only, and the other commands with their summaries.
@@ -53,13 +53,13 @@ fn overview(app: &App) -> String {
         found.collect::<Vec<_>>().join(" ")
     };
     let in_ctl = |command: &Command| {
-        ctl.commands.iter().find(|known| known.name == command.name && known.name != WITH_USE)
+        ctl.commands.iter().find(|known| known.name == command.name && known.name != FEATURED_COMMAND)
     };
     let is_of_ctl = |command: &Command| in_ctl(command).is_some();
     let is_in_its_help = |command: &Command| in_ctl(command).is_some_and(|known| !known.hidden);
     let is_hidden_there = |command: &Command| in_ctl(command).is_some_and(|known| known.hidden);
-    let is_of_the_session = |command: &Command| own::SESSION.contains(&command.name);
-    let others = app.commands.iter().filter(|command| !is_of_ctl(command) && !is_of_the_session(command));
+    let is_session_command = |command: &Command| own::SESSION_COMMANDS.contains(&command.name);
+    let others = app.commands.iter().filter(|command| !is_of_ctl(command) && !is_session_command(command));
     let others: Vec<_> = others.map(|command| (command.name.to_owned(), command.usage.to_owned())).collect();
     let stages: Vec<&str> = STAGES.iter().map(|(name, ..)| *name).collect();
     format!(
@@ -68,7 +68,7 @@ fn overview(app: &App) -> String {
         names(&is_in_its_help),
         names(&is_hidden_there),
         help::aligned(&others),
-        names(&is_of_the_session),
+        names(&is_session_command),
         stages.join(" ")
     )
 }
@@ -78,7 +78,7 @@ fn leaf(path: &[&Command]) -> String {
     let Some(command) = path.last() else { return String::new() };
     let names: Vec<&str> = path.iter().map(|command| command.name).collect();
     let mut flags = help::options(command.flags.iter());
-    if commands::rehearses(&names) {
+    if commands::supports_dry_run(&names) {
         flags.push(("--dry-run".to_owned(), "print the requests instead of sending them".to_owned()));
     }
     let bracket = if flags.is_empty() { "" } else { " [FLAGS]" };
@@ -94,18 +94,18 @@ fn leaf(path: &[&Command]) -> String {
 }
 
 /// Formats the error of a failed API call, with a suggestion for what to try next.
-pub(crate) fn of_call(error: &client::Error) -> String {
+pub(crate) fn describe_call_error(error: &client::Error) -> String {
     match error.code {
         401 => "the peer wants credentials: --basic-auth USER:PASSWORD, or --token".to_owned(),
         0 if !error.message.contains("\": dial ") => {
             format!("the peer cannot be reached: {}; is it running?", essence(&error.message))
         }
-        _ => of_message(&error.message),
+        _ => with_suggestion(&error.message),
     }
 }
 
 /// Appends a suggestion for what to try next to a recognized error message.
-pub(crate) fn of_message(message: &str) -> String {
+pub(crate) fn with_suggestion(message: &str) -> String {
     // Example input: `Get "http://127.0.0.1:9094/id": dial tcp 127.0.0.1:9094: connect: connection refused`.
     if let Some((_, cause)) = message.split_once("\": dial ") {
         let cause = cause.strip_prefix("tcp ").or(cause.strip_prefix("unix ")).unwrap_or(cause);
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_has_a_page_without_the_name_of_a_program() {
+    fn every_command_has_a_help_page_without_the_ctl_program_name() {
         let app = commands::app();
         let text = overview(&app);
         assert!(text.lines().all(|line| line.chars().count() <= 80) && text.lines().count() < 24, "{text}");
@@ -147,13 +147,13 @@ mod tests {
         let refused =
             "Get \"http://127.0.0.1:9094/id\": dial tcp 127.0.0.1:9094: connect: connection refused";
         assert_eq!(
-            of_message(refused),
+            with_suggestion(refused),
             "the peer cannot be reached at 127.0.0.1:9094: connection refused; is it running?"
         );
-        assert_eq!(of_message("no"), "no");
+        assert_eq!(with_suggestion("no"), "no");
         let reset = "Get \"http://127.0.0.1:1/id\": connection reset by peer".to_owned();
         assert_eq!(
-            of_call(&client::Error { code: 0, message: reset }),
+            describe_call_error(&client::Error { code: 0, message: reset }),
             "the peer cannot be reached: connection reset by peer; is it running?"
         );
     }

@@ -8,19 +8,19 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::editor::{Line, Read, Surroundings};
+use crate::editor::{Line, Input, CompletionState};
 use crate::escape::clean;
 use crate::session::Session;
 use crate::{banner, guard, parse};
 
 /// How long the first prompt waits for the banner. A later banner is printed above the prompt.
-const BANNER_WAIT: Duration = Duration::from_millis(20);
+const BANNER_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Timeout for the check, before each prompt, whether an offline peer is reachable again.
-const PROBE_WAIT: Duration = Duration::from_millis(150);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// A second Ctrl-C within this interval exits the shell.
-const LEAVE_WITHIN: Duration = Duration::from_secs(1);
+const DOUBLE_INTERRUPT_WINDOW: Duration = Duration::from_secs(1);
 
 /// Maximum number of pasted commands that run without confirmation.
 const MAX_PASTED: usize = 20;
@@ -38,25 +38,25 @@ pub(crate) fn interact(
         signal(SignalKind::interrupt())
     };
     let mut interrupts = interrupts.map_err(|error| format!("listening for Ctrl-C: {error}"))?;
-    greet(runtime, &mut session, &mut line);
+    print_banner(runtime, &mut session, &mut line);
     let mut interrupted_at: Option<Instant> = None;
     loop {
-        runtime.block_on(look_back(&mut session));
-        let around = Surroundings {
-            live: Some(session.host().live.clone()),
+        runtime.block_on(refresh_host(&mut session));
+        let completion_state = CompletionState {
+            cache: Some(session.host().cache.clone()),
             hosts: session.hosts.iter().map(|host| host.name.clone()).collect(),
         };
-        let text = match line.read(&session.prompt(), around) {
-            Read::Line(text) => text,
-            Read::Interrupted => {
-                if interrupted_at.is_some_and(|at| at.elapsed() < LEAVE_WITHIN) {
+        let text = match line.read(&session.prompt(), completion_state) {
+            Input::Line(text) => text,
+            Input::Interrupted => {
+                if interrupted_at.is_some_and(|at| at.elapsed() < DOUBLE_INTERRUPT_WINDOW) {
                     return Ok(());
                 }
                 interrupted_at = Some(Instant::now());
                 session.screen.print("Ctrl-C again, or Ctrl-D, leaves\n");
                 continue;
             }
-            Read::End => {
+            Input::End => {
                 session.screen.print("\n");
                 return Ok(());
             }
@@ -68,20 +68,20 @@ pub(crate) fn interact(
                 continue;
             }
         }
-        session.typed = line.remembered();
-        session.screen.hush();
+        session.history = line.history();
+        session.screen.disable_echo();
         let outcome = runtime.block_on(async {
             // Discard interrupts that arrived before this line started.
             while interrupts.recv().now_or_never().is_some() {}
             session.run_until(&text, interrupts.recv().map(drop)).await
         });
-        session.screen.rest();
-        session.screen.echo();
+        session.screen.clear_progress();
+        session.screen.restore_echo();
         match outcome {
             Some(None) => return Ok(()),
             Some(Some(_)) => {}
             None => {
-                if interrupted_at.is_some_and(|at| at.elapsed() < LEAVE_WITHIN) {
+                if interrupted_at.is_some_and(|at| at.elapsed() < DOUBLE_INTERRUPT_WINDOW) {
                     return Ok(());
                 }
                 interrupted_at = Some(Instant::now());
@@ -92,7 +92,7 @@ pub(crate) fn interact(
 }
 
 /// Prints the banner. If the peer responds slowly, the banner is printed above the prompt when it arrives.
-fn greet(runtime: &Handle, session: &mut Session, line: &mut Line) {
+fn print_banner(runtime: &Handle, session: &mut Session, line: &mut Line) {
     let _context = runtime.enter();
     let client = session.host().client.clone();
     let (tx, mut rx) = mpsc::channel(1);
@@ -101,12 +101,12 @@ fn greet(runtime: &Handle, session: &mut Session, line: &mut Line) {
         let _ = tx.send(banner::lines(&client).await).await;
     };
     session.background.spawn(task);
-    session.host().live.renew(&session.host().client);
-    match runtime.block_on(async { tokio::time::timeout(BANNER_WAIT, rx.recv()).await }) {
+    session.host().cache.refresh(&session.host().client);
+    match runtime.block_on(async { tokio::time::timeout(BANNER_TIMEOUT, rx.recv()).await }) {
         Ok(Some(Ok(text))) => drop(session.screen.print(&text)),
         Ok(Some(Err(text))) => {
-            session.complain(&text);
-            session.hosts[0].is_reached = false;
+            session.print_error(&text);
+            session.hosts[0].is_reachable = false;
         }
         _ => {
             let Some(mut print) = line.printer() else { return };
@@ -123,17 +123,17 @@ fn greet(runtime: &Handle, session: &mut Session, line: &mut Line) {
 }
 
 /// Checks whether an offline peer is reachable again, and refreshes the cache of a reachable peer.
-async fn look_back(session: &mut Session) {
+async fn refresh_host(session: &mut Session) {
     let current = session.current;
     let host = &mut session.hosts[current];
-    if !host.is_reached {
-        let answer = tokio::time::timeout(PROBE_WAIT, host.client.version()).await;
-        host.is_reached = matches!(answer, Ok(Ok(_)));
-        if host.is_reached {
-            host.live.outdate();
+    if !host.is_reachable {
+        let answer = tokio::time::timeout(PROBE_TIMEOUT, host.client.version()).await;
+        host.is_reachable = matches!(answer, Ok(Ok(_)));
+        if host.is_reachable {
+            host.cache.invalidate();
         }
     }
-    if host.is_reached {
-        host.live.renew(&host.client);
+    if host.is_reachable {
+        host.cache.refresh(&host.client);
     }
 }

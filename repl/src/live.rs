@@ -23,89 +23,89 @@ pub(crate) const MAX_PINS: usize = 10_000;
 const PINS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Age after which the cached pins are refreshed.
-const MAX_AGE: Duration = Duration::from_secs(30);
+const PINS_MAX_AGE: Duration = Duration::from_secs(30);
 
 /// Age after which the cached peer names are refreshed. It is short because the responses are small.
-const MAX_AGE_OF_NAMES: Duration = Duration::from_secs(3);
+const NAMES_MAX_AGE: Duration = Duration::from_secs(3);
 
 /// How long a command waits for the first fetch of peer names.
 const NAMES_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A snapshot of the cached peer names and pins.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Known {
+pub(crate) struct CacheSnapshot {
     /// Peer names by peer ID.
     pub(crate) names: Names,
     /// Whether at least one fetch of the peer names has finished, successfully or not.
-    pub(crate) has_asked: bool,
+    pub(crate) has_fetched_names: bool,
     /// The CID and name of up to [`MAX_PINS`] pins.
     pub(crate) pins: Arc<Vec<(String, String)>>,
 }
 
 /// The cache of peer names and pins for one connection. Clones share the same cache.
 #[derive(Clone)]
-pub(crate) struct Live {
-    known: Arc<watch::Sender<Known>>,
+pub(crate) struct Cache {
+    snapshot: Arc<watch::Sender<CacheSnapshot>>,
     /// The refresh state. The lock is never held across an `await`.
-    fetching: Arc<Mutex<Fetching>>,
+    state: Arc<Mutex<RefreshState>>,
 }
 
 /// The start time of the latest refresh of each kind, and the running refresh tasks.
 #[derive(Default)]
-struct Fetching {
+struct RefreshState {
     names_at: Option<Instant>,
     pins_at: Option<Instant>,
     tasks: JoinSet<()>,
 }
 
-impl Live {
+impl Cache {
     pub(crate) fn new() -> Self {
-        Self { known: Arc::new(watch::channel(Known::default()).0), fetching: Arc::default() }
+        Self { snapshot: Arc::new(watch::channel(CacheSnapshot::default()).0), state: Arc::default() }
     }
 
     /// Returns the cached data without waiting.
-    pub(crate) fn known(&self) -> Known {
-        self.known.borrow().clone()
+    pub(crate) fn snapshot(&self) -> CacheSnapshot {
+        self.snapshot.borrow().clone()
     }
 
     /// Starts background refreshes of the peer names and pins if they are stale.
-    pub(crate) fn renew(&self, client: &RestClient) {
-        self.renew_names(client);
-        let mut fetching = self.lock();
-        if is_due(&mut fetching.pins_at, MAX_AGE) {
-            fetching.tasks.spawn(fetch_pins(client.clone(), Arc::clone(&self.known)));
+    pub(crate) fn refresh(&self, client: &RestClient) {
+        self.refresh_names(client);
+        let mut state = self.lock();
+        if is_due(&mut state.pins_at, PINS_MAX_AGE) {
+            state.tasks.spawn(fetch_pins(client.clone(), Arc::clone(&self.snapshot)));
         }
     }
 
     /// Starts a background refresh of only the peer names if they are stale. Scripts do not need the cached pins.
-    fn renew_names(&self, client: &RestClient) {
-        let mut fetching = self.lock();
+    fn refresh_names(&self, client: &RestClient) {
+        let mut state = self.lock();
         // Reap the refresh tasks that have finished.
-        while fetching.tasks.try_join_next().is_some() {}
-        if is_due(&mut fetching.names_at, MAX_AGE_OF_NAMES) {
-            fetching.tasks.spawn(fetch_names(client.clone(), Arc::clone(&self.known)));
+        while state.tasks.try_join_next().is_some() {}
+        if is_due(&mut state.names_at, NAMES_MAX_AGE) {
+            state.tasks.spawn(fetch_names(client.clone(), Arc::clone(&self.snapshot)));
         }
     }
 
     /// Marks the cached data as stale, so that the next refresh fetches it again.
-    pub(crate) fn outdate(&self) {
-        let mut fetching = self.lock();
-        (fetching.names_at, fetching.pins_at) = (None, None);
+    pub(crate) fn invalidate(&self) {
+        let mut state = self.lock();
+        (state.names_at, state.pins_at) = (None, None);
     }
 
     /// Returns the peer names, waiting briefly if they have never been fetched.
     pub(crate) async fn names(&self, client: &RestClient) -> Names {
-        self.renew_names(client);
-        let mut changes = self.known.subscribe();
-        let first = changes.wait_for(|known| known.has_asked);
+        self.refresh_names(client);
+        let mut changes = self.snapshot.subscribe();
+        let first = changes.wait_for(|snapshot| snapshot.has_fetched_names);
         match tokio::time::timeout(NAMES_TIMEOUT, first).await {
-            Ok(Ok(known)) => Arc::clone(&known.names),
+            Ok(Ok(snapshot)) => Arc::clone(&snapshot.names),
             _ => Names::default(),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Fetching> {
-        self.fetching.lock()
+    fn lock(&self) -> MutexGuard<'_, RefreshState> {
+        self.state.lock()
     }
 }
 
@@ -118,28 +118,28 @@ fn is_due(at: &mut Option<Instant>, age: Duration) -> bool {
     is_due
 }
 
-impl Known {
+impl CacheSnapshot {
     /// Fetches the peer names and pins once, keeping whatever arrives within `limit`.
     pub(crate) async fn within(client: &RestClient, limit: Duration) -> Self {
-        let known = Arc::new(watch::channel(Self::default()).0);
-        let names = tokio::time::timeout(limit, fetch_names(client.clone(), Arc::clone(&known)));
+        let snapshot = Arc::new(watch::channel(Self::default()).0);
+        let names = tokio::time::timeout(limit, fetch_names(client.clone(), Arc::clone(&snapshot)));
         let pins = pins(client).take_until(Box::pin(tokio::time::sleep(limit)));
         let (_, pins) = tokio::join!(names, pins.collect::<Vec<_>>());
-        let names = Arc::clone(&known.borrow().names);
-        Self { names, has_asked: true, pins: Arc::new(pins) }
+        let names = Arc::clone(&snapshot.borrow().names);
+        Self { names, has_fetched_names: true, pins: Arc::new(pins) }
     }
 }
 
-async fn fetch_names(client: RestClient, known: Arc<watch::Sender<Known>>) {
+async fn fetch_names(client: RestClient, snapshot: Arc<watch::Sender<CacheSnapshot>>) {
     // The names of offline peers come from the alerts about their expired ping metrics.
     let (pings, alerts) = tokio::join!(client.metrics("ping"), client.alerts());
     let mut pings = pings.ok().flatten().unwrap_or_default();
-    let gone = alerts.ok().flatten().unwrap_or_default().into_iter().map(|alert| alert.metric);
-    pings.extend(gone.filter(|metric| metric.name == "ping"));
-    known.send_modify(|known| {
-        let mut all = HashMap::clone(&known.names);
+    let expired = alerts.ok().flatten().unwrap_or_default().into_iter().map(|alert| alert.metric);
+    pings.extend(expired.filter(|metric| metric.name == "ping"));
+    snapshot.send_modify(|snapshot| {
+        let mut all = HashMap::clone(&snapshot.names);
         all.extend(names(&pings));
-        (known.has_asked, known.names) = (true, Arc::new(all));
+        (snapshot.has_fetched_names, snapshot.names) = (true, Arc::new(all));
     });
 }
 
@@ -149,9 +149,9 @@ fn pins(client: &RestClient) -> impl Stream<Item = (String, String)> + use<> {
     pins.map(|pin| (pin.cid.to_string(), clean(&pin.options.name).into_owned()))
 }
 
-async fn fetch_pins(client: RestClient, known: Arc<watch::Sender<Known>>) {
+async fn fetch_pins(client: RestClient, snapshot: Arc<watch::Sender<CacheSnapshot>>) {
     if let Ok(pins) = tokio::time::timeout(PINS_TIMEOUT, pins(&client).collect::<Vec<_>>()).await {
-        known.send_modify(|known| known.pins = Arc::new(pins));
+        snapshot.send_modify(|snapshot| snapshot.pins = Arc::new(pins));
     }
 }
 

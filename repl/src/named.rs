@@ -6,23 +6,23 @@ use cluster_compat::types::{Cid, PeerId, Pin, PinQuery, cid_begins, parse_cid, p
 use futures::StreamExt as _;
 
 use crate::cli::table::Run;
-use crate::session::{Fault, Session};
-use crate::view::{Names, brief};
+use crate::session::{CommandError, Session};
+use crate::view::{Names, excerpt};
 
 /// Maximum number of CIDs listed in the error for an ambiguous argument.
-const MAX_NAMED: usize = 5;
+const MAX_LISTED: usize = 5;
 
 /// Replaces names and abbreviations in a command's arguments with full CIDs and peer IDs. `pin rm` and `pin update`
 /// accept abbreviated CIDs but not pin names.
-pub(crate) async fn whole(session: &mut Session, run: &Run) -> Result<Run, Fault> {
+pub(crate) async fn resolve_arguments(session: &mut Session, run: &Run) -> Result<Run, CommandError> {
     match run.path[..] {
-        ["peers", "rm" | "drain" | "undrain" | "replace"] => return with_peers(session, run).await,
+        ["peers", "rm" | "drain" | "undrain" | "replace"] => return resolve_peers(session, run).await,
         ["add"] | ["pin", "add"] if !run.flags.string("allocations").is_empty() => {
-            return with_peers(session, run).await;
+            return resolve_peers(session, run).await;
         }
         _ => {}
     }
-    let moved = if run.path == ["pin", "move"] { Some(with_peers(session, run).await?) } else { None };
+    let moved = if run.path == ["pin", "move"] { Some(resolve_peers(session, run).await?) } else { None };
     let run = moved.as_ref().unwrap_or(run);
     let takes_names = match run.path[..] {
         ["why" | "status" | "recover" | "repin"] | ["pin", "ls" | "edit" | "move"] | ["moves", "cancel"] => {
@@ -39,46 +39,46 @@ pub(crate) async fn whole(session: &mut Session, run: &Run) -> Result<Run, Fault
             args.push(arg.clone());
             continue;
         }
-        args.push(search(session, &text, is_short).await?.to_string().into());
+        args.push(resolve_pin(session, &text, is_short).await?.to_string().into());
     }
     Ok(clone(run, args))
 }
 
 /// Replaces peer names and abbreviated IDs in a command's arguments or flags with full peer IDs.
-async fn with_peers(session: &Session, run: &Run) -> Result<Run, Fault> {
-    let names = session.host().live.names(&session.host().client).await;
+async fn resolve_peers(session: &Session, run: &Run) -> Result<Run, CommandError> {
+    let names = session.host().cache.names(&session.host().client).await;
     let id = |text: &str| peer(text, &names).map(|id| id.to_string());
-    let mut whole = clone(run, run.args.clone());
+    let mut resolved = clone(run, run.args.clone());
     if run.path[0] == "peers" {
         let ids = run.args.iter().map(|arg| id(&arg.to_string_lossy()).map(OsString::from));
-        whole.args = ids.collect::<Result<_, _>>()?;
+        resolved.args = ids.collect::<Result<_, _>>()?;
     } else if run.path == ["pin", "move"] {
         for flag in ["to", "from"].into_iter().filter(|flag| !run.flags.string(flag).is_empty()) {
-            whole.flags.put(flag, id(run.flags.string(flag))?);
+            resolved.flags.put(flag, id(run.flags.string(flag))?);
         }
     } else {
         let texts = run.flags.string("allocations").split(',').filter(|text| !text.is_empty());
         let ids: Vec<String> = texts.map(id).collect::<Result<_, _>>()?;
-        whole.flags.put("allocations", ids.join(","));
+        resolved.flags.put("allocations", ids.join(","));
     }
-    Ok(whole)
+    Ok(resolved)
 }
 
 /// Resolves a full peer ID, an abbreviated ID or a peer name to exactly one peer.
-pub(crate) fn peer(text: &str, names: &Names) -> Result<PeerId, Fault> {
+pub(crate) fn peer(text: &str, names: &Names) -> Result<PeerId, CommandError> {
     if let Ok(peer) = parse_peer_id(text) {
         return Ok(peer);
     }
-    let is_it = |id: &PeerId, name: &str| match text.split_once('…') {
+    let is_match = |id: &PeerId, name: &str| match text.split_once('…') {
         Some((start, end)) => {
             let id = id.to_string();
             id.starts_with(start) && id.ends_with(end)
         }
         None => name == text,
     };
-    let meant: Vec<PeerId> = names.iter().filter(|(id, name)| is_it(id, name)).map(|(id, _)| *id).collect();
-    let shown = brief(text, 60);
-    match meant[..] {
+    let matches: Vec<PeerId> = names.iter().filter(|(id, name)| is_match(id, name)).map(|(id, _)| *id).collect();
+    let shown = excerpt(text, 60);
+    match matches[..] {
         [peer] => Ok(peer),
         [] => {
             let mut known: Vec<&str> = names.values().map(String::as_str).collect();
@@ -88,11 +88,11 @@ pub(crate) fn peer(text: &str, names: &Names) -> Result<PeerId, Fault> {
             } else {
                 format!("there are {}", known.join(", "))
             };
-            Err(Fault::Usage(format!("there is no peer {shown}; {known}")))
+            Err(CommandError::Usage(format!("there is no peer {shown}; {known}")))
         }
         _ => {
-            let ids: Vec<String> = meant.iter().map(PeerId::to_string).collect();
-            Err(Fault::Usage(format!(
+            let ids: Vec<String> = matches.iter().map(PeerId::to_string).collect();
+            Err(CommandError::Usage(format!(
                 "{} peers are called {shown}; say which: {}",
                 ids.len(),
                 ids.join(", ")
@@ -106,34 +106,34 @@ fn clone(run: &Run, args: Vec<OsString>) -> Run {
 }
 
 /// Resolves an abbreviated CID or a pin name to exactly one pin.
-async fn search(session: &mut Session, text: &str, is_short: bool) -> Result<Cid, Fault> {
+async fn resolve_pin(session: &mut Session, text: &str, is_short: bool) -> Result<Cid, CommandError> {
     let client = session.host().client.clone();
-    let is_it = |pin: &Pin| if is_short { cid_begins(&pin.cid, text) } else { pin.options.name == text };
+    let is_match = |pin: &Pin| if is_short { cid_begins(&pin.cid, text) } else { pin.options.name == text };
     let mut found: Vec<Cid> = Vec::new();
     let mut pins = client.every_pin(&match is_short {
         true => PinQuery { text: text.to_owned(), ..PinQuery::default() },
         false => PinQuery { name: text.to_owned(), ..PinQuery::default() },
     });
     while let Some(pin) = pins.next().await {
-        let pin = session.reached(pin)?;
-        if is_it(&pin) {
+        let pin = session.track(pin)?;
+        if is_match(&pin) {
             found.push(pin.cid);
         }
-        if found.len() > MAX_NAMED {
+        if found.len() > MAX_LISTED {
             break;
         }
     }
-    let shown = brief(text, 60);
+    let shown = excerpt(text, 60);
     match found[..] {
         [cid] => Ok(cid),
-        [] if is_short => Err(Fault::Usage(format!("no pin has a CID like {shown}"))),
-        [] => Err(Fault::Usage(format!(
+        [] if is_short => Err(CommandError::Usage(format!("no pin has a CID like {shown}"))),
+        [] => Err(CommandError::Usage(format!(
             "\"{shown}\" is no CID and no pin's name; find searches for a part of one"
         ))),
         _ => {
-            let cids: Vec<String> = found.iter().take(MAX_NAMED).map(Cid::to_string).collect();
-            let more = if found.len() > MAX_NAMED { " and more" } else { "" };
-            Err(Fault::Usage(format!("\"{shown}\" means several pins: {}{more}", cids.join(", "))))
+            let cids: Vec<String> = found.iter().take(MAX_LISTED).map(Cid::to_string).collect();
+            let more = if found.len() > MAX_LISTED { " and more" } else { "" };
+            Err(CommandError::Usage(format!("\"{shown}\" means several pins: {}{more}", cids.join(", "))))
         }
     }
 }
@@ -141,17 +141,17 @@ async fn search(session: &mut Session, text: &str, is_short: bool) -> Result<Cid
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::view::cut_middle;
+    use crate::view::truncate_middle;
 
     #[test]
-    fn a_shortened_cid_is_known_by_its_ends() {
+    fn abbreviated_cid_matches_by_prefix_and_suffix() {
         let cid = parse_cid("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN").unwrap();
-        assert!(cid_begins(&cid, &cut_middle(&cid.to_string(), 13)) && cid_begins(&cid, "QmZUL"));
+        assert!(cid_begins(&cid, &truncate_middle(&cid.to_string(), 13)) && cid_begins(&cid, "QmZUL"));
         assert!(!cid_begins(&cid, "QmZULk…x") && !cid_begins(&cid, "mZUL"));
     }
 
     #[test]
-    fn a_peer_is_known_by_its_name_or_id() {
+    fn peers_resolve_by_name_or_id() {
         let ids = [
             "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt",
             "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M",
@@ -162,14 +162,14 @@ mod tests {
             ids.iter().zip(called).map(|(id, name)| (id.parse().unwrap(), name.to_owned())).collect();
         let names = Names::from(names);
         let found = |text: &str| peer(text, &names).map(|id| id.to_string());
-        for text in ["alpha", ids[0], &cut_middle(ids[0], 13)] {
+        for text in ["alpha", ids[0], &truncate_middle(ids[0], 13)] {
             assert_eq!(found(text).as_deref(), Ok(ids[0]), "{text}");
         }
-        let Err(Fault::Usage(several)) = found("twin") else { panic!("one of two was taken") };
+        let Err(CommandError::Usage(several)) = found("twin") else { panic!("an ambiguous name was accepted") };
         assert!(several.starts_with("2 peers are called twin; say which: 12D3"), "{several}");
         assert_eq!(
             found("alp"),
-            Err(Fault::Usage("there is no peer alp; there are alpha, twin, twin".into()))
+            Err(CommandError::Usage("there is no peer alp; there are alpha, twin, twin".into()))
         );
     }
 }

@@ -11,7 +11,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use crate::view::brief;
+use crate::view::excerpt;
 
 /// Maximum length of a line or script. It is enough for about 17,000 CIDs.
 pub(crate) const MAX_LINE_BYTES: usize = 1024 * 1024;
@@ -22,14 +22,14 @@ pub(crate) struct Word {
     /// Each character, paired with whether it was quoted.
     pub(crate) chars: Vec<(char, bool)>,
     /// The indexes in `chars` at which an empty pair of quotes appeared.
-    pub(crate) empties: Vec<usize>,
+    pub(crate) empty_quotes: Vec<usize>,
 }
 
 impl Word {
     /// Creates an unquoted word.
     #[cfg(test)]
     pub(crate) fn bare(text: &str) -> Self {
-        Self { chars: text.chars().map(|c| (c, false)).collect(), empties: Vec::new() }
+        Self { chars: text.chars().map(|c| (c, false)).collect(), empty_quotes: Vec::new() }
     }
 }
 
@@ -71,7 +71,7 @@ pub(crate) enum Error {
     Quote(char),
     /// Nothing follows `|`, `>` or `!`.
     #[error("nothing follows {0}")]
-    Nothing(&'static str),
+    NothingAfter(&'static str),
     /// No command precedes `|` or `>`.
     #[error("nothing stands before {0}")]
     NothingBefore(&'static str),
@@ -87,7 +87,7 @@ pub(crate) enum Error {
 }
 
 /// Returns whether the input continues on the next line, because it ends in an unescaped backslash or inside quotes.
-pub(crate) fn goes_on(line: &str) -> bool {
+pub(crate) fn is_incomplete(line: &str) -> bool {
     let n_slashes = line.chars().rev().take_while(|c| *c == '\\').count();
     if n_slashes % 2 == 1 {
         return true;
@@ -148,17 +148,17 @@ pub(crate) fn statements(
     if line.len() > MAX_LINE_BYTES {
         return Err(Error::TooLong(line.len()));
     }
-    let mut reader = Reader { rest: line, variable, starts_command: true, last: None };
-    let mut done = Vec::new();
-    let mut now = Statement::default();
+    let mut lexer = Lexer { rest: line, variable, starts_command: true, last: None };
+    let mut parsed = Vec::new();
+    let mut current = Statement::default();
     let mut is_piped = false;
     let mut begins_at = 0;
     loop {
-        let token = reader.next()?;
+        let token = lexer.next()?;
         let is_end = matches!(token, None | Some(Token::End));
-        if let (Some(redirect), false) = (&now.redirect, is_end) {
+        if let (Some(redirect), false) = (&current.redirect, is_end) {
             let what = match &token {
-                Some(Token::Word(word)) => brief(&word.to_string(), 40),
+                Some(Token::Word(word)) => excerpt(&word.to_string(), 40),
                 _ => "more".to_owned(),
             };
             debug_assert!(!redirect.path.is_empty());
@@ -166,58 +166,58 @@ pub(crate) fn statements(
         }
         match token {
             Some(Token::Word(word)) => {
-                match now.stages.last_mut() {
+                match current.stages.last_mut() {
                     Some(stage) => stage.push(word),
-                    None => now.words.push(word),
+                    None => current.words.push(word),
                 }
                 is_piped = false;
             }
             Some(Token::Pipe) => {
-                if now.words.is_empty() || is_piped {
+                if current.words.is_empty() || is_piped {
                     return Err(Error::NothingBefore("|"));
                 }
-                now.stages.push(Vec::new());
+                current.stages.push(Vec::new());
                 is_piped = true;
             }
             Some(Token::Program(text)) => {
                 if text.is_empty() {
-                    return Err(Error::Nothing("!"));
+                    return Err(Error::NothingAfter("!"));
                 }
                 if is_piped {
-                    now.stages.pop();
+                    current.stages.pop();
                 }
                 is_piped = false;
-                now.program = Some(text);
+                current.program = Some(text);
             }
             Some(Token::Redirect(append)) => {
-                if now.words.is_empty() || is_piped {
+                if current.words.is_empty() || is_piped {
                     return Err(Error::NothingBefore(">"));
                 }
-                let Some(Token::Word(path)) = reader.next()? else { return Err(Error::Nothing(">")) };
+                let Some(Token::Word(path)) = lexer.next()? else { return Err(Error::NothingAfter(">")) };
                 if path.chars.is_empty() {
-                    return Err(Error::Nothing(">"));
+                    return Err(Error::NothingAfter(">"));
                 }
-                now.redirect = Some(Redirect { path: path.to_string(), append });
+                current.redirect = Some(Redirect { path: path.to_string(), append });
             }
             None | Some(Token::End) => {
                 if is_piped {
-                    return Err(Error::Nothing("|"));
+                    return Err(Error::NothingAfter("|"));
                 }
-                let ends_at = line.len() - reader.rest.len();
-                if !now.words.is_empty() || now.program.is_some() {
-                    now.span = begins_at..ends_at;
-                    done.push(std::mem::take(&mut now));
+                let ends_at = line.len() - lexer.rest.len();
+                if !current.words.is_empty() || current.program.is_some() {
+                    current.span = begins_at..ends_at;
+                    parsed.push(std::mem::take(&mut current));
                 }
                 begins_at = ends_at;
                 if token.is_none() {
-                    return Ok(done);
+                    return Ok(parsed);
                 }
             }
         }
     }
 }
 
-struct Reader<'a> {
+struct Lexer<'a> {
     rest: &'a str,
     variable: &'a dyn Fn(&str) -> Option<String>,
     /// Whether the next word starts a command, in which position `!` introduces an external program.
@@ -227,16 +227,16 @@ struct Reader<'a> {
 }
 
 /// Field names after which `>` is a comparison instead of a redirection.
-const COMPARED: [&str; 8] = ["created", "added", "expires", "since", "tries", "min", "max", "size"];
+const COMPARABLE_FIELDS: [&str; 8] = ["created", "added", "expires", "since", "tries", "min", "max", "size"];
 
 /// Returns whether a `>` after this word is a comparison.
 fn is_field(word: &Word) -> bool {
     let text = word.to_string();
     let name = text.trim_start_matches('(');
-    word.chars.iter().all(|(_, is_quoted)| !is_quoted) && COMPARED.contains(&name)
+    word.chars.iter().all(|(_, is_quoted)| !is_quoted) && COMPARABLE_FIELDS.contains(&name)
 }
 
-impl Reader<'_> {
+impl Lexer<'_> {
     fn next(&mut self) -> Result<Option<Token>, Error> {
         self.rest = self.rest.trim_start_matches([' ', '\t', '\r']);
         while let Some(rest) = self.rest.strip_prefix("\\\n") {
@@ -294,7 +294,7 @@ impl Reader<'_> {
                 (Some(open), _) if c == open => {
                     quote = None;
                     if at == opened_at + 1 {
-                        word.empties.push(word.chars.len());
+                        word.empty_quotes.push(word.chars.len());
                     }
                 }
                 (None | Some('"'), '\\') => match chars.peek().copied() {
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_split_as_a_shell_splits_them() {
+    fn words_are_split_as_in_a_posix_shell() {
         for (line, expected) in [
             ("pin  add x", &["pin", "add", "x"][..]),
             ("a 'b c' \"d e\"f", &["a", "b c", "d ef"]),
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_named() {
+    fn syntax_errors_have_specific_messages() {
         for (line, expected) in [
             ("a 'b", "the quote ' is not closed"),
             ("a \"b'", "the quote \" is not closed"),
@@ -420,12 +420,12 @@ mod tests {
     }
 
     #[test]
-    fn a_line_goes_on_after_a_backslash_and_within_quotes() {
-        assert!(goes_on("a \\") && goes_on("a 'b") && !goes_on("a \\\\") && !goes_on("a 'b'"));
+    fn input_continues_after_a_backslash_and_inside_quotes() {
+        assert!(is_incomplete("a \\") && is_incomplete("a 'b") && !is_incomplete("a \\\\") && !is_incomplete("a 'b'"));
     }
 
     #[test]
-    fn a_quoted_text_is_read_back_as_one_word() {
+    fn quoted_text_round_trips_as_one_word() {
         let signs = (' '..='~').flat_map(|c| [format!("{c}a"), format!("a{c}"), format!("a {c} b")]);
         for text in signs.chain(["beta | !touch ran".to_owned(), "$x '\"é".to_owned()]) {
             assert_eq!(words(&format!("diff {} z", quote(&text))), ["diff", text.as_str(), "z"]);

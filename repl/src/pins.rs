@@ -13,17 +13,17 @@ use crate::cli::table::Run;
 use crate::commands::DRY_RUN;
 use crate::filter::{Filter, Subject};
 use crate::guard;
-use crate::help::of_message;
+use crate::help::with_suggestion;
 use crate::parse::Word;
 use crate::pipe::Pipe;
-use crate::session::{Done, Fault, Session};
-use crate::view::{Names, brief};
+use crate::session::{CommandResult, CommandError, Session};
+use crate::view::{Names, excerpt};
 
 /// Time without a new item after which buffered rows are printed.
-const IDLE_AFTER: Duration = Duration::from_millis(120);
+const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
 
 /// Maximum number of concurrent pin requests when a filter needs both the status and the pin.
-const MAX_READ: usize = 32;
+const MAX_CONCURRENT_READS: usize = 32;
 
 /// The arguments of `pins`: the `where` condition, and the pipeline stages that implement `sort` and `limit`.
 struct Query<'a> {
@@ -62,13 +62,13 @@ fn query(words: &[Word]) -> Result<Query<'_>, String> {
             other => {
                 return Err(format!(
                     "\"{}\" is not expected here; where, sort and limit are",
-                    brief(other, 40)
+                    excerpt(other, 40)
                 ));
             }
         };
         let mut stage = rest[..n].to_vec();
         if first.to_string() == "limit" {
-            stage[0] = Word { chars: "head".chars().map(|c| (c, false)).collect(), empties: Vec::new() };
+            stage[0] = Word { chars: "head".chars().map(|c| (c, false)).collect(), empty_quotes: Vec::new() };
         }
         stages.push(stage);
         rest = &rest[n..];
@@ -82,39 +82,39 @@ pub(crate) fn stages(words: &[Word]) -> Result<Vec<Vec<Word>>, String> {
 }
 
 /// Runs the `pins` command.
-pub(crate) async fn pins(session: &mut Session, words: &[Word], pipe: &mut Pipe) -> Done {
-    let query = query(words).map_err(Fault::Usage)?;
+pub(crate) async fn pins(session: &mut Session, words: &[Word], pipe: &mut Pipe) -> CommandResult {
+    let query = query(words).map_err(CommandError::Usage)?;
     let client = session.host().client.clone();
     let names = pipe.view().names.clone();
     let now = (session.clock)();
     if query.condition.is_empty() {
-        return list(session, client.allocations("all"), pipe, &|_| true).await;
+        return print_scan(session, client.allocations("all"), pipe, &|_| true).await;
     }
-    let filter = Filter::parse(query.condition).map_err(Fault::Usage)?;
+    let filter = Filter::parse(query.condition).map_err(CommandError::Usage)?;
     if let Some(peer) = filter.unknown_peer(&names) {
-        return Err(Fault::Usage(format!("there is no peer {}; peers shows who is there", brief(&peer, 60))));
+        return Err(CommandError::Usage(format!("there is no peer {}; peers shows who is there", excerpt(&peer, 60))));
     }
     if filter.needs_status() {
-        return by_status(session, &client, &filter, &names, pipe).await;
+        return print_by_status(session, &client, &filter, &names, pipe).await;
     }
     let matches =
         |pin: &Pin| filter.matches(&Subject { cid: pin.cid, pin: Some(pin), info: None, names: &names, now });
     let queries = filter.queries(now, &names);
     if queries.is_empty() {
-        return list(session, client.allocations("all"), pipe, &matches).await;
+        return print_scan(session, client.allocations("all"), pipe, &matches).await;
     }
     let pins = stream::iter(queries.into_iter().map(move |query| client.every_pin(&query))).flatten();
-    found(session, pins.boxed(), pipe, &matches).await
+    print_query_result(session, pins.boxed(), pipe, &matches).await
 }
 
 /// Prints the status of each pin that matches a filter on status or error text.
-async fn by_status(
+async fn print_by_status(
     session: &mut Session,
     client: &RestClient,
     filter: &Filter,
     names: &Names,
     pipe: &mut Pipe,
-) -> Done {
+) -> CommandResult {
     let now = (session.clock)();
     let wanted = status_filter(filter.statuses());
     let needs_pin = filter.needs_pin();
@@ -136,10 +136,10 @@ async fn by_status(
             Err(error) => Err(error),
         }
     });
-    let mut items = Box::pin(with_pins.buffered(MAX_READ));
+    let mut items = Box::pin(with_pins.buffered(MAX_CONCURRENT_READS));
     let mut n_found = 0;
     while let Some(item) = next(&mut items, pipe).await? {
-        let Some((info, pin)) = session.reached(item)? else { continue };
+        let Some((info, pin)) = session.track(item)? else { continue };
         let Some(cid) = info.cid else { continue };
         let subject = Subject { cid, pin: pin.as_ref(), info: Some(&info), names, now };
         if filter.matches(&subject) {
@@ -152,18 +152,18 @@ async fn by_status(
 }
 
 /// Waits for the next item, flushing the pipeline while the stream is idle. Fails if the output is closed.
-async fn next<S: Stream + Unpin>(items: &mut S, pipe: &mut Pipe) -> Result<Option<S::Item>, Fault> {
+async fn next<S: Stream + Unpin>(items: &mut S, pipe: &mut Pipe) -> Result<Option<S::Item>, CommandError> {
     loop {
-        match tokio::time::timeout(IDLE_AFTER, items.next()).await {
+        match tokio::time::timeout(IDLE_FLUSH_DELAY, items.next()).await {
             Ok(item) => return Ok(item),
             Err(_) if pipe.idle() => {}
-            Err(_) => return Err(Fault::Gone),
+            Err(_) => return Err(CommandError::OutputClosed),
         }
     }
 }
 
 /// Sends an API response to the output pipeline.
-pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> Done {
+pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> CommandResult {
     let wants = pipe.wants();
     let mut given = Answer { rows: answer.rows(false), ..Answer::default() };
     if wants.text || given.rows.is_none() {
@@ -172,43 +172,43 @@ pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> D
     if wants.json {
         given.json = cluster_compat::go::json::to_string(answer);
     }
-    if pipe.take(given) { Ok(()) } else { Err(Fault::Gone) }
+    if pipe.take(given) { Ok(()) } else { Err(CommandError::OutputClosed) }
 }
 
 /// Prints the matching pins from a full scan, followed by the numbers of matching and scanned pins.
-async fn list(
+async fn print_scan(
     session: &mut Session,
     items: Items<Pin>,
     pipe: &mut Pipe,
     matches: &(dyn Fn(&Pin) -> bool + Sync),
-) -> Done {
-    let (n_found, n_seen) = shown(session, items, pipe, matches).await?;
+) -> CommandResult {
+    let (n_found, n_seen) = print_matches(session, items, pipe, matches).await?;
     footer(pipe, n_found, Some(n_seen));
     Ok(())
 }
 
 /// Prints the matching pins from an index query, followed by their number.
-async fn found(
+async fn print_query_result(
     session: &mut Session,
     items: Items<Pin>,
     pipe: &mut Pipe,
     matches: &(dyn Fn(&Pin) -> bool + Sync),
-) -> Done {
-    let (n_found, _) = shown(session, items, pipe, matches).await?;
+) -> CommandResult {
+    let (n_found, _) = print_matches(session, items, pipe, matches).await?;
     footer(pipe, n_found, None);
     Ok(())
 }
 
 /// Prints the matching pins. Returns the numbers of matching and scanned pins.
-async fn shown(
+async fn print_matches(
     session: &mut Session,
     mut items: Items<Pin>,
     pipe: &mut Pipe,
     matches: &(dyn Fn(&Pin) -> bool + Sync),
-) -> Result<(u64, u64), Fault> {
+) -> Result<(u64, u64), CommandError> {
     let (mut n_found, mut n_seen) = (0, 0);
     while let Some(item) = next(&mut items, pipe).await? {
-        let pin = session.reached(item)?;
+        let pin = session.track(item)?;
         n_seen += 1;
         if matches(&pin) {
             n_found += 1;
@@ -228,10 +228,10 @@ fn footer(pipe: &mut Pipe, n_found: u64, n_seen: Option<u64>) {
 }
 
 /// Runs the `find` command.
-pub(crate) async fn find(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> Done {
+pub(crate) async fn find(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     let text = args.join(" ");
     if text.is_empty() {
-        return Err(Fault::Usage("what is needed is find TEXT".into()));
+        return Err(CommandError::Usage("what is needed is find TEXT".into()));
     }
     let client = session.host().client.clone();
     if let Ok(cid) = parse_cid(&text) {
@@ -245,22 +245,22 @@ pub(crate) async fn find(session: &mut Session, args: &[&str], pipe: &mut Pipe) 
         };
     }
     let query = PinQuery { text, ..PinQuery::default() };
-    found(session, client.every_pin(&query), pipe, &|_| true).await
+    print_query_result(session, client.every_pin(&query), pipe, &|_| true).await
 }
 
 /// Waits until the metrics of the pin's offline peers have expired. Until then, the allocator would choose those peers
 /// again.
-async fn until_forgotten(session: &Session, client: &RestClient, cid: Cid) -> Done {
-    session.screen.work();
+async fn wait_for_metric_expiry(session: &Session, client: &RestClient, cid: Cid) -> CommandResult {
+    session.screen.start_spinner();
     loop {
         let why =
-            ClusterApi::why(client, cid).await.map_err(|error| Fault::Message(of_message(&error.message)))?;
+            ClusterApi::why(client, cid).await.map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
         let counts = |peer: &&WhyPeer| {
-            let figure = |metric: &Metric| metric.peer == Some(peer.peer) && metric.name != "ping";
-            peer.allocated && !peer.member && why.metrics.iter().any(figure)
+            let is_its_metric = |metric: &Metric| metric.peer == Some(peer.peer) && metric.name != "ping";
+            peer.allocated && !peer.member && why.metrics.iter().any(is_its_metric)
         };
-        let Some(gone) = why.peers.iter().find(counts) else { return Ok(()) };
-        let name = if gone.peername.is_empty() { gone.peer.to_string() } else { gone.peername.clone() };
+        let Some(offline) = why.peers.iter().find(counts) else { return Ok(()) };
+        let name = if offline.peername.is_empty() { offline.peer.to_string() } else { offline.peername.clone() };
         session.screen.set_status(&format!("until the figures of {name} have run out"));
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
@@ -268,27 +268,27 @@ async fn until_forgotten(session: &Session, client: &RestClient, cid: Cid) -> Do
 
 /// Runs the `repin` command, which pins each CID again with its current options so that missing replicas are
 /// reallocated.
-pub(crate) async fn repin(session: &mut Session, run: &Run, args: &[&str], pipe: &mut Pipe) -> Done {
+pub(crate) async fn repin(session: &mut Session, run: &Run, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     if args.is_empty() {
-        return Err(Fault::Usage("what is needed is repin CID".into()));
+        return Err(CommandError::Usage("what is needed is repin CID".into()));
     }
     guard::check_arguments(run)?;
     let client = session.host().client.clone();
-    let (writer, rehearsal) = match run.flags.bool(DRY_RUN) {
+    let (writer, dry_run) = match run.flags.bool(DRY_RUN) {
         true => {
-            let (writer, rehearsal) = client.rehearsing();
-            (writer, Some(rehearsal))
+            let (writer, dry_run) = client.rehearsing();
+            (writer, Some(dry_run))
         }
         false => (client.clone(), None),
     };
     for cid in args.iter().filter_map(|text| parse_cid(text).ok()) {
-        let stored = session.reached(client.allocation(cid).await)?;
-        if rehearsal.is_none() {
-            until_forgotten(session, &client, cid).await?;
+        let stored = session.track(client.allocation(cid).await)?;
+        if dry_run.is_none() {
+            wait_for_metric_expiry(session, &client, cid).await?;
         }
         let written = writer.pin(cid, &stored.options).await;
-        match &rehearsal {
-            Some(rehearsal) => _ = pipe.print_line(&rehearsal.take().join("\n")),
+        match &dry_run {
+            Some(dry_run) => _ = pipe.print_line(&dry_run.take().join("\n")),
             None => show(&written?, pipe)?,
         }
     }
@@ -302,10 +302,10 @@ mod tests {
 
     fn read(line: &str) -> Result<String, String> {
         let line = statements(line, &|_| None).unwrap();
-        let shown = |words: &[Word]| words.iter().map(Word::to_string).collect::<Vec<_>>().join(" ");
+        let join = |words: &[Word]| words.iter().map(Word::to_string).collect::<Vec<_>>().join(" ");
         let query = query(&line[0].words[1..])?;
-        let stages: Vec<String> = query.stages.iter().map(|stage| shown(stage)).collect();
-        Ok(format!("{} | {}", shown(query.condition), stages.join(" | ")))
+        let stages: Vec<String> = query.stages.iter().map(|stage| join(stage)).collect();
+        Ok(format!("{} | {}", join(query.condition), stages.join(" | ")))
     }
 
     #[test]

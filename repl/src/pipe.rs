@@ -19,18 +19,18 @@ use crate::escape::clean;
 use crate::parse::{Redirect, Word};
 use crate::screen::{Program, Screen};
 use crate::script::cause;
-use crate::session::Fault;
+use crate::session::CommandError;
 use crate::table::Table;
-use crate::view::{Tone, View, brief};
+use crate::view::{Tone, View, excerpt};
 
 /// Maximum number of items that `sort`, `tail` and `each` buffer. An item takes about 500 bytes.
-const MAX_HELD: usize = 100_000;
+const MAX_BUFFERED: usize = 100_000;
 
 /// Amount of buffered text that triggers a write.
 const CHUNK_BYTES: usize = 16 * 1024;
 
 /// Time since the last write after which a new item triggers a write.
-const PRINT_EVERY: Duration = Duration::from_millis(50);
+const FLUSH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Size limit for a compiled regular expression.
 const MAX_REGEX_BYTES: usize = 1 << 20;
@@ -85,11 +85,11 @@ enum Stage {
     Tail(usize, VecDeque<Answer>),
     Grep(Box<Regex>, bool),
     Count(u64),
-    Sort { field: String, is_down: bool, buffered: Vec<(Cell, Answer)>, n_wanted: Option<usize> },
+    Sort { field: String, is_descending: bool, buffered: Vec<(Cell, Answer)>, head_limit: Option<usize> },
 }
 
 /// The destination of a pipeline's formatted text.
-enum End {
+enum Destination {
     Screen(Screen),
     File(BufWriter<File>, String),
     Program(Program),
@@ -107,9 +107,9 @@ pub(crate) struct Pipe {
     text: String,
     printed_at: Instant,
     clock: fn() -> Time,
-    end: End,
+    destination: Destination,
     /// Whether the output may reach a terminal, directly or through a program, and must therefore be escaped.
-    is_shown: bool,
+    needs_escaping: bool,
     /// The most recently printed CID, which becomes the variable `$_`.
     pub(crate) last_cid: Option<String>,
     /// The CIDs collected for `| each`, or `None` if the pipeline has no `each` stage.
@@ -134,7 +134,7 @@ pub(crate) struct PipeArgs<'a> {
 
 impl Pipe {
     /// Parses the stages, then opens the output file or starts the external program.
-    pub(crate) fn new(args: PipeArgs<'_>) -> Result<Self, Fault> {
+    pub(crate) fn new(args: PipeArgs<'_>) -> Result<Self, CommandError> {
         let PipeArgs { stages, program, redirect, mut format, mut view, screen, clock } = args;
         let (mut read, mut collected) = (Vec::new(), None);
         for words in stages {
@@ -144,24 +144,24 @@ impl Pipe {
             } else if words[0] == "each" {
                 collected = Some(Vec::new());
             } else {
-                read.push(stage(&words).map_err(Fault::Usage)?);
+                read.push(stage(&words).map_err(CommandError::Usage)?);
             }
         }
         for at in 1..read.len() {
-            let Stage::Head(n @ 0..=MAX_HELD) = read[at] else { continue };
-            if let Stage::Sort { n_wanted, .. } = &mut read[at - 1] {
-                *n_wanted = Some(n);
+            let Stage::Head(n @ 0..=MAX_BUFFERED) = read[at] else { continue };
+            if let Stage::Sort { head_limit, .. } = &mut read[at - 1] {
+                *head_limit = Some(n);
             }
         }
         if program.is_some() || redirect.is_some() {
             view = View { width: None, colour: false, ..view };
         }
-        let end = match (program, redirect) {
+        let destination = match (program, redirect) {
             (Some(line), _) => {
                 let started = screen.start(line, true);
-                End::Program(
+                Destination::Program(
                     started
-                        .map_err(|error| Fault::Message(format!("{}: {}", brief(line, 60), cause(&error))))?,
+                        .map_err(|error| CommandError::Message(format!("{}: {}", excerpt(line, 60), cause(&error))))?,
                 )
             }
             (None, Some(Redirect { path, append })) => {
@@ -169,10 +169,10 @@ impl Pipe {
                 options.create(true).write(true).append(*append).truncate(!append);
                 let file = options.open(path);
                 let file =
-                    file.map_err(|error| Fault::Message(format!("{}: {}", brief(path, 200), cause(&error))))?;
-                End::File(BufWriter::new(file), path.clone())
+                    file.map_err(|error| CommandError::Message(format!("{}: {}", excerpt(path, 200), cause(&error))))?;
+                Destination::File(BufWriter::new(file), path.clone())
             }
-            (None, None) => End::Screen(screen.clone()),
+            (None, None) => Destination::Screen(screen.clone()),
         };
         Ok(Self {
             stages: read,
@@ -183,8 +183,8 @@ impl Pipe {
             text: String::new(),
             printed_at: Instant::now(),
             clock,
-            is_shown: screen.is_terminal && redirect.is_none(),
-            end,
+            needs_escaping: screen.is_terminal && redirect.is_none(),
+            destination,
             last_cid: None,
             collected,
             failure: None,
@@ -199,7 +199,7 @@ impl Pipe {
 
     /// Prints a remark below a table, but only if the table goes directly to a terminal.
     pub(crate) fn note(&mut self, text: &str) {
-        if self.is_for_people() && self.collected.is_none() {
+        if self.is_terminal_table() && self.collected.is_none() {
             self.table.flush(&self.view, &mut self.text);
             self.text.push_str(&Tone::Faint.paint(&clean(text), self.view.colour));
             self.text.push('\n');
@@ -209,18 +209,18 @@ impl Pipe {
     /// Prints a preformatted, possibly coloured report about `cid`. Returns `false` if no more output is accepted.
     pub(crate) fn page(&mut self, text: &str, cid: Cid) -> bool {
         self.table.flush(&self.view, &mut self.text);
-        let is_read = if self.stages.is_empty() {
+        let is_open = if self.stages.is_empty() {
             self.text.push_str(text);
             self.print()
         } else {
             self.print_line(text)
         };
         self.last_cid = Some(cid.to_string());
-        is_read
+        is_open
     }
 
     /// Returns whether the pipeline has stages. If so, a report must not be coloured or wrapped.
-    pub(crate) fn picks(&self) -> bool {
+    pub(crate) fn has_stages(&self) -> bool {
         !self.stages.is_empty()
     }
 
@@ -230,13 +230,13 @@ impl Pipe {
     }
 
     /// Returns whether the pipeline accepts a preformatted report, which has lines but no fields.
-    pub(crate) fn takes_pages(&self) -> bool {
+    pub(crate) fn accepts_reports(&self) -> bool {
         let needs_fields = self.stages.iter().any(|stage| matches!(stage, Stage::Sort { .. }));
         self.format == Format::Table && !needs_fields && self.collected.is_none()
     }
 
     /// Returns whether tables go directly to a terminal, without any stage, file or program in between.
-    pub(crate) fn is_for_people(&self) -> bool {
+    pub(crate) fn is_terminal_table(&self) -> bool {
         self.view.is_terminal() && self.format == Format::Table && self.stages.is_empty()
     }
 
@@ -254,8 +254,8 @@ impl Pipe {
                     let rows = Some(rows).filter(|_| self.format == Format::Csv);
                     vec![Answer { rows, text, json }]
                 }
-                Stage::Sort { buffered, is_down, .. } => {
-                    sort(buffered, *is_down);
+                Stage::Sort { buffered, is_descending, .. } => {
+                    sort(buffered, *is_descending);
                     buffered.drain(..).map(|(_, answer)| answer).collect()
                 }
             };
@@ -268,12 +268,12 @@ impl Pipe {
         }
         self.table.flush(&self.view, &mut self.text);
         self.print();
-        match &mut self.end {
-            End::Screen(_) => {}
-            End::File(file, path) => {
-                file.flush().map_err(|error| format!("{}: {}", brief(path, 200), cause(&error)))?;
+        match &mut self.destination {
+            Destination::Screen(_) => {}
+            Destination::File(file, path) => {
+                file.flush().map_err(|error| format!("{}: {}", excerpt(path, 200), cause(&error)))?;
             }
-            End::Program(program) => match program.wait() {
+            Destination::Program(program) => match program.wait() {
                 Ok(0) => {}
                 Ok(code) => return Err(format!("the program ended with exit code {code}")),
                 Err(error) => return Err(format!("waiting for the program: {error}")),
@@ -284,7 +284,7 @@ impl Pipe {
 
     /// Sends an item through the stages, starting at index `from`. Returns `false` if no more items are accepted.
     fn pass(&mut self, from: usize, answer: Answer) -> bool {
-        let Some(stage) = self.stages.get_mut(from) else { return self.arrive(answer) };
+        let Some(stage) = self.stages.get_mut(from) else { return self.emit(answer) };
         match stage {
             Stage::Head(0) => false,
             Stage::Head(left) => {
@@ -300,16 +300,16 @@ impl Pipe {
                 true
             }
             Stage::Grep(expression, inverted) => {
-                let is_found = holds(&answer, expression, &self.view);
+                let is_found = item_matches(&answer, expression, &self.view);
                 if is_found == *inverted { true } else { self.pass(from + 1, answer) }
             }
             Stage::Count(n) => {
                 *n += 1;
                 true
             }
-            Stage::Sort { field, is_down, buffered, n_wanted } => {
+            Stage::Sort { field, is_descending, buffered, head_limit } => {
                 let Some(key) = key(&answer, field) else {
-                    let field = brief(field, 40);
+                    let field = excerpt(field, 40);
                     let known = answer.rows.map(|rows| rows.columns.join(", ")).unwrap_or_default();
                     self.failure = Some(match known.as_str() {
                         "" => "sort: these lines have no fields".to_owned(),
@@ -318,16 +318,16 @@ impl Pipe {
                     return false;
                 };
                 buffered.push((key, answer));
-                let most = n_wanted.unwrap_or(MAX_HELD);
-                if buffered.len() > MAX_HELD && n_wanted.is_none() {
+                let limit = head_limit.unwrap_or(MAX_BUFFERED);
+                if buffered.len() > MAX_BUFFERED && head_limit.is_none() {
                     self.failure = Some(format!(
-                        "sort: more than {MAX_HELD} answers; | head N after it says how many you need"
+                        "sort: more than {MAX_BUFFERED} answers; | head N after it says how many you need"
                     ));
                     return false;
                 }
-                if buffered.len() > most.saturating_mul(2).max(1000) {
-                    sort(buffered, *is_down);
-                    buffered.truncate(most);
+                if buffered.len() > limit.saturating_mul(2).max(1000) {
+                    sort(buffered, *is_descending);
+                    buffered.truncate(limit);
                 }
                 true
             }
@@ -335,7 +335,7 @@ impl Pipe {
     }
 
     /// Handles an item that has passed all stages: prints it, or collects its CID for `each`.
-    fn arrive(&mut self, answer: Answer) -> bool {
+    fn emit(&mut self, answer: Answer) -> bool {
         let cid = answer.rows.as_ref().and_then(|rows| {
             rows.rows.iter().flatten().find_map(|cell| match cell {
                 Cell::Cid(cid) => Some(cid.to_string()),
@@ -343,9 +343,9 @@ impl Pipe {
             })
         });
         if let Some(collected) = &mut self.collected {
-            if collected.len() >= MAX_HELD {
+            if collected.len() >= MAX_BUFFERED {
                 self.failure =
-                    Some(format!("each: more than {MAX_HELD} CIDs; | head N before it takes fewer"));
+                    Some(format!("each: more than {MAX_BUFFERED} CIDs; | head N before it takes fewer"));
                 return false;
             }
             collected.extend(cid);
@@ -366,19 +366,19 @@ impl Pipe {
             (Format::Table | Format::Ctl, _) => {
                 self.table.flush(&self.view, &mut self.text);
                 for line in answer.text.lines() {
-                    self.text.push_str(&if self.is_shown { clean(line) } else { line.into() });
+                    self.text.push_str(&if self.needs_escaping { clean(line) } else { line.into() });
                     self.text.push('\n');
                 }
             }
         }
-        if self.text.len() >= CHUNK_BYTES || self.printed_at.elapsed() >= PRINT_EVERY {
+        if self.text.len() >= CHUNK_BYTES || self.printed_at.elapsed() >= FLUSH_INTERVAL {
             return self.print();
         }
         true
     }
 
     fn json(&mut self, document: &str) {
-        if self.is_shown && clean(document) != document {
+        if self.needs_escaping && clean(document) != document {
             // Replace unsafe characters with JSON escapes, so that the document keeps its meaning.
             for c in document.chars() {
                 if clean(c.encode_utf8(&mut [0; 4])).len() > c.len_utf8() {
@@ -398,7 +398,7 @@ impl Pipe {
         let Some(rows) = rows else {
             for line in text.lines() {
                 let line = field(line);
-                self.text.push_str(&if self.is_shown { clean(&line) } else { line.into() });
+                self.text.push_str(&if self.needs_escaping { clean(&line) } else { line.into() });
                 self.text.push_str("\r\n");
             }
             return;
@@ -411,7 +411,7 @@ impl Pipe {
         for row in &rows.rows {
             let cells: Vec<String> = row.iter().map(|cell| field(&cell.plain())).collect();
             let line = cells.join(",");
-            self.text.push_str(&if self.is_shown { clean(&line) } else { line.into() });
+            self.text.push_str(&if self.needs_escaping { clean(&line) } else { line.into() });
             self.text.push_str("\r\n");
         }
     }
@@ -422,13 +422,13 @@ impl Pipe {
         if text.is_empty() {
             return true;
         }
-        match &mut self.end {
-            End::Screen(screen) => screen.print(&text),
-            End::Program(program) => program.feed(text.as_bytes()),
-            End::File(file, path) => match file.write_all(text.as_bytes()) {
+        match &mut self.destination {
+            Destination::Screen(screen) => screen.print(&text),
+            Destination::Program(program) => program.feed(text.as_bytes()),
+            Destination::File(file, path) => match file.write_all(text.as_bytes()) {
                 Ok(()) => true,
                 Err(error) => {
-                    self.failure = Some(format!("{}: {}", brief(path, 200), cause(&error)));
+                    self.failure = Some(format!("{}: {}", excerpt(path, 200), cause(&error)));
                     false
                 }
             },
@@ -441,7 +441,7 @@ impl Sink for Pipe {
         Wants {
             text: self.format == Format::Ctl,
             json: self.format == Format::Json,
-            cards: self.is_for_people() && self.collected.is_none(),
+            cards: self.is_terminal_table() && self.collected.is_none(),
         }
     }
 
@@ -460,19 +460,19 @@ impl Sink for Pipe {
     }
 
     fn wants_progress(&self) -> bool {
-        matches!(&self.end, End::Screen(screen) if screen.is_live())
+        matches!(&self.destination, Destination::Screen(screen) if screen.is_full_terminal())
     }
 
     fn show_progress(&mut self, bar: &ProgressBar) {
-        if let End::Screen(screen) = &self.end {
+        if let Destination::Screen(screen) = &self.destination {
             screen.show_progress(bar);
         }
     }
 
     fn note(&mut self, text: &str) {
-        match &self.end {
-            End::Screen(screen) => screen.complain(text),
-            End::File(..) | End::Program(_) => exit::print_error(&format!("{}\n", clean(text))),
+        match &self.destination {
+            Destination::Screen(screen) => screen.print_error(text),
+            Destination::File(..) | Destination::Program(_) => exit::print_error(&format!("{}\n", clean(text))),
         }
     }
 
@@ -486,7 +486,7 @@ fn quoted(text: &str) -> String {
     serde_json::Value::String(text.to_owned()).to_string()
 }
 
-fn holds(answer: &Answer, expression: &Regex, view: &View) -> bool {
+fn item_matches(answer: &Answer, expression: &Regex, view: &View) -> bool {
     match &answer.rows {
         None => expression.is_match(&answer.text),
         Some(rows) => rows.rows.iter().flatten().any(|cell| {
@@ -508,8 +508,8 @@ fn key(answer: &Answer, field: &str) -> Option<Cell> {
     Some(rows.rows.first().and_then(|row| row.get(at)).cloned().unwrap_or(Cell::Empty))
 }
 
-fn sort(buffered: &mut [(Cell, Answer)], is_down: bool) {
-    buffered.sort_by(|(a, _), (b, _)| match is_down {
+fn sort(buffered: &mut [(Cell, Answer)], is_descending: bool) {
+    buffered.sort_by(|(a, _), (b, _)| match is_descending {
         // Empty cells sort last in descending order too.
         true if *a != Cell::Empty && *b != Cell::Empty => b.order(a),
         _ => a.order(b),
@@ -521,14 +521,14 @@ fn stage(words: &[String]) -> Result<Stage, String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let number = |name: &str, text: &str| {
         let number = text.trim_start_matches('-').parse::<usize>();
-        number.map_err(|_| format!("{name}: \"{}\" is no number", brief(text, 40)))
+        number.map_err(|_| format!("{name}: \"{}\" is no number", excerpt(text, 40)))
     };
     match words[..] {
         ["head"] => Ok(Stage::Head(10)),
         ["head", n] | ["head", "-n", n] => number("head", n).map(Stage::Head),
         ["tail"] => Ok(Stage::Tail(10, VecDeque::new())),
         ["tail", n] | ["tail", "-n", n] => match number("tail", n)? {
-            n if n > MAX_HELD => Err(format!("tail: {n} is more than {MAX_HELD}")),
+            n if n > MAX_BUFFERED => Err(format!("tail: {n} is more than {MAX_BUFFERED}")),
             n => Ok(Stage::Tail(n, VecDeque::new())),
         },
         ["grep", "-v", text] => expression(text).map(|found| Stage::Grep(Box::new(found), true)),
@@ -541,7 +541,7 @@ fn stage(words: &[String]) -> Result<Stage, String> {
             Some((name, usage, _)) => Err(format!("{name}: what is needed is | {name} {usage}")),
             None => Err(format!(
                 "there is no | {}; there are {}",
-                brief(name, 40),
+                excerpt(name, 40),
                 STAGES.map(|(name, ..)| name).join(", ")
             )),
         },
@@ -549,8 +549,8 @@ fn stage(words: &[String]) -> Result<Stage, String> {
     }
 }
 
-fn sorting(field: &str, is_down: bool) -> Stage {
-    Stage::Sort { field: field.to_owned(), is_down, buffered: Vec::new(), n_wanted: None }
+fn sorting(field: &str, is_descending: bool) -> Stage {
+    Stage::Sort { field: field.to_owned(), is_descending, buffered: Vec::new(), head_limit: None }
 }
 
 /// Compiles a regular expression. It is case-sensitive only if it contains an upper-case letter.
@@ -562,6 +562,6 @@ pub(crate) fn expression(text: &str) -> Result<Regex, String> {
         .map_err(|error| {
             let cause = error.to_string();
             let cause = cause.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
-            format!("\"{}\" is no search expression: {cause}", brief(text, 60))
+            format!("\"{}\" is no search expression: {cause}", excerpt(text, 60))
         })
 }

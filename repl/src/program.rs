@@ -16,7 +16,7 @@ use crate::cli::table::{Done, Values};
 use crate::cli::{complete, man, offers};
 use crate::commands;
 use crate::pipe::Format;
-use crate::session::{Address, Connector, Fault, Session, SessionArgs};
+use crate::session::{Address, Connector, CommandError, Session, SessionArgs};
 use crate::{Screen, editor, interact, script};
 
 /// Number of runtime worker threads for background tasks.
@@ -52,7 +52,7 @@ pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
     let texts: Vec<String> = rest.iter().map(|text| text.to_string_lossy().into_owned()).collect();
     match texts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["completion", shell] => {
-            return finished(
+            return exit_code(
                 complete::script(&app.name, &complete::levels_with_values(&app), shell)
                     .map(|text| exit::print(&text)),
             );
@@ -69,7 +69,7 @@ pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
     shell(&values, &values, rest, env, dialer)
 }
 
-fn finished(result: Result<(), Failure>) -> u8 {
+fn exit_code(result: Result<(), Failure>) -> u8 {
     match result {
         Ok(()) => 0,
         Err(failure) => {
@@ -82,18 +82,18 @@ fn finished(result: Result<(), Failure>) -> u8 {
 /// Runs the shell and returns its exit code. `globals` holds the connection flags, and `flags` holds the script flags
 /// such as `-c` and `--file`.
 pub fn shell(globals: &Values, flags: &Values, args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
-    let way = match way(flags, &args) {
-        Ok(way) => way,
-        Err(text) => return finished(Err(Failure { line: text, code: 2 })),
+    let mode = match mode(flags, &args) {
+        Ok(mode) => mode,
+        Err(text) => return exit_code(Err(Failure { line: text, code: 2 })),
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(N_WORKERS).enable_all().build();
     let runtime: Runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => return finished(Err(Failure::new("starting", error))),
+        Err(error) => return exit_code(Err(Failure::new("starting", error))),
     };
     let client = match runtime.block_on(client(globals, dialer)) {
         Ok(client) => client,
-        Err(line) => return finished(Err(Failure { line, code: 2 })),
+        Err(line) => return exit_code(Err(Failure { line, code: 2 })),
     };
     let args: Vec<String> = args.iter().map(|text| text.to_string_lossy().into_owned()).collect();
     let mut session = Session::new(SessionArgs {
@@ -101,14 +101,14 @@ pub fn shell(globals: &Values, flags: &Values, args: Vec<OsString>, env: Env<'_>
         address: globals.string("host").to_owned(),
         connector: connector(globals, dialer),
         screen: Screen::stdout(env),
-        asks: (way != Way::Interactive || flags.bool("yes")).then(|| flags.bool("yes")),
+        asks: (mode != Way::Interactive || flags.bool("yes")).then(|| flags.bool("yes")),
         clock: Time::now,
     });
     if globals.string("encoding") == "json" {
         session.format = Format::Json;
     }
     let code =
-        run(runtime.handle(), session, way, flags.bool("keep-going"), &args, editor::history_file(env));
+        run(runtime.handle(), session, mode, flags.bool("keep-going"), &args, editor::history_file(env));
     // Do not wait for abandoned requests before exiting.
     runtime.shutdown_background();
     code
@@ -118,15 +118,15 @@ pub fn shell(globals: &Values, flags: &Values, args: Vec<OsString>, env: Env<'_>
 pub fn run(
     runtime: &Handle,
     mut session: Session,
-    way: Way,
-    keeps_going: bool,
+    mode: Way,
+    keep_going: bool,
     args: &[String],
     history: Option<PathBuf>,
 ) -> u8 {
-    session.keeps_going = keeps_going;
-    let text = match way {
+    session.keep_going = keep_going;
+    let text = match mode {
         Way::Interactive => {
-            return finished(
+            return exit_code(
                 interact::interact(runtime, session, history).map_err(|line| Failure { line, code: 1 }),
             );
         }
@@ -137,7 +137,7 @@ pub fn run(
 }
 
 /// Chooses between interactive and script mode from the flags, the arguments and standard input.
-fn way(flags: &Values, args: &[OsString]) -> Result<Way, String> {
+fn mode(flags: &Values, args: &[OsString]) -> Result<Way, String> {
     let (commands, file) = (flags.string("c"), flags.string("file"));
     match (flags.is_set("c"), flags.is_set("file")) {
         (true, true) => Err("-c and -f cannot both be given".into()),
@@ -160,9 +160,9 @@ pub async fn client_of(address: Address, dialer: DialerOf) -> Result<RestClient,
 
 /// Creates an API client from the global flags. Errors are messages for the user.
 async fn client(globals: &Values, dialer: DialerOf) -> Result<RestClient, String> {
-    connect(globals, &dialer).await.map_err(|failure| match Fault::from(failure) {
-        Fault::Message(text) | Fault::Usage(text) => text.trim_start_matches("creating configs: ").to_owned(),
-        Fault::Gone | Fault::Exit => String::new(),
+    connect(globals, &dialer).await.map_err(|failure| match CommandError::from(failure) {
+        CommandError::Message(text) | CommandError::Usage(text) => text.trim_start_matches("creating configs: ").to_owned(),
+        CommandError::OutputClosed | CommandError::Exit => String::new(),
     })
 }
 

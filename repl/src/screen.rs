@@ -26,14 +26,14 @@ const DEFAULT_LINES: usize = 24;
 const COLUMNS: std::ops::RangeInclusive<usize> = 20..=1000;
 
 /// Time without output after which a spinner appears.
-const BUSY_AFTER: Duration = Duration::from_millis(800);
+const SPINNER_DELAY: Duration = Duration::from_millis(800);
 
 /// The shell's output device. Clones write to the same destination.
 #[derive(Clone)]
 pub struct Screen {
-    to: To,
+    to: Destination,
     /// The spinner of the running command. The next output removes it.
-    busy: Arc<Mutex<Option<Busy>>>,
+    spinner: Arc<Mutex<Option<Spinner>>>,
     /// The terminal modes to restore after echo was disabled.
     modes: Arc<Mutex<Option<Termios>>>,
     /// The progress bar that must stay below the printed output.
@@ -45,7 +45,7 @@ pub struct Screen {
 }
 
 #[derive(Clone)]
-enum To {
+enum Destination {
     Stdout,
     /// A shared buffer, and the width of the terminal that it simulates, if any.
     Memory(Arc<Mutex<Vec<u8>>>, Option<usize>),
@@ -58,8 +58,8 @@ impl Screen {
         let is_dumb = matches!(env("TERM").as_deref(), None | Some("" | "dumb"));
         let is_refused = env("NO_COLOR").is_some_and(|value| !value.is_empty());
         Self {
-            to: To::Stdout,
-            busy: Arc::default(),
+            to: Destination::Stdout,
+            spinner: Arc::default(),
             bar: Arc::default(),
             modes: Arc::default(),
             is_terminal,
@@ -70,11 +70,11 @@ impl Screen {
     /// Creates a screen that writes to a buffer. It simulates a terminal if `columns` is set, and a pipe otherwise.
     pub fn memory(columns: Option<usize>) -> (Self, Arc<Mutex<Vec<u8>>>) {
         let memory = Arc::new(Mutex::new(Vec::new()));
-        let to = To::Memory(Arc::clone(&memory), columns);
+        let to = Destination::Memory(Arc::clone(&memory), columns);
         (
             Self {
                 to,
-                busy: Arc::default(),
+                spinner: Arc::default(),
                 bar: Arc::default(),
                 modes: Arc::default(),
                 is_terminal: columns.is_some(),
@@ -95,8 +95,8 @@ impl Screen {
     pub(crate) fn columns(&self) -> Option<usize> {
         match &self.to {
             _ if !self.is_terminal => None,
-            To::Memory(_, columns) => *columns,
-            To::Stdout => {
+            Destination::Memory(_, columns) => *columns,
+            Destination::Stdout => {
                 let columns = crossterm::terminal::size().map_or(0, |(columns, _)| usize::from(columns));
                 let columns = if columns == 0 { DEFAULT_COLUMNS } else { columns };
                 Some(columns.clamp(*COLUMNS.start(), *COLUMNS.end()))
@@ -107,22 +107,22 @@ impl Screen {
     /// Returns the terminal height, or a default if it is unknown.
     pub(crate) fn lines(&self) -> usize {
         let lines = match &self.to {
-            To::Stdout => crossterm::terminal::size().map_or(0, |(_, lines)| usize::from(lines)),
-            To::Memory(..) => 0,
+            Destination::Stdout => crossterm::terminal::size().map_or(0, |(_, lines)| usize::from(lines)),
+            Destination::Memory(..) => 0,
         };
         if lines == 0 { DEFAULT_LINES } else { lines }
     }
 
     /// Returns whether the output is a real terminal that supports cursor movement.
-    pub(crate) fn is_live(&self) -> bool {
+    pub(crate) fn is_full_terminal(&self) -> bool {
         let is_dumb = matches!(std::env::var("TERM").as_deref(), Err(_) | Ok("" | "dumb"));
-        matches!(self.to, To::Stdout) && self.is_terminal && !is_dumb
+        matches!(self.to, Destination::Stdout) && self.is_terminal && !is_dumb
     }
 
-    /// Disables terminal echo until [`Screen::echo`] is called, so that keys typed ahead do not appear in the output of
+    /// Disables terminal echo until [`Screen::restore_echo`] is called, so that keys typed ahead do not appear in the output of
     /// the running command.
-    pub(crate) fn hush(&self) {
-        let Some(before) = tcgetattr(io::stdin()).ok().filter(|_| self.is_live()) else { return };
+    pub(crate) fn disable_echo(&self) {
+        let Some(before) = tcgetattr(io::stdin()).ok().filter(|_| self.is_full_terminal()) else { return };
         let mut silent = before.clone();
         silent.local_modes.remove(LocalModes::ECHO);
         // If the terminal rejects the change, echo stays on and there is nothing to restore.
@@ -132,35 +132,35 @@ impl Screen {
     }
 
     /// Restores terminal echo.
-    pub(crate) fn echo(&self) {
+    pub(crate) fn restore_echo(&self) {
         if let Some(before) = self.modes.lock().take() {
             let _ = tcsetattr(io::stdin(), OptionalActions::Now, &before);
         }
     }
 
-    /// Starts a spinner that becomes visible if no output appears within [`BUSY_AFTER`].
-    pub(crate) fn work(&self) {
-        if self.is_live() {
-            *self.busy.lock() = Some(Busy::start());
+    /// Starts a spinner that becomes visible if no output appears within [`SPINNER_DELAY`].
+    pub(crate) fn start_spinner(&self) {
+        if self.is_full_terminal() {
+            *self.spinner.lock() = Some(Spinner::start());
         }
     }
 
     /// Sets the text beside the spinner.
     pub(crate) fn set_status(&self, text: &str) {
-        if let Some(busy) = &*self.busy.lock() {
-            busy.bar.set_message(format!("{}, ", clean(text)));
+        if let Some(spinner) = &*self.spinner.lock() {
+            spinner.bar.set_message(format!("{}, ", clean(text)));
         }
     }
 
-    /// Replaces the spinner with a progress bar. Output is printed above the bar until [`Screen::rest`] is called.
+    /// Replaces the spinner with a progress bar. Output is printed above the bar until [`Screen::clear_progress`] is called.
     pub(crate) fn show_progress(&self, bar: &ProgressBar) {
-        self.rest();
+        self.clear_progress();
         *self.bar.lock() = Some(bar.clone());
     }
 
     /// Removes the spinner and the progress bar.
-    pub(crate) fn rest(&self) {
-        drop(self.busy.lock().take());
+    pub(crate) fn clear_progress(&self) {
+        drop(self.spinner.lock().take());
         let bar = self.bar.lock().take();
         if let Some(bar) = bar {
             bar.finish_and_clear();
@@ -168,22 +168,22 @@ impl Screen {
     }
 
     /// Prints an error message as one escaped line.
-    pub(crate) fn complain(&self, text: &str) {
-        self.rest();
+    pub(crate) fn print_error(&self, text: &str) {
+        self.clear_progress();
         let text = clean(text.trim_end()).into_owned();
         match &self.to {
-            To::Stdout => {
+            Destination::Stdout => {
                 let text =
                     if io::stderr().is_terminal() { Tone::Bad.paint(&text, self.colour) } else { text };
                 let _ = writeln!(io::stderr().lock(), "{text}");
             }
-            To::Memory(..) => drop(self.print(&format!("{text}\n"))),
+            Destination::Memory(..) => drop(self.print(&format!("{text}\n"))),
         }
     }
 
     /// Clears the terminal.
     pub(crate) fn clear(&self) {
-        if self.is_live() {
+        if self.is_full_terminal() {
             // An error means that the terminal was closed, and is ignored.
             let _ = execute!(io::stdout(), Clear(ClearType::All), MoveTo(0, 0));
         }
@@ -191,7 +191,7 @@ impl Screen {
 
     /// Prints text. Returns `false` if the output is closed.
     pub(crate) fn print(&self, text: &str) -> bool {
-        drop(self.busy.lock().take());
+        drop(self.spinner.lock().take());
         let bar = self.bar.lock().clone();
         match bar {
             Some(bar) => bar.suspend(|| self.write(text)),
@@ -201,11 +201,11 @@ impl Screen {
 
     fn write(&self, text: &str) -> bool {
         match &self.to {
-            To::Stdout => {
+            Destination::Stdout => {
                 let mut out = io::stdout().lock();
                 out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
             }
-            To::Memory(memory, _) => {
+            Destination::Memory(memory, _) => {
                 memory.lock().extend_from_slice(text.as_bytes());
                 true
             }
@@ -215,8 +215,8 @@ impl Screen {
     /// Starts a command line with `sh -c`. The program's output goes to this screen.
     pub(crate) fn start(&self, line: &str, takes_input: bool) -> io::Result<Program> {
         // Restore echo, because the program may read from the terminal.
-        self.echo();
-        let is_stdout = matches!(self.to, To::Stdout);
+        self.restore_echo();
+        let is_stdout = matches!(self.to, Destination::Stdout);
         let mut child = Command::new("sh")
             .args(["-c", line])
             .stdin(match takes_input {
@@ -227,15 +227,15 @@ impl Screen {
             .stdout(if is_stdout { Stdio::inherit() } else { Stdio::piped() })
             .spawn()?;
         let screen = self.clone();
-        let copying = child.stdout.take().map(|mut stdout| {
+        let copy_thread = child.stdout.take().map(|mut stdout| {
             std::thread::spawn(move || {
-                let mut piece = [0; 8192];
-                while let Ok(n @ 1..) = stdout.read(&mut piece) {
-                    screen.print(&String::from_utf8_lossy(&piece[..n]));
+                let mut chunk = [0; 8192];
+                while let Ok(n @ 1..) = stdout.read(&mut chunk) {
+                    screen.print(&String::from_utf8_lossy(&chunk[..n]));
                 }
             })
         });
-        Ok(Program { child, copying })
+        Ok(Program { child, copy_thread })
     }
 }
 
@@ -245,14 +245,14 @@ pub fn contents(memory: &Mutex<Vec<u8>>) -> String {
 }
 
 /// A spinner that shows the elapsed time of a command. Dropping it removes it from the terminal.
-struct Busy {
+struct Spinner {
     bar: ProgressBar,
     /// Dropping this sender stops the spinner's thread.
     stop: Option<mpsc::SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Busy {
+impl Spinner {
     fn start() -> Self {
         let (stop, stopped) = mpsc::sync_channel::<()>(0);
         let style = ProgressStyle::with_template("{spinner} {msg}{elapsed}, Ctrl-C stops");
@@ -260,7 +260,7 @@ impl Busy {
             ProgressBar::new_spinner().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
         let shown = bar.clone();
         let thread = std::thread::spawn(move || {
-            if stopped.recv_timeout(BUSY_AFTER) != Err(mpsc::RecvTimeoutError::Timeout) {
+            if stopped.recv_timeout(SPINNER_DELAY) != Err(mpsc::RecvTimeoutError::Timeout) {
                 return;
             }
             while stopped.recv_timeout(Duration::from_millis(100)) == Err(mpsc::RecvTimeoutError::Timeout) {
@@ -272,7 +272,7 @@ impl Busy {
     }
 }
 
-impl Drop for Busy {
+impl Drop for Spinner {
     fn drop(&mut self) {
         drop(self.stop.take());
         // Wait for the thread to clear the spinner's line before anything else is printed.
@@ -283,7 +283,7 @@ impl Drop for Busy {
 /// A running external program. Dropping it kills the process.
 pub(crate) struct Program {
     child: Child,
-    copying: Option<JoinHandle<()>>,
+    copy_thread: Option<JoinHandle<()>>,
 }
 
 impl Program {
@@ -296,8 +296,8 @@ impl Program {
     pub(crate) fn wait(&mut self) -> io::Result<i32> {
         drop(self.child.stdin.take());
         let status = self.child.wait()?;
-        if let Some(copying) = self.copying.take() {
-            let _ = copying.join();
+        if let Some(copy_thread) = self.copy_thread.take() {
+            let _ = copy_thread.join();
         }
         let signal = std::os::unix::process::ExitStatusExt::signal(&status);
         Ok(status.code().unwrap_or_else(|| 128 + signal.unwrap_or(0)))

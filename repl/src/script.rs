@@ -6,11 +6,11 @@ use std::io::Read as _;
 pub(crate) use cluster_compat::go::system::error_text as cause;
 
 use crate::parse::MAX_LINE_BYTES;
-use crate::view::brief;
+use crate::view::excerpt;
 
 /// Reads a whole script file, so that it can be checked for syntax errors before any command runs.
 pub(crate) fn read(path: &str) -> Result<String, String> {
-    let shown = brief(path, 200);
+    let shown = excerpt(path, 200);
     let file = File::open(path).map_err(|error| format!("{shown}: {}", cause(&error)))?;
     text(file, &shown)
 }
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_is_read_as_editors_save_it() {
+    fn scripts_may_have_a_bom_or_be_utf16() {
         let wide: Vec<u8> = "\u{feff}id\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [&b"\xef\xbb\xbfid\r\n"[..], &wide] {
             assert_eq!(text(bytes, "x").unwrap(), "id\r\n");

@@ -20,12 +20,12 @@ use tokio::task::JoinSet;
 use crate::cli::ctl::output::Failure;
 use crate::cli::table::{App, Run};
 use crate::commands::{self, Action};
-use crate::errors::Group;
-use crate::live::Live;
+use crate::errors::ErrorGroup;
+use crate::live::Cache;
 use crate::parse::{self, Statement, Word};
 use crate::pipe::{Format, Pipe, PipeArgs};
 use crate::screen::Screen;
-use crate::view::{View, brief};
+use crate::view::{View, excerpt};
 use crate::{guard, help, named, own, watch};
 
 /// Maximum nesting depth of the `source` command.
@@ -51,54 +51,54 @@ pub(crate) struct Host {
     /// The address for display, without credentials.
     pub(crate) address: String,
     pub(crate) client: RestClient,
-    pub(crate) live: Live,
+    pub(crate) cache: Cache,
     /// Whether the peer responded to the last request.
-    pub(crate) is_reached: bool,
+    pub(crate) is_reachable: bool,
 }
 
 /// How confirmation questions are answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Asks {
+pub(crate) enum ConfirmPolicy {
     /// The user replies on the terminal.
     Terminal,
     /// Every question gets this fixed reply, where `true` means yes.
-    Unattended(bool),
+    Automatic(bool),
 }
 
 /// The reason why a shell command ended early.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum CommandError {
     /// The command failed with this message for the user (exit code 1).
     Message(String),
     /// The command has a syntax error or names something that does not exist (exit code 2).
     Usage(String),
     /// The consumer of the output accepts no more, as with `| head` or a broken pipe.
-    Gone,
+    OutputClosed,
     /// The user asked to exit the shell.
     Exit,
 }
 
-impl From<cluster_compat::client::Error> for Fault {
+impl From<cluster_compat::client::Error> for CommandError {
     fn from(error: cluster_compat::client::Error) -> Self {
-        Self::Message(help::of_call(&error))
+        Self::Message(help::describe_call_error(&error))
     }
 }
 
-impl From<Failure> for Fault {
+impl From<Failure> for CommandError {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::Gone => Self::Gone,
+            Failure::Gone => Self::OutputClosed,
             Failure::Call(error) => error.into(),
             Failure::Line(failure) => {
                 let line = failure.line.strip_prefix("error ").unwrap_or(&failure.line);
-                Self::Message(help::of_message(line.strip_prefix(": ").unwrap_or(line)))
+                Self::Message(help::with_suggestion(line.strip_prefix(": ").unwrap_or(line)))
             }
         }
     }
 }
 
 /// The result of a shell command.
-pub(crate) type Done = Result<(), Fault>;
+pub(crate) type CommandResult = Result<(), CommandError>;
 
 /// Arguments for [`Session::new`].
 pub struct SessionArgs {
@@ -123,33 +123,33 @@ pub struct Session {
     pub(crate) current: usize,
     pub(crate) connector: Connector,
     pub(crate) screen: Screen,
-    pub(crate) asks: Asks,
+    pub(crate) asks: ConfirmPolicy,
     pub(crate) clock: fn() -> Time,
     pub(crate) format: Format,
-    pub(crate) has_timing: bool,
-    pub(crate) is_absolute: bool,
-    pub(crate) keeps_going: bool,
+    pub(crate) show_timing: bool,
+    pub(crate) absolute_times: bool,
+    pub(crate) keep_going: bool,
     pub(crate) variables: BTreeMap<String, String>,
     /// The error groups from the last `errors` command, which `errors retry N` refers to.
-    pub(crate) groups: Vec<Group>,
+    pub(crate) groups: Vec<ErrorGroup>,
     /// The lines that the `history` command prints.
-    pub(crate) typed: Vec<String>,
+    pub(crate) history: Vec<String>,
     /// Background tasks, which are aborted when the session is dropped.
     pub(crate) background: JoinSet<()>,
     script_depth: usize,
     /// The connection that was selected before the running top-level statement. It is restored on cancellation.
-    chosen: usize,
+    checkpoint_host: usize,
 }
 
 impl Session {
     /// Creates a session with one connection. No request is sent yet.
     pub fn new(args: SessionArgs) -> Self {
         let host = Host {
-            name: crate::connect::FIRST.to_owned(),
+            name: crate::connect::FIRST_HOST_NAME.to_owned(),
             address: args.address,
             client: args.client,
-            live: Live::new(),
-            is_reached: true,
+            cache: Cache::new(),
+            is_reachable: true,
         };
         Self {
             app: commands::app(),
@@ -157,18 +157,18 @@ impl Session {
             current: 0,
             connector: args.connector,
             screen: args.screen,
-            asks: args.asks.map_or(Asks::Terminal, Asks::Unattended),
+            asks: args.asks.map_or(ConfirmPolicy::Terminal, ConfirmPolicy::Automatic),
             clock: args.clock,
             format: Format::default(),
-            has_timing: false,
-            is_absolute: false,
-            keeps_going: false,
+            show_timing: false,
+            absolute_times: false,
+            keep_going: false,
             variables: BTreeMap::new(),
             groups: Vec::new(),
-            typed: Vec::new(),
+            history: Vec::new(),
             background: JoinSet::new(),
             script_depth: 0,
-            chosen: 0,
+            checkpoint_host: 0,
         }
     }
 
@@ -180,7 +180,7 @@ impl Session {
     /// Returns the prompt, which shows the selected connection and whether its peer is offline.
     pub(crate) fn prompt(&self) -> String {
         let host = self.host();
-        match (host.is_reached, self.hosts.len()) {
+        match (host.is_reachable, self.hosts.len()) {
             (false, 1) => "cluster(offline)> ".to_owned(),
             (true, 1) => "cluster> ".to_owned(),
             (false, _) => format!("cluster[{}](offline)> ", host.name),
@@ -205,7 +205,7 @@ impl Session {
         };
         if outcome.is_none() {
             (self.screen, self.asks, self.script_depth) = before;
-            self.current = self.chosen;
+            self.current = self.checkpoint_host;
             self.restore_arguments(arguments);
         }
         outcome
@@ -218,30 +218,30 @@ impl Session {
         let spans: Vec<Range<usize>> = match parse::statements(text, &|_| Some(String::new())) {
             Ok(statements) => statements.into_iter().map(|statement| statement.span).collect(),
             Err(error) => {
-                self.complain(&error.to_string());
+                self.print_error(&error.to_string());
                 return Some(2);
             }
         };
         let mut code = 0;
         for span in spans {
             if self.script_depth == 0 {
-                self.chosen = self.current;
+                self.checkpoint_host = self.current;
             }
-            let begun = Instant::now();
-            let done = self.read_and_run(&text[span]).await;
-            if self.has_timing {
-                self.screen.print(&format!("{}\n", took(begun.elapsed())));
+            let started_at = Instant::now();
+            let done = self.expand_and_run(&text[span]).await;
+            if self.show_timing {
+                self.screen.print(&format!("{}\n", took(started_at.elapsed())));
             }
             let (text, found) = match done {
                 Ok(()) => continue,
-                Err(Fault::Exit) => return None,
-                Err(Fault::Gone) => return Some(code),
-                Err(Fault::Usage(text)) => (text, 2),
-                Err(Fault::Message(text)) => (text, 1),
+                Err(CommandError::Exit) => return None,
+                Err(CommandError::OutputClosed) => return Some(code),
+                Err(CommandError::Usage(text)) => (text, 2),
+                Err(CommandError::Message(text)) => (text, 1),
             };
-            self.complain(&text);
+            self.print_error(&text);
             code = found;
-            if !self.keeps_going {
+            if !self.keep_going {
                 break;
             }
         }
@@ -249,25 +249,25 @@ impl Session {
     }
 
     /// Expands the current variable values in one statement and runs it.
-    async fn read_and_run(&mut self, text: &str) -> Done {
+    async fn expand_and_run(&mut self, text: &str) -> CommandResult {
         let variables = &self.variables;
         let statements = parse::statements(text, &|name| variables.get(name).cloned())
-            .map_err(|error| Fault::Usage(error.to_string()))?;
+            .map_err(|error| CommandError::Usage(error.to_string()))?;
         for statement in &statements {
             self.statement(statement).await?;
         }
         Ok(())
     }
 
-    async fn statement(&mut self, statement: &Statement) -> Done {
+    async fn statement(&mut self, statement: &Statement) -> CommandResult {
         let Some(first) = statement.words.first() else {
             let line = statement.program.as_deref().unwrap_or_default();
             let mut program =
-                self.screen.start(line, false).map_err(|error| Fault::Message(format!("{line}: {error}")))?;
+                self.screen.start(line, false).map_err(|error| CommandError::Message(format!("{line}: {error}")))?;
             return match program.wait() {
                 Ok(0) => Ok(()),
-                Ok(code) => Err(Fault::Message(format!("the program ended with exit code {code}"))),
-                Err(error) => Err(Fault::Message(format!("waiting for the program: {error}"))),
+                Ok(code) => Err(CommandError::Message(format!("the program ended with exit code {code}"))),
+                Err(error) => Err(CommandError::Message(format!("waiting for the program: {error}"))),
             };
         };
         let text = first.to_string();
@@ -275,18 +275,18 @@ impl Session {
             return self.command(statement, &statement.words).await;
         };
         if statement.words.len() < 2 {
-            return Err(Fault::Usage(format!("{text} is followed by a command, as in {text} peers")));
+            return Err(CommandError::Usage(format!("{text} is followed by a command, as in {text} peers")));
         }
-        let action: Vec<usize> = match name {
+        let targets: Vec<usize> = match name {
             "all" => (0..self.hosts.len()).collect(),
-            name => vec![self.host_named(name)?],
+            name => vec![self.host_index(name)?],
         };
         if name == "all" {
             guard::all(self, &statement.words[1..])?;
         }
         let before = self.current;
         let mut result = Ok(());
-        for at in action {
+        for at in targets {
             self.current = at;
             if name == "all" {
                 let heading = format!("── {} ──\n", self.host().name);
@@ -296,10 +296,10 @@ impl Session {
             }
             match self.command(statement, &statement.words[1..]).await {
                 // A failure on one peer must not prevent the command from running on the others.
-                Err(Fault::Message(text)) if name == "all" => {
-                    self.complain(&text);
+                Err(CommandError::Message(text)) if name == "all" => {
+                    self.print_error(&text);
                     result =
-                        Err(Fault::Message(format!("not all of {} peers could do it", self.hosts.len())));
+                        Err(CommandError::Message(format!("not all of {} peers could do it", self.hosts.len())));
                 }
                 Ok(()) => {}
                 other => {
@@ -313,20 +313,20 @@ impl Session {
     }
 
     /// Returns the index of the connection with the given name.
-    pub(crate) fn host_named(&self, name: &str) -> Result<usize, Fault> {
+    pub(crate) fn host_index(&self, name: &str) -> Result<usize, CommandError> {
         self.hosts.iter().position(|host| host.name == name).ok_or_else(|| {
             let known: Vec<&str> = self.hosts.iter().map(|host| host.name.as_str()).collect();
-            Fault::Usage(format!(
+            CommandError::Usage(format!(
                 "no peer is connected as {}; there are {}",
-                brief(name, 40),
+                excerpt(name, 40),
                 known.join(", ")
             ))
         })
     }
 
     /// Runs the command in `words` and sends its output through the statement's pipeline.
-    pub(crate) async fn command(&mut self, statement: &Statement, words: &[Word]) -> Done {
-        let action = commands::resolve(&self.app, words).map_err(Fault::Usage)?;
+    pub(crate) async fn command(&mut self, statement: &Statement, words: &[Word]) -> CommandResult {
+        let action = commands::resolve(&self.app, words).map_err(CommandError::Usage)?;
         let mut stages = Vec::new();
         match &action {
             Action::Run(run) if run.path == ["watch"] => {
@@ -334,15 +334,15 @@ impl Session {
                 return watch::run(self, run, &statement).await;
             }
             Action::Run(run) if run.path == ["pins"] => {
-                stages = crate::pins::stages(&words[1..]).map_err(Fault::Usage)?;
+                stages = crate::pins::stages(&words[1..]).map_err(CommandError::Usage)?;
             }
             _ => {}
         }
         stages.extend(statement.stages.iter().cloned());
         // The stages after `each` apply to the output of the command that `each` runs.
         let each_at = stages.iter().position(|stage| stage[0].to_string() == "each");
-        let behind = each_at.map(|at| stages.split_off(at + 1));
-        let needs_names = matches!(&action, Action::Run(run) if !own::is_of_the_session(run));
+        let stages_after_each = each_at.map(|at| stages.split_off(at + 1));
+        let needs_names = matches!(&action, Action::Run(run) if !own::is_session_command(run));
         let view = self.view(needs_names).await;
         let mut pipe = Pipe::new(PipeArgs {
             stages: &stages,
@@ -355,21 +355,21 @@ impl Session {
         })?;
         let done = match action {
             Action::Help(path) => help::page(&self.app, &path).map(|text| _ = pipe.print_line(&text)),
-            Action::Run(run) => self.action(&run, words, &mut pipe).await,
+            Action::Run(run) => self.dispatch(&run, words, &mut pipe).await,
         };
         // Flush the pipeline even if the command failed, so that partial results are printed.
         let finished = pipe.finish();
-        self.screen.rest();
+        self.screen.clear_progress();
         match done {
             // A closed output is not an error; `| head` closes it deliberately.
-            Ok(()) | Err(Fault::Gone) => {}
+            Ok(()) | Err(CommandError::OutputClosed) => {}
             Err(fault) => return Err(fault),
         }
-        let (last_cid, collected) = finished.map_err(Fault::Message)?;
+        let (last_cid, collected) = finished.map_err(CommandError::Message)?;
         if let Some(cid) = last_cid {
             self.variables.insert("_".to_owned(), cid);
         }
-        match (stages.last(), behind) {
+        match (stages.last(), stages_after_each) {
             (Some(each), Some(stages)) => {
                 self.each(&each[1..], collected, Statement { stages, ..statement.clone() }).await
             }
@@ -377,9 +377,9 @@ impl Session {
         }
     }
 
-    async fn action(&mut self, run: &Run, words: &[Word], pipe: &mut Pipe) -> Done {
-        let run = &named::whole(self, run).await?;
-        if own::is_own(run) {
+    async fn dispatch(&mut self, run: &Run, words: &[Word], pipe: &mut Pipe) -> CommandResult {
+        let run = &named::resolve_arguments(self, run).await?;
+        if own::is_shell_command(run) {
             return own::run(self, run, words, pipe).await;
         }
         guard::check_arguments(run)?;
@@ -388,26 +388,26 @@ impl Session {
     }
 
     /// Runs the command of an `| each` stage on the collected CIDs. `statement` holds the rest of the pipeline.
-    async fn each(&mut self, command: &[Word], cids: Vec<String>, statement: Statement) -> Done {
+    async fn each(&mut self, command: &[Word], cids: Vec<String>, statement: Statement) -> CommandResult {
         let Some(first) = command.first() else {
-            return Err(Fault::Usage("each: what is needed is | each COMMAND, as in | each pin rm".into()));
+            return Err(CommandError::Usage("each: what is needed is | each COMMAND, as in | each pin rm".into()));
         };
         let mut words = command.to_vec();
-        match commands::resolve(&self.app, &words).map_err(Fault::Usage)? {
-            Action::Run(run) if own::is_of_the_session(&run) => {
-                return Err(Fault::Usage(format!("each: {first} takes no CID")));
+        match commands::resolve(&self.app, &words).map_err(CommandError::Usage)? {
+            Action::Run(run) if own::is_session_command(&run) => {
+                return Err(CommandError::Usage(format!("each: {first} takes no CID")));
             }
             Action::Run(run) => guard::each(self, &run, cids.len())?,
-            Action::Help(_) => return Err(Fault::Usage(format!("each: {first} is no whole command"))),
+            Action::Help(_) => return Err(CommandError::Usage(format!("each: {first} is no whole command"))),
         }
         if cids.is_empty() {
             return Ok(());
         }
         words.extend(
             cids.iter()
-                .map(|cid| Word { chars: cid.chars().map(|c| (c, true)).collect(), empties: Vec::new() }),
+                .map(|cid| Word { chars: cid.chars().map(|c| (c, true)).collect(), empty_quotes: Vec::new() }),
         );
-        let asks = std::mem::replace(&mut self.asks, Asks::Unattended(true));
+        let asks = std::mem::replace(&mut self.asks, ConfirmPolicy::Automatic(true));
         let statement = Statement { words: words.clone(), ..statement };
         let done = Box::pin(self.command(&statement, &words)).await;
         self.asks = asks;
@@ -417,24 +417,24 @@ impl Session {
     /// Returns the current display settings. With `needs_names`, waits briefly for the peer names.
     pub(crate) async fn view(&self, needs_names: bool) -> View {
         let host = self.host();
-        let names = if needs_names { host.live.names(&host.client).await } else { host.live.known().names };
+        let names = if needs_names { host.cache.names(&host.client).await } else { host.cache.snapshot().names };
         View {
             width: self.screen.columns(),
             colour: self.screen.colour,
-            absolute: self.is_absolute,
+            absolute: self.absolute_times,
             names,
             now: (self.clock)(),
         }
     }
 
     /// Runs the `source` command.
-    pub(crate) async fn source(&mut self, path: &str, arguments: &[String]) -> Done {
+    pub(crate) async fn source(&mut self, path: &str, arguments: &[String]) -> CommandResult {
         if self.script_depth >= MAX_SCRIPT_DEPTH {
-            return Err(Fault::Message(format!(
+            return Err(CommandError::Message(format!(
                 "{path}: scripts are nested more than {MAX_SCRIPT_DEPTH} deep"
             )));
         }
-        let text = crate::script::read(path).map_err(Fault::Message)?;
+        let text = crate::script::read(path).map_err(CommandError::Message)?;
         let before = self.arguments();
         self.set_arguments(arguments);
         self.script_depth += 1;
@@ -442,10 +442,10 @@ impl Session {
         self.script_depth -= 1;
         self.restore_arguments(before);
         match code {
-            None => Err(Fault::Exit),
+            None => Err(CommandError::Exit),
             Some(0) => Ok(()),
-            Some(2) => Err(Fault::Usage(format!("{} was not run to its end", brief(path, 200)))),
-            Some(_) => Err(Fault::Message(format!("{} was not run to its end", brief(path, 200)))),
+            Some(2) => Err(CommandError::Usage(format!("{} was not run to its end", excerpt(path, 200)))),
+            Some(_) => Err(CommandError::Message(format!("{} was not run to its end", excerpt(path, 200)))),
         }
     }
 
@@ -472,8 +472,8 @@ impl Session {
     }
 
     /// Prints an error message to the session's screen.
-    pub(crate) fn complain(&self, text: &str) {
-        self.screen.complain(text);
+    pub(crate) fn print_error(&self, text: &str) {
+        self.screen.print_error(text);
     }
 }
 

@@ -7,7 +7,7 @@
 use std::fmt::Write as _;
 
 use crate::answer::{CARD, Cell, Rows};
-use crate::view::{Tone, View, cut, cut_middle, width};
+use crate::view::{Tone, View, truncate, truncate_middle, width};
 
 /// Number of rows that are buffered to determine the column widths.
 const N_MEASURED: usize = 64;
@@ -16,10 +16,10 @@ const N_MEASURED: usize = 64;
 const GAP: usize = 2;
 
 /// Minimum width to which a column of IDs is shrunk.
-const MIN_ID: usize = 13;
+const MIN_ID_WIDTH: usize = 13;
 
 /// Minimum width to which a text column is shrunk, unless its header is wider.
-const MIN_TEXT: usize = 8;
+const MIN_TEXT_WIDTH: usize = 8;
 
 /// A table that is rendered incrementally.
 #[derive(Default)]
@@ -64,7 +64,7 @@ impl Table {
             let mut line = String::new();
             for (name, width) in head.filter(|(_, width)| **width > 0) {
                 // Writing to a `String` cannot fail.
-                let _ = write!(line, "{:w$}", cut(&name.to_uppercase(), *width), w = width + GAP);
+                let _ = write!(line, "{:w$}", truncate(&name.to_uppercase(), *width), w = width + GAP);
             }
             out.push_str(line.trim_end());
             out.push('\n');
@@ -77,7 +77,7 @@ impl Table {
     /// Computes the width of each column. A column that is empty in all rows gets width 0 and is hidden.
     fn measure(&self, rows: &[Vec<Option<Cell>>], view: &View) -> Vec<usize> {
         let mut wanted = vec![0; self.columns.len()];
-        let mut least = vec![0; self.columns.len()];
+        let mut min_widths = vec![0; self.columns.len()];
         let mut is_id = vec![false; self.columns.len()];
         for row in rows {
             for (at, cell) in row.iter().enumerate() {
@@ -85,9 +85,9 @@ impl Table {
                 let n = width(&view.cell(cell));
                 wanted[at] = wanted[at].max(n);
                 is_id[at] |= matches!(cell, Cell::Cid(_) | Cell::Id(_));
-                least[at] = least[at].max(n.min(match cell {
-                    Cell::Cid(_) | Cell::Id(_) => MIN_ID,
-                    Cell::Text(_) | Cell::Peers(_) => MIN_TEXT,
+                min_widths[at] = min_widths[at].max(n.min(match cell {
+                    Cell::Cid(_) | Cell::Id(_) => MIN_ID_WIDTH,
+                    Cell::Text(_) | Cell::Peers(_) => MIN_TEXT_WIDTH,
                     _ => n,
                 }));
             }
@@ -96,16 +96,16 @@ impl Table {
             for (at, name) in self.columns.iter().enumerate() {
                 if wanted[at] > 0 {
                     wanted[at] = wanted[at].max(name.len());
-                    least[at] = least[at].max(name.len());
+                    min_widths[at] = min_widths[at].max(name.len());
                 }
             }
         }
-        let Some(room) = view.width else { return wanted };
+        let Some(max_width) = view.width else { return wanted };
         // Shrink ID columns first, and then the column that is furthest above its minimum width.
         let gaps = GAP * wanted.iter().filter(|width| **width > 0).count().saturating_sub(1);
-        while wanted.iter().sum::<usize>() + gaps > room {
-            let shrinkable = (0..wanted.len()).filter(|at| wanted[*at] > least[*at]);
-            let Some(widest) = shrinkable.max_by_key(|at| (is_id[*at], wanted[*at] - least[*at])) else {
+        while wanted.iter().sum::<usize>() + gaps > max_width {
+            let shrinkable = (0..wanted.len()).filter(|at| wanted[*at] > min_widths[*at]);
+            let Some(widest) = shrinkable.max_by_key(|at| (is_id[*at], wanted[*at] - min_widths[*at])) else {
                 break;
             };
             wanted[widest] -= 1;
@@ -124,8 +124,8 @@ impl Table {
             }
             let shown = match cell {
                 _ if !view.is_terminal() => text,
-                Some(Cell::Cid(_) | Cell::Id(_)) => cut_middle(&text, max),
-                _ => cut(&text, max),
+                Some(Cell::Cid(_) | Cell::Id(_)) => truncate_middle(&text, max),
+                _ => truncate(&text, max),
             };
             let n = width(&shown);
             line.push_str(&cell.as_ref().map_or(Tone::Plain, View::tone).paint(&shown, view.colour));
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_fits_the_terminal_and_shows_nothing_twice() {
+    fn table_fits_the_terminal_and_omits_shared_cells() {
         let pins = || vec![pin("photos of a long summer by the sea", &["a", "b"]), pin("x", &["a"])];
         let expected = "\
 CID            NAME               PEER  STATE
@@ -212,9 +212,9 @@ QmZULk…FLiXEN  photos of a long…  a     pinned
 QmZULk…FLiXEN  x                  a     pinned
 ";
         assert_eq!(drawn(Some(46), pins()), expected);
-        let whole = drawn(None, pins());
-        assert_eq!(whole.lines().nth(2).unwrap().split_whitespace().count(), 11, "{whole}");
-        assert!(whole.lines().all(|line| line.len() < 110));
+        let untruncated = drawn(None, pins());
+        assert_eq!(untruncated.lines().nth(2).unwrap().split_whitespace().count(), 11, "{untruncated}");
+        assert!(untruncated.lines().all(|line| line.len() < 110));
     }
 
     #[test]
@@ -229,7 +229,7 @@ QmZULk…FLiXEN  x                  a     pinned
     }
 
     #[test]
-    fn columns_of_later_rows_stay_as_wide_as_the_first_were() {
+    fn later_rows_keep_the_measured_column_widths() {
         let mut answers: Vec<Rows> = (0..N_MEASURED).map(|_| pin("ab", &["p"])).collect();
         answers.push(pin("a long name", &["p"]));
         let text = drawn(Some(80), answers);

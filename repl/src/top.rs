@@ -1,6 +1,6 @@
 //! The `top` command: a full-screen, live dashboard of the cluster.
 //!
-//! A background task polls the contacted peer every [`LOOK_EVERY`], and the screen shows the latest result. The cost
+//! A background task polls the contacted peer every [`POLL_INTERVAL`], and the screen shows the latest result. The cost
 //! does not grow with the pinset, because the statuses come from the trackers' tables of pending and failed operations.
 
 use std::collections::BTreeMap;
@@ -23,14 +23,14 @@ use tokio::task::JoinSet;
 
 use crate::escape::clean;
 use crate::live::names;
-use crate::session::{Done, Fault, Session};
+use crate::session::{CommandResult, CommandError, Session};
 use crate::view::{Tone, relative, width};
 
 /// Interval between polls of the cluster.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum wait for a key press before the screen is redrawn.
-const KEY_WAIT: Duration = Duration::from_millis(100);
+const KEY_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Maximum number of pending or failed pins that one poll counts.
 const MAX_COUNTED: usize = 50_000;
@@ -39,7 +39,7 @@ const MAX_COUNTED: usize = 50_000;
 const MAX_ALERTS: usize = 100;
 
 /// Status filter for operations that are queued, in progress or failed.
-const MOVING: TrackerStatus = TrackerStatus(
+const UNFINISHED: TrackerStatus = TrackerStatus(
     TrackerStatus::PIN_ERROR.0
         | TrackerStatus::UNPIN_ERROR.0
         | TrackerStatus::PINNING.0
@@ -49,9 +49,9 @@ const MOVING: TrackerStatus = TrackerStatus(
 
 /// One row of the dashboard's peer table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct PeerLine {
+struct PeerRow {
     name: String,
-    is_there: bool,
+    is_online: bool,
     queue: u64,
     errors: u64,
     free: Option<u64>,
@@ -60,9 +60,9 @@ struct PeerLine {
 
 /// The state of the cluster from one poll.
 #[derive(Debug, Clone, Default)]
-struct Look {
+struct Sample {
     at: Time,
-    peers: Vec<PeerLine>,
+    peers: Vec<PeerRow>,
     summary: Option<Summary>,
     states: BTreeMap<String, u64>,
     rates: Option<(f64, f64)>,
@@ -70,7 +70,7 @@ struct Look {
     failure: Option<String>,
 }
 
-async fn look(client: &RestClient) -> Result<Look, cluster_compat::client::Error> {
+async fn sample(client: &RestClient) -> Result<Sample, cluster_compat::client::Error> {
     let now = Time::now();
     let pings = client.metrics("ping").await?.unwrap_or_default();
     let (free, queues, alerts, summary, traffic) = tokio::join!(
@@ -82,14 +82,14 @@ async fn look(client: &RestClient) -> Result<Look, cluster_compat::client::Error
     );
     let alerts = alerts.ok().flatten().unwrap_or_default();
     // The names of offline peers come from the alerts about their expired ping metrics.
-    let gone = alerts.iter().map(|alert| &alert.metric).filter(|metric| metric.name == "ping");
-    let names = names(&pings.iter().chain(gone).cloned().collect::<Vec<_>>());
+    let offline = alerts.iter().map(|alert| &alert.metric).filter(|metric| metric.name == "ping");
+    let names = names(&pings.iter().chain(offline).cloned().collect::<Vec<_>>());
     let name = |peer: &PeerId| names.get(peer).cloned().unwrap_or_else(|| peer.to_string());
-    let mut peers: BTreeMap<String, PeerLine> = BTreeMap::new();
+    let mut peers: BTreeMap<String, PeerRow> = BTreeMap::new();
     for ping in &pings {
         let Some(peer) = ping.peer else { continue };
         let seen_at = Time::from_unix_nanos(ping.received_at);
-        let line = PeerLine { name: name(&peer), is_there: true, seen_at, ..PeerLine::default() };
+        let line = PeerRow { name: name(&peer), is_online: true, seen_at, ..PeerRow::default() };
         peers.insert(peer.to_string(), line);
     }
     let weights = |metrics: Result<Option<Vec<cluster_compat::types::Metric>>, _>| {
@@ -108,15 +108,15 @@ async fn look(client: &RestClient) -> Result<Look, cluster_compat::client::Error
         lines.push(format!("{peer} lost {} {}", alert.metric.name, relative(now, alert.triggered_at)));
         if let (Some(id), "ping") = (alert.metric.peer, alert.metric.name.as_str()) {
             let seen_at = Time::from_unix_nanos(alert.metric.received_at);
-            let gone = PeerLine { name: peer, seen_at, ..PeerLine::default() };
-            peers.entry(id.to_string()).or_insert(gone);
+            let offline = PeerRow { name: peer, seen_at, ..PeerRow::default() };
+            peers.entry(id.to_string()).or_insert(offline);
         }
     }
     let mut states: BTreeMap<String, u64> = BTreeMap::new();
-    let moving = client.status_all(&status_filter(MOVING), false).take(MAX_COUNTED);
-    let mut moving = std::pin::pin!(moving);
-    while let Some(Ok(info)) = moving.next().await {
-        for (id, short) in info.peer_map.iter().filter(|(_, short)| short.status.0 & MOVING.0 != 0) {
+    let unfinished = client.status_all(&status_filter(UNFINISHED), false).take(MAX_COUNTED);
+    let mut unfinished = std::pin::pin!(unfinished);
+    while let Some(Ok(info)) = unfinished.next().await {
+        for (id, short) in info.peer_map.iter().filter(|(_, short)| short.status.0 & UNFINISHED.0 != 0) {
             *states.entry(short.status.to_string()).or_default() += 1;
             if short.status.0 & TrackerStatus::ERROR.0 != 0 {
                 peers.entry(id.clone()).and_modify(|line| line.errors += 1);
@@ -127,7 +127,7 @@ async fn look(client: &RestClient) -> Result<Look, cluster_compat::client::Error
         .ok()
         .flatten()
         .map(|all| all.values().fold((0.0, 0.0), |(down, up), one| (down + one.rate_in, up + one.rate_out)));
-    Ok(Look {
+    Ok(Sample {
         at: now,
         peers: peers.into_values().collect(),
         summary: summary.ok(),
@@ -139,18 +139,18 @@ async fn look(client: &RestClient) -> Result<Look, cluster_compat::client::Error
 }
 
 /// The columns by which the peer table can be sorted.
-const ORDERS: [&str; 5] = ["name", "queue", "errors", "free", "seen"];
+const SORT_COLUMNS: [&str; 5] = ["name", "queue", "errors", "free", "seen"];
 
 /// The dashboard settings that the user changes with keys.
 #[derive(Debug, Default)]
-struct Chosen {
+struct Controls {
     order: usize,
     filter: String,
     is_typing: bool,
     is_paused: bool,
 }
 
-impl Chosen {
+impl Controls {
     /// Handles a key press. Returns `false` if the key exits `top`.
     fn on_key(&mut self, code: KeyCode, has_control: bool) -> bool {
         match code {
@@ -159,7 +159,7 @@ impl Chosen {
             KeyCode::Backspace if self.is_typing => drop(self.filter.pop()),
             KeyCode::Char(c) if self.is_typing => self.filter.push(c),
             KeyCode::Char('q') | KeyCode::Esc => return false,
-            KeyCode::Char('s') => self.order = (self.order + 1) % ORDERS.len(),
+            KeyCode::Char('s') => self.order = (self.order + 1) % SORT_COLUMNS.len(),
             KeyCode::Char('/') => {
                 self.filter.clear();
                 self.is_typing = true;
@@ -170,12 +170,12 @@ impl Chosen {
         true
     }
 
-    fn sorted<'a>(&self, peers: &'a [PeerLine]) -> Vec<&'a PeerLine> {
-        let mut shown: Vec<&PeerLine> = peers
+    fn sorted<'a>(&self, peers: &'a [PeerRow]) -> Vec<&'a PeerRow> {
+        let mut shown: Vec<&PeerRow> = peers
             .iter()
             .filter(|peer| peer.name.to_lowercase().contains(&self.filter.to_lowercase()))
             .collect();
-        shown.sort_by(|a, b| match ORDERS[self.order] {
+        shown.sort_by(|a, b| match SORT_COLUMNS[self.order] {
             "queue" => b.queue.cmp(&a.queue),
             "errors" => b.errors.cmp(&a.errors),
             "free" => a.free.cmp(&b.free),
@@ -187,48 +187,48 @@ impl Chosen {
 }
 
 /// A guard that restores the terminal when it is dropped.
-struct Restored;
+struct TerminalGuard;
 
-impl Drop for Restored {
+impl Drop for TerminalGuard {
     fn drop(&mut self) {
         ratatui::restore();
     }
 }
 
-pub(crate) async fn run(session: &mut Session) -> Done {
-    if !session.screen.is_live() || !std::io::stdin().is_terminal() {
-        return Err(Fault::Message(
+pub(crate) async fn run(session: &mut Session) -> CommandResult {
+    if !session.screen.is_full_terminal() || !std::io::stdin().is_terminal() {
+        return Err(CommandError::Message(
             "top needs a terminal; health metrics and errors print the same figures".into(),
         ));
     }
     let client = session.host().client.clone();
-    let (tx, rx) = watch::channel(Look::default());
-    let mut looking = JoinSet::new();
-    looking.spawn(async move {
+    let (tx, rx) = watch::channel(Sample::default());
+    let mut poller = JoinSet::new();
+    poller.spawn(async move {
         loop {
-            match look(&client).await {
-                Ok(look) => drop(tx.send_replace(look)),
+            match sample(&client).await {
+                Ok(sample) => drop(tx.send_replace(sample)),
                 // Keep the last successful result on the screen, and add the error.
-                Err(error) => tx.send_modify(|look| look.failure = Some(crate::help::of_call(&error))),
+                Err(error) => tx.send_modify(|sample| sample.failure = Some(crate::help::describe_call_error(&error))),
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
-    let mut terminal = ratatui::try_init().map_err(|error| Fault::Message(format!("top: {error}")))?;
-    let _restored = Restored;
-    let mut chosen = Chosen::default();
-    let mut shown = Look::default();
+    let mut terminal = ratatui::try_init().map_err(|error| CommandError::Message(format!("top: {error}")))?;
+    let _guard = TerminalGuard;
+    let mut controls = Controls::default();
+    let mut shown = Sample::default();
     loop {
-        if !chosen.is_paused {
+        if !controls.is_paused {
             shown = rx.borrow().clone();
         }
-        let drawn = terminal.draw(|frame| draw(frame, &shown, &chosen, session.screen.colour));
-        drawn.map_err(|error| Fault::Message(format!("top: {error}")))?;
+        let drawn = terminal.draw(|frame| draw(frame, &shown, &controls, session.screen.colour));
+        drawn.map_err(|error| CommandError::Message(format!("top: {error}")))?;
         // This call blocks the thread, while the polling task continues on the runtime's worker threads.
-        let key = event::poll(KEY_WAIT).and_then(|is_there| is_there.then(event::read).transpose());
-        match key.map_err(|error| Fault::Message(format!("top: {error}")))? {
+        let key = event::poll(KEY_TIMEOUT).and_then(|has_event| has_event.then(event::read).transpose());
+        match key.map_err(|error| CommandError::Message(format!("top: {error}")))? {
             Some(Event::Key(key)) if key.kind != KeyEventKind::Release => {
-                if !chosen.on_key(key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
+                if !controls.on_key(key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
                     return Ok(());
                 }
             }
@@ -237,7 +237,7 @@ pub(crate) async fn run(session: &mut Session) -> Done {
     }
 }
 
-fn draw(frame: &mut Frame<'_>, look: &Look, chosen: &Chosen, colour: bool) {
+fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: bool) {
     let paint = |tone: Tone| match tone {
         _ if !colour => Style::default(),
         Tone::Plain => Style::default(),
@@ -246,7 +246,7 @@ fn draw(frame: &mut Frame<'_>, look: &Look, chosen: &Chosen, colour: bool) {
         Tone::Bad => Style::default().fg(Color::Red),
         Tone::Faint => Style::default().fg(Color::DarkGray),
     };
-    let n_alerts = u16::try_from(look.alerts.len().clamp(1, 5)).unwrap_or(1);
+    let n_alerts = u16::try_from(sample.alerts.len().clamp(1, 5)).unwrap_or(1);
     let areas = Layout::vertical([
         Constraint::Length(2),
         Constraint::Min(3),
@@ -255,23 +255,23 @@ fn draw(frame: &mut Frame<'_>, look: &Look, chosen: &Chosen, colour: bool) {
     ]);
     let [top, middle, below, bottom] = areas.areas(frame.area());
 
-    let mut pins = vec![Span::raw(match &look.summary {
+    let mut pins = vec![Span::raw(match &sample.summary {
         Some(summary) => format!("{} pins", summary.pins),
         None => "… pins".to_owned(),
     })];
-    for (state, n) in &look.states {
+    for (state, n) in &sample.states {
         let tone =
             TrackerStatus::all().find(|known| known.name() == Some(state)).map_or(Tone::Plain, Tone::of);
         pins.push(Span::raw(" · "));
         pins.push(Span::styled(format!("{n} {state}"), paint(tone)));
     }
-    let n_there = look.peers.iter().filter(|peer| peer.is_there).count();
-    let mut head = format!("{n_there} of {} peers", look.peers.len());
-    if let Some((down, up)) = look.rates {
+    let n_online = sample.peers.iter().filter(|peer| peer.is_online).count();
+    let mut head = format!("{n_online} of {} peers", sample.peers.len());
+    if let Some((down, up)) = sample.rates {
         let rate = |rate: f64| size::ibytes(rate.max(0.0) as u64);
         head.push_str(&format!(" · this peer {}/s in, {}/s out", rate(down), rate(up)));
     }
-    let state = match (&look.failure, chosen.is_paused, look.at.is_zero()) {
+    let state = match (&sample.failure, controls.is_paused, sample.at.is_zero()) {
         (Some(failure), ..) => Span::styled(format!(" · {}", clean(failure)), paint(Tone::Bad)),
         (None, true, _) => Span::styled(" · stopped", paint(Tone::Waiting)),
         (None, false, true) => Span::raw(" · …"),
@@ -280,11 +280,11 @@ fn draw(frame: &mut Frame<'_>, look: &Look, chosen: &Chosen, colour: bool) {
     frame
         .render_widget(Paragraph::new(vec![Line::from(vec![Span::raw(head), state]), Line::from(pins)]), top);
 
-    let shown = chosen.sorted(&look.peers);
+    let shown = controls.sorted(&sample.peers);
     let widest = shown.iter().map(|peer| width(&clean(&peer.name))).max().unwrap_or(0);
     let widest = u16::try_from(widest + 1).unwrap_or(u16::MAX);
     let rows = shown.into_iter().map(|peer| {
-        let (state, tone) = if peer.is_there { ("up", Tone::Good) } else { ("gone", Tone::Bad) };
+        let (state, tone) = if peer.is_online { ("up", Tone::Good) } else { ("gone", Tone::Bad) };
         let errors = if peer.errors > 0 { Tone::Bad } else { Tone::Plain };
         Row::new(vec![
             Span::raw(clean(&peer.name).into_owned()),
@@ -292,7 +292,7 @@ fn draw(frame: &mut Frame<'_>, look: &Look, chosen: &Chosen, colour: bool) {
             Span::raw(peer.queue.to_string()),
             Span::styled(peer.errors.to_string(), paint(errors)),
             Span::raw(peer.free.map_or("…".to_owned(), size::ibytes)),
-            Span::raw(relative(look.at, peer.seen_at)),
+            Span::raw(relative(sample.at, peer.seen_at)),
         ])
     });
     let columns = [
@@ -308,18 +308,18 @@ fn draw(frame: &mut Frame<'_>, look: &Look, chosen: &Chosen, colour: bool) {
     frame.render_widget(Table::new(rows, columns).header(heading).column_spacing(1), middle);
 
     let mut alerts = vec![Line::raw("ALERTS")];
-    alerts.extend(look.alerts.iter().take(5).map(|line| Line::raw(clean(line).into_owned())));
-    if look.alerts.is_empty() {
+    alerts.extend(sample.alerts.iter().take(5).map(|line| Line::raw(clean(line).into_owned())));
+    if sample.alerts.is_empty() {
         alerts.push(Line::styled("none", paint(Tone::Faint)));
     }
     frame.render_widget(Paragraph::new(alerts), below);
 
-    let keys = if chosen.is_typing {
-        format!("/{}", clean(&chosen.filter))
+    let keys = if controls.is_typing {
+        format!("/{}", clean(&controls.filter))
     } else {
         let filter =
-            if chosen.filter.is_empty() { String::new() } else { format!(" ({})", clean(&chosen.filter)) };
-        format!("s sort: {}   / filter{filter}   space stop   q leave", ORDERS[chosen.order])
+            if controls.filter.is_empty() { String::new() } else { format!(" ({})", clean(&controls.filter)) };
+        format!("s sort: {}   / filter{filter}   space stop   q leave", SORT_COLUMNS[controls.order])
     };
     frame.render_widget(Line::styled(keys, paint(Tone::Faint)), bottom);
 }
@@ -331,22 +331,22 @@ mod tests {
 
     use super::*;
 
-    fn peer(name: &str, errors: u64) -> PeerLine {
+    fn peer(name: &str, errors: u64) -> PeerRow {
         let seen_at = Time::from_unix(990, 0);
-        PeerLine { name: name.into(), is_there: errors == 0, errors, free: Some(1 << 30), queue: 2, seen_at }
+        PeerRow { name: name.into(), is_online: errors == 0, errors, free: Some(1 << 30), queue: 2, seen_at }
     }
 
-    fn drawn(chosen: &Chosen) -> String {
-        let look = Look {
+    fn drawn(controls: &Controls) -> String {
+        let sample = Sample {
             at: Time::from_unix(1000, 0),
             peers: vec![peer("alpha", 0), peer("beta\x1b[2J", 3)],
             summary: Some(Summary { pins: 12, ..Summary::default() }),
             states: [("pin_error".to_owned(), 3)].into(),
             alerts: vec!["beta lost ping 3 m ago".into()],
-            ..Look::default()
+            ..Sample::default()
         };
         let mut terminal = Terminal::new(TestBackend::new(60, 10)).unwrap();
-        terminal.draw(|frame| draw(frame, &look, chosen, true)).unwrap();
+        terminal.draw(|frame| draw(frame, &sample, controls, true)).unwrap();
         let buffer = terminal.backend().buffer();
         let line = |y| (0..60).map(|x| buffer[(x, y)].symbol()).collect::<String>().trim_end().to_owned();
         (0..10).map(line).collect::<Vec<_>>().join("\n")
@@ -365,21 +365,21 @@ beta\\u{1b}[2J gone   2        3        1.0 GiB    10 s ago
 ALERTS
 beta lost ping 3 m ago
 s sort: name   / filter   space stop   q leave";
-        assert_eq!(drawn(&Chosen::default()), expected);
+        assert_eq!(drawn(&Controls::default()), expected);
     }
 
     #[test]
-    fn keys_sort_filter_stop_and_leave() {
-        let mut chosen = Chosen::default();
+    fn keys_sort_filter_pause_and_exit() {
+        let mut controls = Controls::default();
         for c in ['s', 's', '/', 'b', 'e', 'q'] {
-            assert!(chosen.on_key(KeyCode::Char(c), false));
+            assert!(controls.on_key(KeyCode::Char(c), false));
         }
-        assert_eq!((ORDERS[chosen.order], chosen.filter.as_str()), ("errors", "beq"));
-        chosen.on_key(KeyCode::Backspace, false);
-        chosen.on_key(KeyCode::Enter, false);
-        assert!(!drawn(&chosen).contains("alpha") && drawn(&chosen).contains("filter (be)"));
-        chosen.on_key(KeyCode::Char(' '), false);
-        assert!(chosen.is_paused);
-        assert!(!chosen.on_key(KeyCode::Char('q'), false) && !chosen.on_key(KeyCode::Char('c'), true));
+        assert_eq!((SORT_COLUMNS[controls.order], controls.filter.as_str()), ("errors", "beq"));
+        controls.on_key(KeyCode::Backspace, false);
+        controls.on_key(KeyCode::Enter, false);
+        assert!(!drawn(&controls).contains("alpha") && drawn(&controls).contains("filter (be)"));
+        controls.on_key(KeyCode::Char(' '), false);
+        assert!(controls.is_paused);
+        assert!(!controls.on_key(KeyCode::Char('q'), false) && !controls.on_key(KeyCode::Char('c'), true));
     }
 }

@@ -72,10 +72,10 @@ impl Tone {
 }
 
 /// Escapes text and truncates it to `max` columns, for quoting in an error message.
-pub(crate) fn brief(text: &str, max: usize) -> String {
+pub(crate) fn excerpt(text: &str, max: usize) -> String {
     // Cut the text before escaping it, so that the cost does not depend on the input's length.
     let end = text.char_indices().nth(max + 1).map_or(text.len(), |(at, _)| at);
-    cut(&clean(&text[..end]), max)
+    truncate(&clean(&text[..end]), max)
 }
 
 /// Returns the display width of text in terminal columns.
@@ -84,7 +84,7 @@ pub(crate) fn width(text: &str) -> usize {
 }
 
 /// Truncates text to `max` columns, ending it with `…` if anything was removed.
-pub(crate) fn cut(text: &str, max: usize) -> String {
+pub(crate) fn truncate(text: &str, max: usize) -> String {
     if width(text) <= max {
         return text.to_owned();
     }
@@ -104,10 +104,10 @@ pub(crate) fn cut(text: &str, max: usize) -> String {
 }
 
 /// Shortens an ID by replacing its middle with `…`, because users compare IDs by their ends.
-pub(crate) fn cut_middle(text: &str, max: usize) -> String {
+pub(crate) fn truncate_middle(text: &str, max: usize) -> String {
     let n = text.chars().count();
     if n <= max || max < 5 {
-        return cut(text, max);
+        return truncate(text, max);
     }
     let n_left = (max - 1).div_ceil(2);
     let n_right = max - 1 - n_left;
@@ -163,7 +163,7 @@ impl View {
     pub(crate) fn peer(&self, peer: &PeerId) -> String {
         match self.names.get(peer) {
             Some(name) => clean(name).into_owned(),
-            None if self.is_terminal() => cut_middle(&peer.to_string(), 13),
+            None if self.is_terminal() => truncate_middle(&peer.to_string(), 13),
             None => peer.to_string(),
         }
     }
@@ -203,24 +203,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_others_wrote_can_steer_a_terminal() {
+    fn untrusted_text_cannot_control_the_terminal() {
         let bad = "a\x1b[31mb\u{9b}2Jc\u{202e}d\x07\r\n\te\x7f\u{200b}";
         let shown = clean(bad);
         assert_eq!(shown, r"a\u{1b}[31mb\u{9b}2Jc\u{202e}d\u{7}\r\n\te\u{7f}\u{200b}");
         assert!(matches!(clean("grün 日本 → ok"), Cow::Borrowed(_)));
-        assert_eq!(brief(&format!("x{}", "\x1b".repeat(1_000_000)), 12), r"x\u{1b}\u{1…");
+        assert_eq!(excerpt(&format!("x{}", "\x1b".repeat(1_000_000)), 12), r"x\u{1b}\u{1…");
     }
 
     #[test]
-    fn texts_are_cut_by_columns() {
-        assert_eq!(cut("日本語", 5), "日本…");
-        assert_eq!(cut("abc", 3), "abc");
-        assert_eq!(cut("abc", 0), "");
-        assert_eq!(cut_middle("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN", 13), "QmZULk…FLiXEN");
+    fn text_is_truncated_by_display_width() {
+        assert_eq!(truncate("日本語", 5), "日本…");
+        assert_eq!(truncate("abc", 3), "abc");
+        assert_eq!(truncate("abc", 0), "");
+        assert_eq!(truncate_middle("QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN", 13), "QmZULk…FLiXEN");
     }
 
     #[test]
-    fn spans_have_one_unit() {
+    fn relative_times_use_one_unit() {
         let now = Time::from_unix(1_000_000, 0);
         for (seconds, expected) in [
             (0, "now"),

@@ -15,21 +15,21 @@ use regex::Regex;
 use crate::answer::Sink as _;
 use crate::cli::table::Run;
 use crate::escape::clean;
-use crate::news::News;
+use crate::news::RefreshTrigger;
 use crate::parse::{Statement, Word};
 use crate::pipe::{Format, Pipe, PipeArgs};
 use crate::screen::{Screen, contents};
-use crate::session::{Done, Fault, Session};
-use crate::view::{brief, cut};
+use crate::session::{CommandResult, CommandError, Session};
+use crate::view::{excerpt, truncate};
 
 /// Minimum interval between runs of the watched command.
-const MIN_EVERY: Duration = Duration::from_millis(100);
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A guard for the terminal's alternate screen. Dropping it, also on Ctrl-C, restores the normal screen and prints the
 /// last output there.
-struct Full(Screen, String);
+struct AlternateScreen(Screen, String);
 
-impl Full {
+impl AlternateScreen {
     fn enter(screen: &Screen) -> Option<Self> {
         execute!(std::io::stdout(), EnterAlternateScreen, DisableLineWrap, cursor::Hide)
             .ok()
@@ -37,7 +37,7 @@ impl Full {
     }
 }
 
-impl Drop for Full {
+impl Drop for AlternateScreen {
     fn drop(&mut self) {
         // An error means that the terminal was closed, and is ignored.
         let _ = execute!(std::io::stdout(), LeaveAlternateScreen, EnableLineWrap, cursor::Show);
@@ -45,25 +45,25 @@ impl Drop for Full {
     }
 }
 
-fn pause(name: &str, text: &str) -> Result<Duration, Fault> {
+fn parse_duration(name: &str, text: &str) -> Result<Duration, CommandError> {
     let span = cluster_compat::go::time::Duration::parse(text).map(|span| span.to_std()).map_err(|_| {
-        Fault::Usage(format!("watch: \"{}\" is no span for --{name}: 500ms, 2s, 1m are", brief(text, 40)))
+        CommandError::Usage(format!("watch: \"{}\" is no span for --{name}: 500ms, 2s, 1m are", excerpt(text, 40)))
     })?;
     Ok(span)
 }
 
 /// Runs a statement that starts with `watch`.
-pub(crate) async fn run(session: &mut Session, run: &Run, statement: &Statement) -> Done {
-    let every = pause("every", run.flags.string("every"))?.max(MIN_EVERY);
+pub(crate) async fn run(session: &mut Session, run: &Run, statement: &Statement) -> CommandResult {
+    let every = parse_duration("every", run.flags.string("every"))?.max(MIN_INTERVAL);
     let timeout = match run.flags.string("timeout") {
         "" => None,
-        text => Some(pause("timeout", text)?),
+        text => Some(parse_duration("timeout", text)?),
     };
     let until = Some(run.flags.string("until")).filter(|until| !until.is_empty());
     if run.args.is_empty() {
-        return Err(Fault::Usage("what is needed is watch COMMAND, as in watch peers".into()));
+        return Err(CommandError::Usage("what is needed is watch COMMAND, as in watch peers".into()));
     }
-    let words = watched(&statement.words, run);
+    let words = watched_words(&statement.words, run);
     let repeated = Statement { words: words.clone(), program: None, redirect: None, ..statement.clone() };
     let mut pipe = match statement.program.is_some() || statement.redirect.is_some() {
         true => Some(Pipe::new(PipeArgs {
@@ -77,58 +77,58 @@ pub(crate) async fn run(session: &mut Session, run: &Run, statement: &Statement)
         })?),
         false => None,
     };
-    let is_live = session.screen.is_live() && pipe.is_none();
-    let mut full = if is_live { Full::enter(&session.screen) } else { None };
-    let mut news = News::of(&session.host().client);
-    let begun = Instant::now();
+    let is_full_terminal = session.screen.is_full_terminal() && pipe.is_none();
+    let mut alternate = if is_full_terminal { AlternateScreen::enter(&session.screen) } else { None };
+    let mut trigger = RefreshTrigger::of(&session.host().client);
+    let started_at = Instant::now();
     let mut before: Option<String> = None;
     let title: String = words.iter().map(Word::to_string).collect::<Vec<_>>().join(" ");
     let outcome = loop {
         let (text, done) = once(session, &repeated).await;
-        if let Err(fault @ (Fault::Usage(_) | Fault::Exit)) = done {
+        if let Err(fault @ (CommandError::Usage(_) | CommandError::Exit)) = done {
             break Err(fault);
         }
-        let is_reached = until.is_some_and(|until| done.is_ok() && holds(&text, until));
+        let is_satisfied = until.is_some_and(|until| done.is_ok() && satisfies_until(&text, until));
         let shown = match &done {
-            Err(Fault::Message(cause)) => format!("{text}{}\n", clean(cause)),
+            Err(CommandError::Message(cause)) => format!("{text}{}\n", clean(cause)),
             _ => text,
         };
-        if let Some(Full(_, last)) = &mut full {
+        if let Some(AlternateScreen(_, last)) = &mut alternate {
             draw(&session.screen, &title, &shown, before.as_deref());
             last.clone_from(&shown);
         } else if before.as_deref() != Some(&shown) {
-            let is_read = match &mut pipe {
+            let is_open = match &mut pipe {
                 Some(pipe) => pipe.print_line(&shown) && pipe.idle(),
                 None => session.screen.print(&shown),
             };
-            if !is_read {
-                break Err(Fault::Gone);
+            if !is_open {
+                break Err(CommandError::OutputClosed);
             }
         }
         before = Some(shown);
-        if is_reached {
+        if is_satisfied {
             break Ok(());
         }
         match timeout {
-            Some(timeout) if begun.elapsed() + every > timeout => {
+            Some(timeout) if started_at.elapsed() + every > timeout => {
                 let Some(until) = until else { break Ok(()) };
-                break Err(Fault::Message(format!(
+                break Err(CommandError::Message(format!(
                     "watch: {} was not seen within {timeout:?}",
-                    brief(until, 60)
+                    excerpt(until, 60)
                 )));
             }
-            _ => news.or_pause(every).await,
+            _ => trigger.wait(every).await,
         }
     };
-    drop(full);
+    drop(alternate);
     if let Some(pipe) = pipe {
-        pipe.finish().map_err(Fault::Message)?;
+        pipe.finish().map_err(CommandError::Message)?;
     }
     outcome
 }
 
 /// Returns the words of the watched command, with their quoting preserved and the flags of `watch` removed.
-fn watched(words: &[Word], run: &Run) -> Vec<Word> {
+fn watched_words(words: &[Word], run: &Run) -> Vec<Word> {
     let mut rest = words.iter().skip(1);
     let args = run.args.iter().filter_map(|arg| {
         let text = arg.to_string_lossy();
@@ -138,7 +138,7 @@ fn watched(words: &[Word], run: &Run) -> Vec<Word> {
 }
 
 /// Runs a statement once and captures its output.
-async fn once(session: &mut Session, statement: &Statement) -> (String, Done) {
+async fn once(session: &mut Session, statement: &Statement) -> (String, CommandResult) {
     let (screen, memory) = session.screen.captured();
     let before = std::mem::replace(&mut session.screen, screen);
     let done = Box::pin(session.command(statement, &statement.words)).await;
@@ -148,7 +148,7 @@ async fn once(session: &mut Session, statement: &Statement) -> (String, Done) {
 
 /// Returns whether the output satisfies `--until`. If `until` names a status, all peers must have that status.
 /// Otherwise the output must contain the text.
-fn holds(text: &str, until: &str) -> bool {
+fn satisfies_until(text: &str, until: &str) -> bool {
     let states: HashSet<&str> = text
         .split_whitespace()
         .filter(|word| TrackerStatus::all().any(|status| status.name() == Some(word)))
@@ -161,7 +161,7 @@ fn holds(text: &str, until: &str) -> bool {
 }
 
 /// Removes relative times from a line, so that the passing of time does not count as a change.
-fn timeless(line: &str) -> String {
+fn strip_relative_times(line: &str) -> String {
     static TIMES: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r"\s*\b(now|in \d+ [smhdy]|\d+ [smhdy] ago)\b\s*").ok());
     TIMES.as_ref().map_or_else(|| line.to_owned(), |times| times.replace_all(line, "").into_owned())
@@ -170,25 +170,25 @@ fn timeless(line: &str) -> String {
 /// Draws the lines that fit on the screen, and marks with `*` those that the previous output did not have.
 fn draw(screen: &Screen, title: &str, text: &str, before: Option<&str>) {
     let columns = screen.columns().unwrap_or(80);
-    let known: HashSet<String> = before.unwrap_or(text).lines().map(timeless).collect();
+    let previous_lines: HashSet<String> = before.unwrap_or(text).lines().map(strip_relative_times).collect();
     let mut out = Vec::new();
-    let head = cut(&format!("{}   Ctrl-C leaves", brief(title, columns.saturating_sub(20))), columns);
+    let head = truncate(&format!("{}   Ctrl-C leaves", excerpt(title, columns.saturating_sub(20))), columns);
     // Writing to a `Vec` cannot fail.
     let _ = queue!(out, cursor::MoveTo(0, 0));
     let _ = write!(out, "{head}");
     let _ = queue!(out, Clear(ClearType::UntilNewLine));
-    let room = screen.lines().saturating_sub(2);
+    let max_lines = screen.lines().saturating_sub(2);
     let n_lines = text.lines().count();
-    for (n, line) in text.lines().take(room).enumerate() {
+    for (n, line) in text.lines().take(max_lines).enumerate() {
         let _ = queue!(out, cursor::MoveTo(0, u16::try_from(n + 1).unwrap_or(u16::MAX)));
-        let mark = if known.contains(&timeless(line)) { " " } else { "*" };
+        let mark = if previous_lines.contains(&strip_relative_times(line)) { " " } else { "*" };
         let _ = write!(out, "{mark}{line}");
         let _ = queue!(out, Clear(ClearType::UntilNewLine));
     }
-    let _ = queue!(out, cursor::MoveTo(0, u16::try_from(n_lines.min(room) + 1).unwrap_or(u16::MAX)));
+    let _ = queue!(out, cursor::MoveTo(0, u16::try_from(n_lines.min(max_lines) + 1).unwrap_or(u16::MAX)));
     let _ = queue!(out, Clear(ClearType::FromCursorDown));
-    if n_lines > room {
-        let _ = write!(out, "{} more lines", n_lines - room);
+    if n_lines > max_lines {
+        let _ = write!(out, "{} more lines", n_lines - max_lines);
     }
     screen.print(&String::from_utf8_lossy(&out));
 }
@@ -198,16 +198,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_alone_is_no_change() {
-        assert_eq!(timeless("a  9 s ago  x"), timeless("a  10 s ago x"));
-        assert_ne!(timeless("a  9 s ago  x"), timeless("a  9 s ago  y"));
+    fn relative_times_do_not_count_as_changes() {
+        assert_eq!(strip_relative_times("a  9 s ago  x"), strip_relative_times("a  10 s ago x"));
+        assert_ne!(strip_relative_times("a  9 s ago  x"), strip_relative_times("a  9 s ago  y"));
     }
 
     #[test]
-    fn a_state_has_to_be_there_on_all_peers() {
-        assert!(holds("Qm x a pinned\n b remote", "pinned"));
-        assert!(!holds("Qm x a pinned\n b pinning", "pinned"));
-        assert!(!holds("", "pinned"));
-        assert!(holds("3 pins", "3 p") && !holds("3 pins", "4"));
+    fn until_requires_the_status_on_all_allocated_peers() {
+        assert!(satisfies_until("Qm x a pinned\n b remote", "pinned"));
+        assert!(!satisfies_until("Qm x a pinned\n b pinning", "pinned"));
+        assert!(!satisfies_until("", "pinned"));
+        assert!(satisfies_until("3 pins", "3 p") && !satisfies_until("3 pins", "4"));
     }
 }

@@ -14,18 +14,18 @@ use serde::{Serialize, Serializer};
 
 use crate::answer::{Cell, Rows, essence};
 use crate::cli::ctl::format::{Lines, Text};
-use crate::cli::ctl::rows::copies;
+use crate::cli::ctl::rows::replication_factor;
 use crate::escape::clean;
 use crate::pipe::Pipe;
-use crate::session::{Done, Fault, Session};
+use crate::session::{CommandResult, CommandError, Session};
 use crate::table::{Table, wrap};
-use crate::view::{Tone, View, brief, relative, span};
+use crate::view::{Tone, View, excerpt, relative, span};
 
 /// Width of the label column of the report.
-const LABEL: usize = 10;
+const LABEL_WIDTH: usize = 10;
 
 /// Age of a ping, in seconds, below which its sender is considered alive.
-const LATELY_SECS: i64 = 10;
+const RECENT_PING_SECS: i64 = 10;
 
 /// Maximum number of candidate peers listed for each allocation metric.
 const MAX_VALUES: usize = 8;
@@ -33,9 +33,9 @@ const MAX_VALUES: usize = 8;
 /// Width of the report if the output is not a terminal.
 const PLAIN_WIDTH: usize = 100;
 
-pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> Done {
+pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     if args.is_empty() {
-        return Err(Fault::Usage("what is needed is why CID".into()));
+        return Err(CommandError::Usage("what is needed is why CID".into()));
     }
     for text in args {
         one(session, text, pipe).await?;
@@ -43,34 +43,34 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
     Ok(())
 }
 
-async fn one(session: &mut Session, text: &str, pipe: &mut Pipe) -> Done {
+async fn one(session: &mut Session, text: &str, pipe: &mut Pipe) -> CommandResult {
     let cid = parse_cid(text).map_err(|cause| {
         let cause = cause.trim_start_matches("invalid cid: ").to_owned();
-        Fault::Usage(format!("why: \"{}\" is no CID: {cause}; find searches by name", brief(text, 60)))
+        CommandError::Usage(format!("why: \"{}\" is no CID: {cause}; find searches by name", excerpt(text, 60)))
     })?;
     let client = session.host().client.clone();
     let why = ClusterApi::why(&client, cid).await;
     let current = session.current;
-    session.hosts[current].is_reached = !matches!(&why, Err(error) if error.message.contains("dial "));
-    let why = why.map_err(|error| Fault::Message(crate::help::of_message(&error.message)))?;
-    if pipe.takes_pages() {
-        let page = match pipe.picks() {
+    session.hosts[current].is_reachable = !matches!(&why, Err(error) if error.message.contains("dial "));
+    let why = why.map_err(|error| CommandError::Message(crate::help::with_suggestion(&error.message)))?;
+    if pipe.accepts_reports() {
+        let page = match pipe.has_stages() {
             true => lines(&why, &View { colour: false, ..pipe.view().clone() }, usize::MAX),
             false => page(&why, pipe.view()),
         };
-        return if pipe.page(&page, why.cid) { Ok(()) } else { Err(Fault::Gone) };
+        return if pipe.page(&page, why.cid) { Ok(()) } else { Err(CommandError::OutputClosed) };
     }
-    crate::pins::show(&Explained { why, view: Some(pipe.view().clone()) }, pipe)
+    crate::pins::show(&Report { why, view: Some(pipe.view().clone()) }, pipe)
 }
 
 /// The `why` report as an output item.
-pub(crate) struct Explained {
+pub(crate) struct Report {
     pub(crate) why: Why,
     /// The shell's display settings, or `None` for the defaults of ctl.
     pub(crate) view: Option<View>,
 }
 
-impl Text for Explained {
+impl Text for Report {
     fn text(&self, now: Time, out: &mut Lines) {
         let plain = || View { width: None, colour: false, absolute: false, names: Default::default(), now };
         let view = View { colour: false, ..self.view.clone().unwrap_or_else(plain) };
@@ -82,7 +82,7 @@ impl Text for Explained {
     }
 }
 
-impl Serialize for Explained {
+impl Serialize for Report {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.why.serialize(serializer)
     }
@@ -101,8 +101,8 @@ fn lines(why: &Why, view: &View, width: usize) -> String {
     let view = &View { names: Arc::new(names), ..view.clone() };
     let mut out = String::new();
     let mut line = |label: &str, text: &str| {
-        let _ = write!(out, "{label:LABEL$}");
-        wrap(text, width.saturating_sub(LABEL), &" ".repeat(LABEL), &mut out);
+        let _ = write!(out, "{label:LABEL_WIDTH$}");
+        wrap(text, width.saturating_sub(LABEL_WIDTH), &" ".repeat(LABEL_WIDTH), &mut out);
         out.push('\n');
     };
     line("content", &why.cid.to_string());
@@ -112,11 +112,11 @@ fn lines(why: &Why, view: &View, width: usize) -> String {
             if !pin.options.name.is_empty() {
                 line("name", &clean(&pin.options.name));
             }
-            line("pinset", &in_the_pinset(pin, view));
+            line("pinset", &pinset_line(pin, view));
             if !pin.options.expire_at.is_zero() {
-                line("expires", &moment(pin.options.expire_at, view));
+                line("expires", &date_and_age(pin.options.expire_at, view));
             }
-            line("copies", &copies_now(why, pin));
+            line("copies", &replicas_line(why, pin));
         }
     }
     out.push('\n');
@@ -134,8 +134,8 @@ fn lines(why: &Why, view: &View, width: usize) -> String {
         out.push('\n');
     }
     let mut line = |label: &str, text: &str| {
-        let _ = write!(out, "{label:LABEL$}");
-        wrap(text, width.saturating_sub(LABEL), &" ".repeat(LABEL), &mut out);
+        let _ = write!(out, "{label:LABEL_WIDTH$}");
+        wrap(text, width.saturating_sub(LABEL_WIDTH), &" ".repeat(LABEL_WIDTH), &mut out);
         out.push('\n');
     };
     for peer in &why.peers {
@@ -153,24 +153,24 @@ fn lines(why: &Why, view: &View, width: usize) -> String {
     out
 }
 
-fn moment(time: Time, view: &View) -> String {
+fn date_and_age(time: Time, view: &View) -> String {
     format!("{} ({})", crate::view::date(time), relative(view.now, time))
 }
 
-fn in_the_pinset(pin: &Pin, view: &View) -> String {
+fn pinset_line(pin: &Pin, view: &View) -> String {
     let kind = if pin.pin_type == PinType::Data { "" } else { pin.pin_type.as_str() };
     match (pin.timestamp.is_zero(), kind) {
         (true, "") => "in it".to_owned(),
         (true, kind) => format!("in it, as {kind}"),
-        (false, "") => format!("in it since {}", moment(pin.timestamp, view)),
-        (false, kind) => format!("in it since {}, as {kind}", moment(pin.timestamp, view)),
+        (false, "") => format!("in it since {}", date_and_age(pin.timestamp, view)),
+        (false, kind) => format!("in it since {}, as {kind}", date_and_age(pin.timestamp, view)),
     }
 }
 
 /// Formats the current, missing and wanted numbers of replicas.
-fn copies_now(why: &Why, pin: &Pin) -> String {
+fn replicas_line(why: &Why, pin: &Pin) -> String {
     if pin.pin_type == PinType::Meta {
-        return format!("those of its shards; wanted: {}", copies(pin));
+        return format!("those of its shards; wanted: {}", replication_factor(pin));
     }
     let n_held = why.peers.iter().filter(|peer| is_held(peer)).count();
     let wanted = match (pin.is_pin_everywhere(), pin.options.replication_factor_min) {
@@ -179,7 +179,7 @@ fn copies_now(why: &Why, pin: &Pin) -> String {
     };
     let missing = wanted.max(1).saturating_sub(n_held);
     let missing = if missing > 0 { format!("; {missing} missing") } else { String::new() };
-    format!("{n_held} now{missing}; wanted: {}", copies(pin))
+    format!("{n_held} now{missing}; wanted: {}", replication_factor(pin))
 }
 
 fn is_held(peer: &WhyPeer) -> bool {
@@ -275,7 +275,7 @@ fn value(metric: &Metric, is_chosen: &dyn Fn(&PeerId) -> bool, view: &View) -> S
     let mark = if is_chosen(peer) { "*" } else { "" };
     let value = match u64::try_from(metric.weight) {
         Ok(weight) if metric.name == "freespace" && weight > 0 => size::ibytes(weight),
-        _ => brief(&metric.value, 40),
+        _ => excerpt(&metric.value, 40),
     };
     format!("{}{mark} {value}", view.peer(peer))
 }
@@ -318,14 +318,14 @@ pub(crate) fn advice(why: &Why, view: &View) -> Vec<String> {
 }
 
 /// Returns whether the peer's last ping is recent enough to show that the peer is alive.
-fn is_seen_lately(peer: &WhyPeer, view: &View) -> bool {
-    peer.last_seen.is_some_and(|at| view.now.unix().saturating_sub(at.unix()) < LATELY_SECS)
+fn was_seen_recently(peer: &WhyPeer, view: &View) -> bool {
+    peer.last_seen.is_some_and(|at| view.now.unix().saturating_sub(at.unix()) < RECENT_PING_SECS)
 }
 
 /// Suggests a remedy for an allocated peer that does not hold the pin.
 fn remedy(peer: &WhyPeer, cid: &str, view: &View) -> String {
     let error = peer.error.to_lowercase();
-    let holds = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
+    let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
     let next = match peer.next_try {
         Some(at) if at.unix() > view.now.unix() => {
             format!("the next try is in {}", span(at.unix().abs_diff(view.now.unix())))
@@ -335,7 +335,7 @@ fn remedy(peer: &WhyPeer, cid: &str, view: &View) -> String {
     match peer.status {
         TrackerStatus::PIN_QUEUED => format!("waits for its turn; watch status {cid} --until pinned"),
         TrackerStatus::PINNING => format!("is being fetched; watch status {cid} --until pinned"),
-        _ if !peer.member && is_seen_lately(peer, view) => {
+        _ if !peer.member && was_seen_recently(peer, view) => {
             "the peer lives, but the one you ask cannot reach it; look at addresses and firewalls between them"
                 .to_owned()
         }
@@ -347,13 +347,13 @@ fn remedy(peer: &WhyPeer, cid: &str, view: &View) -> String {
         TrackerStatus::UNEXPECTEDLY_UNPINNED => {
             format!("the IPFS daemon has lost it; recover {cid} pins it again")
         }
-        _ if holds(&["connection refused", "no such file or directory", "connect:"]) => {
+        _ if mentions(&["connection refused", "no such file or directory", "connect:"]) => {
             format!("the IPFS daemon does not answer. Start it; {next}, with recover {cid} at once")
         }
-        _ if holds(&["queue is full"]) => {
+        _ if mentions(&["queue is full"]) => {
             format!("too much is queued there: wait, or raise max_pin_queue_size; {next}")
         }
-        _ if holds(&["context canceled", "deadline exceeded", "timed out", "no peer"]) => format!(
+        _ if mentions(&["context canceled", "deadline exceeded", "timed out", "no peer"]) => format!(
             "nobody in reach serves the content. Bring back a peer that has it, or add the files again; {next}, with \
              recover {cid} at once. pin rm {cid} gives up"
         ),

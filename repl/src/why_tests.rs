@@ -45,7 +45,7 @@ fn next(pin: bool, fields: &str) -> String {
 }
 
 #[test]
-fn a_page_shows_who_has_it_who_should_and_what_happens_next() {
+fn report_shows_replicas_allocations_and_next_steps() {
     let peers = [
         peer(
             0,
@@ -83,7 +83,7 @@ next      beta: nobody in reach serves the content. Bring back a peer that has
 }
 
 #[test]
-fn the_advice_follows_from_the_state() {
+fn advice_depends_on_the_peer_status() {
     let here = r#""allocated":true,"member":true,"#;
     for (fields, expected) in [
         (format!(r#"{here}"status":"pinned""#), "nothing: all is well"),

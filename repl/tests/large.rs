@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use cluster_compat::client::Dialer;
 
 /// Environment variable that makes the test process act as the shell. Its value is the API address.
-const BE_THE_SHELL: &str = "CLUSTER_REPL_TEST_HOST";
+const SHELL_HOST_VAR: &str = "CLUSTER_REPL_TEST_HOST";
 
 /// Number of pins to list, unless the `PINS` environment variable is set.
 const N_PINS: u64 = 50_000;
@@ -21,7 +21,7 @@ const MAX_KIB: u64 = 50 * 1024;
 
 #[test]
 fn the_program_that_lists() {
-    let Ok(host) = std::env::var(BE_THE_SHELL) else { return };
+    let Ok(host) = std::env::var(SHELL_HOST_VAR) else { return };
     let env = |name: &str| std::env::var(name).ok();
     let dialer = |_| Dialer::new(|_| Box::pin(async { Err("nobody".into()) }));
     let line = "pins where status=error; !grep VmHWM /proc/$PPID/status";
@@ -33,7 +33,7 @@ fn the_program_that_lists() {
 }
 
 /// Serves one request: `/pins` returns `n_pins` failed pins, and every other path returns an empty list.
-fn answer(stream: TcpStream, n_pins: u64) -> std::io::Result<()> {
+fn serve_request(stream: TcpStream, n_pins: u64) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?).lines();
     let first = lines.next().unwrap_or_else(|| Ok(String::new()))?;
     while lines.next().is_some_and(|line| line.is_ok_and(|line| !line.is_empty())) {}
@@ -57,19 +57,19 @@ fn answer(stream: TcpStream, n_pins: u64) -> std::io::Result<()> {
 }
 
 #[test]
-fn a_large_list_begins_at_once_and_is_not_held() {
+fn large_list_is_streamed_in_bounded_memory() {
     let n_pins = std::env::var("PINS").map_or(N_PINS, |n| n.parse().unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            std::thread::spawn(move || answer(stream, n_pins));
+            std::thread::spawn(move || serve_request(stream, n_pins));
         }
     });
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut shell = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "the_program_that_lists", "--nocapture", "--quiet"])
-        .env(BE_THE_SHELL, format!("/ip4/127.0.0.1/tcp/{port}"))
+        .env(SHELL_HOST_VAR, format!("/ip4/127.0.0.1/tcp/{port}"))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()
@@ -80,7 +80,7 @@ fn a_large_list_begins_at_once_and_is_not_held() {
         line.clear();
         assert_ne!(output.read_line(&mut line).unwrap(), 0, "nothing was listed");
     }
-    let first = begun.elapsed();
+    let first = started_at.elapsed();
     let (mut n_rows, mut memory) = (1, 0);
     let mut rest = output.by_ref().lines();
     while let Some(Ok(line)) = rest.next() {
@@ -90,7 +90,7 @@ fn a_large_list_begins_at_once_and_is_not_held() {
         }
     }
     assert!(shell.wait().unwrap().success());
-    println!("{n_rows} pins: the first after {first:?}, all after {:?}, {memory} KiB", begun.elapsed());
+    println!("{n_rows} pins: the first after {first:?}, all after {:?}, {memory} KiB", started_at.elapsed());
     assert_eq!(n_rows, n_pins);
     assert!(memory > 0 && memory < MAX_KIB, "{memory} KiB");
     // The limit allows for a slow process start on a busy machine. Buffering a very large list would take longer.

@@ -21,16 +21,16 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Environment variable that makes the test process act as the shell. Its value is the API address.
-const BE_THE_SHELL: &str = "CLUSTER_REPL_TEST_HOST";
+const SHELL_HOST_VAR: &str = "CLUSTER_REPL_TEST_HOST";
 
 /// Timeout for expected output to appear on the screen.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
 #[test]
 fn the_program_in_the_terminal() {
-    let Ok(host) = std::env::var(BE_THE_SHELL) else { return };
+    let Ok(host) = std::env::var(SHELL_HOST_VAR) else { return };
     let env = |name: &str| std::env::var(name).ok();
     let dialer = |_| Dialer::new(|_| Box::pin(async { Err("nobody".into()) }));
     std::process::exit(cluster_repl::main(vec!["--host".into(), host.into()], &env, dialer).into());
@@ -59,7 +59,7 @@ impl Terminal {
         let state = tempfile::tempdir().unwrap();
         let mut command = CommandBuilder::new(std::env::current_exe().unwrap());
         command.args(["--exact", "the_program_in_the_terminal", "--nocapture", "--quiet"]);
-        command.env(BE_THE_SHELL, host.to_string());
+        command.env(SHELL_HOST_VAR, host.to_string());
         command.env("TERM", term);
         command.env("XDG_STATE_HOME", state.path());
         command.env_remove("NO_COLOR");
@@ -69,9 +69,9 @@ impl Terminal {
         let mut output = pair.master.try_clone_reader().unwrap();
         let shown = Arc::clone(&screen);
         std::thread::spawn(move || {
-            let mut piece = [0; 4096];
-            while let Ok(n @ 1..) = output.read(&mut piece) {
-                shown.0.lock().unwrap().process(&piece[..n]);
+            let mut chunk = [0; 4096];
+            while let Ok(n @ 1..) = output.read(&mut chunk) {
+                shown.0.lock().unwrap().process(&chunk[..n]);
                 shown.1.notify_all();
             }
         });
@@ -86,29 +86,29 @@ impl Terminal {
 
     /// Waits until the screen contents satisfy `wanted`, and returns them.
     #[track_caller]
-    fn until(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
-        let begun = Instant::now();
+    fn wait_until(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
+        let started_at = Instant::now();
         let mut screen = self.screen.0.lock().unwrap();
         loop {
             let text = screen.screen().contents();
             if wanted(&text) {
                 return text;
             }
-            let left = PATIENCE.saturating_sub(begun.elapsed());
+            let left = TIMEOUT.saturating_sub(started_at.elapsed());
             assert!(!left.is_zero(), "{what} was not seen:\n{text}");
             screen = self.screen.1.wait_timeout(screen, left.min(Duration::from_millis(200))).unwrap().0;
         }
     }
 
     #[track_caller]
-    fn shows(&self, text: &str) -> String {
-        self.until(text, |screen| screen.contains(text))
+    fn wait_for_text(&self, text: &str) -> String {
+        self.wait_until(text, |screen| screen.contains(text))
     }
 
     /// Waits until the last line of the screen is an empty prompt.
     #[track_caller]
-    fn prompts(&self, prompt: &str) {
-        self.until(prompt, |screen| {
+    fn wait_for_prompt(&self, prompt: &str) {
+        self.wait_until(prompt, |screen| {
             screen.trim_end().lines().last().is_some_and(|line| line.trim_end() == prompt)
         });
     }
@@ -121,16 +121,16 @@ impl Terminal {
     /// Exits the shell with Ctrl-D. It waits for the prompt first, because Linux translates Ctrl-D while a command
     /// runs.
     #[track_caller]
-    fn leaves(mut self) {
-        self.prompts("cluster>");
+    fn exit(mut self) {
+        self.wait_for_prompt("cluster>");
         self.press("\x04");
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 assert!(status.success(), "{status:?}");
                 return;
             }
-            assert!(begun.elapsed() < PATIENCE, "Ctrl-D does not leave");
+            assert!(started_at.elapsed() < TIMEOUT, "Ctrl-D did not exit the shell");
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -142,7 +142,7 @@ impl Drop for Terminal {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "the guard ends it")]
+#[expect(clippy::disallowed_methods, reason = "the drop guard stops the server")]
 async fn serve(cluster: &FakeCluster, at: &Multiaddr) -> (Multiaddr, (DropGuard, JoinHandle<()>)) {
     let listener = Listener::bind(at).await.unwrap();
     let address = listener.local_addr();
@@ -156,7 +156,7 @@ fn any_port() -> Multiaddr {
     "/ip4/127.0.0.1/tcp/0".parse().unwrap()
 }
 
-fn with_a_pin() -> FakeCluster {
+fn cluster_with_pin() -> FakeCluster {
     let cluster = FakeCluster::new();
     let mut pin = Pin::new(parse_cid(CID).unwrap());
     pin.options.name = "Nightly backup".into();
@@ -165,116 +165,116 @@ fn with_a_pin() -> FakeCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_complete_remember_and_search() {
-    let (host, _guard) = serve(&with_a_pin(), &any_port()).await;
+async fn completion_history_and_reverse_search_work() {
+    let (host, _guard) = serve(&cluster_with_pin(), &any_port()).await;
     let mut terminal = Terminal::start(&host, "xterm-256color");
-    terminal.prompts("cluster>");
+    terminal.wait_for_prompt("cluster>");
     terminal.press("stat\t");
-    terminal.shows("cluster> status [CID1] [CID2]...");
+    terminal.wait_for_text("cluster> status [CID1] [CID2]...");
     terminal.press("\r");
-    terminal.shows("Nightly backup");
+    terminal.wait_for_text("Nightly backup");
     terminal.press("why Nightly\t");
-    terminal.shows(&format!("cluster> why {CID}"));
+    terminal.wait_for_text(&format!("cluster> why {CID}"));
     terminal.press("\r");
-    terminal.shows("nothing: all is well");
+    terminal.wait_for_text("nothing: all is well");
     terminal.press("version\r");
-    terminal.shows("1.1.6\n");
+    terminal.wait_for_text("1.1.6\n");
     terminal.press("connect http://me:password@127.0.0.1:1\r");
-    terminal.shows("cannot be reached at 127.0.0.1:1");
-    terminal.prompts("cluster>");
+    terminal.wait_for_text("cannot be reached at 127.0.0.1:1");
+    terminal.wait_for_prompt("cluster>");
     // The Up key recalls `version`, because the later line contained a password and was not saved.
     terminal.press("\x1b[A");
-    terminal.until("the last line", |screen| screen.trim_end().ends_with("cluster> version"));
+    terminal.wait_until("the last line", |screen| screen.trim_end().ends_with("cluster> version"));
     terminal.press("\x15\x12stat");
-    terminal.shows("reverse-i-search)`stat': status");
+    terminal.wait_for_text("reverse-i-search)`stat': status");
     terminal.press("\r");
-    terminal.prompts("cluster>");
+    terminal.wait_for_prompt("cluster>");
     let history = terminal.state.path().join("ipfs-cluster/history");
     let text = std::fs::read_to_string(&history).unwrap();
     assert!(text.contains("version") && !text.contains("password"), "{text}");
     let mode = std::os::unix::fs::PermissionsExt::mode(&history.metadata().unwrap().permissions());
     assert_eq!(mode & 0o777, 0o600);
-    terminal.leaves();
+    terminal.exit();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_list_stops_at_ctrl_c_and_tables_follow_the_size() {
-    let cluster = with_a_pin();
+async fn ctrl_c_cancels_a_list_and_tables_adapt_to_resizing() {
+    let cluster = cluster_with_pin();
     for n in 0..30_000_u64 {
         let cid = Cid::new_v1(0x55, multihash::Multihash::wrap(0, &n.to_be_bytes()).unwrap());
         cluster.insert_pin(Pin::new(cid));
     }
     let (host, _guard) = serve(&cluster, &any_port()).await;
     let mut terminal = Terminal::start(&host, "xterm-256color");
-    terminal.prompts("cluster>");
+    terminal.wait_for_prompt("cluster>");
     terminal.press("pins\r");
-    terminal.shows("bafkqac");
+    terminal.wait_for_text("bafkqac");
     terminal.press("\x03");
-    terminal.shows("stopped");
-    terminal.prompts("cluster>");
+    terminal.wait_for_text("stopped");
+    terminal.wait_for_prompt("cluster>");
     terminal.press("clear\r");
     terminal.resize(60, 20);
     terminal.press("pins | tail 3\r");
-    let text = terminal.until("three rows", |screen| screen.matches("bafkqac").count() == 3);
+    let text = terminal.wait_until("three rows", |screen| screen.matches("bafkqac").count() == 3);
     // The echoed command line may still have the layout from before the resize.
     let mut rows = text.lines().filter(|line| !line.starts_with("cluster>"));
     assert!(rows.all(|line| line.chars().count() <= 60), "{text}");
     terminal.press("top\r");
-    terminal.shows("q leave");
+    terminal.wait_for_text("q leave");
     terminal.resize(100, 30);
-    terminal.until("the new size", |screen| screen.lines().count() == 30 && screen.contains("ALERTS"));
+    terminal.wait_until("the new size", |screen| screen.lines().count() == 30 && screen.contains("ALERTS"));
     terminal.press("q");
-    terminal.prompts("cluster>");
-    terminal.leaves();
+    terminal.wait_for_prompt("cluster>");
+    terminal.exit();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pastes_ask_once_and_a_daemon_may_go_away_and_come_back() {
-    let cluster = with_a_pin();
+async fn large_paste_asks_once_and_shell_survives_a_peer_restart() {
+    let cluster = cluster_with_pin();
     let (host, (guard, serving)) = serve(&cluster, &any_port()).await;
     let mut terminal = Terminal::start(&host, "xterm-256color");
-    terminal.prompts("cluster>");
+    terminal.wait_for_prompt("cluster>");
     // Without bracketed paste, a terminal sends the pasted lines as ordinary key presses.
     terminal.press("set a 1\rset b 2\rset c 3\rset | grep ^[abc]= | count\r");
-    terminal.shows("\n3\n");
+    terminal.wait_for_text("\n3\n");
     let lines: String = (0..30).map(|n| format!("set x{n} y\n")).collect();
     terminal.press(&format!("\x1b[200~{lines}\x1b[201~\r"));
-    terminal.shows("Run the 30 commands that were pasted? [y/N]");
+    terminal.wait_for_text("Run the 30 commands that were pasted? [y/N]");
     terminal.press("y\r");
-    terminal.prompts("cluster>");
+    terminal.wait_for_prompt("cluster>");
     terminal.press("clear; set | count\r");
-    terminal.until("the number alone", |screen| screen.trim_end() == "33\ncluster>");
+    terminal.wait_until("the number alone", |screen| screen.trim_end() == "33\ncluster>");
     terminal.press("\x1b[200~pin\x07\x1b[31m\x00 ls\x1b[201~\r");
-    terminal.shows("there is no command");
+    terminal.wait_for_text("there is no command");
 
     drop(guard);
     serving.await.unwrap();
     terminal.press("version\r");
-    terminal.shows("cannot be reached");
-    terminal.prompts("cluster(offline)>");
+    terminal.wait_for_text("cannot be reached");
+    terminal.wait_for_prompt("cluster(offline)>");
     let (_, _guard) = serve(&cluster, &host).await;
     terminal.press("\r");
-    terminal.prompts("cluster>");
+    terminal.wait_for_prompt("cluster>");
     terminal.press("version\r");
-    terminal.shows("1.1.6");
-    terminal.leaves();
+    terminal.wait_for_text("1.1.6");
+    terminal.exit();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dumb_terminal_gets_no_escape_sequences() {
-    let (host, _guard) = serve(&with_a_pin(), &any_port()).await;
+async fn shell_works_on_a_dumb_terminal() {
+    let (host, _guard) = serve(&cluster_with_pin(), &any_port()).await;
     let mut terminal = Terminal::start(&host, "dumb");
-    terminal.shows("cluster>");
+    terminal.wait_for_text("cluster>");
     terminal.press("status\r");
-    terminal.shows("pinned");
-    terminal.leaves();
+    terminal.wait_for_text("pinned");
+    terminal.exit();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn completing_the_name_of_a_peer_runs_no_program() {
     let directory = tempfile::tempdir().unwrap();
     let marker = directory.path().join("ran");
-    let cluster = with_a_pin();
+    let cluster = cluster_with_pin();
     cluster.insert_metric(Metric {
         name: "ping".into(),
         peer: "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M".parse().ok(),
@@ -284,29 +284,29 @@ async fn completing_the_name_of_a_peer_runs_no_program() {
     });
     let (host, _guard) = serve(&cluster, &any_port()).await;
     let mut terminal = Terminal::start(&host, "xterm-256color");
-    terminal.prompts("cluster>");
+    terminal.wait_for_prompt("cluster>");
     // Peer names are fetched in the background, and Tab does nothing until they have arrived.
     terminal.press("pins where peer=be");
-    let begun = Instant::now();
-    while !terminal.shows("peer=be").contains("peer=beta") {
-        assert!(begun.elapsed() < PATIENCE, "the name is not completed");
+    let started_at = Instant::now();
+    while !terminal.wait_for_text("peer=be").contains("peer=beta") {
+        assert!(started_at.elapsed() < TIMEOUT, "the name is not completed");
         terminal.press("\t");
         std::thread::sleep(Duration::from_millis(200));
     }
-    terminal.shows(r"peer=beta\ \|\ \!touch\ ");
+    terminal.wait_for_text(r"peer=beta\ \|\ \!touch\ ");
     terminal.press("\r");
-    terminal.shows("Nightly backup");
-    terminal.leaves();
+    terminal.wait_for_text("Nightly backup");
+    terminal.exit();
     assert!(!marker.exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_escapes_the_errors_of_the_peer() {
-    let cluster = with_a_pin();
+    let cluster = cluster_with_pin();
     cluster.fail("version", cluster_compat::api::Error::bad_request("one\x1b[2Jtwo"));
     let (host, _guard) = serve(&cluster, &any_port()).await;
     let mut terminal = Terminal::start(&host, "xterm-256color");
-    terminal.prompts("cluster>");
+    terminal.wait_for_prompt("cluster>");
     terminal.press("watch version\r");
-    terminal.shows(r"one\u{1b}[2Jtwo");
+    terminal.wait_for_text(r"one\u{1b}[2Jtwo");
 }

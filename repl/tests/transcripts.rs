@@ -33,7 +33,7 @@ fn ago(seconds: i64) -> Time {
 }
 
 /// Builds a cluster of three peers: alpha is the contacted peer, beta has a failed pin, and gamma is offline.
-fn three() -> FakeCluster {
+fn three_peer_cluster() -> FakeCluster {
     let cluster = FakeCluster::new();
     let day = 86_400;
     for (peer, name, error) in [(BETA, "beta", ""), (GAMMA, "gamma", "dial backoff")] {
@@ -148,15 +148,15 @@ fn three() -> FakeCluster {
 /// Builds the test cluster that a transcript's header names.
 fn cluster(name: &str) -> Option<FakeCluster> {
     match name {
-        "three" => Some(three()),
+        "three" => Some(three_peer_cluster()),
         "empty" => Some(FakeCluster::new()),
         "follower" => {
-            let cluster = three();
+            let cluster = three_peer_cluster();
             cluster.set_follower();
             Some(cluster)
         }
         "broken" => {
-            let cluster = three();
+            let cluster = three_peer_cluster();
             for method in ["id", "allocations", "status_all", "peers", "why", "metrics"] {
                 cluster.fail(method, api::Error::internal("out of\nmemory \x1b[2J"));
             }
@@ -169,7 +169,7 @@ fn cluster(name: &str) -> Option<FakeCluster> {
 async fn connect(address: Address) -> Result<RestClient, String> {
     let name = address.multiaddress.split('/').nth(2).unwrap_or_default();
     let found = match name {
-        "three.test" => three(),
+        "three.test" => three_peer_cluster(),
         "empty.test" => FakeCluster::new(),
         _ => return Err(format!("lookup {name}: no such host")),
     };
@@ -184,15 +184,15 @@ async fn replayed(transcript: &str) -> String {
     replay(transcript, &head, client, Arc::new(|address| connect(address).boxed())).await
 }
 
-fn folder() -> PathBuf {
+fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/repl")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn transcripts_are_answered_as_they_were() {
+async fn shell_output_matches_the_transcripts() {
     let mut wrong = Vec::new();
     let mut names: Vec<PathBuf> =
-        std::fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().path()).collect();
+        std::fs::read_dir(directory()).unwrap().map(|entry| entry.unwrap().path()).collect();
     names.sort();
     assert!(names.len() >= 8, "transcripts are missing");
     for path in names {

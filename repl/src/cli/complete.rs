@@ -105,19 +105,19 @@ pub fn levels_of_named(app: &App, named: &App, lister: &str) -> Vec<Level> {
 
 fn walk(path: &str, commands: &[Command], flags: &[Flag], levels: &mut Vec<Level>) {
     let shown: Vec<&Command> = commands.iter().filter(|command| !command.hidden).collect();
-    let mut offered: Vec<(String, String, bool)> = Vec::new();
+    let mut candidates: Vec<(String, String, bool)> = Vec::new();
     for flag in flags.iter().filter(|flag| !flag.hidden) {
         let usage = flag.usage.replace('`', "").replace('\n', " ");
         for name in &flag.names {
             let dashes = if name.len() == 1 { "-" } else { "--" };
-            offered.push((format!("{dashes}{name}"), usage.clone(), flag.kind != Kind::Bool));
+            candidates.push((format!("{dashes}{name}"), usage.clone(), flag.kind != Kind::Bool));
         }
     }
-    offered.push(("--help".to_owned(), "show help".to_owned(), false));
+    candidates.push(("--help".to_owned(), "show help".to_owned(), false));
     levels.push(Level {
         path: path.to_owned(),
         commands: shown.iter().map(|command| (command.name.to_owned(), command.usage.to_owned())).collect(),
-        flags: offered,
+        flags: candidates,
         lister: None,
         has_values: false,
     });
@@ -432,7 +432,7 @@ mod tests {
     }
 
     /// Returns the completions that bash offers for the last of `words`, or `None` if bash is not installed.
-    fn offered(script: &str, function: &str, words: &[&str]) -> Option<String> {
+    fn candidates(script: &str, function: &str, words: &[&str]) -> Option<String> {
         let line: Vec<String> = words.iter().map(|word| quoted(word)).collect();
         let ask = format!(
             "{script}\ncompopt() {{ echo FILES; }}\nCOMP_WORDS=({}) COMP_CWORD={}\n{function}\nprintf '%s\\n' \"${{COMPREPLY[@]}}\"",
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn bash_offers_what_can_follow() {
+    fn bash_completes_commands_and_flags() {
         let script = script("prog", &levels(&app()), "bash").unwrap();
         for (words, expected) in [
             (&["prog", ""][..], "pin id"),
@@ -463,8 +463,8 @@ mod tests {
             (&["prog", "pin", "add", "--name", ""], "FILES"),
             (&["prog", "pin", "ls", ""], "FILES"),
         ] {
-            let Some(offered) = offered(&script, "_prog", words) else { return };
-            assert_eq!(offered, expected, "{words:?}");
+            let Some(candidates) = candidates(&script, "_prog", words) else { return };
+            assert_eq!(candidates, expected, "{words:?}");
         }
     }
 
@@ -485,13 +485,13 @@ mod tests {
         ] {
             let line = words.join(" ").replace(" = ", "=").replace(" =", "=");
             let script = format!("{script}\n{prog}\nCOMP_LINE='{line}' COMP_POINT={}", line.len());
-            let Some(offered) = offered(&script, "_prog", words) else { return };
-            assert_eq!(offered, expected, "{words:?}");
+            let Some(candidates) = candidates(&script, "_prog", words) else { return };
+            assert_eq!(candidates, expected, "{words:?}");
         }
     }
 
     #[test]
-    fn bash_offers_names_of_the_user() {
+    fn bash_completes_user_defined_names() {
         let levels = levels_of_named(&App { commands: Vec::new(), ..app() }, &app(), "printf 'one\\ntwo\\n'");
         let script = script("prog", &levels, "bash").unwrap();
         for (words, expected) in [
@@ -499,13 +499,13 @@ mod tests {
             (&["prog", "new", ""], "pin id"),
             (&["prog", "new", "pin", "add", "--n"], "--name"),
         ] {
-            let Some(offered) = offered(&script, "_prog", words) else { return };
-            assert_eq!(offered, expected, "{words:?}");
+            let Some(candidates) = candidates(&script, "_prog", words) else { return };
+            assert_eq!(candidates, expected, "{words:?}");
         }
     }
 
     #[test]
-    fn scripts_of_other_shells_can_be_read_by_them() {
+    fn zsh_and_fish_scripts_have_valid_syntax() {
         for (shell, args) in [("zsh", ["-n"]), ("fish", ["-n"])] {
             let script = script("prog", &levels_with_values(&app()), shell).unwrap();
             assert!(
@@ -524,13 +524,13 @@ mod tests {
     }
 
     #[test]
-    fn bash_quotes_names_of_the_user_and_does_not_run_them() {
+    fn bash_quotes_user_defined_names_without_executing_them() {
         let lister = "echo 'a$(echo${IFS}ran>&2);b'";
         let levels = levels_of_named(&App { commands: Vec::new(), ..app() }, &app(), lister);
-        let Some(offered) = offered(&script("prog", &levels, "bash").unwrap(), "_prog", &["prog", "a"])
+        let Some(candidates) = candidates(&script("prog", &levels, "bash").unwrap(), "_prog", &["prog", "a"])
         else {
             return;
         };
-        assert_eq!(offered, r"a\$\(echo\$\{IFS\}ran\>\&2\)\;b");
+        assert_eq!(candidates, r"a\$\(echo\$\{IFS\}ran\>\&2\)\;b");
     }
 }

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_names_all_commands_and_flags() {
+    fn manual_page_lists_all_commands_and_flags() {
         let app = App {
             name: "prog".to_owned(),
             usage: "does things".to_owned(),

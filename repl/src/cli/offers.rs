@@ -10,12 +10,12 @@ use std::time::Duration;
 use super::ctl::{DialerOf, connect};
 use super::exit::{self, Failure};
 use super::table::{App, Flag, Kind};
-use crate::completion::{self, Context, Found, typed};
-use crate::live::{Known, MAX_PINS};
+use crate::completion::{self, Context, Completions, typed};
+use crate::live::{CacheSnapshot, MAX_PINS};
 use crate::parse::unquote;
 
 /// Timeout for connecting to the peer, and again for querying it. It is short because the user is waiting.
-const PATIENCE: Duration = Duration::from_millis(700);
+const TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Prints the completions for `line`, which starts with the program name. Each output line has a candidate, optionally
 /// followed by a tab and a description. Exit code 1 tells the script to complete file names instead.
@@ -25,11 +25,11 @@ pub fn print(
     env: &dyn Fn(&str) -> Option<String>,
     dialer: DialerOf<'_>,
 ) -> Result<(), Failure> {
-    let offered = offers(app, line, &|globals| known(app, globals, env, dialer));
+    let offered = offers(app, line, &|globals| snapshot(app, globals, env, dialer));
     let Some(words) = offered else { return Err(Failure { line: String::new(), code: 1 }) };
-    let lines = words.into_iter().map(|(word, about)| match about.is_empty() {
+    let lines = words.into_iter().map(|(word, description)| match description.is_empty() {
         true => format!("{word}\n"),
-        false => format!("{word}\t{about}\n"),
+        false => format!("{word}\t{description}\n"),
     });
     exit::print(&lines.collect::<String>());
     Ok(())
@@ -37,7 +37,7 @@ pub fn print(
 
 /// Returns candidates with their descriptions, or `None` if file names should be completed. The callback fetches pins
 /// and peers from the peer that the global flags select.
-fn offers(app: &App, line: &str, known: &dyn Fn(Vec<OsString>) -> Known) -> Option<Vec<(String, String)>> {
+fn offers(app: &App, line: &str, snapshot: &dyn Fn(Vec<OsString>) -> CacheSnapshot) -> Option<Vec<(String, String)>> {
     let typed = typed(line);
     let mut words = typed.words.get(1..).unwrap_or_default();
     let mut globals = Vec::new();
@@ -53,28 +53,28 @@ fn offers(app: &App, line: &str, known: &dyn Fn(Vec<OsString>) -> Known) -> Opti
                 globals.push(unquote(value).into());
                 words = rest;
             }
-            (Some(flag), []) => return Some(of_global(flag, typed.last)),
+            (Some(flag), []) => return Some(global_flag_values(flag, typed.last)),
         }
     }
     if let Some((name, value)) = typed.last.split_once('=').filter(|_| words.is_empty()) {
-        return Some(flag(app, name).map(|flag| of_global(flag, value)).unwrap_or_default());
+        return Some(flag(app, name).map(|flag| global_flag_values(flag, value)).unwrap_or_default());
     }
     let command: String = words.iter().map(|word| format!("{word} ")).collect();
     let line = format!("{command}{}", typed.last);
-    let found_with =
-        |known: &Known| completion::complete(&line, &Context { app, known, hosts: &[], most: MAX_PINS });
-    let mut found = found_with(&Known::default());
-    if found.known {
-        found = found_with(&known(globals));
+    let complete_with =
+        |snapshot: &CacheSnapshot| completion::complete(&line, &Context { app, snapshot, hosts: &[], max_candidates: MAX_PINS });
+    let mut found = complete_with(&CacheSnapshot::default());
+    if found.uses_cache {
+        found = complete_with(&snapshot(globals));
     }
-    let Found { start, candidates, files, .. } = found;
+    let Completions { start, candidates, files, .. } = found;
     // In `--filter=a,b`, the shells replace everything after the equals sign.
     let is_flag = typed.last.starts_with('-');
     let value = typed.last.find('=').filter(|_| is_flag).map_or(0, |at| at + 1);
     let before = line.get(command.len() + value..start).unwrap_or_default();
     let words = candidates.into_iter().map(|(shown, word)| {
-        let about = shown.split_once("  ").map(|(_, about)| about.to_owned()).unwrap_or_default();
-        (format!("{before}{}", word.trim_end()), about)
+        let description = shown.split_once("  ").map(|(_, description)| description.to_owned()).unwrap_or_default();
+        (format!("{before}{}", word.trim_end()), description)
     });
     (!files).then(|| words.collect())
 }
@@ -86,33 +86,33 @@ fn flag<'a>(app: &'a App, word: &str) -> Option<&'a Flag> {
 }
 
 /// Returns the possible values of a global flag that start with `typed`.
-fn of_global(flag: &Flag, typed: &str) -> Vec<(String, String)> {
+fn global_flag_values(flag: &Flag, typed: &str) -> Vec<(String, String)> {
     let values: &[&str] = if flag.name() == "encoding" { &["text", "json"] } else { &[] };
     let fitting = values.iter().filter(|value| value.starts_with(typed));
     fitting.map(|value| ((*value).to_owned(), String::new())).collect()
 }
 
 /// Fetches the pins and peer names that the selected peer returns before the timeout.
-fn known(
+fn snapshot(
     app: &App,
     globals: Vec<OsString>,
     env: &dyn Fn(&str) -> Option<String>,
     dialer: DialerOf<'_>,
-) -> Known {
-    let Ok((globals, _)) = app.globals(globals, env) else { return Known::default() };
+) -> CacheSnapshot {
+    let Ok((globals, _)) = app.globals(globals, env) else { return CacheSnapshot::default() };
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
-        return Known::default();
+        return CacheSnapshot::default();
     };
-    let known = runtime.block_on(async {
-        let connected = tokio::time::timeout(PATIENCE, connect(&globals, dialer)).await;
+    let snapshot = runtime.block_on(async {
+        let connected = tokio::time::timeout(TIMEOUT, connect(&globals, dialer)).await;
         match connected {
-            Ok(Ok(client)) => Known::within(&client, PATIENCE).await,
-            _ => Known::default(),
+            Ok(Ok(client)) => CacheSnapshot::within(&client, TIMEOUT).await,
+            _ => CacheSnapshot::default(),
         }
     });
     // Do not wait for requests that are still in flight.
     runtime.shutdown_background();
-    known
+    snapshot
 }
 
 #[cfg(test)]
@@ -129,20 +129,20 @@ mod tests {
     /// Returns the completions for a line, and the global flags with which the peer was queried, if it was.
     fn offered(line: &str) -> (String, Option<Vec<OsString>>) {
         let requested = RefCell::new(None);
-        let known = |globals| {
+        let snapshot = |globals| {
             *requested.borrow_mut() = Some(globals);
             let names = Arc::new([(PEER.parse().unwrap(), "alpha".to_owned())].into());
-            Known { names, pins: Arc::new(vec![(CID.to_owned(), "a b".to_owned())]), has_asked: true }
+            CacheSnapshot { names, pins: Arc::new(vec![(CID.to_owned(), "a b".to_owned())]), has_fetched_names: true }
         };
-        let words = offers(&ctl::app(), line, &known);
+        let words = offers(&ctl::app(), line, &snapshot);
         let text = words.map(|words| {
-            words.into_iter().map(|(word, about)| format!("{word}|{about}")).collect::<Vec<_>>().join(" ")
+            words.into_iter().map(|(word, description)| format!("{word}|{description}")).collect::<Vec<_>>().join(" ")
         });
         (text.unwrap_or("FILES".to_owned()), requested.into_inner())
     }
 
     #[test]
-    fn values_pins_and_peers_are_offered_where_they_belong() {
+    fn values_pins_and_peers_are_completed_by_context() {
         for (line, expected) in [
             ("ctl --enc j", "json|"),
             ("ctl --encoding=", "text| json|"),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_peer_that_the_line_names_is_asked() {
+    fn completion_queries_the_peer_selected_by_global_flags() {
         let (_, requested) = offered("ctl -l '/ip4/10.0.0.1/tcp/1' --https --basic-auth=a:b status ");
         let expected = ["-l", "/ip4/10.0.0.1/tcp/1", "--https", "--basic-auth=a:b"];
         assert_eq!(requested, Some(expected.map(OsString::from).to_vec()));

@@ -157,12 +157,12 @@ impl App {
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<(Values, Vec<OsString>), Done> {
         let mut globals = Values::defaults(&self.flags);
-        apply_env(&self.flags, &mut globals, env).map_err(|stop| self.stopped(stop, &Page::App))?;
+        apply_env(&self.flags, &mut globals, env).map_err(|stop| self.stop_output(stop, &Page::App))?;
         let mut own = self.flags.clone();
         own.push(Flag::bool("version, v", ""));
         globals.declare("version");
         let rest =
-            parse_flags(&own, &mut globals, args, false).map_err(|stop| self.stopped(stop, &Page::App))?;
+            parse_flags(&own, &mut globals, args, false).map_err(|stop| self.stop_output(stop, &Page::App))?;
         if globals.bool("version") {
             return Err(printed(format!("{} version {}\n", self.name, self.version)));
         }
@@ -193,12 +193,12 @@ impl App {
             if command.commands.is_empty() {
                 let mut flags = Values::defaults(&command.flags);
                 let args = parse_flags(&command.flags, &mut flags, rest, true)
-                    .map_err(|stop| self.stopped(stop, &Page::Leaf(&path)))?;
+                    .map_err(|stop| self.stop_output(stop, &Page::Leaf(&path)))?;
                 let path = path.iter().map(|command| command.name).collect();
                 return Ok(Run { path, globals, flags, args });
             }
             rest = parse_flags(&[], &mut Values::default(), rest, false)
-                .map_err(|stop| self.stopped(stop, &Page::Group(&path)))?;
+                .map_err(|stop| self.stop_output(stop, &Page::Group(&path)))?;
             commands = &command.commands;
         }
     }
@@ -222,7 +222,7 @@ impl App {
         }
     }
 
-    fn stopped(&self, stop: Stop, page: &Page<'_>) -> Done {
+    fn stop_output(&self, stop: Stop, page: &Page<'_>) -> Done {
         let help = self.page(page);
         match stop {
             Stop::Help => printed(help),
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_counts_unless_the_flag_is_given() {
+    fn flag_overrides_environment_variable() {
         let host = |line, host| match parse_with(line, host) {
             Parsed::Run(run) => run.globals.string("host").to_owned(),
             Parsed::Done(done) => panic!("{done:?}"),
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn usage_errors_have_gos_messages() {
+    fn usage_errors_match_go() {
         for (line, first) in [
             (
                 "--frob add",
@@ -399,21 +399,21 @@ mod tests {
     }
 
     #[test]
-    fn unknown_topics_and_commands_of_groups_end_with_3() {
+    fn unknown_help_topics_and_subcommands_exit_with_3() {
         for line in ["help frob", "peers frob", "peers help frob", "frob"] {
             let done = done(line);
             assert_eq!((done.code, done.stderr.as_str()), (3, "No help topic for 'frob'\n"), "{line}");
         }
         let strict = App { needs_command: true, ..app() };
         for args in [vec![], vec![OsString::from("frob")]] {
-            let Parsed::Done(done) = strict.parse(args, &|_| None) else { panic!("it runs") };
+            let Parsed::Done(done) = strict.parse(args, &|_| None) else { panic!("expected a help page, not a command") };
             assert_eq!(done.code, 1);
             assert!(done.stdout.starts_with("NAME:\n   prog - does things\n"));
         }
     }
 
     #[test]
-    fn version_and_help_print_and_end() {
+    fn version_and_help_print_and_exit() {
         assert_eq!(done("-v"), printed("prog version 1.1.6\n".to_owned()));
         for (line, page) in [
             ("", "prog - does things"),

@@ -12,11 +12,11 @@ use super::declare::{Flag, Kind};
 pub struct Values {
     /// Maps each flag name and alias to the canonical name.
     names: BTreeMap<&'static str, &'static str>,
-    values: BTreeMap<&'static str, Given>,
+    values: BTreeMap<&'static str, FlagValue>,
 }
 
 #[derive(Debug, Clone)]
-struct Given {
+struct FlagValue {
     value: Value,
     is_set: bool,
 }
@@ -42,7 +42,7 @@ impl Values {
                 Kind::Duration(default) => Value::Duration(*default),
                 Kind::List => Value::List(Vec::new()),
             };
-            values.values.insert(flag.name(), Given { value, is_set: false });
+            values.values.insert(flag.name(), FlagValue { value, is_set: false });
             for name in &flag.names {
                 values.names.insert(name, flag.name());
             }
@@ -56,12 +56,12 @@ impl Values {
     }
 
     fn get(&self, name: &str) -> Option<&Value> {
-        self.names.get(name).and_then(|name| self.values.get(name)).map(|given| &given.value)
+        self.names.get(name).and_then(|name| self.values.get(name)).map(|entry| &entry.value)
     }
 
     /// Returns whether the flag was set on the command line or by its environment variable.
     pub fn is_set(&self, name: &str) -> bool {
-        self.names.get(name).and_then(|name| self.values.get(name)).is_some_and(|given| given.is_set)
+        self.names.get(name).and_then(|name| self.values.get(name)).is_some_and(|entry| entry.is_set)
     }
 
     /// Returns the value of a boolean flag, or `false` if there is no such flag.
@@ -103,12 +103,12 @@ impl Values {
 
     /// Overrides the value of a string flag.
     pub fn put(&mut self, name: &'static str, text: String) {
-        self.values.insert(name, Given { value: Value::String(text), is_set: true });
+        self.values.insert(name, FlagValue { value: Value::String(text), is_set: true });
     }
 
     /// Overrides the value of a boolean flag.
     pub fn put_bool(&mut self, name: &'static str, value: bool) {
-        self.values.insert(name, Given { value: Value::Bool(value), is_set: true });
+        self.values.insert(name, FlagValue { value: Value::Bool(value), is_set: true });
     }
 
     /// Parses `text` and stores it as the value of `flag`. Error messages call the flag `typed`.
@@ -131,7 +131,7 @@ impl Values {
                 Value::List(texts)
             }
         };
-        self.values.insert(flag.name(), Given { value, is_set: true });
+        self.values.insert(flag.name(), FlagValue { value, is_set: true });
         Ok(())
     }
 }

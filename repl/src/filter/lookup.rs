@@ -3,7 +3,7 @@
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{NameMatch, PinQuery};
 
-use super::{Field, Filter, Node, Op, Test, Value};
+use super::{Field, Filter, Node, Op, Comparison, Value};
 use crate::named;
 use crate::view::Names;
 
@@ -12,12 +12,12 @@ impl Filter {
     pub(crate) fn query(&self, now: Time) -> Option<PinQuery> {
         let mut query = PinQuery::default();
         for node in self.tests() {
-            let Node::Test(Test { field, op, value }) = node else { continue };
+            let Node::Comparison(Comparison { field, op, value }) = node else { continue };
             match (field, op, value) {
                 (Field::Name, Op::Is, Value::Text(name)) if query.name.is_empty() => {
                     (query.name, query.matching) = (name.clone(), NameMatch::Exact);
                 }
-                (Field::Name, Op::Matches, Value::Expression(part)) if query.name.is_empty() => {
+                (Field::Name, Op::Matches, Value::Pattern(part)) if query.name.is_empty() => {
                     if let Some((part, matching)) = literal(part.as_str()) {
                         (query.name, query.matching) = (part.to_owned(), matching);
                     }
@@ -25,12 +25,12 @@ impl Filter {
                 (Field::Meta(key), Op::Is, Value::Text(value)) if !value.is_empty() => {
                     query.metadata.insert(key.clone(), value.clone());
                 }
-                (Field::Created, Op::More | Op::AtLeast, Value::Nanos(at)) => {
+                (Field::Created, Op::Greater | Op::AtLeast, Value::Nanos(at)) => {
                     query.after = Time::from_unix_nanos(*at).truncate_to_secs();
                 }
-                (Field::Created, Op::Less | Op::AtMost, Value::Nanos(at)) => query.before = just_after(*at),
-                (Field::Age, Op::More | Op::AtLeast, Value::Nanos(age)) => {
-                    query.before = just_after(now.unix_nanos().saturating_sub(*age));
+                (Field::Created, Op::Less | Op::AtMost, Value::Nanos(at)) => query.before = next_second(*at),
+                (Field::Age, Op::Greater | Op::AtLeast, Value::Nanos(age)) => {
+                    query.before = next_second(now.unix_nanos().saturating_sub(*age));
                 }
                 (Field::Age, Op::Less | Op::AtMost, Value::Nanos(age)) => {
                     query.after =
@@ -49,7 +49,7 @@ impl Filter {
             return vec![query];
         }
         let Some(peer) = self.tests().iter().find_map(|node| match node {
-            Node::Test(Test { field: Field::Peer, op: Op::Is, value: Value::Text(text) }) => {
+            Node::Comparison(Comparison { field: Field::Peer, op: Op::Is, value: Value::Text(text) }) => {
                 named::peer(text, names).ok()
             }
             _ => None,
@@ -80,7 +80,7 @@ fn literal(expression: &str) -> Option<(&str, NameMatch)> {
 }
 
 /// Returns the first whole second after a Unix time in nanoseconds.
-fn just_after(nanos: i64) -> Time {
+fn next_second(nanos: i64) -> Time {
     Time::from_unix_nanos(nanos.saturating_add(1_000_000_000)).truncate_to_secs()
 }
 
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn anchored_texts_are_looked_up_and_other_expressions_are_not() {
+    fn only_literal_patterns_use_the_index() {
         assert_eq!(literal("^backup-"), Some(("backup-", NameMatch::Iprefix)));
         assert_eq!(literal("(?i)^backup$"), Some(("backup", NameMatch::Iprefix)));
         assert_eq!(literal("2026$"), Some(("2026", NameMatch::Ipartial)));

@@ -59,17 +59,17 @@ async fn session() -> (Session, Arc<Mutex<Vec<u8>>>, tokio::sync::mpsc::Receiver
 }
 
 #[tokio::test]
-async fn a_stopped_line_leaves_the_session_as_it_was() {
+async fn cancelled_line_restores_session_state() {
     let (mut session, memory, mut requested, _serving) = session().await;
-    let folder = tempfile::tempdir().unwrap();
-    let script = folder.path().join("a.script");
+    let directory = tempfile::tempdir().unwrap();
+    let script = directory.path().join("a.script");
     std::fs::write(&script, "watch version\n").unwrap();
     session.hosts.push(Host {
         name: "other".into(),
         address: String::new(),
         client: session.host().client.clone(),
-        live: Live::new(),
-        is_reached: true,
+        cache: Cache::new(),
+        is_reachable: true,
     });
     assert_eq!(session.run("use other").await, Some(0));
     let line = format!("@main source {} one two", script.display());
@@ -85,10 +85,10 @@ async fn a_stopped_line_leaves_the_session_as_it_was() {
 }
 
 #[tokio::test]
-async fn yes_to_many_is_no_yes_to_what_comes_next() {
+async fn cancelled_each_restores_the_confirmation_policy() {
     let (mut session, memory, mut requested, _serving) = session().await;
     let stopped = session
         .run_until("pins where status=error | each status", async { requested.recv().await.unwrap() })
         .await;
-    assert_eq!((stopped, session.asks), (None, Asks::Unattended(false)), "{}", contents(&memory));
+    assert_eq!((stopped, session.asks), (None, ConfirmPolicy::Automatic(false)), "{}", contents(&memory));
 }

@@ -22,7 +22,7 @@ fn name(activity: &Activity) -> String {
 }
 
 /// Returns the seconds from `from` to `to`, or 0 if `to` is earlier.
-fn seconds(from: Time, to: Time) -> u64 {
+fn seconds_between(from: Time, to: Time) -> u64 {
     u64::try_from(to.unix().saturating_sub(from.unix())).unwrap_or(0)
 }
 
@@ -51,7 +51,7 @@ impl Text for Activity {
                 pin.name,
                 pin.blocks,
                 pin.blocks_per_second,
-                span(seconds(pin.since, now)),
+                span(seconds_between(pin.since, now)),
                 pin.attempt
             );
         }

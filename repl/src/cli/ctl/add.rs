@@ -11,10 +11,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Serialize, Serializer};
 use tokio::io::BufReader;
 
-use super::files::{Files, Rules, Stdin};
+use super::files::{Files, FileOptions, Stdin};
 use super::format::{Lines, Text};
 use super::output::{Failure, Output};
-use super::pin::{WAIT_EVERY, expire_at};
+use super::pin::{POLL_INTERVAL, expire_at};
 use super::wait::wait;
 use super::{Request, metadata};
 use crate::answer::Rows;
@@ -23,10 +23,10 @@ use crate::answer::Rows;
 const DEFAULT_HASH: &str = "sha2-256";
 
 /// Maximum number of pins that `--wait` polls concurrently.
-const MAX_WAITING: usize = 8;
+const MAX_CONCURRENT_WAITS: usize = 8;
 
 /// Redraw interval of the progress bar, which must keep updating while the upload is stalled.
-const DRAW_EVERY: Duration = Duration::from_millis(200);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Multicodec code of DAG-CBOR, the codec of shards and cluster DAGs.
 const DAG_CBOR: u64 = 0x71;
@@ -67,16 +67,16 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         let cause = "only a single CAR file can be added and wrap-with-directory is not supported";
         return Err(Failure::new("", cause));
     }
-    let rules = Rules { recursive: params.recursive, hidden: params.hidden, no_copy: params.no_copy };
+    let options = FileOptions { recursive: params.recursive, hidden: params.hidden, no_copy: params.no_copy };
     let name = Some(flags.string("stdin-name")).filter(|name| !name.is_empty()).map(Into::into);
     let stdin = Stdin { name, reader: Box::new(BufReader::new(tokio::io::stdin())) };
-    let files = Files::new(request.args, rules, stdin).await;
+    let files = Files::new(request.args, options, stdin).await;
     let mut files = files.map_err(|error| Failure::new("", error))?;
-    let is_shown = match flags.is_set("progress") {
+    let show_progress = match flags.is_set("progress") {
         true => flags.bool("progress"),
         false => output.wants_progress() && !flags.bool("quiet") && !flags.bool("quieter"),
     };
-    let bar = is_shown.then(|| progress_bar(files.local_bytes()));
+    let bar = show_progress.then(|| progress_bar(files.local_bytes()));
     if let Some(bar) = &bar {
         files = files.with_progress(bar.clone());
         output.show_progress(bar);
@@ -96,16 +96,16 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         match item {
             Ok(item) if item.cid.is_none() => {}
             Ok(item) => {
-                let is_index = params.shard && is_index(&item, &params.options.name);
+                let is_shard_metadata = params.shard && is_shard_metadata(&item, &params.options.name);
                 match item.cid {
-                    Some(cid) if is_index || (is_car && !params.shard) => awaited.push(cid),
+                    Some(cid) if is_shard_metadata || (is_car && !params.shard) => awaited.push(cid),
                     Some(cid) if !params.shard => awaited = vec![cid],
                     _ => {}
                 }
                 let added = Added { output: item, quiet };
                 if is_last_only {
                     // Keep only the content root. The peer may report further shards after it.
-                    if !is_index {
+                    if !is_shard_metadata {
                         buffered = vec![added];
                     }
                 } else if is_buffered {
@@ -133,12 +133,12 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         let wait_for = |cid| async move {
             let stored = client.allocation(cid).await;
             let limit = stored.map_or(requested, |pin| pin.options.replication_factor_min);
-            Wait { cid, target: TrackerStatus::PINNED, limit, every: WAIT_EVERY, timeout }
+            Wait { cid, target: TrackerStatus::PINNED, limit, every: POLL_INTERVAL, timeout }
         };
         if let [cid] = awaited[..] {
             return wait(request, output, wait_for(cid).await).await.map(|_| ());
         }
-        let waits = stream::iter(awaited).map(Ok).try_for_each_concurrent(MAX_WAITING, |cid| async move {
+        let waits = stream::iter(awaited).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_WAITS, |cid| async move {
             client.wait(wait_for(cid).await).await.map(|_| ())
         });
         waits.await?;
@@ -147,7 +147,7 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
 }
 
 /// Returns whether an item in the `add` response describes a shard or a cluster DAG.
-pub(super) fn is_index(output: &AddedOutput, name: &str) -> bool {
+pub(super) fn is_shard_metadata(output: &AddedOutput, name: &str) -> bool {
     let is_numbered = output.name.strip_prefix("shard-").is_some_and(|n| n.parse::<u64>().is_ok());
     output.cid.is_some_and(|cid| cid.codec() == DAG_CBOR)
         && (is_numbered || output.name.strip_suffix("-clusterDAG") == Some(name))
@@ -206,6 +206,6 @@ fn progress_bar(total: Option<u64>) -> ProgressBar {
     };
     let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner());
     let bar = total.map_or_else(ProgressBar::no_length, ProgressBar::new).with_style(style);
-    bar.enable_steady_tick(DRAW_EVERY);
+    bar.enable_steady_tick(REDRAW_INTERVAL);
     bar
 }

@@ -53,10 +53,10 @@ pub fn app() -> App {
             group(
                 "peers",
                 "List and manage IPFS Cluster peers",
-                [peers(), moves::of_peers(), super::maintenance::commands()].concat(),
+                [peers(), moves::peers_subcommands(), super::maintenance::commands()].concat(),
             ),
             add(),
-            group("pin", "Pin and unpin and list items in IPFS Cluster", [pin(), moves::of_pins()].concat()),
+            group("pin", "Pin and unpin and list items in IPFS Cluster", [pin(), moves::pin_subcommands()].concat()),
             status(),
             command(
                 "recover",
@@ -321,7 +321,7 @@ Replication factors: -1 is every peer, 0 what the cluster is configured for.
     )
 }
 
-fn waiting(no_status: &'static str) -> [Flag; 4] {
+fn wait_flags(no_status: &'static str) -> [Flag; 4] {
     [
         Flag::bool("no-status, ns", no_status),
         Flag::bool("wait, w", WAIT),
@@ -341,7 +341,7 @@ fn pin() -> Vec<Command> {
         Flag::string("expire-in", "Duration after which pin should be unpinned automatically", ""),
         Flag::list("metadata", METADATA),
     ];
-    add.extend(waiting("Prevents fetching pin status after pinning (faster, quieter)"));
+    add.extend(wait_flags("Prevents fetching pin status after pinning (faster, quieter)"));
     let mut update = vec![
         Flag::string("name, n", "Sets a name for this updated pin", ""),
         Flag::string(
@@ -350,7 +350,7 @@ fn pin() -> Vec<Command> {
             "",
         ),
     ];
-    update.extend(waiting("Prevents fetching pin status after updating (faster, quieter)"));
+    update.extend(wait_flags("Prevents fetching pin status after updating (faster, quieter)"));
     vec![
         command(
             "add",
@@ -373,7 +373,7 @@ named with --allocations are preferred to others within those factors.
 Takes a CID, or what a path leads to, out of the pinset, and so out of the daemons
 that hold it. It is gone from \"pin ls\" at once, from the daemons soon after.
 ",
-            waiting("Prevents fetching pin status after unpinning (faster, quieter)").into(),
+            wait_flags("Prevents fetching pin status after unpinning (faster, quieter)").into(),
         ),
         command(
             "update",

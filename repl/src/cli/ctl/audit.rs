@@ -20,7 +20,7 @@ const SHARED_ZONE: &str = "Replicas share a failure domain";
 #[derive(Default)]
 struct Totals {
     n_pins: u64,
-    n_unsound: u64,
+    n_unhealthy: u64,
     n_shared_zone: u64,
     missing: u64,
     surplus: u64,
@@ -29,37 +29,37 @@ struct Totals {
 impl Totals {
     fn add(&mut self, row: &AuditRow) {
         self.n_pins += 1;
-        self.n_unsound += u64::from(row.missing > 0 || row.surplus > 0);
+        self.n_unhealthy += u64::from(row.missing > 0 || row.surplus > 0);
         self.n_shared_zone += u64::from(row.shared_zone);
         self.missing = self.missing.saturating_add(row.missing);
         self.surplus = self.surplus.saturating_add(row.surplus);
     }
 
     /// Formats the summary line. It includes the total number of pins only if all pins were listed.
-    fn line(&self, is_whole: bool) -> String {
-        let all = if is_whole { format!(" of {}", self.n_pins) } else { String::new() };
+    fn line(&self, lists_all: bool) -> String {
+        let all = if lists_all { format!(" of {}", self.n_pins) } else { String::new() };
         let zones = match self.n_shared_zone {
             0 => String::new(),
             n => format!(" | Pins with replicas in one failure domain: {n} (rebalance spreads them)"),
         };
-        let Self { n_unsound, missing, surplus, .. } = self;
+        let Self { n_unhealthy, missing, surplus, .. } = self;
         format!(
-            "Pins with missing or surplus copies: {n_unsound}{all} | Missing: {missing} | Surplus: {surplus}{zones}"
+            "Pins with missing or surplus copies: {n_unhealthy}{all} | Missing: {missing} | Surplus: {surplus}{zones}"
         )
     }
 }
 
 /// Runs the `audit` command.
 pub(super) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    let is_whole = request.flags.bool("all");
+    let lists_all = request.flags.bool("all");
     let mut totals = Totals::default();
-    let rows = request.client.audit(is_whole).inspect(|row| {
+    let rows = request.client.audit(lists_all).inspect(|row| {
         if let Ok(row) = row {
             totals.add(row);
         }
     });
     output.stream(rows).await?;
-    output.conclude(&totals.line(is_whole))?;
+    output.print_summary(&totals.line(lists_all))?;
     match totals.missing {
         0 => Ok(()),
         n => Err(Failure::Line(
@@ -70,7 +70,7 @@ pub(super) async fn audit(request: &Request<'_>, output: &mut Output<'_>) -> Res
 }
 
 /// Formats the replication factor, for example `2` or `2 to 3`.
-fn wanted(row: &AuditRow) -> String {
+fn replication_factor(row: &AuditRow) -> String {
     if row.min == row.max { row.min.to_string() } else { format!("{} to {}", row.min, row.max) }
 }
 
@@ -97,7 +97,7 @@ impl Text for AuditRow {
         put_line!(
             out,
             "{cid} | {name} | Wanted: {} | Held: {held} | Missing: {missing} | Surplus: {surplus} | Peers: [{}]{}",
-            wanted(self),
+            replication_factor(self),
             peers(self),
             if self.shared_zone { format!(" | {SHARED_ZONE}") } else { String::new() }
         );
@@ -109,7 +109,7 @@ impl Text for AuditRow {
             vec![
                 Cell::Cid(self.cid),
                 Cell::text(&self.name),
-                Cell::text(wanted(self)),
+                Cell::text(replication_factor(self)),
                 Cell::number(self.held),
                 Cell::number(self.missing),
                 Cell::number(self.surplus),

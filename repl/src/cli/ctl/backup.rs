@@ -13,9 +13,9 @@ use super::output::{Failure, Output};
 use crate::cli::declare::{command, hidden};
 use crate::cli::table::Command;
 
-const DOING: &str = "making the backup";
+const ERROR_CONTEXT: &str = "making the backup";
 
-const NOT_OFFERED: &str = "this peer does not offer backups: it runs the Go implementation or an older release. \
+const UNSUPPORTED: &str = "this peer does not offer backups: it runs the Go implementation or an older release. \
                            Contact another peer, or stop this one and run `ipfs-cluster-service state export -f FILE`";
 
 /// Declares the `backup` command.
@@ -44,22 +44,22 @@ pub(super) async fn backup(request: &Request<'_>, output: &mut Output<'_>) -> Re
         _ => return Err(Failure::new("", "backup takes the name of one file")),
     };
     let unwritable =
-        |cause| Failure::new(DOING, format!("writing {}: {}", path.display(), error_text(&cause)));
+        |cause| Failure::new(ERROR_CONTEXT, format!("writing {}: {}", path.display(), error_text(&cause)));
     let mut file = AtomicFile::create(path).map_err(unwritable)?;
     let (mut lines, mut verifier) = (request.client.backup(), Verifier::default());
     while let Some(line) = lines.next().await {
         let line = line.map_err(|error| match error.code {
-            404 => Failure::new(DOING, NOT_OFFERED),
+            404 => Failure::new(ERROR_CONTEXT, UNSUPPORTED),
             _ => error.into(),
         })?;
-        verifier.check(line.as_bytes()).map_err(|cause| Failure::new(DOING, cause))?;
+        verifier.check(line.as_bytes()).map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?;
         file.write_all(line.as_bytes()).and_then(|()| file.write_all(b"\n")).map_err(unwritable)?;
     }
-    let summary = verifier.finish().map_err(|cause| Failure::new(DOING, cause))?;
+    let summary = verifier.finish().map_err(|cause| Failure::new(ERROR_CONTEXT, cause))?;
     file.commit().map_err(unwritable)?;
     if !summary.warning.is_empty() {
         output.note(&format!("Warning: {}", cluster_compat::text::one_line(&summary.warning)));
     }
     let pins = if summary.n_pins == 1 { "pin" } else { "pins" };
-    output.conclude(&format!("Saved {} {pins} to {}", summary.n_pins, path.display()))
+    output.print_summary(&format!("Saved {} {pins} to {}", summary.n_pins, path.display()))
 }

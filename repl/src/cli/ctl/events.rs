@@ -8,7 +8,7 @@ use super::Request;
 use super::format::{Lines, Text, put};
 use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
-use crate::view::brief;
+use crate::view::excerpt;
 
 /// Runs the `events` command.
 pub(super) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
@@ -19,7 +19,7 @@ pub(super) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Re
         "" => None,
         text => {
             let refused =
-                |_| Failure::new("reading --after", format!("\"{}\" is no id of an event", brief(text, 40)));
+                |_| Failure::new("reading --after", format!("\"{}\" is no id of an event", excerpt(text, 40)));
             Some(text.parse().map_err(refused)?)
         }
     };

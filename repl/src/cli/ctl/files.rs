@@ -26,14 +26,14 @@ const STDIN_NAME: &str = "stdin";
 const READ_BYTES: usize = 256 * 1024;
 
 /// Maximum number of files and directories that are scanned to compute the total for the progress bar.
-const MAX_COUNTED: usize = 100_000;
+const MAX_SCANNED: usize = 100_000;
 
 /// Progress bar template for the time after the last byte is sent, while the peer still writes blocks.
-const ALL_IS_SENT: &str = "{spinner} {bytes} sent, waiting for the peer, {elapsed}";
+const SENT_TEMPLATE: &str = "{spinner} {bytes} sent, waiting for the peer, {elapsed}";
 
 /// Options that control which files are uploaded.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Rules {
+pub(super) struct FileOptions {
     /// Whether directories are uploaded with their contents.
     pub(super) recursive: bool,
     /// Whether directory entries whose names start with a dot are included.
@@ -51,9 +51,9 @@ pub(super) struct Stdin {
 
 /// An upload that opens and reads its sources lazily.
 pub(super) struct Files {
-    rules: Rules,
+    options: FileOptions,
     /// Stack of sources that have not been sent yet. The next source is at the end.
-    todo: Vec<Source>,
+    pending: Vec<Source>,
     stdin: Stdin,
     current: Content,
     progress: Option<ProgressBar>,
@@ -77,26 +77,26 @@ enum Content {
 
 impl Files {
     /// Validates the arguments before anything is sent. Error messages match the Go implementation.
-    pub(super) async fn new(arguments: &[OsString], rules: Rules, mut stdin: Stdin) -> Result<Self, String> {
-        let mut todo = Vec::with_capacity(arguments.len());
+    pub(super) async fn new(arguments: &[OsString], options: FileOptions, mut stdin: Stdin) -> Result<Self, String> {
+        let mut pending = Vec::with_capacity(arguments.len());
         for argument in arguments {
-            todo.push(match argument.to_str() {
+            pending.push(match argument.to_str() {
                 Some(url) if has_http_scheme(url) => {
                     Source::Web { url: url.to_owned(), name: url_base(url).into_bytes() }
                 }
-                _ if rules.no_copy => return Err("nocopy option is only valid for URLs".into()),
-                Some(STDIN) if stdin.is_meant().await => {
-                    if todo.iter().any(|source| matches!(source, Source::Stdin { .. })) {
+                _ if options.no_copy => return Err("nocopy option is only valid for URLs".into()),
+                Some(STDIN) if stdin.is_selected().await => {
+                    if pending.iter().any(|source| matches!(source, Source::Stdin { .. })) {
                         return Err("standard input can be added once".into());
                     }
                     let name = stdin.name.as_deref().unwrap_or(STDIN_NAME);
                     Source::Stdin { name: name.as_bytes().to_vec() }
                 }
-                _ => local(argument, rules)?,
+                _ => local(argument, options)?,
             });
         }
-        todo.reverse();
-        Ok(Self { rules, todo, stdin, current: Content::None, progress: None })
+        pending.reverse();
+        Ok(Self { options, pending, stdin, current: Content::None, progress: None })
     }
 
     /// Returns the total size of the local files. Returns `None` if the upload includes a URL or standard input, or has
@@ -104,20 +104,20 @@ impl Files {
     pub(super) fn local_bytes(&self) -> Option<u64> {
         let (mut total, mut n_seen) = (0, 0);
         let mut paths: Vec<PathBuf> = Vec::new();
-        for source in &self.todo {
+        for source in &self.pending {
             let Source::Local { path, .. } = source else { return None };
             paths.push(path.clone());
         }
         while let Some(path) = paths.pop() {
             n_seen += 1;
-            let about = std::fs::symlink_metadata(&path).ok()?;
-            if about.is_dir() {
-                let names = list(&path, self.rules.hidden).ok()?;
+            let file_metadata = std::fs::symlink_metadata(&path).ok()?;
+            if file_metadata.is_dir() {
+                let names = list(&path, self.options.hidden).ok()?;
                 paths.extend(names.into_iter().map(|name| path.join(name)));
-            } else if about.is_file() {
-                total += about.len();
+            } else if file_metadata.is_file() {
+                total += file_metadata.len();
             }
-            if n_seen > MAX_COUNTED {
+            if n_seen > MAX_SCANNED {
                 return None;
             }
         }
@@ -132,20 +132,20 @@ impl Files {
 
     /// Opens a local entry. The children of a directory are queued to be sent next.
     async fn open(&mut self, path: PathBuf, name: Vec<u8>) -> api::Result<Entry> {
-        let about = about(&path).map_err(api::Error::internal)?;
-        let kind = if about.is_symlink() {
-            let target = std::fs::read_link(&path).map_err(|error| failed("readlink", &path, &error))?;
+        let file_metadata = file_metadata(&path).map_err(api::Error::internal)?;
+        let kind = if file_metadata.is_symlink() {
+            let target = std::fs::read_link(&path).map_err(|error| io_error("readlink", &path, &error))?;
             EntryKind::Symlink(target.as_os_str().as_bytes().to_vec())
-        } else if about.is_dir() {
-            let mut names = list(&path, self.rules.hidden).map_err(|error| failed("open", &path, &error))?;
+        } else if file_metadata.is_dir() {
+            let mut names = list(&path, self.options.hidden).map_err(|error| io_error("open", &path, &error))?;
             names.sort_by(|a, b| b.cmp(a));
-            self.todo.extend(names.into_iter().map(|entry| {
+            self.pending.extend(names.into_iter().map(|entry| {
                 let name = [&name[..], b"/", entry.as_bytes()].concat();
                 Source::Local { path: path.join(entry), name }
             }));
             EntryKind::Directory
         } else {
-            let file = File::open(&path).await.map_err(|error| failed("open", &path, &error))?;
+            let file = File::open(&path).await.map_err(|error| io_error("open", &path, &error))?;
             self.current = Content::File { file, path };
             EntryKind::File
         };
@@ -155,7 +155,7 @@ impl Files {
 
 impl Stdin {
     /// Returns whether `-` selects standard input: no file is named `-`, and the input has a name or some content.
-    async fn is_meant(&mut self) -> bool {
+    async fn is_selected(&mut self) -> bool {
         std::fs::symlink_metadata(STDIN).is_err()
             && (self.name.is_some() || self.reader.fill_buf().await.is_ok_and(|bytes| !bytes.is_empty()))
     }
@@ -165,9 +165,9 @@ impl Stdin {
 impl Upload for Files {
     async fn next_entry(&mut self) -> api::Result<Option<Entry>> {
         self.current = Content::None;
-        match self.todo.pop() {
+        match self.pending.pop() {
             None => {
-                if let (Some(bar), Ok(style)) = (&self.progress, ProgressStyle::with_template(ALL_IS_SENT)) {
+                if let (Some(bar), Ok(style)) = (&self.progress, ProgressStyle::with_template(SENT_TEMPLATE)) {
                     bar.set_style(style);
                 }
                 Ok(None)
@@ -190,32 +190,32 @@ impl Upload for Files {
             let body = fetch(&url).await.map_err(api::Error::internal)?;
             self.current = Content::Body { url, body };
         }
-        let piece = match &mut self.current {
+        let chunk = match &mut self.current {
             Content::None | Content::Web { .. } => None,
             Content::File { file, path } => {
-                let mut piece = BytesMut::with_capacity(READ_BYTES);
-                let n = file.read_buf(&mut piece).await.map_err(|error| failed("read", path, &error))?;
-                (n > 0).then(|| piece.freeze())
+                let mut chunk = BytesMut::with_capacity(READ_BYTES);
+                let n = file.read_buf(&mut chunk).await.map_err(|error| io_error("read", path, &error))?;
+                (n > 0).then(|| chunk.freeze())
             }
             Content::Stdin => {
-                let mut piece = BytesMut::with_capacity(READ_BYTES);
-                let n = self.stdin.reader.read_buf(&mut piece).await;
-                let n = n.map_err(|error| failed("read", Path::new("/dev/stdin"), &error))?;
-                (n > 0).then(|| piece.freeze())
+                let mut chunk = BytesMut::with_capacity(READ_BYTES);
+                let n = self.stdin.reader.read_buf(&mut chunk).await;
+                let n = n.map_err(|error| io_error("read", Path::new("/dev/stdin"), &error))?;
+                (n > 0).then(|| chunk.freeze())
             }
             Content::Body { url, body } => {
                 body.next().await.transpose().map_err(|error| api::Error::internal(web_error(url, &error)))?
             }
         };
-        if let (Some(bar), Some(piece)) = (&self.progress, &piece) {
-            bar.inc(piece.len() as u64);
+        if let (Some(bar), Some(chunk)) = (&self.progress, &chunk) {
+            bar.inc(chunk.len() as u64);
         }
-        Ok(piece)
+        Ok(chunk)
     }
 }
 
 /// Resolves a local path argument to an upload source.
-fn local(argument: &OsStr, rules: Rules) -> Result<Source, String> {
+fn local(argument: &OsStr, options: FileOptions) -> Result<Source, String> {
     let path = if argument == "." {
         std::env::current_dir()
             .and_then(std::fs::canonicalize)
@@ -223,7 +223,7 @@ fn local(argument: &OsStr, rules: Rules) -> Result<Source, String> {
     } else {
         clean(Path::new(argument))
     };
-    if about(&path)?.is_dir() && !rules.recursive {
+    if file_metadata(&path)?.is_dir() && !options.recursive {
         return Err(format!("{} is a directory, but Recursive option is not set", path.display()));
     }
     let name = match path.components().next_back() {
@@ -235,20 +235,20 @@ fn local(argument: &OsStr, rules: Rules) -> Result<Source, String> {
 }
 
 /// Returns the metadata of a path. Fails unless the path is a file, directory or symbolic link.
-fn about(path: &Path) -> Result<Metadata, String> {
-    let about = std::fs::symlink_metadata(path)
+fn file_metadata(path: &Path) -> Result<Metadata, String> {
+    let file_metadata = std::fs::symlink_metadata(path)
         .map_err(|error| format!("lstat {}: {}", path.display(), error_text(&error)))?;
-    let kind = about.file_type();
+    let kind = file_metadata.file_type();
     if kind.is_file() || kind.is_dir() || kind.is_symlink() {
-        Ok(about)
+        Ok(file_metadata)
     } else {
         Err(format!("unrecognized file type for {}: {kind:?}", path.display()))
     }
 }
 
 /// Returns the entry names of a directory, including dot files only if `hidden` is set.
-fn list(folder: &Path, hidden: bool) -> io::Result<Vec<OsString>> {
-    let names = std::fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.file_name()));
+fn list(directory: &Path, hidden: bool) -> io::Result<Vec<OsString>> {
+    let names = std::fs::read_dir(directory)?.map(|entry| entry.map(|entry| entry.file_name()));
     let is_wanted = |name: &OsString| hidden || !name.as_bytes().starts_with(b".");
     names.filter(|name| name.as_ref().map_or(true, is_wanted)).collect()
 }
@@ -272,7 +272,7 @@ fn clean(path: &Path) -> PathBuf {
     if out.as_os_str().is_empty() { PathBuf::from(".") } else { out }
 }
 
-fn failed(what: &str, path: &Path, error: &io::Error) -> api::Error {
+fn io_error(what: &str, path: &Path, error: &io::Error) -> api::Error {
     api::Error::internal(format!("{what} {}: {}", path.display(), error_text(error)))
 }
 
@@ -298,11 +298,11 @@ fn url_base(url: &str) -> String {
 
 /// Requests a URL and returns the response body as a stream.
 async fn fetch(url: &str) -> Result<BoxStream<'static, reqwest::Result<Bytes>>, String> {
-    let answer = reqwest::get(url).await.map_err(|error| web_error(url, &error))?;
-    if !answer.status().is_success() {
-        return Err(format!("got non-2XX status code {}: {url}", answer.status().as_u16()));
+    let response = reqwest::get(url).await.map_err(|error| web_error(url, &error))?;
+    if !response.status().is_success() {
+        return Err(format!("got non-2XX status code {}: {url}", response.status().as_u16()));
     }
-    Ok(answer.bytes_stream().boxed())
+    Ok(response.bytes_stream().boxed())
 }
 
 /// Formats a download error like Go's HTTP client. TLS and HTTP errors keep the wording of the Rust libraries.
@@ -337,17 +337,17 @@ mod tests {
         Stdin { name: name.map(Into::into), reader: Box::new(content.as_bytes()) }
     }
 
-    async fn sent(arguments: &[PathBuf], rules: Rules) -> Vec<String> {
+    async fn uploaded_entries(arguments: &[PathBuf], options: FileOptions) -> Vec<String> {
         let arguments: Vec<OsString> = arguments.iter().map(|path| path.clone().into_os_string()).collect();
-        read(Files::new(&arguments, rules, stdin(None, "")).await.unwrap()).await
+        read(Files::new(&arguments, options, stdin(None, "")).await.unwrap()).await
     }
 
     async fn read(mut files: Files) -> Vec<String> {
         let mut seen = Vec::new();
         while let Some(entry) = files.next_entry().await.unwrap() {
             let mut content = Vec::new();
-            while let Some(piece) = files.read().await.unwrap() {
-                content.extend_from_slice(&piece);
+            while let Some(chunk) = files.read().await.unwrap() {
+                content.extend_from_slice(&chunk);
             }
             let path = String::from_utf8_lossy(&entry.path).into_owned();
             seen.push(match entry.kind {
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn folders_are_sent_parents_first_in_name_order() {
+    async fn directories_are_sent_parents_first_in_name_order() {
         let root = tempfile::tempdir().unwrap();
         let top = root.path().join("d");
         std::fs::create_dir_all(top.join("sub")).unwrap();
@@ -368,35 +368,35 @@ mod tests {
         std::fs::write(top.join("a"), "").unwrap();
         std::fs::write(top.join(".hidden"), "h").unwrap();
         symlink("a", top.join("l")).unwrap();
-        let rules = Rules { recursive: true, ..Rules::default() };
+        let options = FileOptions { recursive: true, ..FileOptions::default() };
         let expected = ["d/", "d/a=", "d/l->a", "d/sub/", "d/sub/b=bee"];
-        assert_eq!(sent(&[top.join("sub/..")], rules).await, expected);
-        let all = sent(std::slice::from_ref(&top), Rules { hidden: true, ..rules }).await;
+        assert_eq!(uploaded_entries(&[top.join("sub/..")], options).await, expected);
+        let all = uploaded_entries(std::slice::from_ref(&top), FileOptions { hidden: true, ..options }).await;
         assert_eq!(all[1], "d/.hidden=h");
         // A hidden file or a symbolic link is uploaded if it is given as an argument.
-        assert_eq!(sent(&[top.join(".hidden"), top.join("l")], rules).await, [".hidden=h", "l->a"]);
+        assert_eq!(uploaded_entries(&[top.join(".hidden"), top.join("l")], options).await, [".hidden=h", "l->a"]);
     }
 
     #[tokio::test]
-    async fn arguments_are_looked_at_before_anything_is_sent() {
+    async fn arguments_are_validated_before_upload() {
         let root = tempfile::tempdir().unwrap();
-        let text = async |argument: &str, rules| {
-            Files::new(&[argument.into()], rules, stdin(None, "")).await.err().unwrap()
+        let text = async |argument: &str, options| {
+            Files::new(&[argument.into()], options, stdin(None, "")).await.err().unwrap()
         };
-        assert_eq!(text("nothere", Rules::default()).await, "lstat nothere: no such file or directory");
-        assert_eq!(text("-", Rules::default()).await, "lstat -: no such file or directory");
-        let folder = root.path().to_str().unwrap();
-        let expected = format!("{folder} is a directory, but Recursive option is not set");
-        assert_eq!(text(&format!("{folder}/"), Rules::default()).await, expected);
-        let rules = Rules { no_copy: true, ..Rules::default() };
-        assert_eq!(text(folder, rules).await, "nocopy option is only valid for URLs");
+        assert_eq!(text("nothere", FileOptions::default()).await, "lstat nothere: no such file or directory");
+        assert_eq!(text("-", FileOptions::default()).await, "lstat -: no such file or directory");
+        let directory = root.path().to_str().unwrap();
+        let expected = format!("{directory} is a directory, but Recursive option is not set");
+        assert_eq!(text(&format!("{directory}/"), FileOptions::default()).await, expected);
+        let options = FileOptions { no_copy: true, ..FileOptions::default() };
+        assert_eq!(text(directory, options).await, "nocopy option is only valid for URLs");
     }
 
     #[tokio::test]
-    async fn standard_input_is_a_file_like_any_other() {
+    async fn standard_input_is_uploaded_as_a_file() {
         let new = async |name, content, arguments: &[&str]| {
             let arguments: Vec<OsString> = arguments.iter().map(Into::into).collect();
-            Files::new(&arguments, Rules::default(), stdin(name, content)).await
+            Files::new(&arguments, FileOptions::default(), stdin(name, content)).await
         };
         assert_eq!(read(new(None, "some text", &["-"]).await.unwrap()).await, ["stdin=some text"]);
         assert_eq!(read(new(Some("n"), "x", &["-"]).await.unwrap()).await, ["n=x"]);

@@ -35,9 +35,9 @@ pub struct Lines(String);
 
 impl Lines {
     /// Formats a list of responses as text.
-    pub(crate) fn of<T: Text>(answers: &[T], now: Time) -> String {
+    pub(crate) fn of<T: Text>(responses: &[T], now: Time) -> String {
         let mut lines = Self::default();
-        answers.iter().for_each(|answer| answer.text(now, &mut lines));
+        responses.iter().for_each(|response| response.text(now, &mut lines));
         lines.0
     }
 
@@ -72,8 +72,8 @@ pub(super) use {put, put_line};
 
 impl<T: Text> Text for Option<T> {
     fn text(&self, now: Time, out: &mut Lines) {
-        if let Some(answer) = self {
-            answer.text(now, out);
+        if let Some(response) = self {
+            response.text(now, out);
         }
     }
 
@@ -305,7 +305,7 @@ impl Text for GlobalRepoGc {
     }
 
     fn rows(&self, _: bool) -> Option<Rows> {
-        Some(rows::garbage(self))
+        Some(rows::repo_gc(self))
     }
 }
 
@@ -357,8 +357,8 @@ mod tests {
 
     #[track_caller]
     fn check<T: Text + serde::de::DeserializeOwned>(json: &str, expected: &str) {
-        let answer = serde_json::from_str::<T>(json).unwrap();
-        assert_eq!(Lines::of(&[answer], Time::from_unix(NOW, 0)), expected);
+        let response = serde_json::from_str::<T>(json).unwrap();
+        assert_eq!(Lines::of(&[response], Time::from_unix(NOW, 0)), expected);
     }
 
     #[test]
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_names_its_leader_and_who_lags() {
+    fn raft_health_shows_leader_and_member_lag() {
         check::<RaftHealth>(
             r#"{"peer":"12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt","state":"follower",
                 "leader":"12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M","term":3,"last_index":9,
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_lists_peers_with_aligned_names() {
+    fn status_lists_peers_with_aligned_names() {
         check::<GlobalPinInfo>(
             r#"{"cid":"QmbrCtydGyPeHiLURSPMqrvE5mCgMCwFYq3UD4XLCeAYw6","name":"n","peer_map":{
                 "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt":{"peername":"clüster0","status":"pinned",

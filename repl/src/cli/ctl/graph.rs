@@ -7,17 +7,17 @@ use cluster_compat::text::one_line;
 use cluster_compat::types::ConnectGraph;
 
 /// The colour and shape of one kind of graph node.
-struct Look {
+struct NodeStyle {
     colour: &'static str,
     shape: &'static str,
     is_self: bool,
 }
 
-const SELF: Look = Look { colour: "orange", shape: "box3d", is_self: true };
-const TRUSTED: Look = Look { colour: "orange", shape: "box3d", is_self: false };
-const OTHER: Look = Look { colour: "darkorange3", shape: "box3d", is_self: false };
-const IPFS: Look = Look { colour: "turquoise3", shape: "cylinder", is_self: false };
-const ERRORED: Look = Look { colour: "firebrick1", shape: "cylinder", is_self: false };
+const SELF: NodeStyle = NodeStyle { colour: "orange", shape: "box3d", is_self: true };
+const TRUSTED: NodeStyle = NodeStyle { colour: "orange", shape: "box3d", is_self: false };
+const OTHER: NodeStyle = NodeStyle { colour: "darkorange3", shape: "box3d", is_self: false };
+const IPFS: NodeStyle = NodeStyle { colour: "turquoise3", shape: "cylinder", is_self: false };
+const ERRORED: NodeStyle = NodeStyle { colour: "firebrick1", shape: "cylinder", is_self: false };
 
 /// Renders the graph as DOT. With `all_ipfs_peers`, IPFS nodes outside the cluster are included.
 pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
@@ -41,14 +41,14 @@ pub(super) fn dot(graph: &ConnectGraph, all_ipfs_peers: bool) -> String {
     out.push_str("subgraph  {\nrank=\"min\"\n");
     for (n, id) in graph.cluster_links.keys().enumerate() {
         let is_trusted = graph.cluster_trust_links.get(id).copied().unwrap_or(false);
-        let (letter, look) = match () {
+        let (letter, style) = match () {
             () if *id == self_id => ('C', &SELF),
             () if is_trusted => ('T', &TRUSTED),
             () => ('C', &OTHER),
         };
         let name = graph.id_to_peername.get(id).map_or("", String::as_str);
         let node = format!("{letter}{n}");
-        write_node(&mut out, &node, name, &shorten(id), id, look);
+        write_node(&mut out, &node, name, &shorten(id), id, style);
         cluster_nodes.insert(id, node);
     }
     out.push_str("}\n\n/* The ipfs peers */\nsubgraph  {\nrank=\"max\"\n");
@@ -102,8 +102,8 @@ fn write_edge(out: &mut String, from: Option<&String>, to: Option<&String>, attr
     }
 }
 
-fn write_node(out: &mut String, node: &str, name: &str, short: &str, id: &str, look: &Look) {
-    let Look { colour, shape, is_self } = look;
+fn write_node(out: &mut String, node: &str, name: &str, short: &str, id: &str, style: &NodeStyle) {
+    let NodeStyle { colour, shape, is_self } = style;
     let (name, short) = (escape(name), escape(short));
     // In a quoted attribute, a backslash could escape the closing quote.
     let id = escape(id).replace('\\', "&#92;");
@@ -134,7 +134,7 @@ mod tests {
 
     /// Renders two cluster peers, one of which has an IPFS daemon that did not respond.
     #[test]
-    fn two_peers_one_without_its_daemon() {
+    fn unreachable_daemon_is_drawn_as_errored_node() {
         let one = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
         let two = "12D3KooWMkHC3xeDUkNkT3bWSM7XAshpRqt6pYw1VRxCufeXQNhU";
         let ipfs = "12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3";
@@ -178,7 +178,7 @@ T1 -> I1 [ style=\"dotted\" ]
     }
 
     #[test]
-    fn a_name_cannot_leave_its_label() {
+    fn peer_names_are_escaped_in_labels() {
         let mut out = String::new();
         write_node(&mut out, "C0", "</B>> ]\nx [image=\"f\"] &\x1b", "<", "\" x=\\", &OTHER);
         let expected = r#"C0 [label=< <B> &lt;/B&gt;&gt; ]\nx [image=&quot;f&quot;] &amp;\u{1b} </B> <BR/> <B> &lt; </B> > group="&quot; x=&#92;" "#;

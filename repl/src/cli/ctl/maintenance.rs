@@ -69,7 +69,7 @@ pub(super) async fn safe_to_stop(request: &Request<'_>, output: &mut Output<'_>)
     let (peer, mut n_pins) = (peer(request, 0)?, 0_u64);
     output.stream(request.client.safe_to_stop(&peer).inspect(|pin| n_pins += u64::from(pin.is_ok()))).await?;
     let pins = match n_pins {
-        0 => return output.conclude(&format!("{peer} is safe to stop")),
+        0 => return output.print_summary(&format!("{peer} is safe to stop")),
         1 => "1 pin would fall below its minimum".to_owned(),
         n => format!("{n} pins would fall below their minimum"),
     };

@@ -48,7 +48,7 @@ use cluster_compat::types::{Cid, Multiaddr, multiaddr_peer, parse_cid, parse_mul
 pub use self::app::app;
 use self::output::{Failure, Output};
 use crate::cli::table::{Command, Run, Values};
-use crate::why::Explained;
+use crate::why::Report;
 
 /// The inputs of a ctl command: the API client, the parsed flags and the positional arguments.
 struct Request<'a> {
@@ -121,7 +121,7 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["peers", "replace"] => moves::replace(&request, output).await,
         ["pin", "move"] => moves::move_pin(&request, output).await,
         ["rebalance"] => moves::rebalance(&request, output).await,
-        ["moves", "ls"] => moves::progress_of_moves(&request, output).await,
+        ["moves", "ls"] => moves::ls(&request, output).await,
         ["moves", "cancel"] => moves::cancel(&request, output).await,
         ["peers", "maintenance"] => maintenance::set(&request, output).await,
         ["peers", "safe-to-stop"] => maintenance::safe_to_stop(&request, output).await,
@@ -134,7 +134,7 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
             let cid = cid(&request.arg(0))?;
             let why = cluster_compat::api::ClusterApi::why(&request.client, cid).await;
             let why = why.map_err(|error| Failure::new("", error))?;
-            output.show(&Explained { why, view: None })
+            output.show(&Report { why, view: None })
         }
         ["commands"] => output.raw(&commands()),
         _ => Err(Failure::new("", format!("{} does nothing yet", run.path.join(" ")))),
@@ -164,7 +164,7 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
         hosts.push(parse_multiaddr(text).map_err(|error| Failure::new("parsing host multiaddress", error))?);
     }
     for host in &hosts {
-        if let Some(cause) = libp2p_fault(host, secret.len()) {
+        if let Some(cause) = libp2p_endpoint_error(host, secret.len()) {
             return Err(Failure::new("creating API client", cause));
         }
     }
@@ -191,7 +191,7 @@ pub async fn connect(globals: &Values, dialer: DialerOf<'_>) -> Result<RestClien
 }
 
 /// Returns the reason why a libp2p endpoint is unusable, or `None` if it is usable or is not a libp2p endpoint.
-fn libp2p_fault(host: &Multiaddr, secret_len: usize) -> Option<String> {
+fn libp2p_endpoint_error(host: &Multiaddr, secret_len: usize) -> Option<String> {
     let text = host.to_string();
     if multiaddr_peer(host).is_none() && !text.starts_with("/dnsaddr/") {
         return None;
@@ -218,12 +218,12 @@ fn hex_secret(text: &str) -> Result<Vec<u8>, String> {
 /// Lists the full name of every command that the Go implementation has, one per line.
 fn commands() -> String {
     fn walk(parent: &str, commands: &[Command], out: &mut String) {
-        let is_ours = |name| {
+        let is_extension = |name| {
             let session = ["sync", "member", "completion", "man", "why", "shell", "events", "token"];
             let repair = ["raft", "audit", "edit", "activity", "orphans", "backup"];
             session.contains(&name) || repair.contains(&name) || moves::NAMES.contains(&name)
         };
-        for command in commands.iter().filter(|command| !is_ours(command.name)) {
+        for command in commands.iter().filter(|command| !is_extension(command.name)) {
             let path = format!("{parent} {}", command.name);
             out.push_str(&path);
             out.push('\n');

@@ -19,7 +19,7 @@ pub(super) const NAMES: [&str; 8] =
     ["drain", "undrain", "replace", "move", "rebalance", "moves", "maintenance", "safe-to-stop"];
 
 /// Declares the `drain`, `undrain` and `replace` subcommands of `peers`.
-pub(super) fn of_peers() -> Vec<Command> {
+pub(super) fn peers_subcommands() -> Vec<Command> {
     vec![
         hidden(command(
             "drain",
@@ -55,7 +55,7 @@ the new one gets the content from the other peers that have it.
 }
 
 /// Declares the `move` subcommand of `pin`.
-pub(super) fn of_pins() -> Vec<Command> {
+pub(super) fn pin_subcommands() -> Vec<Command> {
     vec![hidden(command(
         "move",
         "<CID>",
@@ -109,11 +109,11 @@ pub(super) fn moves_command() -> Command {
 }
 
 /// Runs the `moves ls` command.
-pub(super) async fn progress_of_moves(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let members = request.client.moves().await?;
     let n_left: u64 = members.iter().map(|member| member.left).sum();
     members.iter().try_for_each(|member| output.show(member))?;
-    output.conclude(&format!("Moves left: {n_left}"))
+    output.print_summary(&format!("Moves left: {n_left}"))
 }
 
 /// Runs the `moves cancel` command.
@@ -125,7 +125,7 @@ pub(super) async fn cancel(request: &Request<'_>, output: &mut Output<'_>) -> Re
     }
     let n_cancelled: u64 = members.iter().map(|member| member.cancelled).sum();
     members.iter().try_for_each(|member| output.show(member))?;
-    output.conclude(&format!("Moves cancelled: {n_cancelled}"))
+    output.print_summary(&format!("Moves cancelled: {n_cancelled}"))
 }
 
 /// Runs the `peers drain` command.
@@ -176,7 +176,7 @@ pub(super) async fn rebalance(request: &Request<'_>, output: &mut Output<'_>) ->
     output.stream(moves).await?;
     let verb = if is_dry_run { "would move" } else { "move" };
     let pins = if n_moves == 1 { "copy" } else { "copies" };
-    output.conclude(&format!("{n_moves} {pins} {verb}, {}", size::bytes(n_bytes)))
+    output.print_summary(&format!("{n_moves} {pins} {verb}, {}", size::bytes(n_bytes)))
 }
 
 /// Returns the required peer name or ID at argument index `n`.

@@ -53,7 +53,7 @@ impl From<WaitError> for Failure {
 
 /// The JSON form of a failed API call.
 #[derive(Serialize)]
-struct Refusal<'a> {
+struct ErrorResponse<'a> {
     code: u16,
     message: &'a str,
 }
@@ -61,14 +61,14 @@ struct Refusal<'a> {
 /// The destination for the results of a ctl command.
 pub struct Output<'a> {
     is_json: bool,
-    to: To<'a>,
+    to: Destination<'a>,
     /// Number of items passed to `show` or `stream` so far.
-    n_given: usize,
+    n_items: usize,
     /// The progress bar that must stay below the printed output.
     bar: Option<ProgressBar>,
 }
 
-enum To<'a> {
+enum Destination<'a> {
     /// A writer that receives text or JSON, identical to the output of the Go implementation.
     Bytes(&'a mut dyn Write),
     /// The shell's output pipeline.
@@ -76,81 +76,81 @@ enum To<'a> {
 }
 
 /// Time without a new item after which the shell flushes its buffered output.
-const IDLE_AFTER: Duration = Duration::from_millis(120);
+const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
 
 impl<'a> Output<'a> {
     /// Creates an output that writes text, or JSON if `is_json` is set.
     pub fn new(is_json: bool, writer: &'a mut dyn Write) -> Self {
-        Self { is_json, to: To::Bytes(writer), n_given: 0, bar: None }
+        Self { is_json, to: Destination::Bytes(writer), n_items: 0, bar: None }
     }
 
     /// Creates an output that passes items to a sink, such as the shell's pipeline.
     pub fn to(sink: &'a mut dyn Sink) -> Self {
-        Self { is_json: false, to: To::Sink(sink), n_given: 0, bar: None }
+        Self { is_json: false, to: Destination::Sink(sink), n_items: 0, bar: None }
     }
 
     /// Returns whether to show a progress bar by default, which requires an interactive terminal.
     pub(super) fn wants_progress(&self) -> bool {
         match &self.to {
-            To::Bytes(_) => {
+            Destination::Bytes(_) => {
                 std::io::stderr().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
             }
-            To::Sink(sink) => sink.wants_progress(),
+            Destination::Sink(sink) => sink.wants_progress(),
         }
     }
 
     /// Returns whether `show` or `stream` has output at least one item.
-    pub(super) fn has_given(&self) -> bool {
-        self.n_given > 0
+    pub(super) fn has_items(&self) -> bool {
+        self.n_items > 0
     }
 
     /// Prints a remark for the user to standard error.
     pub(super) fn note(&mut self, text: &str) {
         match &mut self.to {
-            To::Bytes(_) => print_error_line(text),
-            To::Sink(sink) => sink.note(text),
+            Destination::Bytes(_) => print_error_line(text),
+            Destination::Sink(sink) => sink.note(text),
         }
     }
 
     /// Registers a progress bar, so that later output is printed above it.
     pub(super) fn show_progress(&mut self, bar: &ProgressBar) {
         match &mut self.to {
-            To::Bytes(_) => self.bar = Some(bar.clone()),
-            To::Sink(sink) => sink.show_progress(bar),
+            Destination::Bytes(_) => self.bar = Some(bar.clone()),
+            Destination::Sink(sink) => sink.show_progress(bar),
         }
     }
 
     /// Converts a response to the representations that the sink needs and sends it to the sink.
-    fn give<T: Text + Serialize>(sink: &mut dyn Sink, answer: &T, is_alone: bool) -> Result<(), Failure> {
+    fn send_to_sink<T: Text + Serialize>(sink: &mut dyn Sink, answer: &T, is_alone: bool) -> Result<(), Failure> {
         let wants = sink.wants();
-        let mut given = Answer { rows: answer.rows(is_alone && wants.cards), ..Answer::default() };
-        if wants.text || given.rows.is_none() {
-            given.text = Lines::of(std::slice::from_ref(answer), Time::now());
+        let mut item = Answer { rows: answer.rows(is_alone && wants.cards), ..Answer::default() };
+        if wants.text || item.rows.is_none() {
+            item.text = Lines::of(std::slice::from_ref(answer), Time::now());
         }
         if wants.json {
-            given.json = json::to_string(answer);
+            item.json = json::to_string(answer);
         }
-        if sink.take(given) { Ok(()) } else { Err(Failure::Gone) }
+        if sink.take(item) { Ok(()) } else { Err(Failure::Gone) }
     }
 
     /// Prints a single response.
     pub fn show<T: Text + Serialize>(&mut self, answer: &T) -> Result<(), Failure> {
-        self.n_given += 1;
+        self.n_items += 1;
         match &mut self.to {
-            To::Sink(sink) => Self::give(*sink, answer, true),
-            To::Bytes(_) if self.is_json => self.document(answer),
-            To::Bytes(_) => self.lines(std::slice::from_ref(answer)),
+            Destination::Sink(sink) => Self::send_to_sink(*sink, answer, true),
+            Destination::Bytes(_) if self.is_json => self.document(answer),
+            Destination::Bytes(_) => self.lines(std::slice::from_ref(answer)),
         }
     }
 
     /// Prints a list, either as one JSON document or as the text lines of each item.
     pub fn list<T: Text + Serialize>(&mut self, items: Option<&[T]>) -> Result<(), Failure> {
         match &mut self.to {
-            To::Sink(sink) => {
-                items.unwrap_or_default().iter().try_for_each(|item| Self::give(*sink, item, false))
+            Destination::Sink(sink) => {
+                items.unwrap_or_default().iter().try_for_each(|item| Self::send_to_sink(*sink, item, false))
             }
-            To::Bytes(_) if self.is_json => self.document(&items),
-            To::Bytes(_) => self.lines(items.unwrap_or_default()),
+            Destination::Bytes(_) if self.is_json => self.document(&items),
+            Destination::Bytes(_) => self.lines(items.unwrap_or_default()),
         }
     }
 
@@ -159,18 +159,18 @@ impl<'a> Output<'a> {
         &mut self,
         mut items: impl Stream<Item = client::Result<T>> + Unpin,
     ) -> Result<(), Failure> {
-        let To::Sink(sink) = &mut self.to else {
+        let Destination::Sink(sink) = &mut self.to else {
             while let Some(item) = items.next().await {
                 self.show(&item?)?;
             }
             return Ok(());
         };
         loop {
-            match tokio::time::timeout(IDLE_AFTER, items.next()).await {
+            match tokio::time::timeout(IDLE_FLUSH_DELAY, items.next()).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(item)) => {
-                    self.n_given += 1;
-                    Self::give(*sink, &item?, false)?;
+                    self.n_items += 1;
+                    Self::send_to_sink(*sink, &item?, false)?;
                 }
                 Err(_) if sink.idle() => {}
                 Err(_) => return Err(Failure::Gone),
@@ -179,11 +179,11 @@ impl<'a> Output<'a> {
     }
 
     /// Prints a closing summary line. The line is omitted from JSON output.
-    pub(super) fn conclude(&mut self, line: &str) -> Result<(), Failure> {
+    pub(super) fn print_summary(&mut self, line: &str) -> Result<(), Failure> {
         match &mut self.to {
-            To::Bytes(_) if self.is_json => Ok(()),
-            To::Bytes(_) => self.raw(&format!("{}\n", one_line(line))),
-            To::Sink(sink) => {
+            Destination::Bytes(_) if self.is_json => Ok(()),
+            Destination::Bytes(_) => self.raw(&format!("{}\n", one_line(line))),
+            Destination::Sink(sink) => {
                 sink.note(line);
                 Ok(())
             }
@@ -193,7 +193,7 @@ impl<'a> Output<'a> {
     /// Prints text unchanged, regardless of the encoding. The caller must escape untrusted parts.
     pub fn raw(&mut self, text: &str) -> Result<(), Failure> {
         match &mut self.to {
-            To::Bytes(writer) => {
+            Destination::Bytes(writer) => {
                 let mut write = || writer.write_all(text.as_bytes()).and_then(|()| writer.flush());
                 let written = match &self.bar {
                     Some(bar) => bar.suspend(write),
@@ -201,7 +201,7 @@ impl<'a> Output<'a> {
                 };
                 written.map_err(|_| Failure::Gone)
             }
-            To::Sink(sink) => text.lines().try_for_each(|line| {
+            Destination::Sink(sink) => text.lines().try_for_each(|line| {
                 let answer = Answer { text: format!("{line}\n"), ..Answer::default() };
                 if sink.take(answer) { Ok(()) } else { Err(Failure::Gone) }
             }),
@@ -234,7 +234,7 @@ impl<'a> Output<'a> {
                 let (message, reason) = split_reason(&error.message);
                 // A write error is ignored, because it means that standard output is closed.
                 let _ = if self.is_json {
-                    self.document(&Refusal { code: error.code, message })
+                    self.document(&ErrorResponse { code: error.code, message })
                 } else {
                     // Plain-text errors end in a line feed, which the Go implementation prints.
                     let (text, end) = message.strip_suffix('\n').map_or((message, ""), |text| (text, "\n"));

@@ -12,7 +12,7 @@ use super::output::{Failure, Output};
 use super::{Request, cid, metadata, query};
 
 /// Delay before the first status request after a write, and the polling interval of `--wait`. Go: `main.go:42`.
-pub(super) const WAIT_EVERY: StdDuration = StdDuration::from_secs(1);
+pub(super) const POLL_INTERVAL: StdDuration = StdDuration::from_secs(1);
 
 /// Runs the `pin add` command.
 pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
@@ -45,14 +45,14 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
     };
     let path = path(&request.arg(0))?;
     let pin = request.client.pin_path(&path, &options).await?;
-    follow(request, output, &pin, TrackerStatus::PINNED).await
+    finish_write(request, output, &pin, TrackerStatus::PINNED).await
 }
 
 /// Runs the `pin rm` command.
 pub(super) async fn rm(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let path = path(&request.arg(0))?;
     let pin = request.client.unpin_path(&path).await?;
-    follow(request, output, &pin, TrackerStatus::UNPINNED).await
+    finish_write(request, output, &pin, TrackerStatus::UNPINNED).await
 }
 
 /// Runs the `pin update` command.
@@ -66,7 +66,7 @@ pub(super) async fn update(request: &Request<'_>, output: &mut Output<'_>) -> Re
     };
     let path = path(&request.arg(1))?;
     let pin = request.client.pin_path(&path, &options).await?;
-    follow(request, output, &pin, TrackerStatus::PINNED).await
+    finish_write(request, output, &pin, TrackerStatus::PINNED).await
 }
 
 /// Runs the `pin ls` command.
@@ -83,7 +83,7 @@ pub(super) async fn ls(request: &Request<'_>, output: &mut Output<'_>) -> Result
 
 async fn list(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     let filter = request.flags.string("filter");
-    match query::of(request.flags, PinTypes::parse(filter).unwrap_or_default())? {
+    match query::from_flags(request.flags, PinTypes::parse(filter).unwrap_or_default())? {
         Some(query) if query.limit.is_some() => {
             query::show(request.client.find_pins(&query).await?, output).await
         }
@@ -132,7 +132,7 @@ fn path(argument: &str) -> Result<String, Failure> {
 }
 
 /// Finishes a write: waits for `target` if `--wait` is set, then prints the pin or its status.
-async fn follow(
+async fn finish_write(
     request: &Request<'_>,
     output: &mut Output<'_>,
     pin: &Pin,
@@ -147,7 +147,7 @@ async fn follow(
             () => 0,
         };
         let timeout = flags.duration("wait-timeout").to_std();
-        let wait = Wait { cid: pin.cid, target, limit, every: WAIT_EVERY, timeout };
+        let wait = Wait { cid: pin.cid, target, limit, every: POLL_INTERVAL, timeout };
         status = Some(super::wait::wait(request, output, wait).await?);
     }
     if flags.bool("no-status") {
@@ -156,7 +156,7 @@ async fn follow(
     let status = match status {
         Some(status) => status,
         None => {
-            tokio::time::sleep(WAIT_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             request.client.status(pin.cid, false).await?
         }
     };
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_is_split_at_the_first_sign() {
+    fn metadata_is_split_at_the_first_equals_sign() {
         let map = metadata(&["k=v=w,x=y".into(), "a=".into()]).unwrap();
         assert_eq!(map["k"], "v=w,x=y");
         assert_eq!(map["a"], "");

@@ -11,7 +11,7 @@ use super::output::{Failure, Output};
 use crate::cli::table::{Flag, Values};
 
 /// Flags whose values are passed to the API unchanged.
-const TEXTS: [&str; 8] = ["name", "match", "text", "peer", "after", "before", "sort", "cursor"];
+const VERBATIM_FLAGS: [&str; 8] = ["name", "match", "text", "peer", "after", "before", "sort", "cursor"];
 
 /// Declares the query flags. They are hidden so that the flag list matches the Go implementation; the command
 /// descriptions explain them instead.
@@ -62,9 +62,9 @@ Options that show a part of the list, in an order or page by page:
 pub(super) use query_help;
 
 /// Builds the pin query from the flags. Returns `None` if no query flag is set.
-pub(super) fn of(flags: &Values, types: PinTypes) -> Result<Option<PinQuery>, Failure> {
+pub(super) fn from_flags(flags: &Values, types: PinTypes) -> Result<Option<PinQuery>, Failure> {
     let mut query = Query::default();
-    for name in TEXTS {
+    for name in VERBATIM_FLAGS {
         query.set(name, flags.string(name));
     }
     if flags.bool("everywhere") {

@@ -48,7 +48,7 @@ pub(super) fn id(id: &Id, is_alone: bool) -> Rows {
 }
 
 /// Formats the replication factor of a pin, for example `2`, `2 to 3` or `everywhere`.
-pub(crate) fn copies(pin: &Pin) -> String {
+pub(crate) fn replication_factor(pin: &Pin) -> String {
     let (min, max) = (pin.options.replication_factor_min, pin.options.replication_factor_max);
     match () {
         () if pin.is_pin_everywhere() => "everywhere".into(),
@@ -72,7 +72,7 @@ pub(crate) fn pin(pin: &Pin, is_alone: bool) -> Rows {
             vec![
                 Cell::Cid(pin.cid),
                 Cell::text(&options.name),
-                Cell::text(copies(pin)),
+                Cell::text(replication_factor(pin)),
                 peers,
                 added,
                 expires,
@@ -84,7 +84,7 @@ pub(crate) fn pin(pin: &Pin, is_alone: bool) -> Rows {
         ("name", Cell::text(&options.name)),
         ("type", if pin.pin_type == PinType::Data { Cell::Empty } else { Cell::text(pin.pin_type.as_str()) }),
         ("mode", if options.mode == PinMode::Direct { Cell::text("direct") } else { Cell::Empty }),
-        ("copies", Cell::text(copies(pin))),
+        ("copies", Cell::text(replication_factor(pin))),
         ("peers", peers),
         ("added", added),
         ("expires", expires),
@@ -196,7 +196,7 @@ pub(super) fn raft(health: &RaftHealth) -> Rows {
     Rows::new(&["peer", "id", "role", "behind", "term"], rows.collect())
 }
 
-pub(super) fn garbage(gc: &GlobalRepoGc) -> Rows {
+pub(super) fn repo_gc(gc: &GlobalRepoGc) -> Rows {
     let rows = gc.peer_map.iter().map(|(id, item)| {
         let keys = item.keys.as_deref().unwrap_or_default();
         let n_failed = keys.iter().filter(|key| !key.error.is_empty()).count();

@@ -14,7 +14,7 @@ use crate::answer::essence;
 use crate::cli::exit;
 
 /// Timeout for asking the members whether their IPFS daemons respond.
-const LIMIT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of failing members named in the error message.
 const MAX_NAMED: usize = 5;
@@ -22,7 +22,7 @@ const MAX_NAMED: usize = 5;
 /// If nothing was listed, names the members whose IPFS daemons do not respond. If no daemon responds, the command fails
 /// with exit code 2, as for an error response.
 pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
-    if output.has_given() {
+    if output.has_items() {
         return Ok(());
     }
     let client = &request.client;
@@ -30,7 +30,7 @@ pub(super) async fn explain(request: &Request<'_>, output: &mut Output<'_>) -> R
         true => stream::once(async { client.id().await }).boxed(),
         false => client.peers(),
     };
-    let members = members.take_until(Box::pin(tokio::time::sleep(LIMIT)));
+    let members = members.take_until(Box::pin(tokio::time::sleep(TIMEOUT)));
     let members: Vec<Id> = members.filter_map(|member| async { member.ok() }).collect().await;
     let failures: Vec<String> = members.iter().filter_map(failure).collect();
     if failures.is_empty() {

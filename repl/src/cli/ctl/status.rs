@@ -21,7 +21,7 @@ pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
                 return Err(Failure::new("parsing filter flag", "invalid filter name"));
             }
             let (client, filter, is_local) = (&request.client, status_filter(filter), request.local());
-            match query::of(request.flags, PinTypes::ALL)? {
+            match query::from_flags(request.flags, PinTypes::ALL)? {
                 Some(query) if query.limit.is_some() => {
                     query::show(client.find_statuses(&query, &filter, is_local).await?, output).await?;
                 }

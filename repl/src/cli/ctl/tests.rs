@@ -1,5 +1,5 @@
 //! Runs complete ctl command lines against the REST API of an in-memory cluster.
-#![expect(clippy::disallowed_methods, reason = "the guards of the tests end the servers")]
+#![expect(clippy::disallowed_methods, reason = "each test stops its server with a drop guard")]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const OTHER: &str = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
 /// Serves the REST API of `cluster` and returns its address. The server stops when the guard is dropped.
-async fn served(cluster: &FakeCluster) -> (String, tokio_util::sync::DropGuard) {
+async fn serve(cluster: &FakeCluster) -> (String, tokio_util::sync::DropGuard) {
     let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().to_string();
     let rest = Rest::new(&HttpApi::rest(), Path::new("/"), Arc::new(cluster.clone())).unwrap();
@@ -34,7 +34,7 @@ async fn served(cluster: &FakeCluster) -> (String, tokio_util::sync::DropGuard) 
 }
 
 /// Returns a dialer that always fails. These tests use no libp2p addresses.
-fn unreachable() -> Dialer {
+fn failing_dialer() -> Dialer {
     Dialer::new(|address| Box::pin(async move { Err(format!("{address} is not dialled here")) }))
 }
 
@@ -48,7 +48,7 @@ async fn ctl(host: &str, line: &[&str]) -> (u8, String) {
     let mut printed = Vec::new();
     let mut output = Output::new(run.globals.string("encoding") == "json", &mut printed);
     let result = async {
-        let client = connect(&run.globals, &|_| unreachable()).await?;
+        let client = connect(&run.globals, &|_| failing_dialer()).await?;
         super::run_command(client, &run, &mut output).await
     };
     let result = result.await;
@@ -57,9 +57,9 @@ async fn ctl(host: &str, line: &[&str]) -> (u8, String) {
 }
 
 #[tokio::test]
-async fn a_pin_is_added_shown_listed_and_removed() {
+async fn pin_can_be_added_shown_listed_and_removed() {
     let cluster = FakeCluster::new();
-    let (host, _guard) = served(&cluster).await;
+    let (host, _guard) = serve(&cluster).await;
     let (code, text) = ctl(&host, &["pin", "add", "--ns", "-n", "my pin", CID]).await;
     assert_eq!(code, 0, "{text}");
     assert!(text.starts_with(&format!("{CID} | my pin | PIN | Repl. Factor: ")), "{text}");
@@ -77,11 +77,11 @@ async fn a_pin_is_added_shown_listed_and_removed() {
 }
 
 #[tokio::test]
-async fn files_are_added_and_shown_in_every_form() {
+async fn add_supports_text_quiet_and_json_output() {
     let cluster = FakeCluster::new();
-    let (host, _guard) = served(&cluster).await;
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("a.txt");
+    let (host, _guard) = serve(&cluster).await;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("a.txt");
     std::fs::write(&path, "hello\n").unwrap();
     let path = path.to_str().unwrap();
     let (code, text) = ctl(&host, &["add", path]).await;
@@ -95,18 +95,18 @@ async fn files_are_added_and_shown_in_every_form() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_cannot_be_trusted_is_named_with_the_url() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls");
+async fn untrusted_certificate_error_includes_the_url() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls");
     let config =
         HttpApi { ssl_cert_file: "rsa.crt".into(), ssl_key_file: "rsa.key".into(), ..HttpApi::rest() };
     let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
     let port = listener.local_addr().to_string().rsplit('/').next().unwrap().to_owned();
     let cluster = FakeCluster::new();
-    let web = Rest::new(&config, &folder, Arc::new(cluster.clone())).unwrap();
+    let web = Rest::new(&config, &directory, Arc::new(cluster.clone())).unwrap();
     let stop = CancellationToken::new();
     tokio::spawn(web.serve(vec![listener], stop.clone()));
     let _web = stop.drop_guard();
-    let (host, _guard) = served(&cluster).await;
+    let (host, _guard) = serve(&cluster).await;
     let url = format!("https://127.0.0.1:{port}/version");
     let (code, text) = ctl(&host, &["add", &url]).await;
     assert_eq!(code, 1);
@@ -114,11 +114,11 @@ async fn a_certificate_that_cannot_be_trusted_is_named_with_the_url() {
 }
 
 #[tokio::test]
-async fn the_final_root_of_a_sharded_add_is_no_shard() {
+async fn quieter_sharded_add_prints_only_the_content_root() {
     let cluster = FakeCluster::new();
-    let (host, _guard) = served(&cluster).await;
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("shard-1");
+    let (host, _guard) = serve(&cluster).await;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("shard-1");
     std::fs::write(&path, "hello\n").unwrap();
     let path = path.to_str().unwrap();
     let (code, text) = ctl(&host, &["add", "-Q", "--shard", "--shard-size", "1000", path]).await;
@@ -128,7 +128,7 @@ async fn the_final_root_of_a_sharded_add_is_no_shard() {
     let (code, _) = ctl(&host, &["add", "--shard-size=-1", path]).await;
     assert_eq!(code, 1);
     let output = |name: &str, cid: &str| {
-        super::add::is_index(
+        super::add::is_shard_metadata(
             &cluster_compat::types::AddedOutput {
                 name: name.into(),
                 cid: parse_cid(cid).ok(),
@@ -143,10 +143,10 @@ async fn the_final_root_of_a_sharded_add_is_no_shard() {
 }
 
 #[tokio::test]
-async fn late_errors_come_after_the_items() {
+async fn stream_error_is_printed_after_the_items() {
     let cluster = FakeCluster::new();
     cluster.fail_late("peers", api::Error::internal("one peer is gone"));
-    let (host, _guard) = served(&cluster).await;
+    let (host, _guard) = serve(&cluster).await;
     let (code, text) = ctl(&host, &["peers", "ls"]).await;
     assert_eq!(code, 2);
     assert!(text.starts_with(PEER), "{text}");
@@ -154,18 +154,18 @@ async fn late_errors_come_after_the_items() {
 }
 
 #[tokio::test]
-async fn a_status_that_cannot_be_had_is_an_error_alone() {
+async fn failed_status_request_prints_only_the_error() {
     let cluster = FakeCluster::new();
     cluster.fail("status", api::Error::internal("no"));
-    let (host, _guard) = served(&cluster).await;
+    let (host, _guard) = serve(&cluster).await;
     let expected = "An error occurred:\n  Code: 500\n  Message: no\n";
     assert_eq!(ctl(&host, &["status", CID]).await, (2, expected.into()));
 }
 
 #[tokio::test]
-async fn old_commands_are_answered_by_what_replaced_them() {
+async fn legacy_commands_run_their_replacements() {
     let cluster = FakeCluster::new();
-    let (host, _guard) = served(&cluster).await;
+    let (host, _guard) = serve(&cluster).await;
     ctl(&host, &["pin", "add", "--ns", CID]).await;
     let (code, text) = ctl(&host, &["sync"]).await;
     assert_eq!(code, 0);
@@ -177,9 +177,9 @@ async fn old_commands_are_answered_by_what_replaced_them() {
 }
 
 #[tokio::test]
-async fn wrong_arguments_are_refused_before_anything_is_sent() {
+async fn invalid_arguments_are_rejected_before_any_request() {
     let cluster = FakeCluster::new();
-    let (host, _guard) = served(&cluster).await;
+    let (host, _guard) = serve(&cluster).await;
     for line in [
         &["--enc", "xml", "id"][..],
         &["--secret", "zz", "id"],
@@ -199,9 +199,9 @@ async fn wrong_arguments_are_refused_before_anything_is_sent() {
 }
 
 #[tokio::test]
-async fn an_audit_lists_what_is_not_as_it_should_be_and_ends_with_4_where_copies_are_missing() {
+async fn audit_lists_unhealthy_pins_and_exits_with_4_if_replicas_are_missing() {
     let cluster = FakeCluster::new();
-    let (host, _guard) = served(&cluster).await;
+    let (host, _guard) = serve(&cluster).await;
     ctl(&host, &["pin", "add", "--ns", "-n", "docs", CID]).await;
     let sound = "Pins with missing or surplus copies: 0 | Missing: 0 | Surplus: 0\n";
     assert_eq!(ctl(&host, &["audit"]).await, (0, sound.into()));
@@ -228,9 +228,9 @@ async fn an_audit_lists_what_is_not_as_it_should_be_and_ends_with_4_where_copies
 }
 
 #[tokio::test]
-async fn an_edit_changes_what_is_given_and_nothing_else() {
+async fn pin_edit_changes_only_the_given_options() {
     let cluster = FakeCluster::new();
-    let (host, _guard) = served(&cluster).await;
+    let (host, _guard) = serve(&cluster).await;
     ctl(&host, &["pin", "add", "--ns", "-n", "docs", "--metadata", "a=1", "--metadata", "b=2", CID]).await;
     let edit = ["pin", "edit", "--remove-metadata", "a", "--metadata", "c=3", "--expire-in", "24h", CID];
     let (code, text) = ctl(&host, &edit).await;
@@ -245,9 +245,9 @@ async fn an_edit_changes_what_is_given_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn orphans_are_listed_and_removed_where_the_cluster_left_them() {
+async fn orphans_commands_default_to_pins_made_by_the_cluster() {
     let cluster = FakeCluster::new();
-    let (host, _guard) = served(&cluster).await;
+    let (host, _guard) = serve(&cluster).await;
     for (name, from_cluster) in [("left", true), ("", false)] {
         cluster.insert_orphan(Orphan {
             cid: parse_cid(CID).ok(),
@@ -271,7 +271,7 @@ async fn orphans_are_listed_and_removed_where_the_cluster_left_them() {
 #[tokio::test]
 async fn peers_are_drained_and_pins_moved_by_name_or_id() {
     let cluster = FakeCluster::new();
-    let (host, _guard) = served(&cluster).await;
+    let (host, _guard) = serve(&cluster).await;
     ctl(&host, &["pin", "add", "--ns", "--allocations", PEER, "-r", "1", CID]).await;
     let line = format!("{PEER} |  | drained, 1 pin left to move\n");
     assert_eq!(ctl(&host, &["peers", "drain", "peer0"]).await, (0, line));
@@ -293,9 +293,9 @@ async fn peers_are_drained_and_pins_moved_by_name_or_id() {
 }
 
 #[tokio::test]
-async fn events_are_printed_as_they_come_and_the_end_shows_where_to_go_on() {
+async fn events_are_filtered_and_streamed_until_the_peer_stops() {
     let cluster = FakeCluster::new();
-    let (host, guard) = served(&cluster).await;
+    let (host, guard) = serve(&cluster).await;
     assert_eq!(ctl(&host, &["events", "--type", "moon"]).await.0, 1);
     assert_eq!(ctl(&host, &["events", "--after", "x"]).await.0, 1);
     assert_eq!(cluster.calls(), Vec::<String>::new());
@@ -336,7 +336,7 @@ async fn text_from_users_and_peers_cannot_control_the_terminal_or_forge_a_line()
     cluster.insert_orphan(Orphan { cid: Some(cid), name, peer, peername, from_cluster: true, error });
     cluster.set_moves(vec![PinMove { cid, name: TEXT.into(), from: peer, to: peer, bytes: None }]);
     cluster.fail("recover", api::Error::bad_request(TEXT));
-    let (host, _guard) = served(&cluster).await;
+    let (host, _guard) = serve(&cluster).await;
     for line in [
         &["pin", "ls"][..],
         &["status"],

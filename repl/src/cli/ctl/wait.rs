@@ -13,7 +13,7 @@ use super::output::{Failure, Output};
 use crate::answer::essence;
 
 /// Redraw interval of the progress line.
-const DRAW_EVERY: Duration = Duration::from_millis(200);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Maximum number of unfinished or failed peers that are named.
 const MAX_SHOWN: usize = 3;
@@ -31,36 +31,36 @@ pub(super) async fn wait(
     let style = ProgressStyle::with_template("{spinner} {elapsed} {wide_msg}");
     let bar =
         ProgressBar::new_spinner().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
-    bar.enable_steady_tick(DRAW_EVERY);
+    bar.enable_steady_tick(REDRAW_INTERVAL);
     output.show_progress(&bar);
     let waited = tokio::select! {
         waited = client.wait(wait) => waited,
-        never = watch(client, &wait, &bar) => match never {},
+        never = update_progress(client, &wait, &bar) => match never {},
     };
     bar.finish_and_clear();
     match waited {
         Ok(status) => Ok(status),
-        Err(error @ WaitError::Failed(_)) => Err(with_reasons(client, &wait, error).await),
+        Err(error @ WaitError::Failed(_)) => Err(with_peer_errors(client, &wait, error).await),
         Err(error) => Err(error.into()),
     }
 }
 
 /// Updates the progress line with each peer's state until the future is dropped.
-async fn watch(client: &RestClient, wait: &Wait, bar: &ProgressBar) -> Infallible {
+async fn update_progress(client: &RestClient, wait: &Wait, bar: &ProgressBar) -> Infallible {
     loop {
         // A request error is ignored here, because the concurrent wait reports it.
         if let Ok(status) = client.status(wait.cid, false).await {
             let fetching = ClusterApi::fetching(client, wait.cid).await.unwrap_or_default();
-            bar.set_message(how_far(&status, &fetching, wait.target));
+            bar.set_message(progress_line(&status, &fetching, wait.target));
         }
         tokio::time::sleep(wait.every).await;
     }
 }
 
 /// Formats the progress line, for example `pinned on 1 of 3 peers; beta: 120 blocks; gamma: pin_queued`.
-fn how_far(status: &GlobalPinInfo, fetching: &[Fetching], target: TrackerStatus) -> String {
-    let concerned = status.peer_map.iter().filter(|(_, info)| info.status != TrackerStatus::REMOTE);
-    let (done, others): (Vec<_>, Vec<_>) = concerned.partition(|(_, info)| info.status == target);
+fn progress_line(status: &GlobalPinInfo, fetching: &[Fetching], target: TrackerStatus) -> String {
+    let allocated = status.peer_map.iter().filter(|(_, info)| info.status != TrackerStatus::REMOTE);
+    let (done, others): (Vec<_>, Vec<_>) = allocated.partition(|(_, info)| info.status == target);
     let mut text = format!("{target} on {} of {} peers", done.len(), done.len() + others.len());
     for (id, info) in others.iter().take(MAX_SHOWN) {
         let state = match fetching.iter().find(|peer| peer.peer.to_string() == **id).map(|peer| peer.blocks) {
@@ -78,7 +78,7 @@ fn name(peername: &str, id: &str) -> String {
 }
 
 /// Adds the error messages of the failed peers to the error of a wait.
-async fn with_reasons(client: &RestClient, wait: &Wait, error: WaitError) -> Failure {
+async fn with_peer_errors(client: &RestClient, wait: &Wait, error: WaitError) -> Failure {
     let status = client.status(wait.cid, false).await.unwrap_or_default();
     let failed = status.peer_map.iter().filter(|(_, info)| !info.error.is_empty());
     let reasons = failed.take(MAX_SHOWN).map(|(id, info)| {
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_shows_who_has_it_and_how_far_the_others_are() {
+    fn progress_line_counts_finished_peers_and_describes_the_rest() {
         const BETA: &str = "12D3KooWGHTKzeT4KaLGLrbKKyT8zKrBPXAUBRzCAN6ZMDMo4M6M";
         let peers = [
             ("1", "alpha", "pinned"),
@@ -110,6 +110,6 @@ mod tests {
             serde_json::from_str(&format!(r#"{{"peer_map":{{{}}}}}"#, rows.join(","))).unwrap();
         let fetching = [Fetching { peer: BETA.parse().unwrap(), blocks: 120 }];
         let expected = "pinned on 1 of 3 peers; beta: 120 blocks; 3: pin_queued";
-        assert_eq!(how_far(&status, &fetching, TrackerStatus::PINNED), expected);
+        assert_eq!(progress_line(&status, &fetching, TrackerStatus::PINNED), expected);
     }
 }
