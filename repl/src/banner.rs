@@ -24,7 +24,7 @@ struct Statistics {
 pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
     let timed_out = |_| "the peer does not answer".to_owned();
     let id = tokio::time::timeout(TIMEOUT, client.id()).await.map_err(timed_out)?;
-    let id = id.map_err(|error| crate::help::describe_call_error(&error))?;
+    let id = id.map_err(|error| crate::shell::help::describe_call_error(&error))?;
     let others = async { tokio::join!(client.summary(), client.metrics("freespace"), client.alerts()) };
     let mut statistics = Statistics { id, ..Statistics::default() };
     if let Ok((summary, free, alerts)) = tokio::time::timeout(TIMEOUT, others).await {

@@ -14,10 +14,13 @@ use crate::cli::ctl::connect;
 use crate::cli::exit::{self, Failure};
 use crate::cli::table::{Done, Values};
 use crate::cli::{complete, man, offers};
-use crate::commands;
-use crate::pipe::Format;
+use crate::shell::catalog;
+use crate::shell::pipe::Format;
 use crate::session::{Address, Connector, CommandError, Session, SessionArgs};
-use crate::{Screen, editor, interact, script};
+use crate::shell::screen::Screen;
+use crate::shell::editor;
+use crate::interactive;
+use crate::shell::script;
 
 /// Number of runtime worker threads for background tasks.
 const N_WORKERS: usize = 2;
@@ -39,7 +42,7 @@ pub enum Way {
 
 /// Runs `ipfs-cluster-repl` with the given arguments and returns its exit code.
 pub fn main(args: Vec<OsString>, env: Env<'_>, dialer: DialerOf) -> u8 {
-    let app = commands::app();
+    let app = catalog::app();
     let (values, rest) = match app.globals(args, env) {
         Ok(read) => read,
         Err(Done { stdout, stderr, code }) => {
@@ -127,7 +130,7 @@ pub fn run(
     let text = match mode {
         Way::Interactive => {
             return exit_code(
-                interact::interact(runtime, session, history).map_err(|line| Failure { line, code: 1 }),
+                interactive::run(runtime, session, history).map_err(|line| Failure { line, code: 1 }),
             );
         }
         Way::Script(text) => text,

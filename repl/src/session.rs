@@ -1,7 +1,7 @@
 //! A shell session: holds the connections, settings and variables, and dispatches each statement to a command.
 //!
 //! ```text
-//!   line ─ parse ─ statements ─ commands::resolve ─┬─ ctl's commands ─┐
+//!   line ─ parse ─ statements ─ catalog::resolve ─┬─ ctl's commands ─┐
 //!                                                  └─ the shell's own ┴─ Pipe ─ Screen
 //! ```
 //!
@@ -19,14 +19,18 @@ use tokio::task::JoinSet;
 
 use crate::cli::ctl::output::Failure;
 use crate::cli::table::{App, Run};
-use crate::commands::{self, Action};
-use crate::errors::ErrorGroup;
-use crate::live::Cache;
-use crate::parse::{self, Statement, Word};
-use crate::pipe::{Format, Pipe, PipeArgs};
-use crate::screen::Screen;
-use crate::view::{View, excerpt};
-use crate::{guard, help, named, own, watch};
+use crate::shell::catalog::{self, Action};
+use crate::shell::commands::errors::ErrorGroup;
+use crate::shell::cache::Cache;
+use crate::shell::parse::{self, Statement, Word};
+use crate::shell::pipe::{Format, Pipe, PipeArgs};
+use crate::shell::screen::Screen;
+use crate::render::view::{View, excerpt};
+use crate::shell::guard;
+use crate::shell::help;
+use crate::shell::resolve;
+use crate::shell::commands::settings;
+use crate::shell::commands::watch;
 
 /// Maximum nesting depth of the `source` command.
 const MAX_SCRIPT_DEPTH: usize = 16;
@@ -145,14 +149,14 @@ impl Session {
     /// Creates a session with one connection. No request is sent yet.
     pub fn new(args: SessionArgs) -> Self {
         let host = Host {
-            name: crate::connect::FIRST_HOST_NAME.to_owned(),
+            name: crate::shell::commands::connect::FIRST_HOST_NAME.to_owned(),
             address: args.address,
             client: args.client,
             cache: Cache::new(),
             is_reachable: true,
         };
         Self {
-            app: commands::app(),
+            app: catalog::app(),
             hosts: vec![host],
             current: 0,
             connector: args.connector,
@@ -326,7 +330,7 @@ impl Session {
 
     /// Runs the command in `words` and sends its output through the statement's pipeline.
     pub(crate) async fn command(&mut self, statement: &Statement, words: &[Word]) -> CommandResult {
-        let action = commands::resolve(&self.app, words).map_err(CommandError::Usage)?;
+        let action = catalog::resolve(&self.app, words).map_err(CommandError::Usage)?;
         let mut stages = Vec::new();
         match &action {
             Action::Run(run) if run.path == ["watch"] => {
@@ -334,7 +338,7 @@ impl Session {
                 return watch::run(self, run, &statement).await;
             }
             Action::Run(run) if run.path == ["pins"] => {
-                stages = crate::pins::stages(&words[1..]).map_err(CommandError::Usage)?;
+                stages = crate::shell::commands::pins::stages(&words[1..]).map_err(CommandError::Usage)?;
             }
             _ => {}
         }
@@ -342,7 +346,7 @@ impl Session {
         // The stages after `each` apply to the output of the command that `each` runs.
         let each_at = stages.iter().position(|stage| stage[0].to_string() == "each");
         let stages_after_each = each_at.map(|at| stages.split_off(at + 1));
-        let needs_names = matches!(&action, Action::Run(run) if !own::is_session_command(run));
+        let needs_names = matches!(&action, Action::Run(run) if !settings::is_session_command(run));
         let view = self.view(needs_names).await;
         let mut pipe = Pipe::new(PipeArgs {
             stages: &stages,
@@ -378,9 +382,9 @@ impl Session {
     }
 
     async fn dispatch(&mut self, run: &Run, words: &[Word], pipe: &mut Pipe) -> CommandResult {
-        let run = &named::resolve_arguments(self, run).await?;
-        if own::is_shell_command(run) {
-            return own::run(self, run, words, pipe).await;
+        let run = &resolve::resolve_arguments(self, run).await?;
+        if settings::is_shell_command(run) {
+            return settings::run(self, run, words, pipe).await;
         }
         guard::check_arguments(run)?;
         guard::ask(self, run)?;
@@ -393,8 +397,8 @@ impl Session {
             return Err(CommandError::Usage("each: what is needed is | each COMMAND, as in | each pin rm".into()));
         };
         let mut words = command.to_vec();
-        match commands::resolve(&self.app, &words).map_err(CommandError::Usage)? {
-            Action::Run(run) if own::is_session_command(&run) => {
+        match catalog::resolve(&self.app, &words).map_err(CommandError::Usage)? {
+            Action::Run(run) if settings::is_session_command(&run) => {
                 return Err(CommandError::Usage(format!("each: {first} takes no CID")));
             }
             Action::Run(run) => guard::each(self, &run, cids.len())?,
@@ -434,7 +438,7 @@ impl Session {
                 "{path}: scripts are nested more than {MAX_SCRIPT_DEPTH} deep"
             )));
         }
-        let text = crate::script::read(path).map_err(CommandError::Message)?;
+        let text = crate::shell::script::read(path).map_err(CommandError::Message)?;
         let before = self.arguments();
         self.set_arguments(arguments);
         self.script_depth += 1;

@@ -16,10 +16,10 @@ use crate::answer::{Cell, Rows, essence};
 use crate::cli::ctl::format::{Lines, Text};
 use crate::cli::ctl::rows::replication_factor;
 use crate::escape::clean;
-use crate::pipe::Pipe;
+use crate::shell::pipe::Pipe;
 use crate::session::{CommandResult, CommandError, Session};
-use crate::table::{Table, wrap};
-use crate::view::{Tone, View, excerpt, relative, span};
+use crate::render::table::{Table, wrap};
+use crate::render::view::{Tone, View, excerpt, relative, span};
 
 /// Width of the label column of the report.
 const LABEL_WIDTH: usize = 10;
@@ -52,7 +52,7 @@ async fn one(session: &mut Session, text: &str, pipe: &mut Pipe) -> CommandResul
     let why = ClusterApi::why(&client, cid).await;
     let current = session.current;
     session.hosts[current].is_reachable = !matches!(&why, Err(error) if error.message.contains("dial "));
-    let why = why.map_err(|error| CommandError::Message(crate::help::with_suggestion(&error.message)))?;
+    let why = why.map_err(|error| CommandError::Message(crate::shell::help::with_suggestion(&error.message)))?;
     if pipe.accepts_reports() {
         let page = match pipe.has_stages() {
             true => lines(&why, &View { colour: false, ..pipe.view().clone() }, usize::MAX),
@@ -60,7 +60,7 @@ async fn one(session: &mut Session, text: &str, pipe: &mut Pipe) -> CommandResul
         };
         return if pipe.page(&page, why.cid) { Ok(()) } else { Err(CommandError::OutputClosed) };
     }
-    crate::pins::show(&Report { why, view: Some(pipe.view().clone()) }, pipe)
+    crate::shell::commands::pins::show(&Report { why, view: Some(pipe.view().clone()) }, pipe)
 }
 
 /// The `why` report as an output item.
@@ -154,7 +154,7 @@ fn lines(why: &Why, view: &View, width: usize) -> String {
 }
 
 fn date_and_age(time: Time, view: &View) -> String {
-    format!("{} ({})", crate::view::date(time), relative(view.now, time))
+    format!("{} ({})", crate::render::view::date(time), relative(view.now, time))
 }
 
 fn pinset_line(pin: &Pin, view: &View) -> String {
@@ -365,5 +365,4 @@ fn remedy(peer: &WhyPeer, cid: &str, view: &View) -> String {
 }
 
 #[cfg(test)]
-#[path = "why_tests.rs"]
 mod tests;

@@ -13,6 +13,8 @@ pub(crate) mod declare;
 pub mod exit;
 pub mod help;
 pub mod man;
-pub mod offers;
 pub mod table;
 mod values;
+
+// `offers` is built on the shell's completion, so it is defined there. Nothing in `cli` uses it.
+pub use crate::shell::offers;

@@ -7,7 +7,7 @@ use super::Request;
 use super::format::{Lines, Text, put, put_line};
 use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
-use crate::view::span;
+use crate::render::view::span;
 
 const COLUMNS: [&str; 11] =
     ["peer", "cid", "name", "blocks", "per second", "since", "new", "retries", "unpins", "failed", "error"];

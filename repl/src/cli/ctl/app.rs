@@ -148,7 +148,7 @@ With --after it goes on where an earlier run has ended: each event has an id.
                 "[COMMAND]",
                 "An interactive console with all of these commands and more",
                 "\nThe same as ipfs-cluster-repl, for the same peer.\n",
-                crate::commands::script_flags(),
+                crate::shell::catalog::script_flags(),
             )),
             // These commands existed in old ipfs-cluster releases. They run their replacements.
             hidden(command(

@@ -8,7 +8,7 @@ use super::Request;
 use super::format::{Lines, Text, put};
 use super::output::{Failure, Output};
 use crate::answer::{Cell, Rows};
-use crate::view::excerpt;
+use crate::render::view::excerpt;
 
 /// Runs the `events` command.
 pub(super) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {

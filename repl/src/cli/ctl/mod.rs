@@ -15,6 +15,7 @@ mod add;
 mod app;
 mod audit;
 mod backup;
+mod empty_list;
 mod events;
 mod files;
 pub(crate) mod format;
@@ -28,7 +29,6 @@ mod peers;
 mod pin;
 mod query;
 pub(crate) mod rows;
-mod silence;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use cluster_compat::types::{PinTypes, TrackerStatus};
 use futures::StreamExt;
 
 use super::output::{Failure, Output};
-use super::{Request, cid, query, silence};
+use super::{Request, cid, query, empty_list};
 
 /// Runs the `status` command.
 pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
@@ -28,7 +28,7 @@ pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Re
                 Some(query) => output.stream(client.every_status(&query, &filter, is_local)).await?,
                 None => output.stream(client.status_all(&filter, is_local)).await?,
             }
-            silence::explain(request, output).await
+            empty_list::explain(request, output).await
         }
         [cid] => output.show(&request.client.status(cid, request.local()).await?),
         _ => output.stream(request.client.status_cids(&cids, request.local())).await,
@@ -40,7 +40,7 @@ pub(super) async fn recover(request: &Request<'_>, output: &mut Output<'_>) -> R
     match request.arg(0).as_str() {
         "" => {
             output.stream(request.client.recover_all(request.local())).await?;
-            silence::explain(request, output).await
+            empty_list::explain(request, output).await
         }
         text => output.show(&request.client.recover(cid(text)?, request.local()).await?),
     }
@@ -54,7 +54,7 @@ pub(super) async fn sync(request: &Request<'_>, output: &mut Output<'_>) -> Resu
             item?;
         }
         output.stream(request.client.status_all("", request.local())).await?;
-        silence::explain(request, output).await
+        empty_list::explain(request, output).await
     } else {
         recover(request, output).await
     }

@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 
 use crate::cli::table::Run;
 use crate::session::{CommandError, Session};
-use crate::view::{Names, excerpt};
+use crate::render::view::{Names, excerpt};
 
 /// Maximum number of CIDs listed in the error for an ambiguous argument.
 const MAX_LISTED: usize = 5;
@@ -141,7 +141,7 @@ async fn resolve_pin(session: &mut Session, text: &str, is_short: bool) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::view::truncate_middle;
+    use crate::render::view::truncate_middle;
 
     #[test]
     fn abbreviated_cid_matches_by_prefix_and_suffix() {

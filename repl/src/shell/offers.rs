@@ -7,12 +7,12 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use super::ctl::{DialerOf, connect};
-use super::exit::{self, Failure};
-use super::table::{App, Flag, Kind};
-use crate::completion::{self, Context, Completions, typed};
-use crate::live::{CacheSnapshot, MAX_PINS};
-use crate::parse::unquote;
+use crate::cli::ctl::{DialerOf, connect};
+use crate::cli::exit::{self, Failure};
+use crate::cli::table::{App, Flag, Kind};
+use crate::shell::completion::{self, Context, Completions, typed};
+use crate::shell::cache::{CacheSnapshot, MAX_PINS};
+use crate::shell::parse::unquote;
 
 /// Timeout for connecting to the peer, and again for querying it. It is short because the user is waiting.
 const TIMEOUT: Duration = Duration::from_millis(700);

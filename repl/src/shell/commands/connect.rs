@@ -5,10 +5,10 @@ use std::time::Duration;
 use cluster_compat::types::parse_multiaddr;
 use percent_encoding::percent_decode_str;
 
-use crate::live::Cache;
-use crate::pipe::Pipe;
+use crate::shell::cache::Cache;
+use crate::shell::pipe::Pipe;
 use crate::session::{Address, CommandResult, CommandError, Host, Session};
-use crate::view::excerpt;
+use crate::render::view::excerpt;
 
 /// Maximum number of peers that one session can be connected to.
 const MAX_HOSTS: usize = 100;

@@ -5,8 +5,8 @@ use std::ffi::OsString;
 use crate::cli::ctl;
 use crate::cli::declare::command;
 use crate::cli::table::{App, Command, Flag, Run, Stop, Values, parse_flags};
-use crate::parse::Word;
-use crate::view::excerpt;
+use crate::shell::parse::Word;
+use crate::render::view::excerpt;
 
 /// The name of the shell's executable.
 pub(crate) const NAME: &str = "ipfs-cluster-repl";

@@ -8,10 +8,12 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::editor::{Line, Input, CompletionState};
+use crate::shell::editor::{Line, Input, CompletionState};
 use crate::escape::clean;
 use crate::session::Session;
-use crate::{banner, guard, parse};
+use crate::banner;
+use crate::shell::guard;
+use crate::shell::parse;
 
 /// How long the first prompt waits for the banner. A later banner is printed above the prompt.
 const BANNER_TIMEOUT: Duration = Duration::from_millis(20);
@@ -26,7 +28,7 @@ const DOUBLE_INTERRUPT_WINDOW: Duration = Duration::from_secs(1);
 const MAX_PASTED: usize = 20;
 
 /// Runs the shell until the user exits. Blocks the calling thread; requests and background tasks run on `runtime`.
-pub(crate) fn interact(
+pub(crate) fn run(
     runtime: &Handle,
     mut session: Session,
     history: Option<PathBuf>,

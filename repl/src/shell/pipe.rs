@@ -14,14 +14,14 @@ use regex::{Regex, RegexBuilder};
 
 use crate::answer::{Answer, CARD, Cell, Rows, Sink, Wants};
 use crate::cli::exit;
-use crate::csv::field;
+use crate::render::csv::field;
 use crate::escape::clean;
-use crate::parse::{Redirect, Word};
-use crate::screen::{Program, Screen};
-use crate::script::cause;
+use crate::shell::parse::{Redirect, Word};
+use crate::shell::screen::{Program, Screen};
+use crate::shell::script::cause;
 use crate::session::CommandError;
-use crate::table::Table;
-use crate::view::{Tone, View, excerpt};
+use crate::render::table::Table;
+use crate::render::view::{Tone, View, excerpt};
 
 /// Maximum number of items that `sort`, `tail` and `each` buffer. An item takes about 500 bytes.
 const MAX_BUFFERED: usize = 100_000;

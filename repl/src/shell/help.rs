@@ -5,10 +5,11 @@ use cluster_compat::client;
 use crate::answer::essence;
 use crate::cli::help;
 use crate::cli::table::{App, Command};
-use crate::pipe::STAGES;
+use crate::shell::pipe::STAGES;
 use crate::session::CommandError;
-use crate::view::excerpt;
-use crate::{commands, own};
+use crate::render::view::excerpt;
+use crate::shell::catalog;
+use crate::shell::commands::settings;
 
 /// Returns the help page of the command at `path`, or the overview if `path` is empty.
 pub(crate) fn page(app: &App, path: &[String]) -> Result<String, CommandError> {
@@ -19,7 +20,7 @@ pub(crate) fn page(app: &App, path: &[String]) -> Result<String, CommandError> {
             if let Some((name, usage, about)) = STAGES.iter().find(|(known, ..)| known == name) {
                 return Ok(format!("| {name} {usage}\n{about}\n"));
             }
-            let near = commands::nearest(name, commands.iter().map(|command| command.name));
+            let near = catalog::nearest(name, commands.iter().map(|command| command.name));
             let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
             return Err(CommandError::Usage(format!("there is no help about {}{near}", excerpt(name, 40))));
         };
@@ -58,7 +59,7 @@ fn overview(app: &App) -> String {
     let is_of_ctl = |command: &Command| in_ctl(command).is_some();
     let is_in_its_help = |command: &Command| in_ctl(command).is_some_and(|known| !known.hidden);
     let is_hidden_there = |command: &Command| in_ctl(command).is_some_and(|known| known.hidden);
-    let is_session_command = |command: &Command| own::SESSION_COMMANDS.contains(&command.name);
+    let is_session_command = |command: &Command| settings::SESSION_COMMANDS.contains(&command.name);
     let others = app.commands.iter().filter(|command| !is_of_ctl(command) && !is_session_command(command));
     let others: Vec<_> = others.map(|command| (command.name.to_owned(), command.usage.to_owned())).collect();
     let stages: Vec<&str> = STAGES.iter().map(|(name, ..)| *name).collect();
@@ -78,7 +79,7 @@ fn leaf(path: &[&Command]) -> String {
     let Some(command) = path.last() else { return String::new() };
     let names: Vec<&str> = path.iter().map(|command| command.name).collect();
     let mut flags = help::options(command.flags.iter());
-    if commands::supports_dry_run(&names) {
+    if catalog::supports_dry_run(&names) {
         flags.push(("--dry-run".to_owned(), "print the requests instead of sending them".to_owned()));
     }
     let bracket = if flags.is_empty() { "" } else { " [FLAGS]" };
@@ -132,7 +133,7 @@ mod tests {
 
     #[test]
     fn every_command_has_a_help_page_without_the_ctl_program_name() {
-        let app = commands::app();
+        let app = catalog::app();
         let text = overview(&app);
         assert!(text.lines().all(|line| line.chars().count() <= 80) && text.lines().count() < 24, "{text}");
         for command in &app.commands {

@@ -3,10 +3,10 @@
 use cluster_compat::types::{parse_cid, parse_peer_id};
 
 use crate::cli::table::Run;
-use crate::commands::{self, Action};
-use crate::parse::Word;
+use crate::shell::catalog::{self, Action};
+use crate::shell::parse::Word;
 use crate::session::{ConfirmPolicy, CommandResult, CommandError, Session};
-use crate::view::{Names, excerpt};
+use crate::render::view::{Names, excerpt};
 
 /// Checks that required arguments are present and that CID arguments are valid.
 pub(crate) fn check_arguments(run: &Run) -> CommandResult {
@@ -48,7 +48,7 @@ pub(crate) fn pluralize(n: usize, what: &str) -> String {
 
 /// Returns the confirmation question for a command, or `None` if the command needs no confirmation.
 fn question(run: &Run, names: &Names) -> Option<String> {
-    if run.flags.bool(commands::DRY_RUN) {
+    if run.flags.bool(catalog::DRY_RUN) {
         return None;
     }
     let local = run.flags.bool("local");
@@ -79,7 +79,7 @@ pub(crate) fn ask(session: &mut Session, run: &Run) -> CommandResult {
 
 /// Asks for confirmation before `| each` runs a write command on `n` CIDs.
 pub(crate) fn each(session: &mut Session, run: &Run, n: usize) -> CommandResult {
-    if n == 0 || !commands::writes(&run.path) || run.flags.bool(commands::DRY_RUN) {
+    if n == 0 || !catalog::writes(&run.path) || run.flags.bool(catalog::DRY_RUN) {
         return Ok(());
     }
     confirm(session, &format!("Run {} for {}", run.path.join(" "), pluralize(n, "pin")))
@@ -87,8 +87,8 @@ pub(crate) fn each(session: &mut Session, run: &Run, n: usize) -> CommandResult 
 
 /// Asks for confirmation before `@all` runs a write command on every connected peer.
 pub(crate) fn all(session: &mut Session, words: &[Word]) -> CommandResult {
-    match commands::resolve(&session.app, words) {
-        Ok(Action::Run(run)) if commands::writes(&run.path) && !run.flags.bool(commands::DRY_RUN) => {
+    match catalog::resolve(&session.app, words) {
+        Ok(Action::Run(run)) if catalog::writes(&run.path) && !run.flags.bool(catalog::DRY_RUN) => {
             let n = pluralize(session.hosts.len(), "peer");
             confirm(session, &format!("Run {} through each of {n}", run.path.join(" ")))
         }
@@ -106,7 +106,7 @@ pub(crate) fn confirm(session: &mut Session, question: &str) -> CommandResult {
         ConfirmPolicy::Terminal => {
             session.screen.clear_progress();
             session.screen.restore_echo();
-            crate::editor::ask(&format!("{question}? [y/N] "))
+            crate::shell::editor::ask(&format!("{question}? [y/N] "))
         }
     };
     if is_yes { Ok(()) } else { Err(CommandError::Message("nothing was done".into())) }

@@ -9,9 +9,9 @@ use cluster_compat::types::{TrackerStatus, parse_cid};
 use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::run_command;
 use crate::cli::table::Run;
-use crate::commands;
-use crate::pipe::Pipe;
-use crate::screen::Screen;
+use crate::shell::catalog;
+use crate::shell::pipe::Pipe;
+use crate::shell::screen::Screen;
 use crate::session::{CommandResult, CommandError, Session};
 
 /// Maximum number of CIDs in one request, because servers accept only 4 KiB of URL.
@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 impl Session {
     /// Runs a ctl command. Commands that accept one CID in ctl are run once for each CID given.
     pub(crate) async fn ctl(&mut self, run: &Run, pipe: &mut Pipe) -> CommandResult {
-        let is_dry_run = commands::supports_dry_run(&run.path) && run.flags.bool(commands::DRY_RUN);
+        let is_dry_run = catalog::supports_dry_run(&run.path) && run.flags.bool(catalog::DRY_RUN);
         let (client, dry_run) = match is_dry_run {
             true => {
                 let (client, dry_run) = self.host().client.rehearsing();
@@ -31,7 +31,7 @@ impl Session {
             }
             false => (self.host().client.clone(), None),
         };
-        if commands::writes(&run.path) {
+        if catalog::writes(&run.path) {
             self.host().cache.invalidate();
         }
         let batch_size = match run.path[..] {
@@ -77,7 +77,7 @@ impl Session {
             self.noticed(&result);
             result?;
         }
-        if pipe.n_printed == 0 && !commands::writes(&run.path) {
+        if pipe.n_printed == 0 && !catalog::writes(&run.path) {
             pipe.note("nothing");
         }
         Ok(())

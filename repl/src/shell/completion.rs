@@ -4,11 +4,11 @@ use std::path::Path;
 
 use crate::cli::complete::SHELLS;
 use crate::cli::table::{App, Command, Flag, Kind};
-use crate::filter::FIELDS;
-use crate::live::CacheSnapshot;
-use crate::parse::{quote, unquote};
-use crate::pipe::{Format, STAGES};
-use crate::view::truncate_middle;
+use crate::shell::filter::FIELDS;
+use crate::shell::cache::CacheSnapshot;
+use crate::shell::parse::{quote, unquote};
+use crate::shell::pipe::{Format, STAGES};
+use crate::render::view::truncate_middle;
 use cluster_compat::text::is_control;
 use cluster_compat::types::TrackerStatus;
 
@@ -180,8 +180,8 @@ fn arguments(
     if last.starts_with('-') {
         let mut flags: Vec<String> =
             command.flags.iter().filter(|flag| !flag.hidden).flat_map(names).collect();
-        if crate::commands::supports_dry_run(path) {
-            flags.push(format!("--{}", crate::commands::DRY_RUN));
+        if crate::shell::catalog::supports_dry_run(path) {
+            flags.push(format!("--{}", crate::shell::catalog::DRY_RUN));
         }
         flags.push("--help".to_owned());
         return offer(completions, last, flags.iter().map(String::as_str));
@@ -336,7 +336,7 @@ mod tests {
         let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt".parse().unwrap();
         let snapshot = CacheSnapshot { names: Arc::new([(peer, "alpha".to_owned())].into()), ..CacheSnapshot::default() };
         let snapshot = CacheSnapshot { pins: Arc::new(vec![(cid, "Nightly backup".to_owned())]), ..snapshot };
-        let app = crate::commands::app();
+        let app = crate::shell::catalog::app();
         let completions = complete(
             line,
             &Context { app: &app, snapshot: &snapshot, hosts: &["main".to_owned()], max_candidates: MAX_SHOWN },
@@ -385,7 +385,7 @@ mod tests {
 
     #[test]
     fn hints_show_expected_arguments() {
-        let app = crate::commands::app();
+        let app = crate::shell::catalog::app();
         assert_eq!(hint("why", &app).as_deref(), Some(" CID"));
         assert_eq!(hint("why ", &app).as_deref(), Some("CID"));
         assert_eq!(hint("pin", &app).as_deref(), Some(" add|rm|update|ls|edit|move"));
@@ -397,7 +397,7 @@ mod tests {
     fn names_of_peers_are_inserted_quoted() {
         let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt".parse().unwrap();
         let names = Arc::new([(peer, "beta | !touch ran".to_owned())].into());
-        let (app, snapshot) = (crate::commands::app(), CacheSnapshot { names, ..CacheSnapshot::default() });
+        let (app, snapshot) = (crate::shell::catalog::app(), CacheSnapshot { names, ..CacheSnapshot::default() });
         for (line, before) in [
             ("diff be", "diff "),
             ("diff 'beta |", "diff "),

@@ -4,8 +4,8 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{NameMatch, PinQuery};
 
 use super::{Field, Filter, Node, Op, Comparison, Value};
-use crate::named;
-use crate::view::Names;
+use crate::shell::resolve;
+use crate::render::view::Names;
 
 impl Filter {
     /// Returns an index query whose result includes every match of the filter, or `None` if all pins must be read.
@@ -50,7 +50,7 @@ impl Filter {
         }
         let Some(peer) = self.tests().iter().find_map(|node| match node {
             Node::Comparison(Comparison { field: Field::Peer, op: Op::Is, value: Value::Text(text) }) => {
-                named::peer(text, names).ok()
+                resolve::peer(text, names).ok()
             }
             _ => None,
         }) else {

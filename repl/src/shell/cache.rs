@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::escape::clean;
-use crate::view::Names;
+use crate::render::view::Names;
 
 /// Maximum number of pins cached for completion. Each takes about 150 bytes.
 pub(crate) const MAX_PINS: usize = 10_000;

@@ -7,7 +7,7 @@
 use std::fmt::Write as _;
 
 use crate::answer::{CARD, Cell, Rows};
-use crate::view::{Tone, View, truncate, truncate_middle, width};
+use crate::render::view::{Tone, View, truncate, truncate_middle, width};
 
 /// Number of rows that are buffered to determine the column widths.
 const N_MEASURED: usize = 64;

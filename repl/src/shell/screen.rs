@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
 use crate::escape::clean;
-use crate::view::Tone;
+use crate::render::view::Tone;
 
 /// Terminal width to assume if it cannot be detected.
 const DEFAULT_COLUMNS: usize = 80;

@@ -15,12 +15,12 @@ use regex::Regex;
 use crate::answer::Sink as _;
 use crate::cli::table::Run;
 use crate::escape::clean;
-use crate::news::RefreshTrigger;
-use crate::parse::{Statement, Word};
-use crate::pipe::{Format, Pipe, PipeArgs};
-use crate::screen::{Screen, contents};
+use crate::shell::commands::refresh_trigger::RefreshTrigger;
+use crate::shell::parse::{Statement, Word};
+use crate::shell::pipe::{Format, Pipe, PipeArgs};
+use crate::shell::screen::{Screen, contents};
 use crate::session::{CommandResult, CommandError, Session};
-use crate::view::{excerpt, truncate};
+use crate::render::view::{excerpt, truncate};
 
 /// Minimum interval between runs of the watched command.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);

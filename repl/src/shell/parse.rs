@@ -11,7 +11,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use crate::view::excerpt;
+use crate::render::view::excerpt;
 
 /// Maximum length of a line or script. It is enough for about 17,000 CIDs.
 pub(crate) const MAX_LINE_BYTES: usize = 1024 * 1024;

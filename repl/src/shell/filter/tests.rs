@@ -3,7 +3,7 @@
 use cluster_compat::types::{PinOptions, parse_cid};
 
 use super::*;
-use crate::parse::statements;
+use crate::shell::parse::statements;
 
 fn parse(text: &str) -> Result<Filter, String> {
     let line = statements(&format!("pins where {text}"), &|_| None).unwrap();

@@ -3,7 +3,7 @@
 //! This module performs no I/O. A filter also reports which data it needs (statuses, pins or both), so that the caller
 //! can avoid unnecessary requests.
 
-mod lookup;
+mod pushdown;
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus, parse_peer_id};
 use regex::Regex;
 
-use crate::parse::Word;
-use crate::pipe::expression;
-use crate::view::{Names, excerpt};
+use crate::shell::parse::Word;
+use crate::shell::pipe::expression;
+use crate::render::view::{Names, excerpt};
 
 /// Maximum nesting depth of parentheses and `not`.
 const MAX_DEPTH: usize = 64;
@@ -531,5 +531,4 @@ pub(crate) fn parse_duration_nanos(text: &str) -> Option<i64> {
 }
 
 #[cfg(test)]
-#[path = "filter_tests.rs"]
 mod tests;

@@ -3,11 +3,16 @@
 use std::ffi::OsString;
 
 use crate::cli::table::Run;
-use crate::parse::Word;
-use crate::pipe::{Format, Pipe};
+use crate::shell::parse::Word;
+use crate::shell::pipe::{Format, Pipe};
 use crate::session::{CommandResult, CommandError, Host, Session};
-use crate::view::excerpt;
-use crate::{connect, diff, errors, pins, top, why};
+use crate::render::view::excerpt;
+use crate::shell::commands::connect;
+use crate::shell::commands::diff;
+use crate::shell::commands::errors;
+use crate::shell::commands::pins;
+use crate::shell::commands::top;
+use crate::why;
 
 /// Names of the commands that manage the session rather than the cluster.
 pub(crate) const SESSION_COMMANDS: [&str; 12] = [

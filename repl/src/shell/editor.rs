@@ -14,9 +14,9 @@ use rustyline::history::{DefaultHistory, History as _, SearchDirection};
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Editor, Helper};
 
-use crate::completion::{self, Context};
-use crate::live::Cache;
-use crate::parse;
+use crate::shell::completion::{self, Context};
+use crate::shell::cache::Cache;
+use crate::shell::parse;
 
 /// Maximum number of lines in the history.
 const MAX_HISTORY: usize = 10_000;
@@ -126,7 +126,7 @@ impl Line {
         let mut editor = Editor::with_config(config).map_err(|error| error.to_string())?;
         let completion_state = Arc::<Mutex<CompletionState>>::default();
         editor.set_helper(Some(ShellHelper {
-            app: crate::commands::app(),
+            app: crate::shell::catalog::app(),
             completion_state: Arc::clone(&completion_state),
             colour,
         }));

@@ -11,12 +11,12 @@ use regex::Regex;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
 use crate::cli::table::Run;
-use crate::commands::DRY_RUN;
-use crate::guard;
-use crate::parse::quote;
-use crate::pipe::Pipe;
+use crate::shell::catalog::DRY_RUN;
+use crate::shell::guard;
+use crate::shell::parse::quote;
+use crate::shell::pipe::Pipe;
 use crate::session::{CommandResult, CommandError, Session};
-use crate::view::{excerpt, relative};
+use crate::render::view::{excerpt, relative};
 
 /// Number of error groups after which errors with a new cause are counted under "other causes".
 const MAX_GROUPS: usize = 200;

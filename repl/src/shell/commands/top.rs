@@ -22,9 +22,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::escape::clean;
-use crate::live::names;
+use crate::shell::cache::names;
 use crate::session::{CommandResult, CommandError, Session};
-use crate::view::{Tone, relative, width};
+use crate::render::view::{Tone, relative, width};
 
 /// Interval between polls of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -209,7 +209,7 @@ pub(crate) async fn run(session: &mut Session) -> CommandResult {
             match sample(&client).await {
                 Ok(sample) => drop(tx.send_replace(sample)),
                 // Keep the last successful result on the screen, and add the error.
-                Err(error) => tx.send_modify(|sample| sample.failure = Some(crate::help::describe_call_error(&error))),
+                Err(error) => tx.send_modify(|sample| sample.failure = Some(crate::shell::help::describe_call_error(&error))),
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

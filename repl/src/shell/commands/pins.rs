@@ -10,14 +10,14 @@ use futures::{Stream, StreamExt as _, stream};
 use crate::answer::{Answer, Sink as _};
 use crate::cli::ctl::format::{Lines, Text};
 use crate::cli::table::Run;
-use crate::commands::DRY_RUN;
-use crate::filter::{Filter, Subject};
-use crate::guard;
-use crate::help::with_suggestion;
-use crate::parse::Word;
-use crate::pipe::Pipe;
+use crate::shell::catalog::DRY_RUN;
+use crate::shell::filter::{Filter, Subject};
+use crate::shell::guard;
+use crate::shell::help::with_suggestion;
+use crate::shell::parse::Word;
+use crate::shell::pipe::Pipe;
 use crate::session::{CommandResult, CommandError, Session};
-use crate::view::{Names, excerpt};
+use crate::render::view::{Names, excerpt};
 
 /// Time without a new item after which buffered rows are printed.
 const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
@@ -298,7 +298,7 @@ pub(crate) async fn repin(session: &mut Session, run: &Run, args: &[&str], pipe:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::parse::statements;
+    use crate::shell::parse::statements;
 
     fn read(line: &str) -> Result<String, String> {
         let line = statements(line, &|_| None).unwrap();

@@ -5,11 +5,11 @@ use cluster_compat::types::{GlobalPinInfo, parse_peer_id};
 use futures::StreamExt as _;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
-use crate::guard::pluralize;
-use crate::named::peer;
-use crate::pipe::Pipe;
+use crate::shell::guard::pluralize;
+use crate::shell::resolve::peer;
+use crate::shell::pipe::Pipe;
 use crate::session::{CommandResult, CommandError, Session};
-use crate::view::Names;
+use crate::render::view::Names;
 
 pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     let names = pipe.view().names.clone();

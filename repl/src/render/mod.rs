@@ -1,0 +1,5 @@
+//! Renders output items for display. Both ctl and the shell use these modules.
+
+pub(crate) mod csv;
+pub(crate) mod table;
+pub(crate) mod view;

@@ -1,0 +1,16 @@
+//! The building blocks of the shell, and its commands. No module here depends on `Session`.
+
+pub(crate) mod cache;
+pub(crate) mod catalog;
+pub(crate) mod commands;
+mod completion;
+pub(crate) mod editor;
+mod filter;
+pub(crate) mod guard;
+pub(crate) mod help;
+pub mod offers;
+pub(crate) mod parse;
+pub(crate) mod pipe;
+pub(crate) mod resolve;
+pub(crate) mod screen;
+pub(crate) mod script;
