@@ -24,7 +24,7 @@ struct Statistics {
 pub(crate) async fn lines(client: &RestClient) -> Result<String, String> {
     let timed_out = |_| "the peer does not answer".to_owned();
     let id = tokio::time::timeout(TIMEOUT, client.id()).await.map_err(timed_out)?;
-    let id = id.map_err(|error| crate::shell::help::describe_call_error(&error))?;
+    let id = id.map_err(|error| crate::shell::error::describe_call_error(&error))?;
     let others = async { tokio::join!(client.summary(), client.metrics("freespace"), client.alerts()) };
     let mut statistics = Statistics { id, ..Statistics::default() };
     if let Ok((summary, free, alerts)) = tokio::time::timeout(TIMEOUT, others).await {
@@ -78,7 +78,10 @@ mod tests {
     fn missing_statistics_are_shown_as_ellipses() {
         let id = Id { peername: "a\x1b".into(), version: "1.1.6".into(), ..Id::default() };
         let mut statistics = Statistics { id, ..Statistics::default() };
-        assert_eq!(statistics.text(), "a\\u{1b} · ipfs-cluster 1.1.6 · … peers\n… pins · … free · … alerts\n");
+        assert_eq!(
+            statistics.text(),
+            "a\\u{1b} · ipfs-cluster 1.1.6 · … peers\n… pins · … free · … alerts\n"
+        );
         statistics.summary =
             Some(Summary { consensus: "crdt".into(), members: 3, pins: 1, errors: 2, ..Summary::default() });
         (statistics.free, statistics.n_alerts) = (Some(1 << 30), Some(0));

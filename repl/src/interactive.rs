@@ -8,11 +8,10 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::shell::editor::{Line, Input, CompletionState};
+use crate::banner;
 use crate::escape::clean;
 use crate::session::Session;
-use crate::banner;
-use crate::shell::guard;
+use crate::shell::editor::{CompletionState, Input, Line};
 use crate::shell::parse;
 
 /// How long the first prompt waits for the banner. A later banner is printed above the prompt.
@@ -28,11 +27,7 @@ const DOUBLE_INTERRUPT_WINDOW: Duration = Duration::from_secs(1);
 const MAX_PASTED: usize = 20;
 
 /// Runs the shell until the user exits. Blocks the calling thread; requests and background tasks run on `runtime`.
-pub(crate) fn run(
-    runtime: &Handle,
-    mut session: Session,
-    history: Option<PathBuf>,
-) -> Result<(), String> {
+pub(crate) fn run(runtime: &Handle, mut session: Session, history: Option<PathBuf>) -> Result<(), String> {
     let mut line = Line::new(history, session.screen.colour)?;
     // Once this handler is installed, Ctrl-C no longer kills the process, not even between two commands.
     let interrupts = {
@@ -66,7 +61,7 @@ pub(crate) fn run(
         let n_commands = parse::statements(&text, &|_| Some(String::new())).map_or(0, |found| found.len());
         if text.contains('\n') && n_commands > MAX_PASTED {
             let question = format!("Run the {n_commands} commands that were pasted");
-            if guard::confirm(&mut session, &question).is_err() {
+            if session.confirmer().confirm(&question).is_err() {
                 continue;
             }
         }

@@ -28,9 +28,9 @@ mod program;
 mod render;
 mod session;
 mod shell;
-mod why;
 
-pub use self::shell::editor::history_file;
 pub use self::program::{DialerOf, Env, Way, client_of, main, run, shell};
+pub use self::session::{Session, SessionArgs};
+pub use self::shell::editor::history_file;
+pub use self::shell::host::{Address, Connector};
 pub use self::shell::screen::{Screen, contents};
-pub use self::session::{Address, Connector, Session, SessionArgs};

@@ -14,13 +14,13 @@ use crate::cli::ctl::connect;
 use crate::cli::exit::{self, Failure};
 use crate::cli::table::{Done, Values};
 use crate::cli::{complete, man, offers};
-use crate::shell::catalog;
-use crate::shell::pipe::Format;
-use crate::session::{Address, Connector, CommandError, Session, SessionArgs};
-use crate::shell::screen::Screen;
-use crate::shell::editor;
 use crate::interactive;
-use crate::shell::script;
+use crate::session::{Session, SessionArgs};
+use crate::shell::error::CommandError;
+use crate::shell::host::{Address, Connector};
+use crate::shell::pipe::Format;
+use crate::shell::screen::Screen;
+use crate::shell::{catalog, editor, script};
 
 /// Number of runtime worker threads for background tasks.
 const N_WORKERS: usize = 2;
@@ -164,7 +164,9 @@ pub async fn client_of(address: Address, dialer: DialerOf) -> Result<RestClient,
 /// Creates an API client from the global flags. Errors are messages for the user.
 async fn client(globals: &Values, dialer: DialerOf) -> Result<RestClient, String> {
     connect(globals, &dialer).await.map_err(|failure| match CommandError::from(failure) {
-        CommandError::Message(text) | CommandError::Usage(text) => text.trim_start_matches("creating configs: ").to_owned(),
+        CommandError::Message(text) | CommandError::Usage(text) => {
+            text.trim_start_matches("creating configs: ").to_owned()
+        }
         CommandError::OutputClosed | CommandError::Exit => String::new(),
     })
 }

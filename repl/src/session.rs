@@ -1,108 +1,36 @@
 //! A shell session: holds the connections, settings and variables, and dispatches each statement to a command.
 //!
 //! ```text
-//!   line ─ parse ─ statements ─ catalog::resolve ─┬─ ctl's commands ─┐
-//!                                                  └─ the shell's own ┴─ Pipe ─ Screen
+//!   line ─ parse ─ statements ─ catalog::resolve ─┬─ ctl command ───┐
+//!                                                 └─ shell command ─┴─ Pipe ─ Screen
 //! ```
 //!
 //! [`Session::run_until`] can cancel a line at any `await` and leaves the session usable.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
-use std::sync::Arc;
+use std::ops::{ControlFlow, Range};
 use std::time::{Duration, Instant};
 
 use cluster_compat::client::RestClient;
 use cluster_compat::go::time::Time;
-use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 
-use crate::cli::ctl::output::Failure;
 use crate::cli::table::{App, Run};
+use crate::render::view::{View, excerpt};
 use crate::shell::catalog::{self, Action};
 use crate::shell::commands::errors::ErrorGroup;
-use crate::shell::cache::Cache;
+use crate::shell::commands::watch::{Watch, WatchArgs};
+use crate::shell::commands::{connect, ctl, diff, errors, pins, settings, top, why};
+use crate::shell::error::{CommandError, CommandResult};
+use crate::shell::guard::{self, ConfirmPolicy, Confirmer};
+use crate::shell::host::{Connector, Host};
 use crate::shell::parse::{self, Statement, Word};
 use crate::shell::pipe::{Format, Pipe, PipeArgs};
-use crate::shell::screen::Screen;
-use crate::render::view::{View, excerpt};
-use crate::shell::guard;
-use crate::shell::help;
-use crate::shell::resolve;
-use crate::shell::commands::settings;
-use crate::shell::commands::watch;
+use crate::shell::screen::{Screen, contents};
+use crate::shell::{help, resolve};
 
 /// Maximum nesting depth of the `source` command.
 const MAX_SCRIPT_DEPTH: usize = 16;
-
-/// A function that creates an API client for an address.
-pub type Connector = Arc<dyn Fn(Address) -> BoxFuture<'static, Result<RestClient, String>> + Send + Sync>;
-
-/// The address of a peer's REST API, parsed from the argument of `connect`.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Address {
-    /// The address as a multiaddress.
-    pub multiaddress: String,
-    /// Whether to use HTTPS. `None` leaves the choice to the program's flags.
-    pub https: Option<bool>,
-    /// The `user:password` credentials from the URL, if any.
-    pub credentials: Option<String>,
-}
-
-/// A connection to a peer's REST API.
-pub(crate) struct Host {
-    pub(crate) name: String,
-    /// The address for display, without credentials.
-    pub(crate) address: String,
-    pub(crate) client: RestClient,
-    pub(crate) cache: Cache,
-    /// Whether the peer responded to the last request.
-    pub(crate) is_reachable: bool,
-}
-
-/// How confirmation questions are answered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ConfirmPolicy {
-    /// The user replies on the terminal.
-    Terminal,
-    /// Every question gets this fixed reply, where `true` means yes.
-    Automatic(bool),
-}
-
-/// The reason why a shell command ended early.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum CommandError {
-    /// The command failed with this message for the user (exit code 1).
-    Message(String),
-    /// The command has a syntax error or names something that does not exist (exit code 2).
-    Usage(String),
-    /// The consumer of the output accepts no more, as with `| head` or a broken pipe.
-    OutputClosed,
-    /// The user asked to exit the shell.
-    Exit,
-}
-
-impl From<cluster_compat::client::Error> for CommandError {
-    fn from(error: cluster_compat::client::Error) -> Self {
-        Self::Message(help::describe_call_error(&error))
-    }
-}
-
-impl From<Failure> for CommandError {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Gone => Self::OutputClosed,
-            Failure::Call(error) => error.into(),
-            Failure::Line(failure) => {
-                let line = failure.line.strip_prefix("error ").unwrap_or(&failure.line);
-                Self::Message(help::with_suggestion(line.strip_prefix(": ").unwrap_or(line)))
-            }
-        }
-    }
-}
-
-/// The result of a shell command.
-pub(crate) type CommandResult = Result<(), CommandError>;
 
 /// Arguments for [`Session::new`].
 pub struct SessionArgs {
@@ -122,20 +50,20 @@ pub struct SessionArgs {
 
 /// A shell session with connections to one or more peers.
 pub struct Session {
-    pub(crate) app: App,
+    app: App,
     pub(crate) hosts: Vec<Host>,
     pub(crate) current: usize,
-    pub(crate) connector: Connector,
+    connector: Connector,
     pub(crate) screen: Screen,
-    pub(crate) asks: ConfirmPolicy,
-    pub(crate) clock: fn() -> Time,
+    confirm_policy: ConfirmPolicy,
+    clock: fn() -> Time,
     pub(crate) format: Format,
-    pub(crate) show_timing: bool,
-    pub(crate) absolute_times: bool,
+    show_timing: bool,
+    absolute_times: bool,
     pub(crate) keep_going: bool,
-    pub(crate) variables: BTreeMap<String, String>,
+    variables: BTreeMap<String, String>,
     /// The error groups from the last `errors` command, which `errors retry N` refers to.
-    pub(crate) groups: Vec<ErrorGroup>,
+    groups: Vec<ErrorGroup>,
     /// The lines that the `history` command prints.
     pub(crate) history: Vec<String>,
     /// Background tasks, which are aborted when the session is dropped.
@@ -148,20 +76,14 @@ pub struct Session {
 impl Session {
     /// Creates a session with one connection. No request is sent yet.
     pub fn new(args: SessionArgs) -> Self {
-        let host = Host {
-            name: crate::shell::commands::connect::FIRST_HOST_NAME.to_owned(),
-            address: args.address,
-            client: args.client,
-            cache: Cache::new(),
-            is_reachable: true,
-        };
+        let host = Host::new(connect::FIRST_HOST_NAME.to_owned(), args.address, args.client);
         Self {
             app: catalog::app(),
             hosts: vec![host],
             current: 0,
             connector: args.connector,
             screen: args.screen,
-            asks: args.asks.map_or(ConfirmPolicy::Terminal, ConfirmPolicy::Automatic),
+            confirm_policy: args.asks.map_or(ConfirmPolicy::Terminal, ConfirmPolicy::Automatic),
             clock: args.clock,
             format: Format::default(),
             show_timing: false,
@@ -179,6 +101,11 @@ impl Session {
     /// Returns the selected connection.
     pub(crate) fn host(&self) -> &Host {
         &self.hosts[self.current]
+    }
+
+    /// Returns a confirmer that applies the session's current policy.
+    pub(crate) fn confirmer(&self) -> Confirmer<'_> {
+        Confirmer { policy: self.confirm_policy, screen: &self.screen }
     }
 
     /// Returns the prompt, which shows the selected connection and whether its peer is offline.
@@ -200,7 +127,7 @@ impl Session {
         stop: impl Future<Output = ()>,
     ) -> Option<Option<u8>> {
         // `watch`, `each` and `source` change this state temporarily, and cannot restore it if they are cancelled.
-        let before = (self.screen.clone(), self.asks, self.script_depth);
+        let before = (self.screen.clone(), self.confirm_policy, self.script_depth);
         let arguments = self.arguments();
         let outcome = tokio::select! {
             biased;
@@ -208,7 +135,7 @@ impl Session {
             code = self.run(text) => Some(code),
         };
         if outcome.is_none() {
-            (self.screen, self.asks, self.script_depth) = before;
+            (self.screen, self.confirm_policy, self.script_depth) = before;
             self.current = self.checkpoint_host;
             self.restore_arguments(arguments);
         }
@@ -266,8 +193,10 @@ impl Session {
     async fn statement(&mut self, statement: &Statement) -> CommandResult {
         let Some(first) = statement.words.first() else {
             let line = statement.program.as_deref().unwrap_or_default();
-            let mut program =
-                self.screen.start(line, false).map_err(|error| CommandError::Message(format!("{line}: {error}")))?;
+            let mut program = self
+                .screen
+                .start(line, false)
+                .map_err(|error| CommandError::Message(format!("{line}: {error}")))?;
             return match program.wait() {
                 Ok(0) => Ok(()),
                 Ok(code) => Err(CommandError::Message(format!("the program ended with exit code {code}"))),
@@ -286,7 +215,7 @@ impl Session {
             name => vec![self.host_index(name)?],
         };
         if name == "all" {
-            guard::all(self, &statement.words[1..])?;
+            self.confirmer().confirm_all(&self.app, &statement.words[1..], self.hosts.len())?;
         }
         let before = self.current;
         let mut result = Ok(());
@@ -302,8 +231,10 @@ impl Session {
                 // A failure on one peer must not prevent the command from running on the others.
                 Err(CommandError::Message(text)) if name == "all" => {
                     self.print_error(&text);
-                    result =
-                        Err(CommandError::Message(format!("not all of {} peers could do it", self.hosts.len())));
+                    result = Err(CommandError::Message(format!(
+                        "not all of {} peers could do it",
+                        self.hosts.len()
+                    )));
                 }
                 Ok(()) => {}
                 other => {
@@ -317,7 +248,7 @@ impl Session {
     }
 
     /// Returns the index of the connection with the given name.
-    pub(crate) fn host_index(&self, name: &str) -> Result<usize, CommandError> {
+    fn host_index(&self, name: &str) -> Result<usize, CommandError> {
         self.hosts.iter().position(|host| host.name == name).ok_or_else(|| {
             let known: Vec<&str> = self.hosts.iter().map(|host| host.name.as_str()).collect();
             CommandError::Usage(format!(
@@ -329,16 +260,16 @@ impl Session {
     }
 
     /// Runs the command in `words` and sends its output through the statement's pipeline.
-    pub(crate) async fn command(&mut self, statement: &Statement, words: &[Word]) -> CommandResult {
+    async fn command(&mut self, statement: &Statement, words: &[Word]) -> CommandResult {
         let action = catalog::resolve(&self.app, words).map_err(CommandError::Usage)?;
         let mut stages = Vec::new();
         match &action {
             Action::Run(run) if run.path == ["watch"] => {
                 let statement = Statement { words: words.to_vec(), ..statement.clone() };
-                return watch::run(self, run, &statement).await;
+                return self.watch(run, &statement).await;
             }
             Action::Run(run) if run.path == ["pins"] => {
-                stages = crate::shell::commands::pins::stages(&words[1..]).map_err(CommandError::Usage)?;
+                stages = pins::stages(&words[1..]).map_err(CommandError::Usage)?;
             }
             _ => {}
         }
@@ -346,7 +277,7 @@ impl Session {
         // The stages after `each` apply to the output of the command that `each` runs.
         let each_at = stages.iter().position(|stage| stage[0].to_string() == "each");
         let stages_after_each = each_at.map(|at| stages.split_off(at + 1));
-        let needs_names = matches!(&action, Action::Run(run) if !settings::is_session_command(run));
+        let needs_names = matches!(&action, Action::Run(run) if !catalog::is_session_command(run));
         let view = self.view(needs_names).await;
         let mut pipe = Pipe::new(PipeArgs {
             stages: &stages,
@@ -381,47 +312,123 @@ impl Session {
         }
     }
 
+    /// Resolves the arguments of a command and calls its implementation with the state that it needs.
     async fn dispatch(&mut self, run: &Run, words: &[Word], pipe: &mut Pipe) -> CommandResult {
-        let run = &resolve::resolve_arguments(self, run).await?;
-        if settings::is_shell_command(run) {
-            return settings::run(self, run, words, pipe).await;
+        let host = &mut self.hosts[self.current];
+        let confirmer = Confirmer { policy: self.confirm_policy, screen: &self.screen };
+        let run = &resolve::resolve_arguments(host, run).await?;
+        let args: Vec<_> = run.args.iter().map(|arg| arg.to_string_lossy()).collect();
+        let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
+        match run.path[..] {
+            ["why"] => why::run(host, &args, pipe).await,
+            ["pins"] => pins::pins(host, (self.clock)(), &words[1..], pipe).await,
+            ["find"] => pins::find(host, &args, pipe).await,
+            ["errors"] => errors::run(host, &mut self.groups, confirmer, run, &args, pipe).await,
+            ["diff"] => diff::run(host, &args, pipe).await,
+            ["repin"] => pins::repin(host, &self.screen, run, &args, pipe).await,
+            ["top"] => top::run(host.client.clone(), &self.screen).await,
+            [name] if catalog::is_session_command(run) => self.session_command(name, &args, pipe).await,
+            _ => {
+                guard::check_arguments(run)?;
+                confirmer.confirm_command(run, &host.cache.snapshot().names)?;
+                ctl::run(host, &self.screen, run, pipe).await
+            }
         }
-        guard::check_arguments(run)?;
-        guard::ask(self, run)?;
-        self.ctl(run, pipe).await
+    }
+
+    /// Runs a command that shows or changes the state of the session.
+    async fn session_command(&mut self, name: &str, args: &[&str], pipe: &mut Pipe) -> CommandResult {
+        match (name, args) {
+            ("exit", _) => return Err(CommandError::Exit),
+            ("clear", _) => self.screen.clear(),
+            ("connect", _) => {
+                self.current = connect::run(&mut self.hosts, &self.connector, args, pipe).await?
+            }
+            ("use", [name]) => self.current = self.host_index(name)?,
+            ("hosts", _) => settings::hosts(&self.hosts, self.current, pipe),
+            ("format", []) => _ = pipe.print_line(self.format.name()),
+            ("format", [name]) => self.format = settings::parse_format(name)?,
+            ("timing", _) => settings::switch(name, args, &mut self.show_timing, pipe)?,
+            ("absolute", _) => settings::switch(name, args, &mut self.absolute_times, pipe)?,
+            ("set", []) => {
+                for (name, value) in &self.variables {
+                    pipe.print_line(&format!("{name}={value}"));
+                }
+            }
+            ("set", [name, value]) => settings::set_variable(&mut self.variables, name, value)?,
+            ("source", [path, arguments @ ..]) => {
+                let arguments: Vec<String> = arguments.iter().map(|text| (*text).to_owned()).collect();
+                return self.source(path, &arguments).await;
+            }
+            ("history", _) => {
+                let text = args.join(" ");
+                for line in self.history.iter().filter(|line| line.contains(&text)) {
+                    pipe.print_line(line);
+                }
+            }
+            _ => {
+                let usage = self.app.commands.iter().find(|command| command.name == name);
+                let usage = usage.map_or("", |command| command.args_usage);
+                return Err(CommandError::Usage(format!("what is needed is {name} {usage}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a statement that starts with `watch`, capturing the output of each run of the watched command.
+    async fn watch(&mut self, run: &Run, statement: &Statement) -> CommandResult {
+        let view = self.view(false).await;
+        let args = WatchArgs { client: &self.host().client, screen: &self.screen, view, clock: self.clock };
+        let mut watch = Watch::start(run, statement, args)?;
+        let outcome = loop {
+            let (capture, memory) = self.screen.captured();
+            let screen = std::mem::replace(&mut self.screen, capture);
+            let result = Box::pin(self.command(&watch.statement, &watch.statement.words)).await;
+            self.screen = screen;
+            if let ControlFlow::Break(outcome) = watch.step(contents(&memory), result).await {
+                break outcome;
+            }
+        };
+        watch.finish()?;
+        outcome
     }
 
     /// Runs the command of an `| each` stage on the collected CIDs. `statement` holds the rest of the pipeline.
     async fn each(&mut self, command: &[Word], cids: Vec<String>, statement: Statement) -> CommandResult {
         let Some(first) = command.first() else {
-            return Err(CommandError::Usage("each: what is needed is | each COMMAND, as in | each pin rm".into()));
+            return Err(CommandError::Usage(
+                "each: what is needed is | each COMMAND, as in | each pin rm".into(),
+            ));
         };
         let mut words = command.to_vec();
         match catalog::resolve(&self.app, &words).map_err(CommandError::Usage)? {
-            Action::Run(run) if settings::is_session_command(&run) => {
+            Action::Run(run) if catalog::is_session_command(&run) => {
                 return Err(CommandError::Usage(format!("each: {first} takes no CID")));
             }
-            Action::Run(run) => guard::each(self, &run, cids.len())?,
+            Action::Run(run) => self.confirmer().confirm_each(&run, cids.len())?,
             Action::Help(_) => return Err(CommandError::Usage(format!("each: {first} is no whole command"))),
         }
         if cids.is_empty() {
             return Ok(());
         }
         words.extend(
-            cids.iter()
-                .map(|cid| Word { chars: cid.chars().map(|c| (c, true)).collect(), empty_quotes: Vec::new() }),
+            cids.iter().map(|cid| Word {
+                chars: cid.chars().map(|c| (c, true)).collect(),
+                empty_quotes: Vec::new(),
+            }),
         );
-        let asks = std::mem::replace(&mut self.asks, ConfirmPolicy::Automatic(true));
+        let policy = std::mem::replace(&mut self.confirm_policy, ConfirmPolicy::Automatic(true));
         let statement = Statement { words: words.clone(), ..statement };
         let done = Box::pin(self.command(&statement, &words)).await;
-        self.asks = asks;
+        self.confirm_policy = policy;
         done
     }
 
     /// Returns the current display settings. With `needs_names`, waits briefly for the peer names.
-    pub(crate) async fn view(&self, needs_names: bool) -> View {
+    async fn view(&self, needs_names: bool) -> View {
         let host = self.host();
-        let names = if needs_names { host.cache.names(&host.client).await } else { host.cache.snapshot().names };
+        let names =
+            if needs_names { host.cache.names(&host.client).await } else { host.cache.snapshot().names };
         View {
             width: self.screen.columns(),
             colour: self.screen.colour,
@@ -432,7 +439,7 @@ impl Session {
     }
 
     /// Runs the `source` command.
-    pub(crate) async fn source(&mut self, path: &str, arguments: &[String]) -> CommandResult {
+    async fn source(&mut self, path: &str, arguments: &[String]) -> CommandResult {
         if self.script_depth >= MAX_SCRIPT_DEPTH {
             return Err(CommandError::Message(format!(
                 "{path}: scripts are nested more than {MAX_SCRIPT_DEPTH} deep"

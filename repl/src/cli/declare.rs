@@ -130,6 +130,11 @@ pub(crate) fn command(
     Command { name, usage, args_usage, description, flags, ..Command::default() }
 }
 
+/// Declares a group of subcommands.
+pub(super) fn group(name: &'static str, usage: &'static str, commands: Vec<Command>) -> Command {
+    Command { name, usage, commands, ..Command::default() }
+}
+
 /// Marks a command as omitted from help pages.
 pub(super) fn hidden(command: Command) -> Command {
     Command { hidden: true, ..command }

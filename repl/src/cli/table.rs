@@ -161,8 +161,8 @@ impl App {
         let mut own = self.flags.clone();
         own.push(Flag::bool("version, v", ""));
         globals.declare("version");
-        let rest =
-            parse_flags(&own, &mut globals, args, false).map_err(|stop| self.stop_output(stop, &Page::App))?;
+        let rest = parse_flags(&own, &mut globals, args, false)
+            .map_err(|stop| self.stop_output(stop, &Page::App))?;
         if globals.bool("version") {
             return Err(printed(format!("{} version {}\n", self.name, self.version)));
         }
@@ -406,7 +406,9 @@ mod tests {
         }
         let strict = App { needs_command: true, ..app() };
         for args in [vec![], vec![OsString::from("frob")]] {
-            let Parsed::Done(done) = strict.parse(args, &|_| None) else { panic!("expected a help page, not a command") };
+            let Parsed::Done(done) = strict.parse(args, &|_| None) else {
+                panic!("expected a help page, not a command")
+            };
             assert_eq!(done.code, 1);
             assert!(done.stdout.starts_with("NAME:\n   prog - does things\n"));
         }

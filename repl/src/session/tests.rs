@@ -8,7 +8,6 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::shell::screen::contents;
 
 const PIN: &str = concat!(
     r#"{"cid":"bafkreibm6jg3ux5qumhcn2b3flc3tyu6dmlb4xa7u5bf44yegnrjhc4yeq","name":"","allocations":[],"#,
@@ -64,13 +63,7 @@ async fn cancelled_line_restores_session_state() {
     let directory = tempfile::tempdir().unwrap();
     let script = directory.path().join("a.script");
     std::fs::write(&script, "watch version\n").unwrap();
-    session.hosts.push(Host {
-        name: "other".into(),
-        address: String::new(),
-        client: session.host().client.clone(),
-        cache: Cache::new(),
-        is_reachable: true,
-    });
+    session.hosts.push(Host::new("other".into(), String::new(), session.host().client.clone()));
     assert_eq!(session.run("use other").await, Some(0));
     let line = format!("@main source {} one two", script.display());
     let stopped = session.run_until(&line, async { requested.recv().await.unwrap() }).await;
@@ -90,5 +83,10 @@ async fn cancelled_each_restores_the_confirmation_policy() {
     let stopped = session
         .run_until("pins where status=error | each status", async { requested.recv().await.unwrap() })
         .await;
-    assert_eq!((stopped, session.asks), (None, ConfirmPolicy::Automatic(false)), "{}", contents(&memory));
+    assert_eq!(
+        (stopped, session.confirm_policy),
+        (None, ConfirmPolicy::Automatic(false)),
+        "{}",
+        contents(&memory)
+    );
 }

@@ -5,8 +5,8 @@ use std::ffi::OsString;
 use crate::cli::ctl;
 use crate::cli::declare::command;
 use crate::cli::table::{App, Command, Flag, Run, Stop, Values, parse_flags};
-use crate::shell::parse::Word;
 use crate::render::view::excerpt;
+use crate::shell::parse::Word;
 
 /// The name of the shell's executable.
 pub(crate) const NAME: &str = "ipfs-cluster-repl";
@@ -61,7 +61,7 @@ pub(crate) fn app() -> App {
         // In the shell, `-f` means `--file` instead of `--force-http`.
         flag.names.retain(|name| *name != "f");
     }
-    flags.extend(script_flags());
+    flags.extend(ctl::script_flags());
     let mut commands: Vec<Command> =
         ctl.commands.into_iter().filter(|command| !EXCLUDED.contains(&command.name)).collect();
     commands.iter_mut().for_each(unhide);
@@ -81,16 +81,6 @@ pub(crate) fn app() -> App {
 fn unhide(command: &mut Command) {
     command.hidden = false;
     command.commands.iter_mut().for_each(unhide);
-}
-
-/// Declares the script flags that `ipfs-cluster-repl` and `ipfs-cluster-ctl shell` share.
-pub(crate) fn script_flags() -> Vec<Flag> {
-    vec![
-        Flag::string("c", "run these `COMMANDS` and leave", ""),
-        Flag::string("file, f", "run the commands of a `FILE` and leave; more arguments are $1, $2, …", ""),
-        Flag::bool("keep-going, k", "go on after a command that failed"),
-        Flag::bool("yes, y", "do what would otherwise be asked about"),
-    ]
 }
 
 /// Declares the commands that exist only in the shell.
@@ -199,6 +189,17 @@ pub(crate) enum Action {
 /// Name of the flag that prints a write command's requests instead of sending them.
 pub(crate) const DRY_RUN: &str = "dry-run";
 
+/// Names of the commands that manage the session rather than the cluster.
+pub(crate) const SESSION_COMMANDS: [&str; 12] = [
+    "connect", "use", "hosts", "format", "timing", "absolute", "set", "source", "history", "clear", "help",
+    "exit",
+];
+
+/// Returns whether a command manages the session rather than the cluster.
+pub(crate) fn is_session_command(run: &Run) -> bool {
+    run.path.len() == 1 && SESSION_COMMANDS.contains(&run.path[0])
+}
+
 /// Returns whether a command modifies the cluster.
 pub(crate) fn writes(path: &[&str]) -> bool {
     matches!(
@@ -295,7 +296,11 @@ fn is_help(word: &str) -> bool {
 }
 
 /// Extracts the flags of `watch` from `args` and returns the remaining words, which form the watched command.
-fn parse_watch_flags(flags: &[Flag], values: &mut Values, args: Vec<OsString>) -> Result<Vec<OsString>, Stop> {
+fn parse_watch_flags(
+    flags: &[Flag],
+    values: &mut Values,
+    args: Vec<OsString>,
+) -> Result<Vec<OsString>, Stop> {
     let mut rest = Vec::new();
     let mut args = args.into_iter();
     while let Some(arg) = args.next() {

@@ -2,15 +2,16 @@
 
 use std::path::Path;
 
-use crate::cli::complete::SHELLS;
-use crate::cli::table::{App, Command, Flag, Kind};
-use crate::shell::filter::FIELDS;
-use crate::shell::cache::CacheSnapshot;
-use crate::shell::parse::{quote, unquote};
-use crate::shell::pipe::{Format, STAGES};
-use crate::render::view::truncate_middle;
 use cluster_compat::text::is_control;
 use cluster_compat::types::TrackerStatus;
+
+use crate::cli::complete::SHELLS;
+use crate::cli::table::{App, Command, Flag, Kind};
+use crate::render::view::truncate_middle;
+use crate::shell::cache::CacheSnapshot;
+use crate::shell::filter::FIELDS;
+use crate::shell::parse::{quote, unquote};
+use crate::shell::pipe::{Format, STAGES};
 
 /// Maximum number of completion candidates that the shell lists.
 pub(crate) const MAX_SHOWN: usize = 200;
@@ -189,7 +190,9 @@ fn arguments(
     let peers = || context.snapshot.names.values().map(String::as_str);
     match path {
         ["add" | "source" | "backup"] => completions.files = true,
-        ["status" | "recover" | "sync" | "why" | "find" | "repin"] | ["pin", _] => pins(completions, last, context),
+        ["status" | "recover" | "sync" | "why" | "find" | "repin"] | ["pin", _] => {
+            pins(completions, last, context)
+        }
         ["diff"] => offer(completions, last, peers()),
         ["peers", "maintenance"] if !words.iter().any(|word| matches!(*word, "on" | "off")) => {
             offer(completions, last, ["on", "off"].into_iter());
@@ -227,7 +230,9 @@ fn values(completions: &mut Completions, last: &str, path: &[&str], flag: &str, 
             peer_ids(completions, last, context);
             &[]
         }
-        (_, "allocations") => return in_list(completions, last, |completions, last| peer_ids(completions, last, context)),
+        (_, "allocations") => {
+            return in_list(completions, last, |completions, last| peer_ids(completions, last, context));
+        }
         (_, "file") => {
             completions.files = true;
             &[]
@@ -265,12 +270,18 @@ fn pins(completions: &mut Completions, last: &str, context: &Context<'_>) {
     };
     let matching = context.snapshot.pins.iter().filter(fits).take(context.max_candidates);
     completions.candidates.extend(matching.map(|(cid, name)| {
-        let shown = if name.is_empty() { cid.clone() } else { format!("{}  {name}", truncate_middle(cid, 13)) };
+        let shown =
+            if name.is_empty() { cid.clone() } else { format!("{}  {name}", truncate_middle(cid, 13)) };
         (shown, format!("{cid} "))
     }));
 }
 
-fn condition<'a>(completions: &mut Completions, last: &str, words: &[&str], peers: impl Iterator<Item = &'a str>) {
+fn condition<'a>(
+    completions: &mut Completions,
+    last: &str,
+    words: &[&str],
+    peers: impl Iterator<Item = &'a str>,
+) {
     if words.is_empty() {
         return offer(completions, last, ["where", "sort", "limit"].into_iter());
     }
@@ -286,7 +297,11 @@ fn condition<'a>(completions: &mut Completions, last: &str, words: &[&str], peer
     };
     match last.split_once('=') {
         Some(("status", _)) => {
-            values(completions, "status", TrackerStatus::all().skip(1).filter_map(TrackerStatus::name).collect());
+            values(
+                completions,
+                "status",
+                TrackerStatus::all().skip(1).filter_map(TrackerStatus::name).collect(),
+            );
         }
         Some(("peer", _)) => values(completions, "peer", peers.collect()),
         Some(_) => {}
@@ -294,7 +309,11 @@ fn condition<'a>(completions: &mut Completions, last: &str, words: &[&str], peer
             let fields = FIELDS.iter().map(|(name, _)| *name).filter(|name| *name != "meta.KEY");
             let matching = fields.filter(|name| name.starts_with(last));
             completions.candidates.extend(matching.map(|name| (name.to_owned(), name.to_owned())));
-            offer(completions, last, ["and", "or", "not", "sort", "limit"].into_iter().filter(|_| words.len() > 1));
+            offer(
+                completions,
+                last,
+                ["and", "or", "not", "sort", "limit"].into_iter().filter(|_| words.len() > 1),
+            );
         }
     }
 }
@@ -334,12 +353,20 @@ mod tests {
     fn offered(line: &str) -> String {
         let cid = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN".to_owned();
         let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt".parse().unwrap();
-        let snapshot = CacheSnapshot { names: Arc::new([(peer, "alpha".to_owned())].into()), ..CacheSnapshot::default() };
+        let snapshot = CacheSnapshot {
+            names: Arc::new([(peer, "alpha".to_owned())].into()),
+            ..CacheSnapshot::default()
+        };
         let snapshot = CacheSnapshot { pins: Arc::new(vec![(cid, "Nightly backup".to_owned())]), ..snapshot };
         let app = crate::shell::catalog::app();
         let completions = complete(
             line,
-            &Context { app: &app, snapshot: &snapshot, hosts: &["main".to_owned()], max_candidates: MAX_SHOWN },
+            &Context {
+                app: &app,
+                snapshot: &snapshot,
+                hosts: &["main".to_owned()],
+                max_candidates: MAX_SHOWN,
+            },
         );
         let names: Vec<&str> = completions.candidates.iter().map(|(_, word)| word.trim_end()).collect();
         let files = if completions.files { "FILES" } else { "" };
@@ -397,7 +424,8 @@ mod tests {
     fn names_of_peers_are_inserted_quoted() {
         let peer = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt".parse().unwrap();
         let names = Arc::new([(peer, "beta | !touch ran".to_owned())].into());
-        let (app, snapshot) = (crate::shell::catalog::app(), CacheSnapshot { names, ..CacheSnapshot::default() });
+        let (app, snapshot) =
+            (crate::shell::catalog::app(), CacheSnapshot { names, ..CacheSnapshot::default() });
         for (line, before) in [
             ("diff be", "diff "),
             ("diff 'beta |", "diff "),
@@ -405,7 +433,10 @@ mod tests {
             ("pins where peer=", "pins where peer="),
             ("pins where (peer=\"be", "pins where (peer="),
         ] {
-            let completions = complete(line, &Context { app: &app, snapshot: &snapshot, hosts: &[], max_candidates: MAX_SHOWN });
+            let completions = complete(
+                line,
+                &Context { app: &app, snapshot: &snapshot, hosts: &[], max_candidates: MAX_SHOWN },
+            );
             let completed = format!("{}{}", &line[..completions.start], completions.candidates[0].1);
             assert_eq!(completed, format!(r"{before}beta\ \|\ \!touch\ ran "), "{line}");
         }

@@ -14,8 +14,8 @@ use rustyline::history::{DefaultHistory, History as _, SearchDirection};
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Editor, Helper};
 
-use crate::shell::completion::{self, Context};
 use crate::shell::cache::Cache;
+use crate::shell::completion::{self, Context};
 use crate::shell::parse;
 
 /// Maximum number of lines in the history.
@@ -63,8 +63,12 @@ impl Completer for ShellHelper {
     ) -> rustyline::Result<(usize, Vec<Pair>)> {
         let completion_state = self.completion_state.lock().clone();
         let snapshot = completion_state.cache.as_ref().map(Cache::snapshot).unwrap_or_default();
-        let context =
-            Context { app: &self.app, snapshot: &snapshot, hosts: &completion_state.hosts, max_candidates: completion::MAX_SHOWN };
+        let context = Context {
+            app: &self.app,
+            snapshot: &snapshot,
+            hosts: &completion_state.hosts,
+            max_candidates: completion::MAX_SHOWN,
+        };
         let found = completion::complete(&line[..at], &context);
         let candidates =
             if found.files { completion::files(&line[found.start..at]) } else { found.candidates };
@@ -77,7 +81,11 @@ impl Hinter for ShellHelper {
     type Hint = UsageHint;
 
     fn hint(&self, line: &str, at: usize, _: &rustyline::Context<'_>) -> Option<UsageHint> {
-        if at < line.len() || line.len() > 200 { None } else { completion::hint(line, &self.app).map(UsageHint) }
+        if at < line.len() || line.len() > 200 {
+            None
+        } else {
+            completion::hint(line, &self.app).map(UsageHint)
+        }
     }
 }
 
@@ -234,7 +242,7 @@ pub(crate) fn ask(question: &str) -> bool {
 
 /// Returns the path of the history file, creating its directory with mode 0700 if necessary.
 pub fn history_file(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
-    let state = match env("XDG_STATE_HOME").filter(|path| Path::new(path).absolute_times()) {
+    let state = match env("XDG_STATE_HOME").filter(|path| Path::new(path).is_absolute()) {
         Some(path) => PathBuf::from(path),
         None => PathBuf::from(env("HOME").filter(|home| !home.is_empty())?).join(".local/state"),
     };

@@ -11,9 +11,9 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinMode, TrackerStatus, parse_peer_id};
 use regex::Regex;
 
+use crate::render::view::{Names, excerpt};
 use crate::shell::parse::Word;
 use crate::shell::pipe::expression;
-use crate::render::view::{Names, excerpt};
 
 /// Maximum nesting depth of parentheses and `not`.
 const MAX_DEPTH: usize = 64;
@@ -176,9 +176,11 @@ impl Filter {
     pub(crate) fn statuses(&self) -> TrackerStatus {
         fn walk(node: &Node) -> Option<TrackerStatus> {
             match node {
-                Node::Comparison(Comparison { field: Field::Status, op: Op::Is, value: Value::Status(status) }) => {
-                    Some(*status)
-                }
+                Node::Comparison(Comparison {
+                    field: Field::Status,
+                    op: Op::Is,
+                    value: Value::Status(status),
+                }) => Some(*status),
                 // Other comparisons and negations do not restrict the status.
                 Node::Comparison(_) | Node::Not(_) => None,
                 Node::All(nodes) => nodes.iter().filter_map(walk).min_by_key(|status| status.0.count_ones()),
@@ -481,7 +483,8 @@ fn value(field: &Field, name: &str, op: Op, text: String) -> Result<Value, Strin
             Value::Nanos(time.unix_nanos())
         }
         Field::Age => Value::Nanos(
-            parse_duration_nanos(&text).ok_or_else(|| format!("\"{shown}\" is no span: {name} takes 30m, 12h, 7d"))?,
+            parse_duration_nanos(&text)
+                .ok_or_else(|| format!("\"{shown}\" is no span: {name} takes 30m, 12h, 7d"))?,
         ),
         Field::Min | Field::Max => {
             Value::Number(text.parse().map_err(|_| format!("\"{shown}\" is no number, which {name} is"))?)

@@ -2,11 +2,12 @@
 
 use cluster_compat::types::{parse_cid, parse_peer_id};
 
-use crate::cli::table::Run;
-use crate::shell::catalog::{self, Action};
-use crate::shell::parse::Word;
-use crate::session::{ConfirmPolicy, CommandResult, CommandError, Session};
+use crate::cli::table::{App, Run};
 use crate::render::view::{Names, excerpt};
+use crate::shell::catalog::{self, Action};
+use crate::shell::error::{CommandError, CommandResult};
+use crate::shell::parse::Word;
+use crate::shell::screen::Screen;
 
 /// Checks that required arguments are present and that CID arguments are valid.
 pub(crate) fn check_arguments(run: &Run) -> CommandResult {
@@ -72,42 +73,62 @@ fn question(run: &Run, names: &Names) -> Option<String> {
     }
 }
 
-/// Asks for confirmation if the command is destructive or affects many pins.
-pub(crate) fn ask(session: &mut Session, run: &Run) -> CommandResult {
-    question(run, &session.host().cache.snapshot().names).map_or(Ok(()), |question| confirm(session, &question))
+/// How confirmation questions are answered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ConfirmPolicy {
+    /// The user replies on the terminal.
+    Terminal,
+    /// Every question gets this fixed reply, where `true` means yes.
+    Automatic(bool),
 }
 
-/// Asks for confirmation before `| each` runs a write command on `n` CIDs.
-pub(crate) fn each(session: &mut Session, run: &Run, n: usize) -> CommandResult {
-    if n == 0 || !catalog::writes(&run.path) || run.flags.bool(catalog::DRY_RUN) {
-        return Ok(());
+/// Asks the user to confirm risky commands, or applies the fixed reply of a script.
+#[derive(Clone, Copy)]
+pub(crate) struct Confirmer<'a> {
+    pub(crate) policy: ConfirmPolicy,
+    pub(crate) screen: &'a Screen,
+}
+
+impl Confirmer<'_> {
+    /// Asks for confirmation if the command is destructive or affects many pins.
+    pub(crate) fn confirm_command(self, run: &Run, names: &Names) -> CommandResult {
+        question(run, names).map_or(Ok(()), |question| self.confirm(&question))
     }
-    confirm(session, &format!("Run {} for {}", run.path.join(" "), pluralize(n, "pin")))
-}
 
-/// Asks for confirmation before `@all` runs a write command on every connected peer.
-pub(crate) fn all(session: &mut Session, words: &[Word]) -> CommandResult {
-    match catalog::resolve(&session.app, words) {
-        Ok(Action::Run(run)) if catalog::writes(&run.path) && !run.flags.bool(catalog::DRY_RUN) => {
-            let n = pluralize(session.hosts.len(), "peer");
-            confirm(session, &format!("Run {} through each of {n}", run.path.join(" ")))
+    /// Asks for confirmation before `| each` runs a write command on `n` CIDs.
+    pub(crate) fn confirm_each(self, run: &Run, n: usize) -> CommandResult {
+        if n == 0 || !catalog::writes(&run.path) || run.flags.bool(catalog::DRY_RUN) {
+            return Ok(());
         }
-        _ => Ok(()),
+        self.confirm(&format!("Run {} for {}", run.path.join(" "), pluralize(n, "pin")))
     }
-}
 
-/// Asks the user a yes/no question and fails unless the reply is yes. In a script, `--yes` decides the reply.
-pub(crate) fn confirm(session: &mut Session, question: &str) -> CommandResult {
-    let is_yes = match session.asks {
-        ConfirmPolicy::Automatic(true) => true,
-        ConfirmPolicy::Automatic(false) => {
-            return Err(CommandError::Message(format!("{question}: nobody can be asked here, so it takes --yes")));
+    /// Asks for confirmation before `@all` runs a write command on every connected peer.
+    pub(crate) fn confirm_all(self, app: &App, words: &[Word], n_hosts: usize) -> CommandResult {
+        match catalog::resolve(app, words) {
+            Ok(Action::Run(run)) if catalog::writes(&run.path) && !run.flags.bool(catalog::DRY_RUN) => {
+                let n = pluralize(n_hosts, "peer");
+                self.confirm(&format!("Run {} through each of {n}", run.path.join(" ")))
+            }
+            _ => Ok(()),
         }
-        ConfirmPolicy::Terminal => {
-            session.screen.clear_progress();
-            session.screen.restore_echo();
-            crate::shell::editor::ask(&format!("{question}? [y/N] "))
-        }
-    };
-    if is_yes { Ok(()) } else { Err(CommandError::Message("nothing was done".into())) }
+    }
+
+    /// Asks the user a yes/no question and fails unless the reply is yes. In a script, `--yes` decides the reply.
+    pub(crate) fn confirm(self, question: &str) -> CommandResult {
+        let is_yes = match self.policy {
+            ConfirmPolicy::Automatic(true) => true,
+            ConfirmPolicy::Automatic(false) => {
+                return Err(CommandError::Message(format!(
+                    "{question}: nobody can be asked here, so it takes --yes"
+                )));
+            }
+            ConfirmPolicy::Terminal => {
+                self.screen.clear_progress();
+                self.screen.restore_echo();
+                crate::shell::editor::ask(&format!("{question}? [y/N] "))
+            }
+        };
+        if is_yes { Ok(()) } else { Err(CommandError::Message("nothing was done".into())) }
+    }
 }

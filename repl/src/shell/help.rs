@@ -1,15 +1,11 @@
 //! The shell's help pages, generated from its command table.
 
-use cluster_compat::client;
-
-use crate::answer::essence;
 use crate::cli::help;
 use crate::cli::table::{App, Command};
-use crate::shell::pipe::STAGES;
-use crate::session::CommandError;
 use crate::render::view::excerpt;
 use crate::shell::catalog;
-use crate::shell::commands::settings;
+use crate::shell::error::CommandError;
+use crate::shell::pipe::STAGES;
 
 /// Returns the help page of the command at `path`, or the overview if `path` is empty.
 pub(crate) fn page(app: &App, path: &[String]) -> Result<String, CommandError> {
@@ -59,7 +55,7 @@ fn overview(app: &App) -> String {
     let is_of_ctl = |command: &Command| in_ctl(command).is_some();
     let is_in_its_help = |command: &Command| in_ctl(command).is_some_and(|known| !known.hidden);
     let is_hidden_there = |command: &Command| in_ctl(command).is_some_and(|known| known.hidden);
-    let is_session_command = |command: &Command| settings::SESSION_COMMANDS.contains(&command.name);
+    let is_session_command = |command: &Command| catalog::SESSION_COMMANDS.contains(&command.name);
     let others = app.commands.iter().filter(|command| !is_of_ctl(command) && !is_session_command(command));
     let others: Vec<_> = others.map(|command| (command.name.to_owned(), command.usage.to_owned())).collect();
     let stages: Vec<&str> = STAGES.iter().map(|(name, ..)| *name).collect();
@@ -94,39 +90,6 @@ fn leaf(path: &[&Command]) -> String {
     page
 }
 
-/// Formats the error of a failed API call, with a suggestion for what to try next.
-pub(crate) fn describe_call_error(error: &client::Error) -> String {
-    match error.code {
-        401 => "the peer wants credentials: --basic-auth USER:PASSWORD, or --token".to_owned(),
-        0 if !error.message.contains("\": dial ") => {
-            format!("the peer cannot be reached: {}; is it running?", essence(&error.message))
-        }
-        _ => with_suggestion(&error.message),
-    }
-}
-
-/// Appends a suggestion for what to try next to a recognized error message.
-pub(crate) fn with_suggestion(message: &str) -> String {
-    // Example input: `Get "http://127.0.0.1:9094/id": dial tcp 127.0.0.1:9094: connect: connection refused`.
-    if let Some((_, cause)) = message.split_once("\": dial ") {
-        let cause = cause.strip_prefix("tcp ").or(cause.strip_prefix("unix ")).unwrap_or(cause);
-        let cause = cause.replace(": connect: ", ": ");
-        return format!("the peer cannot be reached at {cause}; is it running?");
-    }
-    let next = match message {
-        "pin is not part of the pinset" => "; find TEXT searches by name",
-        _ if message.starts_with("not enough peers to allocate") => "; peers shows who is there",
-        _ if message.ends_with("Recursive option is not set") => "; add -r takes folders",
-        _ if message.contains("follower mode") => "; ask a peer that may write",
-        _ if message.ends_with("EOF") => "; the peer has ended the connection",
-        _ => "",
-    };
-    match message.strip_suffix('.') {
-        Some(message) if !next.is_empty() => format!("{message}{next}"),
-        _ => format!("{message}{next}"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -141,21 +104,5 @@ mod tests {
             assert!(!page.is_empty() && !page.starts_with(' ') || !command.commands.is_empty(), "{page}");
             assert!(!page.contains("ipfs-cluster-ctl ") || command.name == "format", "{page}");
         }
-    }
-
-    #[test]
-    fn failures_suggest_what_to_try() {
-        let refused =
-            "Get \"http://127.0.0.1:9094/id\": dial tcp 127.0.0.1:9094: connect: connection refused";
-        assert_eq!(
-            with_suggestion(refused),
-            "the peer cannot be reached at 127.0.0.1:9094: connection refused; is it running?"
-        );
-        assert_eq!(with_suggestion("no"), "no");
-        let reset = "Get \"http://127.0.0.1:1/id\": connection reset by peer".to_owned();
-        assert_eq!(
-            describe_call_error(&client::Error { code: 0, message: reset }),
-            "the peer cannot be reached: connection reset by peer; is it running?"
-        );
     }
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use crate::cli::ctl::{DialerOf, connect};
 use crate::cli::exit::{self, Failure};
 use crate::cli::table::{App, Flag, Kind};
-use crate::shell::completion::{self, Context, Completions, typed};
 use crate::shell::cache::{CacheSnapshot, MAX_PINS};
+use crate::shell::completion::{self, Completions, Context, typed};
 use crate::shell::parse::unquote;
 
 /// Timeout for connecting to the peer, and again for querying it. It is short because the user is waiting.
@@ -37,7 +37,11 @@ pub fn print(
 
 /// Returns candidates with their descriptions, or `None` if file names should be completed. The callback fetches pins
 /// and peers from the peer that the global flags select.
-fn offers(app: &App, line: &str, snapshot: &dyn Fn(Vec<OsString>) -> CacheSnapshot) -> Option<Vec<(String, String)>> {
+fn offers(
+    app: &App,
+    line: &str,
+    snapshot: &dyn Fn(Vec<OsString>) -> CacheSnapshot,
+) -> Option<Vec<(String, String)>> {
     let typed = typed(line);
     let mut words = typed.words.get(1..).unwrap_or_default();
     let mut globals = Vec::new();
@@ -61,8 +65,9 @@ fn offers(app: &App, line: &str, snapshot: &dyn Fn(Vec<OsString>) -> CacheSnapsh
     }
     let command: String = words.iter().map(|word| format!("{word} ")).collect();
     let line = format!("{command}{}", typed.last);
-    let complete_with =
-        |snapshot: &CacheSnapshot| completion::complete(&line, &Context { app, snapshot, hosts: &[], max_candidates: MAX_PINS });
+    let complete_with = |snapshot: &CacheSnapshot| {
+        completion::complete(&line, &Context { app, snapshot, hosts: &[], max_candidates: MAX_PINS })
+    };
     let mut found = complete_with(&CacheSnapshot::default());
     if found.uses_cache {
         found = complete_with(&snapshot(globals));
@@ -73,7 +78,8 @@ fn offers(app: &App, line: &str, snapshot: &dyn Fn(Vec<OsString>) -> CacheSnapsh
     let value = typed.last.find('=').filter(|_| is_flag).map_or(0, |at| at + 1);
     let before = line.get(command.len() + value..start).unwrap_or_default();
     let words = candidates.into_iter().map(|(shown, word)| {
-        let description = shown.split_once("  ").map(|(_, description)| description.to_owned()).unwrap_or_default();
+        let description =
+            shown.split_once("  ").map(|(_, description)| description.to_owned()).unwrap_or_default();
         (format!("{before}{}", word.trim_end()), description)
     });
     (!files).then(|| words.collect())
@@ -132,11 +138,19 @@ mod tests {
         let snapshot = |globals| {
             *requested.borrow_mut() = Some(globals);
             let names = Arc::new([(PEER.parse().unwrap(), "alpha".to_owned())].into());
-            CacheSnapshot { names, pins: Arc::new(vec![(CID.to_owned(), "a b".to_owned())]), has_fetched_names: true }
+            CacheSnapshot {
+                names,
+                pins: Arc::new(vec![(CID.to_owned(), "a b".to_owned())]),
+                has_fetched_names: true,
+            }
         };
         let words = offers(&ctl::app(), line, &snapshot);
         let text = words.map(|words| {
-            words.into_iter().map(|(word, description)| format!("{word}|{description}")).collect::<Vec<_>>().join(" ")
+            words
+                .into_iter()
+                .map(|(word, description)| format!("{word}|{description}"))
+                .collect::<Vec<_>>()
+                .join(" ")
         });
         (text.unwrap_or("FILES".to_owned()), requested.into_inner())
     }

@@ -421,7 +421,12 @@ mod tests {
 
     #[test]
     fn input_continues_after_a_backslash_and_inside_quotes() {
-        assert!(is_incomplete("a \\") && is_incomplete("a 'b") && !is_incomplete("a \\\\") && !is_incomplete("a 'b'"));
+        assert!(
+            is_incomplete("a \\")
+                && is_incomplete("a 'b")
+                && !is_incomplete("a \\\\")
+                && !is_incomplete("a 'b'")
+        );
     }
 
     #[test]

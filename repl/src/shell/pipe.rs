@@ -14,14 +14,14 @@ use regex::{Regex, RegexBuilder};
 
 use crate::answer::{Answer, CARD, Cell, Rows, Sink, Wants};
 use crate::cli::exit;
-use crate::render::csv::field;
 use crate::escape::clean;
+use crate::render::csv::field;
+use crate::render::table::Table;
+use crate::render::view::{Tone, View, excerpt};
+use crate::shell::error::CommandError;
 use crate::shell::parse::{Redirect, Word};
 use crate::shell::screen::{Program, Screen};
 use crate::shell::script::cause;
-use crate::session::CommandError;
-use crate::render::table::Table;
-use crate::render::view::{Tone, View, excerpt};
 
 /// Maximum number of items that `sort`, `tail` and `each` buffer. An item takes about 500 bytes.
 const MAX_BUFFERED: usize = 100_000;
@@ -159,17 +159,17 @@ impl Pipe {
         let destination = match (program, redirect) {
             (Some(line), _) => {
                 let started = screen.start(line, true);
-                Destination::Program(
-                    started
-                        .map_err(|error| CommandError::Message(format!("{}: {}", excerpt(line, 60), cause(&error))))?,
-                )
+                Destination::Program(started.map_err(|error| {
+                    CommandError::Message(format!("{}: {}", excerpt(line, 60), cause(&error)))
+                })?)
             }
             (None, Some(Redirect { path, append })) => {
                 let mut options = File::options();
                 options.create(true).write(true).append(*append).truncate(!append);
                 let file = options.open(path);
-                let file =
-                    file.map_err(|error| CommandError::Message(format!("{}: {}", excerpt(path, 200), cause(&error))))?;
+                let file = file.map_err(|error| {
+                    CommandError::Message(format!("{}: {}", excerpt(path, 200), cause(&error)))
+                })?;
                 Destination::File(BufWriter::new(file), path.clone())
             }
             (None, None) => Destination::Screen(screen.clone()),
@@ -472,7 +472,9 @@ impl Sink for Pipe {
     fn note(&mut self, text: &str) {
         match &self.destination {
             Destination::Screen(screen) => screen.print_error(text),
-            Destination::File(..) | Destination::Program(_) => exit::print_error(&format!("{}\n", clean(text))),
+            Destination::File(..) | Destination::Program(_) => {
+                exit::print_error(&format!("{}\n", clean(text)))
+            }
         }
     }
 

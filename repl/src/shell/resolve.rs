@@ -6,23 +6,24 @@ use cluster_compat::types::{Cid, PeerId, Pin, PinQuery, cid_begins, parse_cid, p
 use futures::StreamExt as _;
 
 use crate::cli::table::Run;
-use crate::session::{CommandError, Session};
 use crate::render::view::{Names, excerpt};
+use crate::shell::error::CommandError;
+use crate::shell::host::Host;
 
 /// Maximum number of CIDs listed in the error for an ambiguous argument.
 const MAX_LISTED: usize = 5;
 
 /// Replaces names and abbreviations in a command's arguments with full CIDs and peer IDs. `pin rm` and `pin update`
 /// accept abbreviated CIDs but not pin names.
-pub(crate) async fn resolve_arguments(session: &mut Session, run: &Run) -> Result<Run, CommandError> {
+pub(crate) async fn resolve_arguments(host: &mut Host, run: &Run) -> Result<Run, CommandError> {
     match run.path[..] {
-        ["peers", "rm" | "drain" | "undrain" | "replace"] => return resolve_peers(session, run).await,
+        ["peers", "rm" | "drain" | "undrain" | "replace"] => return resolve_peers(host, run).await,
         ["add"] | ["pin", "add"] if !run.flags.string("allocations").is_empty() => {
-            return resolve_peers(session, run).await;
+            return resolve_peers(host, run).await;
         }
         _ => {}
     }
-    let moved = if run.path == ["pin", "move"] { Some(resolve_peers(session, run).await?) } else { None };
+    let moved = if run.path == ["pin", "move"] { Some(resolve_peers(host, run).await?) } else { None };
     let run = moved.as_ref().unwrap_or(run);
     let takes_names = match run.path[..] {
         ["why" | "status" | "recover" | "repin"] | ["pin", "ls" | "edit" | "move"] | ["moves", "cancel"] => {
@@ -39,14 +40,14 @@ pub(crate) async fn resolve_arguments(session: &mut Session, run: &Run) -> Resul
             args.push(arg.clone());
             continue;
         }
-        args.push(resolve_pin(session, &text, is_short).await?.to_string().into());
+        args.push(resolve_pin(host, &text, is_short).await?.to_string().into());
     }
     Ok(clone(run, args))
 }
 
 /// Replaces peer names and abbreviated IDs in a command's arguments or flags with full peer IDs.
-async fn resolve_peers(session: &Session, run: &Run) -> Result<Run, CommandError> {
-    let names = session.host().cache.names(&session.host().client).await;
+async fn resolve_peers(host: &Host, run: &Run) -> Result<Run, CommandError> {
+    let names = host.cache.names(&host.client).await;
     let id = |text: &str| peer(text, &names).map(|id| id.to_string());
     let mut resolved = clone(run, run.args.clone());
     if run.path[0] == "peers" {
@@ -76,7 +77,8 @@ pub(crate) fn peer(text: &str, names: &Names) -> Result<PeerId, CommandError> {
         }
         None => name == text,
     };
-    let matches: Vec<PeerId> = names.iter().filter(|(id, name)| is_match(id, name)).map(|(id, _)| *id).collect();
+    let matches: Vec<PeerId> =
+        names.iter().filter(|(id, name)| is_match(id, name)).map(|(id, _)| *id).collect();
     let shown = excerpt(text, 60);
     match matches[..] {
         [peer] => Ok(peer),
@@ -106,8 +108,8 @@ fn clone(run: &Run, args: Vec<OsString>) -> Run {
 }
 
 /// Resolves an abbreviated CID or a pin name to exactly one pin.
-async fn resolve_pin(session: &mut Session, text: &str, is_short: bool) -> Result<Cid, CommandError> {
-    let client = session.host().client.clone();
+async fn resolve_pin(host: &mut Host, text: &str, is_short: bool) -> Result<Cid, CommandError> {
+    let client = host.client.clone();
     let is_match = |pin: &Pin| if is_short { cid_begins(&pin.cid, text) } else { pin.options.name == text };
     let mut found: Vec<Cid> = Vec::new();
     let mut pins = client.every_pin(&match is_short {
@@ -115,7 +117,7 @@ async fn resolve_pin(session: &mut Session, text: &str, is_short: bool) -> Resul
         false => PinQuery { name: text.to_owned(), ..PinQuery::default() },
     });
     while let Some(pin) = pins.next().await {
-        let pin = session.track(pin)?;
+        let pin = host.track(pin)?;
         if is_match(&pin) {
             found.push(pin.cid);
         }
@@ -165,7 +167,9 @@ mod tests {
         for text in ["alpha", ids[0], &truncate_middle(ids[0], 13)] {
             assert_eq!(found(text).as_deref(), Ok(ids[0]), "{text}");
         }
-        let Err(CommandError::Usage(several)) = found("twin") else { panic!("an ambiguous name was accepted") };
+        let Err(CommandError::Usage(several)) = found("twin") else {
+            panic!("an ambiguous name was accepted")
+        };
         assert!(several.starts_with("2 peers are called twin; say which: 12D3"), "{several}");
         assert_eq!(
             found("alp"),

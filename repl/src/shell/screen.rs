@@ -119,8 +119,8 @@ impl Screen {
         matches!(self.to, Destination::Stdout) && self.is_terminal && !is_dumb
     }
 
-    /// Disables terminal echo until [`Screen::restore_echo`] is called, so that keys typed ahead do not appear in the output of
-    /// the running command.
+    /// Disables terminal echo until [`Screen::restore_echo`] is called, so that keys typed ahead do not appear in the
+    /// output of the running command.
     pub(crate) fn disable_echo(&self) {
         let Some(before) = tcgetattr(io::stdin()).ok().filter(|_| self.is_full_terminal()) else { return };
         let mut silent = before.clone();
@@ -152,7 +152,8 @@ impl Screen {
         }
     }
 
-    /// Replaces the spinner with a progress bar. Output is printed above the bar until [`Screen::clear_progress`] is called.
+    /// Replaces the spinner with a progress bar. Output is printed above the bar until [`Screen::clear_progress`] is
+    /// called.
     pub(crate) fn show_progress(&self, bar: &ProgressBar) {
         self.clear_progress();
         *self.bar.lock() = Some(bar.clone());

@@ -5,8 +5,8 @@ use std::io::Read as _;
 
 pub(crate) use cluster_compat::go::system::error_text as cause;
 
-use crate::shell::parse::MAX_LINE_BYTES;
 use crate::render::view::excerpt;
+use crate::shell::parse::MAX_LINE_BYTES;
 
 /// Reads a whole script file, so that it can be checked for syntax errors before any command runs.
 pub(crate) fn read(path: &str) -> Result<String, String> {

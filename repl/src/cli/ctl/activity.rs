@@ -3,9 +3,9 @@
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Activity, Waiting};
 
-use super::Request;
 use super::format::{Lines, Text, put, put_line};
 use super::output::{Failure, Output};
+use super::request::Request;
 use crate::answer::{Cell, Rows};
 use crate::render::view::span;
 

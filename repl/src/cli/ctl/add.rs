@@ -11,12 +11,12 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Serialize, Serializer};
 use tokio::io::BufReader;
 
-use super::files::{Files, FileOptions, Stdin};
+use super::files::{FileOptions, Files, Stdin};
 use super::format::{Lines, Text};
 use super::output::{Failure, Output};
 use super::pin::{POLL_INTERVAL, expire_at};
+use super::request::{Request, metadata};
 use super::wait::wait;
-use super::{Request, metadata};
 use crate::answer::Rows;
 
 /// Default value of the `--hash` flag.
@@ -138,9 +138,10 @@ pub(super) async fn add(request: &Request<'_>, output: &mut Output<'_>) -> Resul
         if let [cid] = awaited[..] {
             return wait(request, output, wait_for(cid).await).await.map(|_| ());
         }
-        let waits = stream::iter(awaited).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_WAITS, |cid| async move {
-            client.wait(wait_for(cid).await).await.map(|_| ())
-        });
+        let waits =
+            stream::iter(awaited).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_WAITS, |cid| async move {
+                client.wait(wait_for(cid).await).await.map(|_| ())
+            });
         waits.await?;
     }
     Ok(())

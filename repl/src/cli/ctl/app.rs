@@ -8,7 +8,7 @@ use cluster_compat::types::DEFAULT_SHARD_SIZE;
 use super::query::query_help;
 use super::{moves, query};
 use crate::cli::complete;
-use crate::cli::declare::{command, hidden};
+use crate::cli::declare::{command, group, hidden};
 use crate::cli::table::{App, Command, Flag};
 
 /// The ipfs-cluster version that ctl reports.
@@ -56,7 +56,11 @@ pub fn app() -> App {
                 [peers(), moves::peers_subcommands(), super::maintenance::commands()].concat(),
             ),
             add(),
-            group("pin", "Pin and unpin and list items in IPFS Cluster", [pin(), moves::pin_subcommands()].concat()),
+            group(
+                "pin",
+                "Pin and unpin and list items in IPFS Cluster",
+                [pin(), moves::pin_subcommands()].concat(),
+            ),
             status(),
             command(
                 "recover",
@@ -148,7 +152,7 @@ With --after it goes on where an earlier run has ended: each event has an id.
                 "[COMMAND]",
                 "An interactive console with all of these commands and more",
                 "\nThe same as ipfs-cluster-repl, for the same peer.\n",
-                crate::shell::catalog::script_flags(),
+                script_flags(),
             )),
             // These commands existed in old ipfs-cluster releases. They run their replacements.
             hidden(command(
@@ -170,8 +174,14 @@ With --after it goes on where an earlier run has ended: each event has an id.
     app
 }
 
-pub(super) fn group(name: &'static str, usage: &'static str, commands: Vec<Command>) -> Command {
-    Command { name, usage, commands, ..Command::default() }
+/// Declares the script flags that `ipfs-cluster-repl` and `ipfs-cluster-ctl shell` share.
+pub(crate) fn script_flags() -> Vec<Flag> {
+    vec![
+        Flag::string("c", "run these `COMMANDS` and leave", ""),
+        Flag::string("file, f", "run the commands of a `FILE` and leave; more arguments are $1, $2, …", ""),
+        Flag::bool("keep-going, k", "go on after a command that failed"),
+        Flag::bool("yes, y", "do what would otherwise be asked about"),
+    ]
 }
 
 fn local() -> Flag {

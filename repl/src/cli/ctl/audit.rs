@@ -4,9 +4,9 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{AuditPeer, AuditRow, PeerId};
 use futures::StreamExt as _;
 
-use super::Request;
 use super::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
+use super::request::Request;
 use crate::answer::{Cell, Rows};
 use crate::cli::exit;
 

@@ -8,8 +8,8 @@ use cluster_compat::file::AtomicFile;
 use cluster_compat::go::system::error_text;
 use futures::StreamExt as _;
 
-use super::Request;
 use super::output::{Failure, Output};
+use super::request::Request;
 use crate::cli::declare::{command, hidden};
 use crate::cli::table::Command;
 

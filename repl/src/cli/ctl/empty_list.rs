@@ -8,8 +8,8 @@ use std::time::Duration;
 use cluster_compat::types::Id;
 use futures::{StreamExt as _, stream};
 
-use super::Request;
 use super::output::{Failure, Output};
+use super::request::Request;
 use crate::answer::essence;
 use crate::cli::exit;
 

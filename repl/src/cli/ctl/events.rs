@@ -4,9 +4,9 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Event, EventFilter, EventKind, PeerId};
 use futures::{StreamExt as _, future};
 
-use super::Request;
 use super::format::{Lines, Text, put};
 use super::output::{Failure, Output};
+use super::request::Request;
 use crate::answer::{Cell, Rows};
 use crate::render::view::excerpt;
 
@@ -18,8 +18,9 @@ pub(super) async fn events(request: &Request<'_>, output: &mut Output<'_>) -> Re
     let after = match flag("after") {
         "" => None,
         text => {
-            let refused =
-                |_| Failure::new("reading --after", format!("\"{}\" is no id of an event", excerpt(text, 40)));
+            let refused = |_| {
+                Failure::new("reading --after", format!("\"{}\" is no id of an event", excerpt(text, 40)))
+            };
             Some(text.parse().map_err(refused)?)
         }
     };

@@ -77,7 +77,11 @@ enum Content {
 
 impl Files {
     /// Validates the arguments before anything is sent. Error messages match the Go implementation.
-    pub(super) async fn new(arguments: &[OsString], options: FileOptions, mut stdin: Stdin) -> Result<Self, String> {
+    pub(super) async fn new(
+        arguments: &[OsString],
+        options: FileOptions,
+        mut stdin: Stdin,
+    ) -> Result<Self, String> {
         let mut pending = Vec::with_capacity(arguments.len());
         for argument in arguments {
             pending.push(match argument.to_str() {
@@ -137,7 +141,8 @@ impl Files {
             let target = std::fs::read_link(&path).map_err(|error| io_error("readlink", &path, &error))?;
             EntryKind::Symlink(target.as_os_str().as_bytes().to_vec())
         } else if file_metadata.is_dir() {
-            let mut names = list(&path, self.options.hidden).map_err(|error| io_error("open", &path, &error))?;
+            let mut names =
+                list(&path, self.options.hidden).map_err(|error| io_error("open", &path, &error))?;
             names.sort_by(|a, b| b.cmp(a));
             self.pending.extend(names.into_iter().map(|entry| {
                 let name = [&name[..], b"/", entry.as_bytes()].concat();
@@ -167,7 +172,8 @@ impl Upload for Files {
         self.current = Content::None;
         match self.pending.pop() {
             None => {
-                if let (Some(bar), Ok(style)) = (&self.progress, ProgressStyle::with_template(SENT_TEMPLATE)) {
+                if let (Some(bar), Ok(style)) = (&self.progress, ProgressStyle::with_template(SENT_TEMPLATE))
+                {
                     bar.set_style(style);
                 }
                 Ok(None)
@@ -374,7 +380,10 @@ mod tests {
         let all = uploaded_entries(std::slice::from_ref(&top), FileOptions { hidden: true, ..options }).await;
         assert_eq!(all[1], "d/.hidden=h");
         // A hidden file or a symbolic link is uploaded if it is given as an argument.
-        assert_eq!(uploaded_entries(&[top.join(".hidden"), top.join("l")], options).await, [".hidden=h", "l->a"]);
+        assert_eq!(
+            uploaded_entries(&[top.join(".hidden"), top.join("l")], options).await,
+            [".hidden=h", "l->a"]
+        );
     }
 
     #[tokio::test]

@@ -28,8 +28,8 @@ pub trait Text {
     }
 }
 
-/// Text output. Everything that is appended has its control characters escaped, line feeds included, so names and errors
-/// can neither control a terminal nor forge a line. Only [`Lines::line`] and [`Lines::end_line`] end a line.
+/// A buffer for text output that escapes all control characters, including line feeds. Names and errors can therefore
+/// neither control a terminal nor forge a line. Only [`Lines::line`] and [`Lines::end_line`] end a line.
 #[derive(Default)]
 pub struct Lines(String);
 
@@ -68,7 +68,8 @@ macro_rules! put_line {
     ($out:expr, $($arg:tt)*) => { $out.line(format_args!($($arg)*)) };
 }
 
-pub(super) use {put, put_line};
+pub(super) use put;
+pub(super) use put_line;
 
 impl<T: Text> Text for Option<T> {
     fn text(&self, now: Time, out: &mut Lines) {

@@ -1,8 +1,12 @@
 //! The `health` commands (connectivity graph, metrics, alerts, bandwidth, Raft state) and `ipfs gc`.
 
+use std::io::Write as _;
+
+use cluster_compat::go::system::error_text;
+
 use super::graph::dot;
 use super::output::{Failure, Output};
-use super::{Request, write_file};
+use super::request::Request;
 
 /// Runs the `health graph` command.
 pub(super) async fn graph(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
@@ -40,4 +44,11 @@ pub(super) async fn raft(request: &Request<'_>, output: &mut Output<'_>) -> Resu
 /// Runs the `ipfs gc` command.
 pub(super) async fn gc(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
     output.show(&request.client.repo_gc(request.local()).await?)
+}
+
+/// Creates or truncates a file and writes `content` to it.
+fn write_file(path: &str, content: &[u8]) -> Result<(), Failure> {
+    std::fs::File::create(path)
+        .and_then(|mut file| file.write_all(content))
+        .map_err(|error| Failure::new("creating output file", format!("open {path}: {}", error_text(&error))))
 }

@@ -4,10 +4,10 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Maintenance, PinAtRisk};
 use futures::StreamExt as _;
 
-use super::Request;
 use super::format::{Lines, Text, put_line};
 use super::moves::peer;
 use super::output::{Failure, Output};
+use super::request::Request;
 use crate::answer::{Cell, Rows};
 use crate::cli::declare::{command, hidden};
 use crate::cli::exit;

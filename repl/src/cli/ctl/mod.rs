@@ -28,66 +28,26 @@ pub mod output;
 mod peers;
 mod pin;
 mod query;
-pub(crate) mod rows;
+mod request;
+mod rows;
 mod status;
 #[cfg(test)]
 mod tests;
 mod tokens;
 mod wait;
+pub(crate) mod why;
 
-use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::io::Write;
 use std::time::Duration;
 
 use cluster_compat::client::{Dialer, Options, RestClient};
-use cluster_compat::go::system::error_text;
 use cluster_compat::http::tls;
-use cluster_compat::types::{Cid, Multiaddr, multiaddr_peer, parse_cid, parse_multiaddr};
+use cluster_compat::types::{Multiaddr, multiaddr_peer, parse_multiaddr};
 
 pub use self::app::app;
+pub(crate) use self::app::script_flags;
 use self::output::{Failure, Output};
+use self::request::Request;
 use crate::cli::table::{Command, Run, Values};
-use crate::why::Report;
-
-/// The inputs of a ctl command: the API client, the parsed flags and the positional arguments.
-struct Request<'a> {
-    client: RestClient,
-    flags: &'a Values,
-    args: &'a [OsString],
-}
-
-impl Request<'_> {
-    /// Returns the positional argument at index `n`, or an empty string if there is none.
-    fn arg(&self, n: usize) -> String {
-        self.args.get(n).map(|arg| arg.to_string_lossy().into_owned()).unwrap_or_default()
-    }
-
-    /// Parses all positional arguments as CIDs.
-    fn cids(&self) -> Result<Vec<Cid>, Failure> {
-        (0..self.args.len()).map(|n| cid(&self.arg(n))).collect()
-    }
-
-    /// Returns whether the `--local` flag is set.
-    fn local(&self) -> bool {
-        self.flags.bool("local")
-    }
-}
-
-/// Parses the `key=value` pairs of the `--metadata` flag.
-fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
-    let split = |pair: &String| {
-        pair.split_once('=')
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .ok_or_else(|| Failure::new("parsing metadata", "metadata were not in the format key=value"))
-    };
-    pairs.iter().map(split).collect()
-}
-
-/// Parses a CID argument.
-fn cid(text: &str) -> Result<Cid, Failure> {
-    parse_cid(text).map_err(|error| Failure::new("parsing cid", error))
-}
 
 /// Runs a parsed ctl command against the peer that `client` connects to.
 pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>) -> Result<(), Failure> {
@@ -130,12 +90,7 @@ pub async fn run_command(client: RestClient, run: &Run, output: &mut Output<'_>)
         ["token", "revoke"] => tokens::revoke(&request, output).await,
         ["backup"] => backup::backup(&request, output).await,
         ["events"] => events::events(&request, output).await,
-        ["why"] => {
-            let cid = cid(&request.arg(0))?;
-            let why = cluster_compat::api::ClusterApi::why(&request.client, cid).await;
-            let why = why.map_err(|error| Failure::new("", error))?;
-            output.show(&Report { why, view: None })
-        }
+        ["why"] => why::why(&request, output).await,
         ["commands"] => output.raw(&commands()),
         _ => Err(Failure::new("", format!("{} does nothing yet", run.path.join(" ")))),
     }
@@ -236,11 +191,4 @@ fn commands() -> String {
     out.push_str(&app.name);
     out.push_str(" help\n");
     out
-}
-
-/// Creates or truncates a file and writes `content` to it.
-fn write_file(path: &str, content: &[u8]) -> Result<(), Failure> {
-    std::fs::File::create(path)
-        .and_then(|mut file| file.write_all(content))
-        .map_err(|error| Failure::new("creating output file", format!("open {path}: {}", error_text(&error))))
 }

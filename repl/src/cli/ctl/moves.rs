@@ -6,12 +6,11 @@ use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Drain, MoveProgress, PinMove};
 
-use super::app::group;
 use super::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
-use super::{Request, cid};
+use super::request::{Request, cid};
 use crate::answer::{Cell, Rows};
-use crate::cli::declare::{command, hidden};
+use crate::cli::declare::{command, group, hidden};
 use crate::cli::table::{Command, Flag};
 
 /// Names of the move and maintenance commands, which the Go implementation does not have.

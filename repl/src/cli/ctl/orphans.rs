@@ -4,9 +4,9 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::Orphan;
 use futures::{StreamExt as _, stream};
 
-use super::Request;
 use super::format::{Lines, Text, put};
 use super::output::{Failure, Output};
+use super::request::Request;
 use crate::answer::{Cell, Rows};
 
 /// Runs the `orphans ls` command.

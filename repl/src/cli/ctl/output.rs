@@ -121,7 +121,11 @@ impl<'a> Output<'a> {
     }
 
     /// Converts a response to the representations that the sink needs and sends it to the sink.
-    fn send_to_sink<T: Text + Serialize>(sink: &mut dyn Sink, answer: &T, is_alone: bool) -> Result<(), Failure> {
+    fn send_to_sink<T: Text + Serialize>(
+        sink: &mut dyn Sink,
+        answer: &T,
+        is_alone: bool,
+    ) -> Result<(), Failure> {
         let wants = sink.wants();
         let mut item = Answer { rows: answer.rows(is_alone && wants.cards), ..Answer::default() };
         if wants.text || item.rows.is_none() {

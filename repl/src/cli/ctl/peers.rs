@@ -2,8 +2,8 @@
 
 use cluster_compat::types::parse_peer_id;
 
-use super::Request;
 use super::output::{Failure, Output};
+use super::request::Request;
 
 /// Runs the `id` command.
 pub(super) async fn id(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {

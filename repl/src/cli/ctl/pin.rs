@@ -9,7 +9,8 @@ use cluster_compat::types::{
 };
 
 use super::output::{Failure, Output};
-use super::{Request, cid, metadata, query};
+use super::query;
+use super::request::{Request, cid, metadata};
 
 /// Delay before the first status request after a write, and the polling interval of `--wait`. Go: `main.go:42`.
 pub(super) const POLL_INTERVAL: StdDuration = StdDuration::from_secs(1);

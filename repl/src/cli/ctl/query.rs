@@ -6,8 +6,8 @@ use futures::stream;
 use serde::Serialize;
 
 use super::format::Text;
-use super::metadata;
 use super::output::{Failure, Output};
+use super::request::metadata;
 use crate::cli::table::{Flag, Values};
 
 /// Flags whose values are passed to the API unchanged.

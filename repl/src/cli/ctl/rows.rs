@@ -48,7 +48,7 @@ pub(super) fn id(id: &Id, is_alone: bool) -> Rows {
 }
 
 /// Formats the replication factor of a pin, for example `2`, `2 to 3` or `everywhere`.
-pub(crate) fn replication_factor(pin: &Pin) -> String {
+pub(super) fn replication_factor(pin: &Pin) -> String {
     let (min, max) = (pin.options.replication_factor_min, pin.options.replication_factor_max);
     match () {
         () if pin.is_pin_everywhere() => "everywhere".into(),
@@ -57,7 +57,7 @@ pub(crate) fn replication_factor(pin: &Pin) -> String {
     }
 }
 
-pub(crate) fn pin(pin: &Pin, is_alone: bool) -> Rows {
+pub(super) fn pin(pin: &Pin, is_alone: bool) -> Rows {
     let options = &pin.options;
     let allocations = pin.allocations.clone().unwrap_or_default();
     let peers = if pin.is_pin_everywhere() || allocations.is_empty() {

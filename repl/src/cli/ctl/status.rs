@@ -5,7 +5,8 @@ use cluster_compat::types::{PinTypes, TrackerStatus};
 use futures::StreamExt;
 
 use super::output::{Failure, Output};
-use super::{Request, cid, query, empty_list};
+use super::request::{Request, cid};
+use super::{empty_list, query};
 
 /// Runs the `status` command.
 pub(super) async fn status(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {

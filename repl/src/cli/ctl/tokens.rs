@@ -3,12 +3,11 @@
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{CreatedToken, Token, TokenRequest, token_id_of};
 
-use super::Request;
-use super::app::group;
 use super::format::{Lines, Text, put_line};
 use super::output::{Failure, Output};
+use super::request::Request;
 use crate::answer::{Cell, Rows};
-use crate::cli::declare::{command, hidden};
+use crate::cli::declare::{command, group, hidden};
 use crate::cli::table::{Command, Flag};
 
 /// Declares the `token` command and its subcommands.

@@ -8,8 +8,8 @@ use cluster_compat::client::{RestClient, Wait, WaitError};
 use cluster_compat::types::{Fetching, GlobalPinInfo, TrackerStatus};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::Request;
 use super::output::{Failure, Output};
+use super::request::Request;
 use crate::answer::essence;
 
 /// Redraw interval of the progress line.

@@ -5,10 +5,10 @@ use std::time::Duration;
 use cluster_compat::types::parse_multiaddr;
 use percent_encoding::percent_decode_str;
 
-use crate::shell::cache::Cache;
-use crate::shell::pipe::Pipe;
-use crate::session::{Address, CommandResult, CommandError, Host, Session};
 use crate::render::view::excerpt;
+use crate::shell::error::CommandError;
+use crate::shell::host::{Address, Connector, Host};
+use crate::shell::pipe::Pipe;
 
 /// Maximum number of peers that one session can be connected to.
 const MAX_HOSTS: usize = 100;
@@ -16,24 +16,30 @@ const MAX_HOSTS: usize = 100;
 /// REST API port to use if an address has none.
 const DEFAULT_PORT: u16 = 9094;
 
-pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> CommandResult {
+/// Runs the `connect` command and returns the index of the new connection in `hosts`.
+pub(crate) async fn run(
+    hosts: &mut Vec<Host>,
+    connector: &Connector,
+    args: &[&str],
+    pipe: &mut Pipe,
+) -> Result<usize, CommandError> {
     let (text, name) = match args {
         [text] => (*text, None),
         [text, "as", name] => (*text, Some((*name).to_owned())),
         _ => return Err(CommandError::Usage("what is needed is connect ADDRESS [as NAME]".into())),
     };
     let address = address(text).map_err(CommandError::Usage)?;
-    if session.hosts.len() >= MAX_HOSTS {
+    if hosts.len() >= MAX_HOSTS {
         return Err(CommandError::Message(format!("{MAX_HOSTS} peers are connected, which is the most")));
     }
-    let client = (session.connector)(address.clone()).await.map_err(CommandError::Message)?;
+    let client = connector(address.clone()).await.map_err(CommandError::Message)?;
     let id = client.id().await?;
-    rename_first_host(session).await;
-    let is_free = |name: &str| session.hosts.iter().all(|host| host.name != name);
+    rename_first_host(hosts).await;
+    let is_free = |name: &str| hosts.iter().all(|host| host.name != name);
     let name = name.unwrap_or_else(|| match to_host_name(&id.peername).as_str() {
-        "" | "all" => format!("peer{}", session.hosts.len()),
+        "" | "all" => format!("peer{}", hosts.len()),
         name if is_free(name) => name.to_owned(),
-        name => format!("{name}-{}", session.hosts.len() + 1),
+        name => format!("{name}-{}", hosts.len() + 1),
     });
     if name == "all" || name.is_empty() || name != to_host_name(&name) {
         let name = excerpt(&name, 40);
@@ -41,26 +47,20 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
             "\"{name}\" cannot be a name here: letters, digits, - _ . make one"
         )));
     }
-    let host = Host {
-        name: name.clone(),
-        address: address.multiaddress,
-        client,
-        cache: Cache::new(),
-        is_reachable: true,
-    };
+    let host = Host::new(name.clone(), address.multiaddress, client);
     // Reusing a name replaces the earlier connection.
-    match session.hosts.iter().position(|known| known.name == name) {
-        Some(at) => {
-            session.hosts[at] = host;
-            session.current = at;
+    let index = match hosts.iter().position(|other| other.name == name) {
+        Some(index) => {
+            hosts[index] = host;
+            index
         }
         None => {
-            session.hosts.push(host);
-            session.current = session.hosts.len() - 1;
+            hosts.push(host);
+            hosts.len() - 1
         }
-    }
+    };
     pipe.print_line(&format!("{name} is peer {}", id.id.map(|id| id.to_string()).unwrap_or_default()));
-    Ok(())
+    Ok(index)
 }
 
 /// Name of the session's first connection until a second one is added.
@@ -70,8 +70,8 @@ pub(crate) const FIRST_HOST_NAME: &str = "main";
 const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Renames the first connection after its peer, because the prompt shows names once there are two connections.
-async fn rename_first_host(session: &mut Session) {
-    let [first] = &mut session.hosts[..] else { return };
+async fn rename_first_host(hosts: &mut [Host]) {
+    let [first] = hosts else { return };
     if let Ok(Ok(id)) = tokio::time::timeout(NAME_TIMEOUT, first.client.id()).await {
         let name = to_host_name(&id.peername);
         if !name.is_empty() && name != "all" && first.name == FIRST_HOST_NAME {

@@ -10,9 +10,10 @@ use crate::cli::ctl::output::{Failure, Output};
 use crate::cli::ctl::run_command;
 use crate::cli::table::Run;
 use crate::shell::catalog;
+use crate::shell::error::CommandResult;
+use crate::shell::host::Host;
 use crate::shell::pipe::Pipe;
 use crate::shell::screen::Screen;
-use crate::session::{CommandResult, CommandError, Session};
 
 /// Maximum number of CIDs in one request, because servers accept only 4 KiB of URL.
 const MAX_CIDS: usize = 40;
@@ -20,80 +21,66 @@ const MAX_CIDS: usize = 40;
 /// Interval between status requests during `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-impl Session {
-    /// Runs a ctl command. Commands that accept one CID in ctl are run once for each CID given.
-    pub(crate) async fn ctl(&mut self, run: &Run, pipe: &mut Pipe) -> CommandResult {
-        let is_dry_run = catalog::supports_dry_run(&run.path) && run.flags.bool(catalog::DRY_RUN);
-        let (client, dry_run) = match is_dry_run {
-            true => {
-                let (client, dry_run) = self.host().client.rehearsing();
-                (client, Some(dry_run))
-            }
-            false => (self.host().client.clone(), None),
+/// Runs a ctl command. Commands that accept one CID in ctl are run once for each CID given.
+pub(crate) async fn run(host: &mut Host, screen: &Screen, run: &Run, pipe: &mut Pipe) -> CommandResult {
+    let is_dry_run = catalog::supports_dry_run(&run.path) && run.flags.bool(catalog::DRY_RUN);
+    let (client, dry_run) = match is_dry_run {
+        true => {
+            let (client, dry_run) = host.client.rehearsing();
+            (client, Some(dry_run))
+        }
+        false => (host.client.clone(), None),
+    };
+    if catalog::writes(&run.path) {
+        host.cache.invalidate();
+    }
+    let batch_size = match run.path[..] {
+        ["pin", "add" | "rm"] | ["recover"] => 1,
+        // The CIDs are sent in the URL, so they are split into batches. A final batch of one CID is avoided,
+        // because it would be displayed as a card.
+        ["status"] if run.args.len() % MAX_CIDS == 1 => MAX_CIDS - 1,
+        ["status"] => MAX_CIDS,
+        _ => usize::MAX,
+    };
+    let batches = run.args.chunks(batch_size);
+    let batches: Vec<_> = if run.args.is_empty() { vec![&run.args[..]] } else { batches.collect() };
+    screen.start_spinner();
+    for args in batches {
+        let batch = Run {
+            path: run.path.clone(),
+            globals: Default::default(),
+            flags: run.flags.clone(),
+            args: args.to_vec(),
         };
-        if catalog::writes(&run.path) {
-            self.host().cache.invalidate();
-        }
-        let batch_size = match run.path[..] {
-            ["pin", "add" | "rm"] | ["recover"] => 1,
-            // The CIDs are sent in the URL, so they are split into batches. A final batch of one CID is avoided,
-            // because it would be displayed as a card.
-            ["status"] if run.args.len() % MAX_CIDS == 1 => MAX_CIDS - 1,
-            ["status"] => MAX_CIDS,
-            _ => usize::MAX,
+        let mut output = Output::to(pipe);
+        let work = run_command(client.clone(), &batch, &mut output);
+        let result = match batch
+            .args
+            .first()
+            .filter(|_| batch.flags.bool("wait") && !is_dry_run)
+            .map(|arg| arg.to_string_lossy())
+        {
+            Some(arg) => tokio::select! {
+                biased;
+                result = work => result,
+                never = show_wait_progress(&client, screen, &arg) => match never {},
+            },
+            None => work.await,
         };
-        let batches = run.args.chunks(batch_size);
-        let batches: Vec<_> = if run.args.is_empty() { vec![&run.args[..]] } else { batches.collect() };
-        self.screen.start_spinner();
-        for args in batches {
-            let batch = Run {
-                path: run.path.clone(),
-                globals: Default::default(),
-                flags: run.flags.clone(),
-                args: args.to_vec(),
-            };
-            let mut output = Output::to(pipe);
-            let work = run_command(client.clone(), &batch, &mut output);
-            let result = match batch
-                .args
-                .first()
-                .filter(|_| batch.flags.bool("wait") && !is_dry_run)
-                .map(|arg| arg.to_string_lossy())
-            {
-                Some(arg) => tokio::select! {
-                    biased;
-                    result = work => result,
-                    never = show_wait_progress(&client, &self.screen, &arg) => match never {},
-                },
-                None => work.await,
-            };
-            if let Some(dry_run) = &dry_run {
-                let requests = dry_run.take();
-                if !requests.is_empty() {
-                    pipe.print_line(&requests.join("\n"));
-                    continue;
-                }
+        if let Some(dry_run) = &dry_run {
+            let requests = dry_run.take();
+            if !requests.is_empty() {
+                pipe.print_line(&requests.join("\n"));
+                continue;
             }
-            self.noticed(&result);
-            result?;
         }
-        if pipe.n_printed == 0 && !catalog::writes(&run.path) {
-            pipe.note("nothing");
-        }
-        Ok(())
+        host.is_reachable = !matches!(&result, Err(Failure::Call(error)) if error.code == 0);
+        result?;
     }
-
-    fn noticed(&mut self, result: &Result<(), Failure>) {
-        let current = self.current;
-        self.hosts[current].is_reachable = !matches!(result, Err(Failure::Call(error)) if error.code == 0);
+    if pipe.n_printed == 0 && !catalog::writes(&run.path) {
+        pipe.note("nothing");
     }
-
-    /// Records from the result of a request whether the peer is reachable, and converts the error.
-    pub(crate) fn track<T>(&mut self, result: cluster_compat::client::Result<T>) -> Result<T, CommandError> {
-        let current = self.current;
-        self.hosts[current].is_reachable = !matches!(&result, Err(error) if error.code == 0);
-        Ok(result?)
-    }
+    Ok(())
 }
 
 /// Keeps the spinner updated with the number of peers that have pinned the CID.

@@ -5,16 +5,18 @@ use cluster_compat::types::{GlobalPinInfo, parse_peer_id};
 use futures::StreamExt as _;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
-use crate::shell::guard::pluralize;
-use crate::shell::resolve::peer;
-use crate::shell::pipe::Pipe;
-use crate::session::{CommandResult, CommandError, Session};
 use crate::render::view::Names;
+use crate::shell::error::{CommandError, CommandResult};
+use crate::shell::guard::pluralize;
+use crate::shell::host::Host;
+use crate::shell::pipe::Pipe;
+use crate::shell::resolve::peer;
 
-pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> CommandResult {
+/// Runs the `diff` command.
+pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     let names = pipe.view().names.clone();
-    let client = session.host().client.clone();
-    let contacted = session.track(client.id().await)?.id;
+    let client = host.client.clone();
+    let contacted = host.track(client.id().await)?.id;
     let (first, second) = match args {
         [one, other] => (Some(peer(one, &names)?), peer(other, &names)?),
         [other] => (contacted, peer(other, &names)?),
@@ -32,7 +34,7 @@ pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -
     let (first, second) = (first.map(|id| id.to_string()).unwrap_or_default(), second.to_string());
     let mut n_differing = 0;
     while let Some(item) = items.next().await {
-        let info = session.track(item)?;
+        let info = host.track(item)?;
         let Some(rows) = difference(&info, &first, &second, &names) else { continue };
         n_differing += 1;
         let text = rows.rows.iter().map(|row| {

@@ -11,12 +11,13 @@ use regex::Regex;
 
 use crate::answer::{Answer, Cell, Rows, Sink as _};
 use crate::cli::table::Run;
+use crate::render::view::{excerpt, relative};
 use crate::shell::catalog::DRY_RUN;
-use crate::shell::guard;
+use crate::shell::error::{CommandError, CommandResult};
+use crate::shell::guard::{self, Confirmer};
+use crate::shell::host::Host;
 use crate::shell::parse::quote;
 use crate::shell::pipe::Pipe;
-use crate::session::{CommandResult, CommandError, Session};
-use crate::render::view::{excerpt, relative};
 
 /// Number of error groups after which errors with a new cause are counted under "other causes".
 const MAX_GROUPS: usize = 200;
@@ -40,29 +41,37 @@ pub(crate) struct ErrorGroup {
     cids: Vec<Cid>,
 }
 
-pub(crate) async fn run(session: &mut Session, run: &Run, args: &[&str], pipe: &mut Pipe) -> CommandResult {
+/// Runs the `errors` command. `groups` keeps the last listing, whose numbers `errors retry N` refers to.
+pub(crate) async fn run(
+    host: &mut Host,
+    groups: &mut Vec<ErrorGroup>,
+    confirmer: Confirmer<'_>,
+    run: &Run,
+    args: &[&str],
+    pipe: &mut Pipe,
+) -> CommandResult {
     match args {
         [] => {
-            session.groups = fetch_groups(session).await?;
-            show(&session.groups, pipe)?;
-            report_offline_peers(session, pipe).await;
+            *groups = fetch_groups(host).await?;
+            show(groups, pipe)?;
+            report_offline_peers(host, pipe).await;
             Ok(())
         }
         ["retry", which @ ..] if which.len() < 2 => {
-            retry(session, which.first().copied(), run.flags.bool(DRY_RUN), pipe).await
+            retry(host, groups, confirmer, which.first().copied(), run.flags.bool(DRY_RUN), pipe).await
         }
         _ => Err(CommandError::Usage("what is needed is errors [retry [N]]".into())),
     }
 }
 
 /// Fetches all failed pins and returns them in groups, largest group first.
-async fn fetch_groups(session: &mut Session) -> Result<Vec<ErrorGroup>, CommandError> {
-    let client = session.host().client.clone();
+async fn fetch_groups(host: &mut Host) -> Result<Vec<ErrorGroup>, CommandError> {
+    let client = host.client.clone();
     let mut groups: BTreeMap<(String, u64, String), ErrorGroup> = BTreeMap::new();
     let mut n_stored = 0;
     let mut items = client.status_all(&status_filter(FAILED), false);
     while let Some(item) = items.next().await {
-        let info = session.track(item)?;
+        let info = host.track(item)?;
         for (id, short) in info.peer_map.iter().filter(|(_, short)| short.status.0 & FAILED.0 != 0) {
             let peer = if short.peername.is_empty() { id } else { &short.peername };
             let mut key = (peer.clone(), short.status.0, cause(&short.error));
@@ -134,8 +143,8 @@ fn show(groups: &[ErrorGroup], pipe: &mut Pipe) -> CommandResult {
 }
 
 /// Reports the peers whose ping metric has expired. They are unreachable, so their errors are missing from the list.
-async fn report_offline_peers(session: &Session, pipe: &mut Pipe) {
-    let client = &session.host().client;
+async fn report_offline_peers(host: &Host, pipe: &mut Pipe) {
+    let client = &host.client;
     let (pings, alerts) = tokio::join!(client.metrics("ping"), client.alerts());
     let pings = pings.ok().flatten().unwrap_or_default();
     let mut reported = BTreeSet::new();
@@ -151,29 +160,37 @@ async fn report_offline_peers(session: &Session, pipe: &mut Pipe) {
 }
 
 /// Runs the `errors retry` command.
-async fn retry(session: &mut Session, which: Option<&str>, is_dry_run: bool, pipe: &mut Pipe) -> CommandResult {
-    if session.groups.is_empty() || which.is_none() {
-        session.groups = fetch_groups(session).await?;
+async fn retry(
+    host: &mut Host,
+    groups: &mut Vec<ErrorGroup>,
+    confirmer: Confirmer<'_>,
+    which: Option<&str>,
+    is_dry_run: bool,
+    pipe: &mut Pipe,
+) -> CommandResult {
+    if groups.is_empty() || which.is_none() {
+        *groups = fetch_groups(host).await?;
     }
-    let n_groups = session.groups.len();
-    let groups: Vec<&ErrorGroup> = match which {
-        None => session.groups.iter().collect(),
+    let n_groups = groups.len();
+    let selected: Vec<&ErrorGroup> = match which {
+        None => groups.iter().collect(),
         Some(text) => {
-            let group = text.parse::<usize>().ok().and_then(|n| session.groups.get(n.checked_sub(1)?));
+            let group = text.parse::<usize>().ok().and_then(|n| groups.get(n.checked_sub(1)?));
             let text = excerpt(text, 40);
-            let missing = || CommandError::Usage(format!("there is no group {text}; errors shows {n_groups}"));
+            let missing =
+                || CommandError::Usage(format!("there is no group {text}; errors shows {n_groups}"));
             vec![group.ok_or_else(missing)?]
         }
     };
-    let cids: BTreeSet<Cid> = groups.iter().flat_map(|group| group.cids.iter().copied()).collect();
+    let cids: BTreeSet<Cid> = selected.iter().flat_map(|group| group.cids.iter().copied()).collect();
     if cids.is_empty() {
         pipe.note("nothing has failed");
         return Ok(());
     }
     if which.is_none() && !is_dry_run {
-        guard::confirm(session, &format!("Try {} again", guard::pluralize(cids.len(), "pin")))?;
+        confirmer.confirm(&format!("Try {} again", guard::pluralize(cids.len(), "pin")))?;
     }
-    let client = session.host().client.clone();
+    let client = host.client.clone();
     if is_dry_run {
         let (client, dry_run) = client.rehearsing();
         for cid in cids {

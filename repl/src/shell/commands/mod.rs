@@ -9,3 +9,4 @@ mod refresh_trigger;
 pub(crate) mod settings;
 pub(crate) mod top;
 pub(crate) mod watch;
+pub(crate) mod why;

@@ -4,20 +4,22 @@ use std::time::Duration;
 
 use cluster_compat::api::ClusterApi;
 use cluster_compat::client::{Items, RestClient, status_filter};
+use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, Metric, Pin, PinQuery, WhyPeer, parse_cid};
 use futures::{Stream, StreamExt as _, stream};
 
 use crate::answer::{Answer, Sink as _};
 use crate::cli::ctl::format::{Lines, Text};
 use crate::cli::table::Run;
+use crate::render::view::{Names, excerpt};
 use crate::shell::catalog::DRY_RUN;
+use crate::shell::error::{CommandError, CommandResult, with_suggestion};
 use crate::shell::filter::{Filter, Subject};
 use crate::shell::guard;
-use crate::shell::help::with_suggestion;
+use crate::shell::host::Host;
 use crate::shell::parse::Word;
 use crate::shell::pipe::Pipe;
-use crate::session::{CommandResult, CommandError, Session};
-use crate::render::view::{Names, excerpt};
+use crate::shell::screen::Screen;
 
 /// Time without a new item after which buffered rows are printed.
 const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(120);
@@ -82,40 +84,42 @@ pub(crate) fn stages(words: &[Word]) -> Result<Vec<Vec<Word>>, String> {
 }
 
 /// Runs the `pins` command.
-pub(crate) async fn pins(session: &mut Session, words: &[Word], pipe: &mut Pipe) -> CommandResult {
+pub(crate) async fn pins(host: &mut Host, now: Time, words: &[Word], pipe: &mut Pipe) -> CommandResult {
     let query = query(words).map_err(CommandError::Usage)?;
-    let client = session.host().client.clone();
+    let client = host.client.clone();
     let names = pipe.view().names.clone();
-    let now = (session.clock)();
     if query.condition.is_empty() {
-        return print_scan(session, client.allocations("all"), pipe, &|_| true).await;
+        return print_scan(host, client.allocations("all"), pipe, &|_| true).await;
     }
     let filter = Filter::parse(query.condition).map_err(CommandError::Usage)?;
     if let Some(peer) = filter.unknown_peer(&names) {
-        return Err(CommandError::Usage(format!("there is no peer {}; peers shows who is there", excerpt(&peer, 60))));
+        return Err(CommandError::Usage(format!(
+            "there is no peer {}; peers shows who is there",
+            excerpt(&peer, 60)
+        )));
     }
     if filter.needs_status() {
-        return print_by_status(session, &client, &filter, &names, pipe).await;
+        return print_by_status(host, &client, &filter, &names, now, pipe).await;
     }
     let matches =
         |pin: &Pin| filter.matches(&Subject { cid: pin.cid, pin: Some(pin), info: None, names: &names, now });
     let queries = filter.queries(now, &names);
     if queries.is_empty() {
-        return print_scan(session, client.allocations("all"), pipe, &matches).await;
+        return print_scan(host, client.allocations("all"), pipe, &matches).await;
     }
     let pins = stream::iter(queries.into_iter().map(move |query| client.every_pin(&query))).flatten();
-    print_query_result(session, pins.boxed(), pipe, &matches).await
+    print_query_result(host, pins.boxed(), pipe, &matches).await
 }
 
 /// Prints the status of each pin that matches a filter on status or error text.
 async fn print_by_status(
-    session: &mut Session,
+    host: &mut Host,
     client: &RestClient,
     filter: &Filter,
     names: &Names,
+    now: Time,
     pipe: &mut Pipe,
 ) -> CommandResult {
-    let now = (session.clock)();
     let wanted = status_filter(filter.statuses());
     let needs_pin = filter.needs_pin();
     let items = match filter.query(now) {
@@ -139,7 +143,7 @@ async fn print_by_status(
     let mut items = Box::pin(with_pins.buffered(MAX_CONCURRENT_READS));
     let mut n_found = 0;
     while let Some(item) = next(&mut items, pipe).await? {
-        let Some((info, pin)) = session.track(item)? else { continue };
+        let Some((info, pin)) = host.track(item)? else { continue };
         let Some(cid) = info.cid else { continue };
         let subject = Subject { cid, pin: pin.as_ref(), info: Some(&info), names, now };
         if filter.matches(&subject) {
@@ -177,38 +181,38 @@ pub(crate) fn show<T: Text + serde::Serialize>(answer: &T, pipe: &mut Pipe) -> C
 
 /// Prints the matching pins from a full scan, followed by the numbers of matching and scanned pins.
 async fn print_scan(
-    session: &mut Session,
+    host: &mut Host,
     items: Items<Pin>,
     pipe: &mut Pipe,
     matches: &(dyn Fn(&Pin) -> bool + Sync),
 ) -> CommandResult {
-    let (n_found, n_seen) = print_matches(session, items, pipe, matches).await?;
+    let (n_found, n_seen) = print_matches(host, items, pipe, matches).await?;
     footer(pipe, n_found, Some(n_seen));
     Ok(())
 }
 
 /// Prints the matching pins from an index query, followed by their number.
 async fn print_query_result(
-    session: &mut Session,
+    host: &mut Host,
     items: Items<Pin>,
     pipe: &mut Pipe,
     matches: &(dyn Fn(&Pin) -> bool + Sync),
 ) -> CommandResult {
-    let (n_found, _) = print_matches(session, items, pipe, matches).await?;
+    let (n_found, _) = print_matches(host, items, pipe, matches).await?;
     footer(pipe, n_found, None);
     Ok(())
 }
 
 /// Prints the matching pins. Returns the numbers of matching and scanned pins.
 async fn print_matches(
-    session: &mut Session,
+    host: &mut Host,
     mut items: Items<Pin>,
     pipe: &mut Pipe,
     matches: &(dyn Fn(&Pin) -> bool + Sync),
 ) -> Result<(u64, u64), CommandError> {
     let (mut n_found, mut n_seen) = (0, 0);
     while let Some(item) = next(&mut items, pipe).await? {
-        let pin = session.track(item)?;
+        let pin = host.track(item)?;
         n_seen += 1;
         if matches(&pin) {
             n_found += 1;
@@ -228,12 +232,12 @@ fn footer(pipe: &mut Pipe, n_found: u64, n_seen: Option<u64>) {
 }
 
 /// Runs the `find` command.
-pub(crate) async fn find(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> CommandResult {
+pub(crate) async fn find(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> CommandResult {
     let text = args.join(" ");
     if text.is_empty() {
         return Err(CommandError::Usage("what is needed is find TEXT".into()));
     }
-    let client = session.host().client.clone();
+    let client = host.client.clone();
     if let Ok(cid) = parse_cid(&text) {
         return match client.allocation(cid).await {
             Ok(pin) => show(&pin, pipe),
@@ -245,35 +249,43 @@ pub(crate) async fn find(session: &mut Session, args: &[&str], pipe: &mut Pipe) 
         };
     }
     let query = PinQuery { text, ..PinQuery::default() };
-    print_query_result(session, client.every_pin(&query), pipe, &|_| true).await
+    print_query_result(host, client.every_pin(&query), pipe, &|_| true).await
 }
 
 /// Waits until the metrics of the pin's offline peers have expired. Until then, the allocator would choose those peers
 /// again.
-async fn wait_for_metric_expiry(session: &Session, client: &RestClient, cid: Cid) -> CommandResult {
-    session.screen.start_spinner();
+async fn wait_for_metric_expiry(screen: &Screen, client: &RestClient, cid: Cid) -> CommandResult {
+    screen.start_spinner();
     loop {
-        let why =
-            ClusterApi::why(client, cid).await.map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
+        let why = ClusterApi::why(client, cid)
+            .await
+            .map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
         let counts = |peer: &&WhyPeer| {
             let is_its_metric = |metric: &Metric| metric.peer == Some(peer.peer) && metric.name != "ping";
             peer.allocated && !peer.member && why.metrics.iter().any(is_its_metric)
         };
         let Some(offline) = why.peers.iter().find(counts) else { return Ok(()) };
-        let name = if offline.peername.is_empty() { offline.peer.to_string() } else { offline.peername.clone() };
-        session.screen.set_status(&format!("until the figures of {name} have run out"));
+        let name =
+            if offline.peername.is_empty() { offline.peer.to_string() } else { offline.peername.clone() };
+        screen.set_status(&format!("until the figures of {name} have run out"));
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
 /// Runs the `repin` command, which pins each CID again with its current options so that missing replicas are
 /// reallocated.
-pub(crate) async fn repin(session: &mut Session, run: &Run, args: &[&str], pipe: &mut Pipe) -> CommandResult {
+pub(crate) async fn repin(
+    host: &mut Host,
+    screen: &Screen,
+    run: &Run,
+    args: &[&str],
+    pipe: &mut Pipe,
+) -> CommandResult {
     if args.is_empty() {
         return Err(CommandError::Usage("what is needed is repin CID".into()));
     }
     guard::check_arguments(run)?;
-    let client = session.host().client.clone();
+    let client = host.client.clone();
     let (writer, dry_run) = match run.flags.bool(DRY_RUN) {
         true => {
             let (writer, dry_run) = client.rehearsing();
@@ -282,9 +294,9 @@ pub(crate) async fn repin(session: &mut Session, run: &Run, args: &[&str], pipe:
         false => (client.clone(), None),
     };
     for cid in args.iter().filter_map(|text| parse_cid(text).ok()) {
-        let stored = session.track(client.allocation(cid).await)?;
+        let stored = host.track(client.allocation(cid).await)?;
         if dry_run.is_none() {
-            wait_for_metric_expiry(session, &client, cid).await?;
+            wait_for_metric_expiry(screen, &client, cid).await?;
         }
         let written = writer.pin(cid, &stored.options).await;
         match &dry_run {

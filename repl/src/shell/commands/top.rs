@@ -22,9 +22,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::escape::clean;
-use crate::shell::cache::names;
-use crate::session::{CommandResult, CommandError, Session};
 use crate::render::view::{Tone, relative, width};
+use crate::shell::cache::names;
+use crate::shell::error::{CommandError, CommandResult};
+use crate::shell::screen::Screen;
 
 /// Interval between polls of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -195,13 +196,13 @@ impl Drop for TerminalGuard {
     }
 }
 
-pub(crate) async fn run(session: &mut Session) -> CommandResult {
-    if !session.screen.is_full_terminal() || !std::io::stdin().is_terminal() {
+/// Runs the `top` command until the user exits it.
+pub(crate) async fn run(client: RestClient, screen: &Screen) -> CommandResult {
+    if !screen.is_full_terminal() || !std::io::stdin().is_terminal() {
         return Err(CommandError::Message(
             "top needs a terminal; health metrics and errors print the same figures".into(),
         ));
     }
-    let client = session.host().client.clone();
     let (tx, rx) = watch::channel(Sample::default());
     let mut poller = JoinSet::new();
     poller.spawn(async move {
@@ -209,7 +210,9 @@ pub(crate) async fn run(session: &mut Session) -> CommandResult {
             match sample(&client).await {
                 Ok(sample) => drop(tx.send_replace(sample)),
                 // Keep the last successful result on the screen, and add the error.
-                Err(error) => tx.send_modify(|sample| sample.failure = Some(crate::shell::help::describe_call_error(&error))),
+                Err(error) => tx.send_modify(|sample| {
+                    sample.failure = Some(crate::shell::error::describe_call_error(&error))
+                }),
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -222,7 +225,7 @@ pub(crate) async fn run(session: &mut Session) -> CommandResult {
         if !controls.is_paused {
             shown = rx.borrow().clone();
         }
-        let drawn = terminal.draw(|frame| draw(frame, &shown, &controls, session.screen.colour));
+        let drawn = terminal.draw(|frame| draw(frame, &shown, &controls, screen.colour));
         drawn.map_err(|error| CommandError::Message(format!("top: {error}")))?;
         // This call blocks the thread, while the polling task continues on the runtime's worker threads.
         let key = event::poll(KEY_TIMEOUT).and_then(|has_event| has_event.then(event::read).transpose());
@@ -317,8 +320,11 @@ fn draw(frame: &mut Frame<'_>, sample: &Sample, controls: &Controls, colour: boo
     let keys = if controls.is_typing {
         format!("/{}", clean(&controls.filter))
     } else {
-        let filter =
-            if controls.filter.is_empty() { String::new() } else { format!(" ({})", clean(&controls.filter)) };
+        let filter = if controls.filter.is_empty() {
+            String::new()
+        } else {
+            format!(" ({})", clean(&controls.filter))
+        };
         format!("s sort: {}   / filter{filter}   space stop   q leave", SORT_COLUMNS[controls.order])
     };
     frame.render_widget(Line::styled(keys, paint(Tone::Faint)), bottom);

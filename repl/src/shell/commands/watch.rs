@@ -2,9 +2,12 @@
 
 use std::collections::HashSet;
 use std::io::Write as _;
+use std::ops::ControlFlow;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use cluster_compat::client::RestClient;
+use cluster_compat::go::time::Time;
 use cluster_compat::types::TrackerStatus;
 use crossterm::terminal::{
     Clear, ClearType, DisableLineWrap, EnableLineWrap, EnterAlternateScreen, LeaveAlternateScreen,
@@ -15,12 +18,12 @@ use regex::Regex;
 use crate::answer::Sink as _;
 use crate::cli::table::Run;
 use crate::escape::clean;
+use crate::render::view::{View, excerpt, truncate};
 use crate::shell::commands::refresh_trigger::RefreshTrigger;
+use crate::shell::error::{CommandError, CommandResult};
 use crate::shell::parse::{Statement, Word};
 use crate::shell::pipe::{Format, Pipe, PipeArgs};
-use crate::shell::screen::{Screen, contents};
-use crate::session::{CommandResult, CommandError, Session};
-use crate::render::view::{excerpt, truncate};
+use crate::shell::screen::Screen;
 
 /// Minimum interval between runs of the watched command.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
@@ -47,84 +50,135 @@ impl Drop for AlternateScreen {
 
 fn parse_duration(name: &str, text: &str) -> Result<Duration, CommandError> {
     let span = cluster_compat::go::time::Duration::parse(text).map(|span| span.to_std()).map_err(|_| {
-        CommandError::Usage(format!("watch: \"{}\" is no span for --{name}: 500ms, 2s, 1m are", excerpt(text, 40)))
+        CommandError::Usage(format!(
+            "watch: \"{}\" is no span for --{name}: 500ms, 2s, 1m are",
+            excerpt(text, 40)
+        ))
     })?;
     Ok(span)
 }
 
-/// Runs a statement that starts with `watch`.
-pub(crate) async fn run(session: &mut Session, run: &Run, statement: &Statement) -> CommandResult {
-    let every = parse_duration("every", run.flags.string("every"))?.max(MIN_INTERVAL);
-    let timeout = match run.flags.string("timeout") {
-        "" => None,
-        text => Some(parse_duration("timeout", text)?),
-    };
-    let until = Some(run.flags.string("until")).filter(|until| !until.is_empty());
-    if run.args.is_empty() {
-        return Err(CommandError::Usage("what is needed is watch COMMAND, as in watch peers".into()));
-    }
-    let words = watched_words(&statement.words, run);
-    let repeated = Statement { words: words.clone(), program: None, redirect: None, ..statement.clone() };
-    let mut pipe = match statement.program.is_some() || statement.redirect.is_some() {
-        true => Some(Pipe::new(PipeArgs {
-            stages: &[],
-            program: statement.program.as_deref(),
-            redirect: statement.redirect.as_ref(),
-            format: Format::Table,
-            view: session.view(false).await,
-            screen: &session.screen,
-            clock: session.clock,
-        })?),
-        false => None,
-    };
-    let is_full_terminal = session.screen.is_full_terminal() && pipe.is_none();
-    let mut alternate = if is_full_terminal { AlternateScreen::enter(&session.screen) } else { None };
-    let mut trigger = RefreshTrigger::of(&session.host().client);
-    let started_at = Instant::now();
-    let mut before: Option<String> = None;
-    let title: String = words.iter().map(Word::to_string).collect::<Vec<_>>().join(" ");
-    let outcome = loop {
-        let (text, done) = once(session, &repeated).await;
-        if let Err(fault @ (CommandError::Usage(_) | CommandError::Exit)) = done {
-            break Err(fault);
-        }
-        let is_satisfied = until.is_some_and(|until| done.is_ok() && satisfies_until(&text, until));
-        let shown = match &done {
-            Err(CommandError::Message(cause)) => format!("{text}{}\n", clean(cause)),
-            _ => text,
+/// The parts of the session that a [`Watch`] needs.
+pub(crate) struct WatchArgs<'a> {
+    pub(crate) client: &'a RestClient,
+    pub(crate) screen: &'a Screen,
+    pub(crate) view: View,
+    pub(crate) clock: fn() -> Time,
+}
+
+/// A running `watch` command. The caller runs [`Watch::statement`] and passes each result to [`Watch::step`].
+pub(crate) struct Watch {
+    /// The watched command with its pipeline stages, but without the final program or redirection.
+    pub(crate) statement: Statement,
+    interval: Duration,
+    timeout: Option<Duration>,
+    until: Option<String>,
+    screen: Screen,
+    /// Set if the output is redrawn in place on a terminal.
+    alternate: Option<AlternateScreen>,
+    /// Set if the output goes to a file or an external program.
+    pipe: Option<Pipe>,
+    trigger: RefreshTrigger,
+    started_at: Instant,
+    /// The output of the previous run.
+    previous: Option<String>,
+}
+
+impl Watch {
+    /// Parses a statement that starts with `watch` and opens the destination of its output.
+    pub(crate) fn start(run: &Run, statement: &Statement, args: WatchArgs<'_>) -> Result<Self, CommandError> {
+        let WatchArgs { client, screen, view, clock } = args;
+        let interval = parse_duration("every", run.flags.string("every"))?.max(MIN_INTERVAL);
+        let timeout = match run.flags.string("timeout") {
+            "" => None,
+            text => Some(parse_duration("timeout", text)?),
         };
-        if let Some(AlternateScreen(_, last)) = &mut alternate {
-            draw(&session.screen, &title, &shown, before.as_deref());
-            last.clone_from(&shown);
-        } else if before.as_deref() != Some(&shown) {
-            let is_open = match &mut pipe {
-                Some(pipe) => pipe.print_line(&shown) && pipe.idle(),
-                None => session.screen.print(&shown),
-            };
-            if !is_open {
-                break Err(CommandError::OutputClosed);
-            }
+        let until = Some(run.flags.string("until")).filter(|until| !until.is_empty()).map(str::to_owned);
+        if run.args.is_empty() {
+            return Err(CommandError::Usage("what is needed is watch COMMAND, as in watch peers".into()));
         }
-        before = Some(shown);
-        if is_satisfied {
-            break Ok(());
-        }
-        match timeout {
-            Some(timeout) if started_at.elapsed() + every > timeout => {
-                let Some(until) = until else { break Ok(()) };
-                break Err(CommandError::Message(format!(
-                    "watch: {} was not seen within {timeout:?}",
-                    excerpt(until, 60)
-                )));
-            }
-            _ => trigger.wait(every).await,
-        }
-    };
-    drop(alternate);
-    if let Some(pipe) = pipe {
-        pipe.finish().map_err(CommandError::Message)?;
+        let pipe = match statement.program.is_some() || statement.redirect.is_some() {
+            true => Some(Pipe::new(PipeArgs {
+                stages: &[],
+                program: statement.program.as_deref(),
+                redirect: statement.redirect.as_ref(),
+                format: Format::Table,
+                view,
+                screen,
+                clock,
+            })?),
+            false => None,
+        };
+        let redraws = screen.is_full_terminal() && pipe.is_none();
+        let words = watched_words(&statement.words, run);
+        Ok(Self {
+            statement: Statement { words, program: None, redirect: None, ..statement.clone() },
+            interval,
+            timeout,
+            until,
+            screen: screen.clone(),
+            alternate: if redraws { AlternateScreen::enter(screen) } else { None },
+            pipe,
+            trigger: RefreshTrigger::subscribe(client),
+            started_at: Instant::now(),
+            previous: None,
+        })
     }
-    outcome
+
+    /// Displays the output and result of one run, then waits until the next run is due. Returns `Break` with the
+    /// outcome of `watch` if there is no next run.
+    pub(crate) async fn step(&mut self, output: String, result: CommandResult) -> ControlFlow<CommandResult> {
+        if let Err(error @ (CommandError::Usage(_) | CommandError::Exit)) = result {
+            return ControlFlow::Break(Err(error));
+        }
+        let is_satisfied =
+            self.until.as_ref().is_some_and(|until| result.is_ok() && satisfies_until(&output, until));
+        let output = match &result {
+            Err(CommandError::Message(cause)) => format!("{output}{}\n", clean(cause)),
+            _ => output,
+        };
+        if !self.display(output) {
+            return ControlFlow::Break(Err(CommandError::OutputClosed));
+        }
+        if is_satisfied {
+            return ControlFlow::Break(Ok(()));
+        }
+        if let Some(timeout) =
+            self.timeout.filter(|timeout| self.started_at.elapsed() + self.interval > *timeout)
+        {
+            let Some(until) = &self.until else { return ControlFlow::Break(Ok(())) };
+            let message = format!("watch: {} was not seen within {timeout:?}", excerpt(until, 60));
+            return ControlFlow::Break(Err(CommandError::Message(message)));
+        }
+        self.trigger.wait(self.interval).await;
+        ControlFlow::Continue(())
+    }
+
+    /// Restores the terminal and closes the output file or program.
+    pub(crate) fn finish(self) -> CommandResult {
+        drop(self.alternate);
+        if let Some(pipe) = self.pipe {
+            pipe.finish().map_err(CommandError::Message)?;
+        }
+        Ok(())
+    }
+
+    /// Redraws the terminal, or else prints the output if it has changed. Returns `false` if the output is closed.
+    fn display(&mut self, output: String) -> bool {
+        let mut is_open = true;
+        if let Some(AlternateScreen(_, last)) = &mut self.alternate {
+            let title = self.statement.words.iter().map(Word::to_string).collect::<Vec<_>>().join(" ");
+            draw(&self.screen, &title, &output, self.previous.as_deref());
+            last.clone_from(&output);
+        } else if self.previous.as_deref() != Some(&output) {
+            is_open = match &mut self.pipe {
+                Some(pipe) => pipe.print_line(&output) && pipe.idle(),
+                None => self.screen.print(&output),
+            };
+        }
+        self.previous = Some(output);
+        is_open
+    }
 }
 
 /// Returns the words of the watched command, with their quoting preserved and the flags of `watch` removed.
@@ -135,15 +189,6 @@ fn watched_words(words: &[Word], run: &Run) -> Vec<Word> {
         rest.find(|word| word.to_string() == text)
     });
     args.cloned().collect()
-}
-
-/// Runs a statement once and captures its output.
-async fn once(session: &mut Session, statement: &Statement) -> (String, CommandResult) {
-    let (screen, memory) = session.screen.captured();
-    let before = std::mem::replace(&mut session.screen, screen);
-    let done = Box::pin(session.command(statement, &statement.words)).await;
-    session.screen = before;
-    (contents(&memory), done)
 }
 
 /// Returns whether the output satisfies `--until`. If `until` names a status, all peers must have that status.

@@ -3,9 +3,9 @@
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{NameMatch, PinQuery};
 
-use super::{Field, Filter, Node, Op, Comparison, Value};
-use crate::shell::resolve;
+use super::{Comparison, Field, Filter, Node, Op, Value};
 use crate::render::view::Names;
+use crate::shell::resolve;
 
 impl Filter {
     /// Returns an index query whose result includes every match of the filter, or `None` if all pins must be read.

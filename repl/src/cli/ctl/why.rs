@@ -9,15 +9,15 @@ use std::sync::Arc;
 use cluster_compat::api::ClusterApi;
 use cluster_compat::go::size;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Metric, PeerId, Pin, PinType, TrackerStatus, Why, WhyPeer, parse_cid};
+use cluster_compat::types::{Metric, PeerId, Pin, PinType, TrackerStatus, Why, WhyPeer};
 use serde::{Serialize, Serializer};
 
+use super::format::{Lines, Text};
+use super::output::{Failure, Output};
+use super::request::{Request, cid};
+use super::rows::replication_factor;
 use crate::answer::{Cell, Rows, essence};
-use crate::cli::ctl::format::{Lines, Text};
-use crate::cli::ctl::rows::replication_factor;
 use crate::escape::clean;
-use crate::shell::pipe::Pipe;
-use crate::session::{CommandResult, CommandError, Session};
 use crate::render::table::{Table, wrap};
 use crate::render::view::{Tone, View, excerpt, relative, span};
 
@@ -33,34 +33,11 @@ const MAX_VALUES: usize = 8;
 /// Width of the report if the output is not a terminal.
 const PLAIN_WIDTH: usize = 100;
 
-pub(crate) async fn run(session: &mut Session, args: &[&str], pipe: &mut Pipe) -> CommandResult {
-    if args.is_empty() {
-        return Err(CommandError::Usage("what is needed is why CID".into()));
-    }
-    for text in args {
-        one(session, text, pipe).await?;
-    }
-    Ok(())
-}
-
-async fn one(session: &mut Session, text: &str, pipe: &mut Pipe) -> CommandResult {
-    let cid = parse_cid(text).map_err(|cause| {
-        let cause = cause.trim_start_matches("invalid cid: ").to_owned();
-        CommandError::Usage(format!("why: \"{}\" is no CID: {cause}; find searches by name", excerpt(text, 60)))
-    })?;
-    let client = session.host().client.clone();
-    let why = ClusterApi::why(&client, cid).await;
-    let current = session.current;
-    session.hosts[current].is_reachable = !matches!(&why, Err(error) if error.message.contains("dial "));
-    let why = why.map_err(|error| CommandError::Message(crate::shell::help::with_suggestion(&error.message)))?;
-    if pipe.accepts_reports() {
-        let page = match pipe.has_stages() {
-            true => lines(&why, &View { colour: false, ..pipe.view().clone() }, usize::MAX),
-            false => page(&why, pipe.view()),
-        };
-        return if pipe.page(&page, why.cid) { Ok(()) } else { Err(CommandError::OutputClosed) };
-    }
-    crate::shell::commands::pins::show(&Report { why, view: Some(pipe.view().clone()) }, pipe)
+/// Runs the `why` command.
+pub(super) async fn why(request: &Request<'_>, output: &mut Output<'_>) -> Result<(), Failure> {
+    let cid = cid(&request.arg(0))?;
+    let why = ClusterApi::why(&request.client, cid).await.map_err(|error| Failure::new("", error))?;
+    output.show(&Report { why, view: None })
 }
 
 /// The `why` report as an output item.
@@ -94,7 +71,7 @@ pub(crate) fn page(why: &Why, view: &View) -> String {
 }
 
 /// Renders the report, wrapped at `width` columns.
-fn lines(why: &Why, view: &View, width: usize) -> String {
+pub(crate) fn lines(why: &Why, view: &View, width: usize) -> String {
     let mut names = HashMap::clone(&view.names);
     let named = why.peers.iter().filter(|peer| !peer.peername.is_empty());
     names.extend(named.map(|peer| (peer.peer, peer.peername.clone())));

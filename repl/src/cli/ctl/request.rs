@@ -1,0 +1,49 @@
+//! The inputs of a ctl command, and parsers for the arguments that several commands share.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+
+use cluster_compat::client::RestClient;
+use cluster_compat::types::{Cid, parse_cid};
+
+use super::output::Failure;
+use crate::cli::table::Values;
+
+/// The inputs of a ctl command: the API client, the parsed flags and the positional arguments.
+pub(super) struct Request<'a> {
+    pub(super) client: RestClient,
+    pub(super) flags: &'a Values,
+    pub(super) args: &'a [OsString],
+}
+
+impl Request<'_> {
+    /// Returns the positional argument at index `n`, or an empty string if there is none.
+    pub(super) fn arg(&self, n: usize) -> String {
+        self.args.get(n).map(|arg| arg.to_string_lossy().into_owned()).unwrap_or_default()
+    }
+
+    /// Parses all positional arguments as CIDs.
+    pub(super) fn cids(&self) -> Result<Vec<Cid>, Failure> {
+        (0..self.args.len()).map(|n| cid(&self.arg(n))).collect()
+    }
+
+    /// Returns whether the `--local` flag is set.
+    pub(super) fn local(&self) -> bool {
+        self.flags.bool("local")
+    }
+}
+
+/// Parses the `key=value` pairs of the `--metadata` flag.
+pub(super) fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let split = |pair: &String| {
+        pair.split_once('=')
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .ok_or_else(|| Failure::new("parsing metadata", "metadata were not in the format key=value"))
+    };
+    pairs.iter().map(split).collect()
+}
+
+/// Parses a CID argument.
+pub(super) fn cid(text: &str) -> Result<Cid, Failure> {
+    parse_cid(text).map_err(|error| Failure::new("parsing cid", error))
+}

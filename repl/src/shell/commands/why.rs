@@ -1,0 +1,44 @@
+//! The shell's `why` command, which prints ctl's report for several CIDs, in colour and fitted to the terminal.
+
+use cluster_compat::api::ClusterApi;
+use cluster_compat::types::parse_cid;
+
+use super::pins::show;
+use crate::cli::ctl::why::{Report, lines, page};
+use crate::render::view::{View, excerpt};
+use crate::shell::error::{CommandError, CommandResult, with_suggestion};
+use crate::shell::host::Host;
+use crate::shell::pipe::Pipe;
+
+/// Runs the `why` command.
+pub(crate) async fn run(host: &mut Host, args: &[&str], pipe: &mut Pipe) -> CommandResult {
+    if args.is_empty() {
+        return Err(CommandError::Usage("what is needed is why CID".into()));
+    }
+    for text in args {
+        explain(host, text, pipe).await?;
+    }
+    Ok(())
+}
+
+async fn explain(host: &mut Host, text: &str, pipe: &mut Pipe) -> CommandResult {
+    let cid = parse_cid(text).map_err(|cause| {
+        let cause = cause.trim_start_matches("invalid cid: ").to_owned();
+        CommandError::Usage(format!(
+            "why: \"{}\" is no CID: {cause}; find searches by name",
+            excerpt(text, 60)
+        ))
+    })?;
+    let client = host.client.clone();
+    let why = ClusterApi::why(&client, cid).await;
+    host.is_reachable = !matches!(&why, Err(error) if error.message.contains("dial "));
+    let why = why.map_err(|error| CommandError::Message(with_suggestion(&error.message)))?;
+    if pipe.accepts_reports() {
+        let page = match pipe.has_stages() {
+            true => lines(&why, &View { colour: false, ..pipe.view().clone() }, usize::MAX),
+            false => page(&why, pipe.view()),
+        };
+        return if pipe.page(&page, why.cid) { Ok(()) } else { Err(CommandError::OutputClosed) };
+    }
+    show(&Report { why, view: Some(pipe.view().clone()) }, pipe)
+}

@@ -1,0 +1,95 @@
+//! Errors of shell commands, and the conversion of API errors to messages that suggest a next step.
+
+use cluster_compat::client;
+
+use crate::answer::essence;
+use crate::cli::ctl::output::Failure;
+
+/// The reason why a shell command ended early.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum CommandError {
+    /// The command failed with this message for the user (exit code 1).
+    Message(String),
+    /// The command has a syntax error or names something that does not exist (exit code 2).
+    Usage(String),
+    /// The consumer of the output accepts no more, as with `| head` or a broken pipe.
+    OutputClosed,
+    /// The user asked to exit the shell.
+    Exit,
+}
+
+impl From<client::Error> for CommandError {
+    fn from(error: client::Error) -> Self {
+        Self::Message(describe_call_error(&error))
+    }
+}
+
+impl From<Failure> for CommandError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Gone => Self::OutputClosed,
+            Failure::Call(error) => error.into(),
+            Failure::Line(failure) => {
+                let line = failure.line.strip_prefix("error ").unwrap_or(&failure.line);
+                Self::Message(with_suggestion(line.strip_prefix(": ").unwrap_or(line)))
+            }
+        }
+    }
+}
+
+/// The result of a shell command.
+pub(crate) type CommandResult = Result<(), CommandError>;
+
+/// Formats the error of a failed API call, with a suggestion for what to try next.
+pub(crate) fn describe_call_error(error: &client::Error) -> String {
+    match error.code {
+        401 => "the peer wants credentials: --basic-auth USER:PASSWORD, or --token".to_owned(),
+        0 if !error.message.contains("\": dial ") => {
+            format!("the peer cannot be reached: {}; is it running?", essence(&error.message))
+        }
+        _ => with_suggestion(&error.message),
+    }
+}
+
+/// Appends a suggestion for what to try next to a recognized error message.
+pub(crate) fn with_suggestion(message: &str) -> String {
+    // Example input: `Get "http://127.0.0.1:9094/id": dial tcp 127.0.0.1:9094: connect: connection refused`.
+    if let Some((_, cause)) = message.split_once("\": dial ") {
+        let cause = cause.strip_prefix("tcp ").or(cause.strip_prefix("unix ")).unwrap_or(cause);
+        let cause = cause.replace(": connect: ", ": ");
+        return format!("the peer cannot be reached at {cause}; is it running?");
+    }
+    let next = match message {
+        "pin is not part of the pinset" => "; find TEXT searches by name",
+        _ if message.starts_with("not enough peers to allocate") => "; peers shows who is there",
+        _ if message.ends_with("Recursive option is not set") => "; add -r takes folders",
+        _ if message.contains("follower mode") => "; ask a peer that may write",
+        _ if message.ends_with("EOF") => "; the peer has ended the connection",
+        _ => "",
+    };
+    match message.strip_suffix('.') {
+        Some(message) if !next.is_empty() => format!("{message}{next}"),
+        _ => format!("{message}{next}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_suggest_what_to_try() {
+        let refused =
+            "Get \"http://127.0.0.1:9094/id\": dial tcp 127.0.0.1:9094: connect: connection refused";
+        assert_eq!(
+            with_suggestion(refused),
+            "the peer cannot be reached at 127.0.0.1:9094: connection refused; is it running?"
+        );
+        assert_eq!(with_suggestion("no"), "no");
+        let reset = "Get \"http://127.0.0.1:1/id\": connection reset by peer".to_owned();
+        assert_eq!(
+            describe_call_error(&client::Error { code: 0, message: reset }),
+            "the peer cannot be reached: connection reset by peer; is it running?"
+        );
+    }
+}

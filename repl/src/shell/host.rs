@@ -1,0 +1,47 @@
+//! Connections to the REST APIs of peers.
+
+use std::sync::Arc;
+
+use cluster_compat::client::{self, RestClient};
+use futures::future::BoxFuture;
+
+use super::cache::Cache;
+use super::error::CommandError;
+
+/// A function that creates an API client for an address.
+pub type Connector = Arc<dyn Fn(Address) -> BoxFuture<'static, Result<RestClient, String>> + Send + Sync>;
+
+/// The address of a peer's REST API, parsed from the argument of `connect`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Address {
+    /// The address as a multiaddress.
+    pub multiaddress: String,
+    /// Whether to use HTTPS. `None` leaves the choice to the program's flags.
+    pub https: Option<bool>,
+    /// The `user:password` credentials from the URL, if any.
+    pub credentials: Option<String>,
+}
+
+/// A connection to a peer's REST API.
+pub(crate) struct Host {
+    pub(crate) name: String,
+    /// The address for display, without credentials.
+    pub(crate) address: String,
+    pub(crate) client: RestClient,
+    pub(crate) cache: Cache,
+    /// Whether the peer responded to the last request.
+    pub(crate) is_reachable: bool,
+}
+
+impl Host {
+    /// Creates a connection that is assumed to be reachable until a request fails.
+    pub(crate) fn new(name: String, address: String, client: RestClient) -> Self {
+        Self { name, address, client, cache: Cache::new(), is_reachable: true }
+    }
+
+    /// Records from the result of a request whether the peer is reachable, and converts the error.
+    pub(crate) fn track<T>(&mut self, result: client::Result<T>) -> Result<T, CommandError> {
+        self.is_reachable = !matches!(&result, Err(error) if error.code == 0);
+        Ok(result?)
+    }
+}
