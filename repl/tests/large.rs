@@ -19,8 +19,8 @@ const N_PINS: u64 = 50_000;
 /// Limit on the shell's peak resident memory, regardless of the number of pins.
 const MAX_KIB: u64 = 50 * 1024;
 
-#[test]
-fn the_program_that_lists() {
+/// In the child process, runs the shell and exits. In the parent process, returns immediately.
+fn run_shell_if_child() {
     let Ok(host) = std::env::var(SHELL_HOST_VAR) else { return };
     let env = |name: &str| std::env::var(name).ok();
     let dialer = |_| Dialer::new(|_| Box::pin(async { Err("nobody".into()) }));
@@ -58,6 +58,7 @@ fn serve_request(stream: TcpStream, n_pins: u64) -> std::io::Result<()> {
 
 #[test]
 fn large_list_is_streamed_in_bounded_memory() {
+    run_shell_if_child();
     let n_pins = std::env::var("PINS").map_or(N_PINS, |n| n.parse().unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -68,7 +69,7 @@ fn large_list_is_streamed_in_bounded_memory() {
     });
     let started_at = Instant::now();
     let mut shell = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "the_program_that_lists", "--nocapture", "--quiet"])
+        .args(["--exact", "large_list_is_streamed_in_bounded_memory", "--nocapture", "--quiet"])
         .env(SHELL_HOST_VAR, format!("/ip4/127.0.0.1/tcp/{port}"))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

@@ -28,8 +28,11 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 const CID: &str = "QmZULkCELmmk5XNfCgTnCyFgAVxBRBXyDHGGMVoLFLiXEN";
 
-#[test]
-fn the_program_in_the_terminal() {
+/// The test that a child process is told to run. It calls [`run_shell_if_child`] before anything else.
+const CHILD_ENTRY_TEST: &str = "shell_works_on_a_dumb_terminal";
+
+/// In a child process started by [`Terminal::start`], runs the shell and exits. Otherwise returns immediately.
+fn run_shell_if_child() {
     let Ok(host) = std::env::var(SHELL_HOST_VAR) else { return };
     let env = |name: &str| std::env::var(name).ok();
     let dialer = |_| Dialer::new(|_| Box::pin(async { Err("nobody".into()) }));
@@ -58,7 +61,7 @@ impl Terminal {
         let pair = native_pty_system().openpty(size(100, 30)).unwrap();
         let state = tempfile::tempdir().unwrap();
         let mut command = CommandBuilder::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "the_program_in_the_terminal", "--nocapture", "--quiet"]);
+        command.args(["--exact", CHILD_ENTRY_TEST, "--nocapture", "--quiet"]);
         command.env(SHELL_HOST_VAR, host.to_string());
         command.env("TERM", term);
         command.env("XDG_STATE_HOME", state.path());
@@ -260,9 +263,12 @@ async fn large_paste_asks_once_and_shell_survives_a_peer_restart() {
     terminal.exit();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn shell_works_on_a_dumb_terminal() {
-    let (host, _guard) = serve(&cluster_with_pin(), &any_port()).await;
+/// This test is synchronous because it is the [`CHILD_ENTRY_TEST`], and the shell cannot start inside a runtime.
+#[test]
+fn shell_works_on_a_dumb_terminal() {
+    run_shell_if_child();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let (host, _guard) = runtime.block_on(async { serve(&cluster_with_pin(), &any_port()).await });
     let mut terminal = Terminal::start(&host, "dumb");
     terminal.wait_for_text("cluster>");
     terminal.press("status\r");
