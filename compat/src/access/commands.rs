@@ -38,21 +38,22 @@ const COMMANDS: [(Scope, &str); 4] = [
     ),
 ];
 
-/// The declared commands, such as `pin/add`, with the scope that each needs.
+/// Returns each declared Kubo RPC command, such as `pin/add`, with the scope that it requires.
 pub fn rpc_commands() -> impl Iterator<Item = (&'static str, Scope)> {
     COMMANDS
         .into_iter()
         .flat_map(|(scope, commands)| commands.split(' ').map(move |command| (command, scope)))
 }
 
-/// The scope that is declared for a command.
+/// Returns the scope that a Kubo RPC command requires, or `None` if the command is not declared.
 pub fn command_scope(command: &str) -> Option<Scope> {
     rpc_commands().find(|(known, _)| *known == command).map(|(_, scope)| scope)
 }
 
-/// What a request to Kubo's RPC needs. Every path that is not declared needs `admin`.
+/// Returns the permission that a Kubo RPC request requires. Undeclared paths require the `admin` scope.
 pub fn rpc_permission(request: &Request) -> Permission {
-    // Only a browser's preflight is public. A proxy in front of this one asks by OPTIONS whether its client is allowed.
+    // Only a CORS preflight is public. Other OPTIONS requests are authorised, because a downstream proxy sends them to
+    // check its client's credentials.
     let has = |name| request.headers().contains_key(name);
     if request.method() == Method::OPTIONS
         && has(ORIGIN)
@@ -63,7 +64,8 @@ pub fn rpc_permission(request: &Request) -> Permission {
     }
     let path = mux::lossy(&mux::decoded_path(request.uri()));
     let scope = path.strip_prefix("/api/v0/").and_then(|command| {
-        // These commands take their argument from the path too. After any other, a further segment may be a subcommand.
+        // `pin/add`, `pin/rm` and `pin/ls` accept their argument as a final path segment. After any other command, an
+        // extra segment may be a subcommand, which must not inherit the scope.
         let parent = command.rsplit_once('/').map(|(parent, _)| parent);
         command_scope(
             parent.filter(|parent| matches!(*parent, "pin/add" | "pin/rm" | "pin/ls")).unwrap_or(command),
@@ -72,7 +74,7 @@ pub fn rpc_permission(request: &Request) -> Permission {
     Permission::Needs(scope.unwrap_or(Scope::Admin))
 }
 
-/// A refusal as Kubo sends it: 403 and a line of text, which Kubo's clients show.
+/// Builds the response to a refused request in Kubo's format: status 403 and one line of text.
 pub fn rpc_refusal(refusal: &Refusal) -> Response {
     let message = match refusal {
         Refusal::Missing | Refusal::WrongPassword | Refusal::BadToken | Refusal::WrongPath => {

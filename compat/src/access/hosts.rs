@@ -13,7 +13,7 @@ use super::{Refusal, Reject};
 use crate::go::quote::quote;
 use crate::http::conn::{Handler, PeerAddr, Request};
 
-/// Refuses entries that no `Host` header can match.
+/// Validates `allowed_hosts`: returns an error for an entry that no `Host` header can match.
 pub(crate) fn check_allowed_hosts(section: &str, hosts: &[String]) -> Result<(), String> {
     let is_valid = |host: &str| {
         let name = host.strip_prefix("*.").unwrap_or(host);
@@ -28,7 +28,7 @@ pub(crate) fn check_allowed_hosts(section: &str, hosts: &[String]) -> Result<(),
     }
 }
 
-/// Refuses requests over TCP that name another host. An empty list allows every host.
+/// Wraps `handler` to refuse TCP requests whose host is not in `allowed`. An empty list allows every host.
 pub(crate) fn host_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler {
     if allowed.is_empty() {
         return handler;
@@ -51,7 +51,8 @@ fn requested_host(request: &Request) -> String {
     String::from_utf8_lossy(host.unwrap_or_default()).to_ascii_lowercase()
 }
 
-/// An entry without a port matches every port. Browsers always name a host, so a request without one is allowed.
+/// Checks a request's host against `allowed`. An entry without a port matches every port. An empty host is allowed,
+/// because browsers always send one.
 fn is_allowed(host: &str, allowed: &[String]) -> bool {
     let Ok(authority) = host.parse::<Authority>() else { return host.is_empty() };
     let name = authority.host().trim_end_matches('.');

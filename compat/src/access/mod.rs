@@ -6,10 +6,11 @@
 //!                           401              403
 //! ```
 //!
-//! - An API gives its [`Guard`] a function from requests to the [`Permission`] that they need. No handler is reached
-//!   without it, and a request that matches no route needs a permission too.
-//! - An API without credentials lets anonymous callers do everything. A scoped token is checked and limited even there.
-//! - Secrets are compared by their digests, so the time of a response reveals nothing about them.
+//! - Each API gives its [`Guard`] a function that maps a request to the [`Permission`] it requires. The guard runs
+//!   before routing, so a request that matches no route is checked too.
+//! - An API without configured credentials gives anonymous callers full access. Even on such an API, a request that
+//!   presents a scoped token is limited to the token's scope.
+//! - Secrets are compared by digest and in constant time, to prevent timing attacks.
 
 mod commands;
 mod hosts;
@@ -35,21 +36,21 @@ use crate::http::mux;
 use crate::http::respond::Response;
 use crate::types::{Scope, TOKEN_PREFIX};
 
-/// What a route needs.
+/// The permission that a route requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Permission {
-    /// Nothing: health checks and CORS preflights.
+    /// No credentials are required. Used for health checks and CORS preflights.
     Public,
-    /// A token with at least this scope, or the API's own credentials.
+    /// The caller needs a token with at least this scope, or credentials from the API's configuration.
     Needs(Scope),
 }
 
-/// Who has sent a request. The guard adds it to the extensions of the requests that it has checked.
+/// The authenticated sender of a request. [`Guard`] stores it in the extensions of each request that it has checked.
 #[derive(Clone)]
 pub enum Caller {
-    /// Nobody in particular, on an API without credentials.
+    /// A caller without valid credentials, on an API that requires none.
     Anonymous,
-    /// A user of `basic_auth_credentials`, by password or JWT.
+    /// A user listed in `basic_auth_credentials`, authenticated by password or JWT.
     User(User),
     /// The holder of a configured secret.
     Secret(Arc<Secret>),
@@ -58,12 +59,12 @@ pub enum Caller {
 }
 
 impl Caller {
-    /// The caller of a request, if it has shown credentials.
+    /// Returns the caller of a request, or `None` if the request is anonymous.
     pub fn of(request: &Request) -> Option<&Self> {
         request.extensions().get().filter(|caller| !matches!(caller, Self::Anonymous))
     }
 
-    /// The peer that handles a request: one that acts for its token, or else `api` itself.
+    /// Returns the [`ClusterApi`] that should handle a request: the session of its scoped token, or else `api`.
     pub fn api_for(request: &Request, api: &Arc<dyn ClusterApi>) -> Arc<dyn ClusterApi> {
         match Self::of(request) {
             Some(Self::Token(session)) => Arc::clone(&session.api),
@@ -71,7 +72,7 @@ impl Caller {
         }
     }
 
-    /// Records in the events that a request may change something, if it came with a scoped token.
+    /// Records a mutating request in the event log if the request was made with a scoped token.
     pub(crate) fn record_write(request: &Request) {
         if let Some(Self::Token(session)) = Self::of(request) {
             session.api.record_write(&format!("{} {}", request.method(), redact(request.uri().path())));
@@ -89,7 +90,7 @@ impl Caller {
         }
     }
 
-    /// The name in the access log. The Go implementation logs none for the users of passwords.
+    /// Returns the caller's name for the access log. Password users get none, as in the Go implementation.
     fn logged_name(&self) -> Option<LoggedUser> {
         match self {
             Self::Anonymous | Self::User(_) => None,
@@ -99,7 +100,7 @@ impl Caller {
     }
 }
 
-/// A configured `Authorization` header and the paths that it opens, as in Kubo's `API.Authorizations`.
+/// A configured `Authorization` header value and the path prefixes it may access, as in Kubo's `API.Authorizations`.
 pub struct Secret {
     name: String,
     digest: [u8; 32],
@@ -107,12 +108,13 @@ pub struct Secret {
 }
 
 impl Secret {
-    /// The secret that clients send as the header value `header`.
+    /// Creates a secret that matches requests whose `Authorization` value is exactly `header`.
     pub fn new(name: &str, header: &str, path_prefixes: Vec<String>) -> Self {
         Self { name: name.to_owned(), digest: Sha256::digest(header).into(), path_prefixes }
     }
 
-    /// The `api_token` of the embedded node, as a bearer token and as the password of basic authentication.
+    /// Returns the secrets that accept the embedded node's `api_token`, as a bearer token or as a basic-auth password.
+    /// An empty token gives no secrets.
     pub fn of_api_token(token: &str) -> Vec<Self> {
         use base64::prelude::{BASE64_STANDARD, Engine as _};
         let basic = |text: String| format!("Basic {}", BASE64_STANDARD.encode(text));
@@ -121,32 +123,33 @@ impl Secret {
         headers.map(|header| Self::new("api_token", header, vec![String::new()])).collect()
     }
 
-    /// Like Kubo, every secret may ask for the version, because the `ipfs` command does that first.
+    /// Returns whether the secret may access `path`. As in Kubo, every secret may access `/api/v0/version`, because the
+    /// `ipfs` command requests it first.
     fn allows(&self, path: &[u8]) -> bool {
         path == b"/api/v0/version"
             || self.path_prefixes.iter().any(|prefix| path.starts_with(prefix.as_bytes()))
     }
 }
 
-/// Why a request is refused.
+/// The reason why authentication or authorisation of a request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// It has no credentials.
+    /// The request has no credentials.
     Missing,
-    /// Its user name or password is wrong.
+    /// The user name or password is wrong.
     WrongPassword,
-    /// Its bearer token is neither a valid JWT nor a configured secret.
+    /// The bearer token is neither a valid JWT nor a configured secret.
     BadToken,
-    /// Its scoped token is not valid, for this reason.
+    /// The scoped token is invalid, for the given reason.
     BadScopedToken(String),
-    /// Its secret does not open this path.
+    /// The secret is valid but may not access the requested path.
     WrongPath,
-    /// It is not allowed, for this reason.
+    /// The request is forbidden, for the given reason.
     Forbidden(String),
 }
 
 impl Refusal {
-    /// The status and the message.
+    /// Returns the HTTP status and the error message for the client.
     pub(crate) fn status_and_message(&self) -> (StatusCode, String) {
         let unauthorized = |reason: &str| (StatusCode::UNAUTHORIZED, format!("unauthorized: {reason}"));
         let forbidden = |reason: &str| (StatusCode::FORBIDDEN, format!("forbidden: {reason}"));
@@ -161,10 +164,10 @@ impl Refusal {
     }
 }
 
-/// Makes the response to a refusal, in the format of an API.
+/// A function that turns a [`Refusal`] into a response in an API's error format.
 pub type Reject = Arc<dyn Fn(Refusal) -> Response + Send + Sync>;
 
-/// The credentials that an API accepts. The default accepts anonymous callers and no tokens.
+/// Middleware that authenticates and authorises requests. The default accepts anonymous callers and no tokens.
 #[derive(Default)]
 pub struct Guard {
     passwords: Option<Arc<Credentials>>,
@@ -174,31 +177,32 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Accepts these users and their JWTs. With `Some`, anonymous callers are refused.
+    /// Accepts the users in `passwords`, by password or JWT. If it is `Some`, anonymous callers are refused.
     #[must_use]
     pub fn with_passwords(self, passwords: Option<Credentials>) -> Self {
         Self { passwords: passwords.map(Arc::new), ..self }
     }
 
-    /// Accepts these secrets too. If there is one, anonymous callers are refused.
+    /// Adds accepted secrets. If the guard has at least one secret, anonymous callers are refused.
     #[must_use]
     pub fn with_secrets(mut self, secrets: impl IntoIterator<Item = Secret>) -> Self {
         self.secrets.extend(secrets.into_iter().map(Arc::new));
         self
     }
 
-    /// Accepts the scoped tokens of a cluster. With `is_required`, anonymous callers are refused.
+    /// Accepts the scoped tokens of `cluster`. If `is_required` is true, anonymous callers are refused.
     #[must_use]
     pub fn with_tokens(self, cluster: Option<Arc<dyn ClusterApi>>, is_required: bool) -> Self {
         Self { cluster, requires_token: is_required, ..self }
     }
 
-    /// Whether anonymous callers may do everything.
+    /// Returns whether anonymous callers have full access.
     pub fn is_open(&self) -> bool {
         self.passwords.is_none() && self.secrets.is_empty() && !self.requires_token
     }
 
-    /// Passes a request to `handler` if its caller has the permission that `permission_of` returns.
+    /// Wraps `handler` so that it only receives requests whose caller has the permission that `permission_of` returns.
+    /// Other requests get the response that `reject` builds.
     pub fn layer(
         self,
         handler: Handler,
@@ -236,7 +240,7 @@ impl Guard {
         })
     }
 
-    /// The caller that the first `Authorization` header stands for.
+    /// Identifies the caller from the first `Authorization` header.
     async fn authenticate(&self, headers: &HeaderMap) -> Result<Caller, Refusal> {
         let line = headers.get(AUTHORIZATION).map_or(&b""[..], HeaderValue::as_bytes);
         let digest = Sha256::digest(line);

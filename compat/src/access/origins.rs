@@ -1,7 +1,8 @@
 //! Protection against cross-site request forgery.
 //!
-//! CORS only hides responses: a browser sends a simple POST to another origin without asking. tower-http's [`CsrfLayer`]
-//! refuses such a request by its `Sec-Fetch-Site` and `Origin` headers, as Go's `net/http.CrossOriginProtection` does.
+//! CORS only hides responses: a browser sends a simple cross-origin POST without a preflight. tower-http's
+//! [`CsrfLayer`] detects such a request by its `Sec-Fetch-Site` and `Origin` headers, as Go's
+//! `net/http.CrossOriginProtection` does.
 
 use std::convert::Infallible;
 
@@ -32,12 +33,12 @@ pub(crate) fn refuse_cross_origin_writes(request: &Request, cors: &Cors) -> Resu
     )))
 }
 
-/// Whether these are the headers of a browser's request from another origin, whatever its method is.
+/// Returns whether the headers belong to a browser's cross-origin request, regardless of the request's method.
 pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
     if !headers.contains_key(ORIGIN) && !headers.contains_key("sec-fetch-site") {
         return false;
     }
-    // The layer is asked about a POST, because it lets every GET pass and the IPFS proxy accepts writes by GET.
+    // The probe request is a POST because `CsrfLayer` allows every GET, and the IPFS proxy accepts writes by GET.
     let mut probe = http::Request::new(());
     *probe.method_mut() = Method::POST;
     *probe.headers_mut() = headers.clone();

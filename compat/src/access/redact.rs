@@ -7,7 +7,7 @@ use crate::types::TOKEN_PREFIX;
 /// The `ipfs` command repeats its `--api-auth` option in the query of every request.
 const API_AUTH: &str = "api-auth=";
 
-/// The text with `REDACTED` in place of each scoped token and each value of `api-auth`.
+/// Returns the request target with each scoped token and each `api-auth` value replaced by `REDACTED`.
 pub fn redact(target: &str) -> Cow<'_, str> {
     let mut text = Cow::Borrowed(target);
     for marker in [API_AUTH, TOKEN_PREFIX] {

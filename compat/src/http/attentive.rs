@@ -1,9 +1,10 @@
-//! A connection that is read on after nothing more can be written.
+//! A client stream that keeps reading after a write has failed.
 //!
-//! A server may answer a request before it has read it, and go: the disk is full, a path is wrong. Writing fails then,
-//! while the answer waits to be read. So a failed write is kept back until the other side's answer has been read.
+//! A server may respond and close the connection before it has read the whole request, for example if its disk is full.
+//! The client's write then fails while the response is still unread, so the write error is deferred: it is reported
+//! only if no response arrives.
 //!
-//! It also notes that something was received, and names both ends in errors of the system, as Go does.
+//! The stream also records whether any bytes were received, and adds both socket addresses to I/O errors, as Go does.
 
 use std::io;
 use std::pin::Pin;
@@ -15,38 +16,38 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::go::system::error_text;
 
-/// See the module.
+/// A stream wrapper that defers write errors so that a server's early response can still be read.
 #[derive(Debug)]
 pub struct Attentive<S> {
     stream: S,
     written: Written,
     has_received: Arc<AtomicBool>,
-    /// `tcp 127.0.0.1:1->127.0.0.1:2`; empty where the ends have no names.
+    /// Socket addresses for error messages, as in `tcp 127.0.0.1:1->127.0.0.1:2`. Empty if they are unknown.
     ends: String,
 }
 
 #[derive(Debug)]
 enum Written {
-    /// All is well.
+    /// No write has failed.
     Open,
-    /// Nothing has come since writing failed.
+    /// A write has failed, and no bytes have been received since.
     Lost(io::Error),
-    /// Something has come since.
+    /// A write has failed, and a later read has consumed the deferred error.
     Answered,
 }
 
 impl<S> Attentive<S> {
-    /// The same stream, listened to until its end.
+    /// Wraps `stream`. Error messages do not include socket addresses.
     pub fn new(stream: S) -> Self {
         Self::between(stream, String::new())
     }
 
-    /// The same, whose errors name the two ends.
+    /// Wraps `stream` and includes the socket addresses `ends` in error messages.
     pub(super) fn between(stream: S, ends: String) -> Self {
         Self { stream, written: Written::Open, has_received: Arc::default(), ends }
     }
 
-    /// Set when bytes arrive; the reader of an answer resets it first.
+    /// Returns a flag that is set when bytes arrive. The caller clears it before each request.
     pub(super) fn has_received(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.has_received)
     }
@@ -69,7 +70,7 @@ impl<S: AsyncWrite + Unpin> Attentive<S> {
         write: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         if !matches!(self.written, Written::Open) {
-            // reading wakes the task, and ends the connection
+            // No waker is needed here: the pending read wakes the task and ends the connection.
             return Poll::Pending;
         }
         match write(Pin::new(&mut self.stream), cx) {

@@ -1,8 +1,8 @@
-//! Who may ask: user names with passwords, or tokens signed with them. (Go: `api/common/api.go`, `authHandler`)
+//! Basic authentication and JWTs. (Go: `api/common/api.go`, `authHandler`)
 //!
-//! A token is a JWT whose issuer is a user and whose HMAC key is that user's password. Everything golang-jwt 4.5
-//! takes is taken here and nothing else. Names and passwords are compared by their digests and in constant time,
-//! each time with all of them, so that no caller learns from the time of an answer how far a guess went.
+//! A JWT's issuer is a user name, and its HMAC key is that user's password. This module accepts exactly the tokens that
+//! golang-jwt 4.5 accepts. To prevent timing attacks, names and passwords are compared by digest, in constant time, and
+//! always against every configured user.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,16 +29,16 @@ use crate::access::{Guard, Permission, Refusal, Reject};
 use crate::go::json;
 use crate::types::Scope;
 
-/// Challenges, as the reference sends them.
+/// The `WWW-Authenticate` challenge for basic authentication, as the Go implementation sends it.
 pub(crate) const BASIC: HeaderValue = HeaderValue::from_static("Basic realm=\"Restricted IPFS Cluster API\"");
 const BEARER: HeaderValue = HeaderValue::from_static("Bearer realm=\"Restricted IPFS Cluster API\"");
 const BAD_TOKEN: HeaderValue =
     HeaderValue::from_static("Bearer realm=\"Restricted IPFS Cluster API\", error=\"invalid_token\"");
 
-/// The head of the tokens that are given out.
+/// The header of the JWTs that this module issues.
 const TOKEN_HEAD: &[u8] = br#"{"alg":"HS256","typ":"JWT"}"#;
 
-/// Go's decoders do not look at the bits behind the last byte.
+/// Base64 settings that ignore non-zero trailing bits, as Go's decoders do.
 const LENIENT: GeneralPurposeConfig = PAD.with_decode_allow_trailing_bits(true);
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(
@@ -46,10 +46,10 @@ const URL_SAFE: GeneralPurpose = GeneralPurpose::new(
     LENIENT.with_encode_padding(false).with_decode_padding_mode(DecodePaddingMode::RequireNone),
 );
 
-/// The error document of an API, which also logs the refusal.
+/// A function that builds an API's error body from a status and a message. It also logs the error.
 pub type Document = fn(StatusCode, &str) -> Bytes;
 
-/// Users and passwords of an API.
+/// The user names and passwords that an API accepts.
 pub struct Credentials {
     passwords: BTreeMap<String, String>,
     digests: Vec<(Vec<u8>, Vec<u8>)>,
@@ -57,12 +57,12 @@ pub struct Credentials {
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // passwords have no place in a log
+        // Passwords are left out so that they never reach a log.
         f.debug_struct("Credentials").field("n_users", &self.passwords.len()).finish_non_exhaustive()
     }
 }
 
-/// The user of a request that was let through (an extension of requests).
+/// An authenticated user, stored in the extensions of the request.
 #[derive(Debug, Clone)]
 pub struct User {
     name: String,
@@ -70,7 +70,7 @@ pub struct User {
 }
 
 impl User {
-    /// The token of this user: the same at any time, and valid until the password changes.
+    /// Returns a JWT for this user. The token is deterministic and stays valid until the password changes.
     pub fn token(&self) -> String {
         let claims = match self.name.as_str() {
             "" => b"{}".to_vec(),
@@ -83,7 +83,7 @@ impl User {
     }
 }
 
-/// The answer of `POST /token`: a token of the user who asks. Without credentials there are no users.
+/// Builds the response to `POST /token`: a JWT for the requesting user. Returns `None` if the request has no [`User`].
 pub fn token(request: &Request) -> Option<Response> {
     #[derive(Serialize)]
     struct Token {
@@ -94,14 +94,14 @@ pub fn token(request: &Request) -> Option<Response> {
 }
 
 impl Credentials {
-    /// From the `basic_auth_credentials` of a section.
+    /// Creates credentials from a map of user names to passwords, such as `basic_auth_credentials`.
     pub fn new(passwords: BTreeMap<String, String>) -> Self {
         let digests = passwords.iter().map(|(user, password)| (digest(user), digest(password))).collect();
         Self { passwords, digests }
     }
 
-    /// Lets requests with credentials through to `handler`, preflights and `GET /health` without; refuses the
-    /// others with 401, `document` and the `custom` headers of the configuration.
+    /// Wraps `handler` so that it requires these credentials, except for OPTIONS requests and `GET /health`. Refused
+    /// requests get status 401, a body built by `document` and the `custom` headers.
     pub fn layer(
         self,
         handler: Handler,
@@ -117,12 +117,12 @@ impl Credentials {
         Guard::default().with_passwords(Some(self)).layer(handler, permission_of, reject(custom, document))
     }
 
-    /// The user whose password or JWT a request has.
+    /// Authenticates a request by password or JWT and returns its user.
     pub(crate) fn authenticate(self: &Arc<Self>, headers: &HeaderMap) -> Result<User, Refusal> {
         Ok(User { name: self.user(headers)?, credentials: Arc::clone(self) })
     }
 
-    /// The user that a request's first `Authorization` line stands for.
+    /// Returns the name of the user that the first `Authorization` header authenticates.
     fn user(&self, headers: &HeaderMap) -> Result<String, Refusal> {
         let line = headers.get(AUTHORIZATION).map_or(&b""[..], HeaderValue::as_bytes);
         if let Some((user, password)) = basic(line) {
@@ -146,7 +146,7 @@ impl Credentials {
         (bool::from(is_known) && is_whole).then(|| String::from_utf8_lossy(user).into_owned())
     }
 
-    /// The issuer of a token that is valid at `now` (seconds since 1970).
+    /// Verifies a JWT at the Unix time `now` (in seconds) and returns its issuer.
     fn verify(&self, token: &[u8], now: i64) -> Result<String, &'static str> {
         let parts: Vec<&[u8]> = token.split(|byte| *byte == b'.').collect();
         let [head, claims, signature] = parts[..] else {
@@ -181,7 +181,7 @@ impl Credentials {
     }
 }
 
-/// Refusals in the format of `document`, with the `custom` headers of the configuration.
+/// Returns a [`Reject`] whose responses have a body built by `document`, a challenge and the `custom` headers.
 pub(super) fn reject(custom: Arc<[(HeaderName, HeaderValue)]>, document: Document) -> Reject {
     Arc::new(move |refusal| {
         let challenges: &[HeaderValue] = match refusal {
@@ -207,13 +207,13 @@ pub(crate) fn password_or_token(line: &[u8]) -> Option<String> {
     Some(String::from_utf8_lossy(&secret).into_owned())
 }
 
-/// What stands behind a scheme and its blank, in any case; `scheme` is in lower case.
+/// Returns the rest of a header value after `scheme`, which must be lower case and end in a space. Ignores case.
 fn after_scheme<'a>(line: &'a [u8], scheme: &[u8]) -> Option<&'a [u8]> {
     let (start, rest) = line.split_at_checked(scheme.len())?;
     start.eq_ignore_ascii_case(scheme).then_some(rest)
 }
 
-/// User and password of a `Basic` line; `None` if it is none or cannot be read.
+/// Decodes the user name and password of a `Basic` header value. Returns `None` for any other or malformed value.
 fn basic(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     let mut user = STANDARD.decode(after_scheme(line, b"basic ")?).ok()?;
     let colon = user.iter().position(|byte| *byte == b':')?;
@@ -238,7 +238,7 @@ fn now() -> i64 {
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// The head of a token; its keys are matched exactly, and what is no text is as if it were missing.
+/// A JWT header. Keys are case-sensitive, and an `alg` that is not a string is treated as missing.
 #[derive(Default)]
 struct Head {
     alg: String,
@@ -252,7 +252,7 @@ impl<'de> Deserialize<'de> for Head {
     }
 }
 
-/// The claims that count. Times are in seconds since 1970.
+/// The JWT claims that verification uses. Times are Unix seconds.
 #[derive(Default)]
 struct Claims {
     issuer: String,
@@ -267,7 +267,7 @@ impl<'de> Deserialize<'de> for Claims {
     }
 }
 
-/// Reads claims as Go's decoder does: names in any case, the last of equal names, `null` for nothing.
+/// Decodes JWT claims as Go does: names are case-insensitive, the last duplicate wins, and `null` is accepted.
 struct ClaimsVisitor;
 
 impl<'de> Visitor<'de> for ClaimsVisitor {
@@ -309,7 +309,7 @@ impl<'de> Visitor<'de> for ClaimsVisitor {
     }
 }
 
-/// A text or a list of texts.
+/// The JWT `aud` claim: a string or a list of strings.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Audience {
@@ -317,8 +317,8 @@ enum Audience {
     Many(#[allow(dead_code, reason = "only its type counts")] Vec<String>),
 }
 
-/// A time: a number, or a text that is one. Fractions are cut off; what no 64 bits hold is the distant past, as it
-/// is in Go.
+/// A JWT timestamp: a number or a numeric string, rounded down. A value that overflows 64 bits becomes `i64::MIN`, as
+/// in Go.
 struct Seconds(i64);
 
 impl<'de> Deserialize<'de> for Seconds {

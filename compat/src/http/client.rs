@@ -1,4 +1,4 @@
-//! Requests to another server: pooled connections by TCP or Unix socket, bodies and trailers as they come.
+//! An HTTP/1.1 client with a connection pool, over TCP or a Unix socket. Bodies and trailers are streamed.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,12 +14,12 @@ pub use super::failure::Error;
 use super::link::{self, Failure, Pool};
 pub use super::link::{AnyBody, ClientBody, Link, Outgoing, Reply};
 
-/// No body.
+/// Returns an empty request body.
 pub fn no_body() -> ClientBody {
     Empty::new().map_err(|never| match never {}).boxed_unsync()
 }
 
-/// Another server.
+/// An HTTP client for one server. Clones share the connection pool.
 #[derive(Debug)]
 pub struct Client<B: Outgoing = AnyBody>(Arc<Server<B>>);
 
@@ -27,7 +27,7 @@ pub struct Client<B: Outgoing = AnyBody>(Arc<Server<B>>);
 struct Server<B: Outgoing> {
     endpoint: Endpoint,
     host: String,
-    /// The host as it stands in a target; `None` where it cannot.
+    /// `host` parsed as a URI authority, or `None` if it is not a valid one.
     authority: Option<Authority>,
     pool: Arc<Pool<B>>,
 }
@@ -39,18 +39,19 @@ impl<B: Outgoing> Clone for Client<B> {
 }
 
 impl Client {
-    /// Connects to `endpoint` when there is something to send.
+    /// Creates a client for `endpoint`. No connection is opened until the first request.
     pub fn new(endpoint: Endpoint) -> Self {
         Self::with_bodies(endpoint)
     }
 
-    /// Sends a request; the answer's body comes as it is read. Dropping the future or the body ends the request.
+    /// Sends a request and returns the response with a streaming body. Dropping the future or the body cancels the
+    /// request.
     pub async fn send(&self, request: http::Request<ClientBody>) -> Result<http::Response<Reply>, Error> {
         self.send_as_is(to_origin(request)).await
     }
 
-    /// Sends a request that may change the protocol, on a connection of its own, which a task of `tasks` drives: the
-    /// answer may be given to [`hyper::upgrade::on`].
+    /// Sends a protocol upgrade request on a dedicated connection, which is driven by a task spawned on `tasks`. The
+    /// response can be passed to [`hyper::upgrade::on`].
     pub async fn send_upgradable(
         &self,
         request: http::Request<ClientBody>,
@@ -60,7 +61,7 @@ impl Client {
         let has_received = stream.has_received();
         let (mut sender, connection) = link::handshake(stream).await?;
         tasks.spawn(async move {
-            // the caller that waits for the answer gets the error
+            // A connection error also reaches the caller that waits for the response, so it is ignored here.
             let _ = connection.with_upgrades().await;
         });
         let response = sender.send_request(to_origin(request)).await;
@@ -70,19 +71,19 @@ impl Client {
 }
 
 impl<B: Outgoing> Client<B> {
-    /// The same for requests whose bodies are of another type.
+    /// Creates a client for `endpoint` whose request bodies have type `B`.
     pub fn with_bodies(endpoint: Endpoint) -> Self {
         let host = endpoint.authority();
         let authority = host.parse().ok();
         Self(Arc::new(Server { endpoint, host, authority, pool: Arc::default() }))
     }
 
-    /// The `Host` where the request has none: `127.0.0.1:5001`.
+    /// Returns the default value of the `Host` header, such as `127.0.0.1:5001`.
     pub fn host(&self) -> &str {
         &self.0.host
     }
 
-    /// A target of this server as a request needs it.
+    /// Builds the absolute URI of `path_and_query` on this server.
     pub fn uri(&self, path_and_query: &str) -> Result<Uri, http::Error> {
         let Some(authority) = &self.0.authority else {
             return Uri::builder().authority(self.host()).path_and_query(path_and_query).build();
@@ -94,8 +95,8 @@ impl<B: Outgoing> Client<B> {
         Ok(Uri::from_parts(parts)?)
     }
 
-    /// Sends a request with the target and the headers as they are. The answer's body comes as it is read; dropping the
-    /// future or the body ends the request.
+    /// Sends a request without changing its target or headers. The response body is streamed. Dropping the future or
+    /// the body cancels the request.
     pub async fn send_as_is(&self, mut request: http::Request<B>) -> Result<http::Response<Reply<B>>, Error> {
         while let Some(link) = self.0.pool.take().await {
             match link.try_send(request).await {
@@ -107,14 +108,14 @@ impl<B: Outgoing> Client<B> {
         self.connect().await?.send(request).await
     }
 
-    /// A new connection, for a request that is still sending its body.
+    /// Opens a new connection instead of reusing an idle one. Use it for a request whose body is still being produced.
     pub async fn connect(&self) -> Result<Link<B>, Error> {
         let stream = dial::connect(&self.0.endpoint).await?;
         Link::of_pool(stream, Arc::downgrade(&self.0.pool)).await
     }
 }
 
-/// The target as the first line of a request holds it, and the header that names the server.
+/// Converts the request target to origin form (path and query) and adds a `Host` header if it is missing.
 fn to_origin(mut request: http::Request<ClientBody>) -> http::Request<AnyBody> {
     if !request.headers().contains_key(http::header::HOST)
         && let Some(authority) = request.uri().authority()

@@ -1,7 +1,7 @@
-//! Connections: one task each, hyper's HTTP/1.1 inside, Go's habits around it.
+//! Server connections: one task each, which runs hyper's HTTP/1.1 server adapted to behave like Go's net/http.
 //!
-//! [`serve`] accepts and runs until its token stops it. A handler gets a [`Request`] and the [`PeerAddr`] of its
-//! sender, and gives a [`Response`]; a panic in it closes that connection and nothing else.
+//! [`serve`] accepts connections until its token is cancelled. A [`Handler`] receives a [`Request`] and the client's
+//! [`PeerAddr`], and returns a [`Response`]. A panic in a handler closes only that connection.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -35,32 +35,32 @@ pub use super::stream::PeerAddr;
 use super::tls;
 use super::wire::Wire;
 
-/// How much of a request body is read and forgotten when its handler did not want it (Go: 256 KiB).
+/// Maximum bytes of an unread request body that are discarded to keep the connection alive (Go: 256 KiB).
 const MAX_DRAIN: usize = 256 << 10;
-/// How long a body that no handler reads may take to arrive.
+/// Timeout for discarding a request body that the handler did not read.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// hyper's buffer per direction; larger pieces mean fewer system calls on large bodies.
+/// Maximum size of hyper's buffer in each direction. A large buffer saves system calls on large bodies.
 const BUFFER: usize = 128 << 10;
 
-/// A request as a handler gets it.
+/// An HTTP request as passed to a [`Handler`].
 pub type Request = http::Request<RequestBody>;
 
-/// Answers requests. Dropping the future, or the body it gave, ends the work.
+/// A function that handles HTTP requests. Dropping its future, or the body of its response, cancels the work.
 pub type Handler = Arc<dyn Fn(Request, PeerAddr) -> BoxFuture<'static, Response> + Send + Sync>;
 
-/// The target as the client sent it, where `Request::uri` holds an escaped form (an extension of requests).
+/// A request extension with the target exactly as the client sent it. Present only if `Request::uri` had to be escaped.
 #[derive(Debug, Clone)]
 pub struct RawTarget(pub Bytes);
 
-/// What stands before a handler: it sees each request, and how its answer ends.
+/// Middleware: a function that wraps a [`Handler`] and so sees each request and response.
 pub type Layer = fn(Handler) -> Handler;
 
-/// Serves connections of `listener` until `stop`; then requests under way get a short time to finish.
+/// Serves connections from `listener` until `stop` is cancelled. Requests in flight then get 2 seconds to finish.
 pub async fn serve(listener: Listener, handler: Handler, options: ConnOptions, stop: CancellationToken) {
     serve_with_tls(listener, None, handler, options, stop).await;
 }
 
-/// The same; with `tls`, every connection begins with a handshake.
+/// Like [`serve`], but if `tls` is given, every connection starts with a TLS handshake.
 pub async fn serve_with_tls(
     listener: Listener,
     tls: Option<tls::Server>,
@@ -78,7 +78,7 @@ pub async fn serve_with_tls(
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
                 Err(e) => {
-                    // usually too many open files; others close some meanwhile
+                    // The usual cause is too many open files. Other connections may close during the pause.
                     error!(address = %listener.local_addr(), "http: Accept error: {e}; retrying");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
@@ -90,7 +90,7 @@ pub async fn serve_with_tls(
                 let Some(tls) = tls else {
                     return serve_shared(stream, peer, handler, options, stop, shared).await;
                 };
-                // apart, so that connections without TLS need not be as large
+                // The TLS future is boxed so that it does not enlarge the tasks of plain connections.
                 Box::pin(async move {
                     if let Some(Some(stream)) = stop.run_until_cancelled(tls.accept(stream, &options)).await {
                         serve_shared(stream, peer, handler, options, stop, shared).await;
@@ -106,7 +106,7 @@ pub async fn serve_with_tls(
     slots.shut_down().await;
 }
 
-/// As [`serve`], for connections that arrive in another way.
+/// Like [`serve`], but takes connections from a stream instead of a listener.
 pub(super) async fn serve_streams<S>(
     streams: impl Stream<Item = (S, PeerAddr)>,
     handler: Handler,
@@ -125,7 +125,7 @@ pub(super) async fn serve_streams<S>(
     slots.shut_down().await;
 }
 
-/// Serves one connection, whatever it runs on, until it ends or `stop`.
+/// Serves HTTP on one byte stream until the connection ends or `stop` is cancelled.
 pub async fn serve_stream<S>(
     stream: S,
     peer: PeerAddr,
@@ -174,7 +174,7 @@ async fn serve_shared<S>(
     }
 }
 
-/// One request: what Go's server does before a handler and after it.
+/// Handles one request, with the processing that Go's server does before and after a handler.
 async fn answer(
     mut request: http::Request<Incoming>,
     exchange: Exchange,
@@ -208,7 +208,7 @@ async fn answer(
         handler(request, peer).await
     };
 
-    // a body that was never requested may come or not: the connection cannot go on
+    // If `100 Continue` was never sent, the client may or may not send the body, so the connection cannot be reused.
     let goes_on = if expects_continue { !leftover.has_body() } else { leftover.drain().await };
     if leftover.is_broken() || !goes_on {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -224,7 +224,7 @@ async fn answer(
     Ok(response.map(|body| Sending { body, _exchange: exchange }))
 }
 
-/// The reason phrase of a status, where Go's differs from hyper's.
+/// Sets Go's reason phrase on a response if it differs from hyper's.
 fn name_status(response: &mut Response) {
     let status = response.status();
     let phrase = match status.as_u16() {
@@ -239,7 +239,7 @@ fn name_status(response: &mut Response) {
     }
 }
 
-/// Takes the line away that `wire` added for hyper.
+/// Removes the `TE: trailers` header that `wire` added for hyper.
 fn take_first_te(headers: &mut HeaderMap) {
     let mut values = headers.get_all(TE).iter();
     let is_alone = values.next().is_some() && values.next().is_none();
@@ -253,8 +253,8 @@ fn take_first_te(headers: &mut HeaderMap) {
     }
 }
 
-/// Sorts headers by name as Go writes them, and sees to it that hyper neither drops a `Trailer` line nor trailers
-/// that no line announces; what is to be rewritten behind hyper for that.
+/// Sorts response headers by name, as Go does. Also prevents hyper from dropping a `Trailer` header or unannounced
+/// trailers, and returns the [`Rewrite`] that undoes this workaround in hyper's output.
 fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Option<Rewrite> {
     let status = response.status();
     let has_chunked_body = !is_head
@@ -276,7 +276,7 @@ fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Op
     let headers = std::mem::take(response.headers_mut());
     let mut lines: Vec<(HeaderName, HeaderValue)> = Vec::with_capacity(headers.len());
     for (name, value) in headers {
-        // only the first line of a name brings it
+        // `HeaderMap::into_iter` yields a header's name only with its first value.
         let name = match (name, lines.last()) {
             (Some(name), _) => name,
             (None, Some((last, _))) => last.clone(),
@@ -294,15 +294,15 @@ fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Op
     rewrite
 }
 
-/// A request body on its way from a handler that dropped it to the task that reads it to its end.
+/// Passes a request body that a handler dropped back to the connection, which drains it.
 #[derive(Clone, Default)]
 struct Leftover(Arc<LeftoverState>);
 
 #[derive(Default)]
 struct LeftoverState {
-    /// Never held over an await.
+    /// The dropped body. The lock is never held across an await.
     body: Mutex<Option<Incoming>>,
-    /// The body broke off or came too late: what follows on the connection cannot be framed.
+    /// Whether reading the body failed or timed out, so that the start of the next request cannot be found.
     is_broken: AtomicBool,
 }
 
@@ -319,7 +319,7 @@ impl Leftover {
         self.0.is_broken.load(Ordering::Acquire)
     }
 
-    /// Reads what the handler left, within reason; whether the connection can go on.
+    /// Discards the unread body, up to `MAX_DRAIN` and `DRAIN_TIMEOUT`. Returns whether the connection can be reused.
     async fn drain(&self) -> bool {
         let Some(mut body) = self.0.body.lock().take() else {
             return true;
@@ -342,7 +342,8 @@ impl Leftover {
     }
 }
 
-/// The body of a request, read as it arrives. Dropped early, its rest is skipped so that the connection goes on.
+/// A streaming request body. If it is dropped early, the server discards a small remainder to keep the connection
+/// alive.
 pub struct RequestBody {
     inner: Inner,
     leftover: Option<Leftover>,
@@ -411,7 +412,7 @@ impl Drop for RequestBody {
     }
 }
 
-/// An answer's body; the exchange ends with it.
+/// A response body that keeps its [`Exchange`] in flight until the body is dropped.
 struct Sending {
     body: Body,
     _exchange: Exchange,
@@ -437,7 +438,7 @@ impl http_body::Body for Sending {
     }
 }
 
-/// Why a request's body could not be read, without the text that hyper adds.
+/// Returns the message of an error from reading a request body: the underlying I/O error, without hyper's wrapper text.
 pub fn body_error(error: &(dyn std::error::Error + 'static)) -> String {
     let mut cause = Some(error);
     while let Some(found) = cause {
@@ -449,7 +450,7 @@ pub fn body_error(error: &(dyn std::error::Error + 'static)) -> String {
     error.to_string()
 }
 
-/// Runs `future` to completion as a handler's answer.
+/// Boxes a future so that a [`Handler`] can return it.
 pub fn boxed(future: impl Future<Output = Response> + Send + 'static) -> BoxFuture<'static, Response> {
     Box::pin(future)
 }

@@ -1,4 +1,4 @@
-//! Cross-origin headers as rs/cors sends them.
+//! CORS middleware that behaves like the Go library rs/cors.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,32 +13,32 @@ use http::{Method, StatusCode};
 use super::conn::Handler;
 use super::respond::{self, Response};
 
-/// The `cors_*` keys of a configuration section. Empty lists mean what they mean when the key is missing.
+/// The `cors_*` keys of a configuration section. An empty list selects the default of rs/cors.
 #[derive(Debug, Clone, Default)]
 pub struct CorsOptions {
-    /// `*`, origins, or origins with one `*` in them; empty is all.
+    /// Allowed origins. Each is `*`, an exact origin, or an origin with one `*` wildcard. Empty allows all origins.
     pub allowed_origins: Vec<String>,
-    /// Empty is GET, POST and HEAD.
+    /// Allowed methods. Empty allows GET, POST and HEAD.
     pub allowed_methods: Vec<String>,
-    /// Empty is Accept, Content-Type and X-Requested-With.
+    /// Allowed request headers. Empty allows Accept, Content-Type and X-Requested-With.
     pub allowed_headers: Vec<String>,
-    /// Empty is none.
+    /// Response headers that scripts may read. Empty exposes none.
     pub exposed_headers: Vec<String>,
     /// Whether scripts may send credentials.
     pub allow_credentials: bool,
-    /// How long a browser may remember a preflight; below a second the header is left out.
+    /// How long a browser may cache a preflight response. Below one second, `Access-Control-Max-Age` is omitted.
     pub max_age: Duration,
 }
 
-/// Decides about origins.
+/// A CORS policy, compiled from [`CorsOptions`].
 #[derive(Debug)]
 pub struct Cors {
     all_origins: bool,
     origins: Vec<String>,
-    /// Before and after the `*`.
+    /// Wildcard origins, each split into the text before and after its `*`.
     patterns: Vec<(String, String)>,
     methods: Vec<String>,
-    /// Whether the configuration names the methods, so that they are not the defaults of rs/cors.
+    /// Whether `methods` comes from the configuration rather than from the defaults of rs/cors.
     has_listed_methods: bool,
     all_headers: bool,
     headers: Vec<String>,
@@ -47,11 +47,11 @@ pub struct Cors {
     max_age: Option<HeaderValue>,
 }
 
-/// Blanks and empty items a preflight may hold before it is refused.
+/// Maximum number of empty items in a preflight's `Access-Control-Request-Headers`.
 const MAX_EMPTY_ITEMS: usize = 16;
 
 impl Cors {
-    /// From configuration.
+    /// Compiles a CORS policy from its options.
     pub fn new(options: &CorsOptions) -> Self {
         let mut all_origins = options.allowed_origins.is_empty();
         let (mut origins, mut patterns) = (Vec::new(), Vec::new());
@@ -90,12 +90,12 @@ impl Cors {
         }
     }
 
-    /// Answers preflights and adds headers to everything else.
+    /// Wraps `handler` to respond to preflights and to add CORS headers to all other responses.
     pub fn layer(self, handler: Handler) -> Handler {
         Arc::new(self).shared_layer(handler)
     }
 
-    /// As [`Cors::layer`], for a configuration that is used elsewhere too.
+    /// Like [`Cors::layer`], for a policy that is shared with other code.
     pub(crate) fn shared_layer(self: Arc<Self>, handler: Handler) -> Handler {
         let cors = self;
         Arc::new(move |request, peer| {
@@ -166,8 +166,8 @@ impl Cors {
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, value);
     }
 
-    /// Whether a page of `origin` may change something by `method`. The defaults of rs/cors allow POST from everywhere,
-    /// so they do not count: the configuration must name the origin or the method.
+    /// Returns whether a web page from `origin` may send a mutating request with `method`. The defaults of rs/cors
+    /// allow POST from every origin, so the configuration must list origins or methods explicitly.
     pub(crate) fn allows_write(&self, origin: &HeaderValue, method: &Method) -> bool {
         (self.has_listed_methods || !self.all_origins)
             && self.allows_origin(origin)
@@ -191,7 +191,8 @@ impl Cors {
         method == "OPTIONS" || self.methods.iter().any(|allowed| allowed == method)
     }
 
-    /// Browsers send the names in lower case, sorted and unique; anything else is refused, as rs/cors does.
+    /// Checks a preflight's header names. As in rs/cors, they must be lower case, sorted and unique, as browsers send
+    /// them.
     fn allows_headers(&self, requested: &[&HeaderValue]) -> bool {
         let mut next = 0;
         let mut n_empty = 0;
@@ -220,7 +221,7 @@ fn is_preflight(method: &Method, headers: &HeaderMap) -> bool {
         && headers.get(ACCESS_CONTROL_REQUEST_METHOD).is_some_and(|method| !method.is_empty())
 }
 
-/// At most one space or tab at each side; more is refused.
+/// Trims at most one space or tab from each side of `item`. Returns `None` if there are more.
 fn trim_one_blank(item: &[u8]) -> Option<&[u8]> {
     let is_blank = |byte: &u8| *byte == b' ' || *byte == b'\t';
     let item = match item {
@@ -235,7 +236,7 @@ fn trim_one_blank(item: &[u8]) -> Option<&[u8]> {
     if has_more { None } else { Some(item) }
 }
 
-/// A header name as Go spells it: `x-stream-output` becomes `X-Stream-Output`.
+/// Returns a header name in Go's canonical form: `x-stream-output` becomes `X-Stream-Output`.
 pub fn canonical_name(name: &str) -> String {
     let mut starts = true;
     name.chars()

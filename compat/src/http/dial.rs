@@ -1,4 +1,4 @@
-//! Connections to other servers, for every HTTP client: names are looked up, and their addresses tried as in RFC 8305.
+//! Outgoing connections for all HTTP clients: name resolution and Happy Eyeballs (RFC 8305).
 
 use std::fmt;
 use std::io;
@@ -16,50 +16,49 @@ use super::stream::Stream;
 use super::tls;
 use crate::go::system::error_text;
 
-/// Longest wait for a connection, the look-up and all addresses together. (Go: `net/http.DefaultTransport`)
+/// Timeout for a TCP connection, including name resolution and all attempts. (Go: `net/http.DefaultTransport`)
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Longest wait for a Unix socket. (Go: ipfs-cluster `ipfshttp.go` and `api/rest/client/transports.go`)
+/// Timeout for connecting to a Unix socket. (Go: ipfs-cluster `ipfshttp.go` and `api/rest/client/transports.go`)
 const UNIX_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Longest TLS handshake. (Go: `net/http.DefaultTransport`)
+/// Timeout for a TLS handshake. (Go: `net/http.DefaultTransport`)
 const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long an address is tried alone, before the next is tried beside it. (Go: `net.Dialer`, `FallbackDelay`)
+/// Delay before the next address is tried in parallel with the current one. (Go: `net.Dialer`, `FallbackDelay`)
 const HEAD_START: Duration = Duration::from_millis(300);
 
-/// Silence after which the other side is probed, and the pause between probes.
-/// (Go: `net/http.DefaultTransport`)
+/// TCP keepalive idle time and probe interval. (Go: `net/http.DefaultTransport`)
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
-/// Questions without an answer after which the connection is lost. (Go: `net.KeepAliveConfig`)
+/// Number of unanswered TCP keepalive probes after which a connection is dropped. (Go: `net.KeepAliveConfig`)
 const MAX_UNANSWERED: u32 = 9;
 
-/// Why there is no connection. `Display` gives Go's message.
+/// A failure to connect. `Display` gives the same message as Go.
 #[derive(Debug)]
 pub struct Error {
     pub(super) step: Step,
     cause: io::Error,
 }
 
-/// What was being done.
+/// The step of connecting that failed.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Looking up that name.
+    /// Resolving the given host name.
     Lookup(String),
-    /// Connecting by `tcp` or `unix` to that address.
+    /// Connecting over the given network (`tcp` or `unix`) to the given address.
     Connect(&'static str, String),
-    /// The TLS handshake, whose errors are whole sentences.
+    /// The TLS handshake. Its error messages need no prefix.
     Handshake,
 }
 
 impl Error {
-    /// The system's error, or `TimedOut`.
+    /// Returns the underlying I/O error. A timeout has the kind `TimedOut`.
     pub fn into_cause(self) -> io::Error {
         self.cause
     }
 
-    /// Why, without the address that was dialled.
+    /// Returns the error message without the `dial NETWORK ADDRESS` prefix.
     pub(crate) fn reason(&self) -> String {
         let is_late = self.cause.kind() == io::ErrorKind::TimedOut && self.cause.raw_os_error().is_none();
         let cause = if is_late { "i/o timeout".to_owned() } else { error_text(&self.cause) };
@@ -86,26 +85,27 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// Where an address leads: TCP with the wanted family, or a Unix socket.
+/// A socket address to dial or listen on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Endpoint {
-    /// An address and a port.
+    /// An IP address and a TCP port.
     Ip(IpAddr, u16),
-    /// A name, a port, and the family requested (`Some(true)` is IPv6).
+    /// A host name, a TCP port and the address family: `Some(true)` for IPv6, `Some(false)` for IPv4, `None` for
+    /// either.
     Name(String, u16, Option<bool>),
-    /// A path.
+    /// The path of a Unix socket.
     Unix(PathBuf),
-    /// One of the others, behind TLS.
+    /// TLS over another endpoint.
     Tls(Box<Endpoint>, tls::Client),
 }
 
 impl Endpoint {
-    /// The same behind TLS.
+    /// Returns this endpoint wrapped in TLS.
     pub fn over(self, tls: tls::Client) -> Self {
         Self::Tls(Box::new(self), tls)
     }
 
-    /// The authority of an `http` URL: `host`, `host:port` or `[ip6]:port`.
+    /// Converts the authority of an `http` URL (`host`, `host:port` or `[ip6]:port`). The default port is 80.
     pub fn of_authority(authority: &http::uri::Authority) -> Self {
         let (host, port) = (authority.host().trim_matches(['[', ']']), authority.port_u16().unwrap_or(80));
         match host.parse() {
@@ -114,7 +114,7 @@ impl Endpoint {
         }
     }
 
-    /// Host and port as they stand in a URL; a Unix socket has none.
+    /// Returns `host:port` for use in a URL, or `localhost` for a Unix socket.
     pub fn authority(&self) -> String {
         match self {
             Self::Ip(ip, port) => SocketAddr::new(*ip, *port).to_string(),
@@ -124,7 +124,7 @@ impl Endpoint {
         }
     }
 
-    /// What its certificate is for.
+    /// Returns the host name that the server's TLS certificate must match.
     fn host(&self) -> String {
         match self {
             Self::Ip(ip, _) => ip.to_string(),
@@ -135,7 +135,7 @@ impl Endpoint {
     }
 }
 
-/// The endpoint of a multiaddress, to dial or to listen on; protocols above TCP (`/http`, `/p2p/…`) are left out.
+/// Converts a TCP or Unix multiaddress to an [`Endpoint`]. Protocols after TCP (`/http`, `/p2p/…`) are ignored.
 pub fn endpoint(address: &Multiaddr) -> Result<Endpoint, super::Error> {
     let refused = || super::Error::NotListenable(address.clone());
     let mut parts = address.iter();
@@ -161,7 +161,7 @@ impl Stream {
     }
 }
 
-/// Connects to `endpoint`, whatever it is.
+/// Connects to `endpoint`, including the TLS handshake if the endpoint requires one.
 pub async fn connect(endpoint: &Endpoint) -> Result<Stream, Error> {
     match endpoint {
         Endpoint::Ip(ip, port) => any(&[SocketAddr::new(*ip, *port)]).await.map(Stream::Tcp),
@@ -185,7 +185,7 @@ fn refused(network: &'static str, address: String, cause: io::Error) -> Error {
     Error { step: Step::Connect(network, address), cause }
 }
 
-/// Connects to a name or an IP address. `wants_v6` leaves out the addresses of the other family.
+/// Connects over TCP to a host name or an IP address. `wants_v6` restricts a name's addresses to IPv6 or IPv4.
 pub async fn tcp(host: &str, port: u16, wants_v6: Option<bool>) -> Result<TcpStream, Error> {
     if let Ok(ip) = host.parse() {
         return any(&[SocketAddr::new(ip, port)]).await;
@@ -195,7 +195,7 @@ pub async fn tcp(host: &str, port: u16, wants_v6: Option<bool>) -> Result<TcpStr
     race(&found, deadline).await
 }
 
-/// The addresses of a name, in the order of the system; never none.
+/// Resolves a host name. The addresses are in the resolver's order, and the list is never empty.
 pub async fn addresses(name: &str, port: u16, wants_v6: Option<bool>) -> Result<Vec<SocketAddr>, Error> {
     lookup(name, port, wants_v6, Instant::now() + LIMIT).await
 }
@@ -217,7 +217,8 @@ async fn lookup(
     if found.is_empty() { Err(no_host()) } else { Ok(found) }
 }
 
-/// Connects to whichever address answers first; the error is that of the first one.
+/// Tries the addresses with staggered starts and returns the first connection. If all fail, returns the first address's
+/// error.
 pub async fn any(addresses: &[SocketAddr]) -> Result<TcpStream, Error> {
     race(addresses, Instant::now() + LIMIT).await
 }
@@ -262,7 +263,7 @@ async fn race(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpStream, 
     }
 }
 
-/// The first address, one of the other family, one of the first, and so on.
+/// Interleaves IPv4 and IPv6 addresses, starting with the family of the first address.
 fn alternating(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
     let is_first = |address: &&SocketAddr| address.is_ipv6() == addresses[0].is_ipv6();
     let (mut first, mut second) =
@@ -275,8 +276,8 @@ fn alternating(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
     order
 }
 
-/// A request is written whole, so waiting for more would only add to its time; and a server that is gone without a word
-/// is noticed. Neither is worth an error.
+/// Disables Nagle's algorithm, which would only delay requests, and enables TCP keepalive to detect dead servers.
+/// Errors are ignored because the connection works without either option.
 fn prepare(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let keepalive = socket2::TcpKeepalive::new()
@@ -328,7 +329,7 @@ mod tests {
         assert_eq!(alternating(&[]), []);
     }
 
-    /// An address where connections are neither accepted nor refused: a listener whose queue is full.
+    /// Returns a listener with a full backlog, so that new connections are neither accepted nor refused.
     async fn silent() -> (std::net::TcpListener, Vec<TcpStream>) {
         let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();

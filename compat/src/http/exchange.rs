@@ -1,6 +1,6 @@
-//! What a connection and the service behind it know of the requests under way.
+//! State of in-flight requests, shared between a connection's I/O layer (`wire`) and its hyper service (`conn`).
 //!
-//! [`Shared`] belongs to both, and [`Exchange`] to one request until its response is complete.
+//! There is one [`Shared`] per connection, and one [`Exchange`] per request until its response is complete.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The name under which a `Trailer` line travels through hyper where hyper would drop it.
+/// Temporary name for a `Trailer` header that hyper would drop. `wire` restores the real name.
 pub(super) const KEPT_TRAILER: &str = "x-kept-trailer";
-/// The header by which hyper sends trailers that the head does not announce.
+/// Trailer name that is announced only to hyper, which sends no unannounced trailers. `wire` removes the announcement.
 pub(super) const HIDDEN_TRAILER: &str = "X-Stream-Error";
 
-/// What is replaced in the head of an answer on its way out.
+/// An edit that `wire` applies to the response headers that hyper has serialised.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Rewrite {
-    /// A kept `Trailer` line gets its name back.
+    /// Renames the `X-Kept-Trailer` header back to `Trailer`.
     KeptTrailer = 1,
-    /// The `Trailer` line goes.
+    /// Removes the `Trailer` header.
     HiddenTrailer = 2,
 }
 
 impl Rewrite {
-    /// What is replaced, and by what, as [`Shared::rewrite`] has it.
+    /// Returns the search and replacement bytes for a value of [`Shared::rewrite`].
     pub(super) fn from_bits(bits: u8) -> Option<(&'static [u8], &'static [u8])> {
         match bits {
             1 => Some((b"X-Kept-Trailer: ", b"Trailer: ")),
@@ -37,27 +37,27 @@ impl Rewrite {
     }
 }
 
-/// Heads and bodies, as ever.
+/// Connection mode in which input is parsed as HTTP requests.
 pub(super) const MODE_HTTP: u8 = 0;
-/// A request wants another protocol and is not answered yet: no head is read.
+/// Connection mode while an upgrade request awaits its response. No further request is parsed.
 pub(super) const MODE_UNDECIDED: u8 = 1;
-/// The protocol was changed: bytes pass as they are.
+/// Connection mode after a protocol upgrade. Bytes pass through unchanged.
 pub(super) const MODE_RAW: u8 = 2;
 
-/// The state that connection and service share.
+/// Per-connection state shared between the I/O layer and the hyper service.
 #[derive(Default)]
 pub(super) struct Shared {
-    /// One of the modes above.
+    /// `MODE_HTTP`, `MODE_UNDECIDED` or `MODE_RAW`.
     pub(super) mode: AtomicU8,
-    /// Heads handed over and not answered in full.
+    /// Number of requests passed to hyper whose responses are not complete.
     pub(super) in_flight: AtomicUsize,
-    /// The [`Rewrite`] that the head on its way out needs; 0 is none.
+    /// The [`Rewrite`] to apply to the next response headers, or 0 for none.
     pub(super) rewrite: AtomicU8,
-    /// Raw targets of heads handed over and not yet seen by the service, in order. Never held over an await.
+    /// Raw targets of the requests that the service has not yet received, in order. Never locked across an await.
     pub(super) targets: Mutex<VecDeque<Option<Bytes>>>,
-    /// Who waits for input.
+    /// Waker of the task that waits for input.
     pub(super) reader: AtomicWaker,
-    /// Since when the socket has not taken any output. Never held over an await.
+    /// The time since which writes to the socket have been blocked, if they are. Never locked across an await.
     pub(super) blocked_since: Mutex<Option<Instant>>,
     /// Whether the current response is a [`Subscription`](super::respond::Subscription).
     pub(super) is_subscribed: AtomicBool,
@@ -66,22 +66,22 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// The next request as the service sees it.
+    /// Starts the [`Exchange`] for the next request that the service receives.
     pub(super) fn exchange(self: &Arc<Self>) -> Exchange {
         let raw_target = self.targets.lock().pop_front().flatten();
         Exchange { shared: Arc::clone(self), raw_target }
     }
 }
 
-/// One request and its answer; dropped when the answer is complete.
+/// A guard for one in-flight request. It is dropped when the response is complete.
 pub(super) struct Exchange {
     shared: Arc<Shared>,
-    /// The target as sent, where hyper was given another.
+    /// The request target as the client sent it, if hyper was given an escaped one.
     pub raw_target: Option<Bytes>,
 }
 
 impl Exchange {
-    /// The answer about to be sent changes the protocol, or does not.
+    /// Records whether the response about to be sent upgrades the connection to another protocol.
     pub(super) fn switches_protocol(&self, switches: bool) {
         let mode = if switches { MODE_RAW } else { MODE_HTTP };
         if self.shared.mode.swap(mode, Ordering::AcqRel) != mode {
@@ -94,7 +94,7 @@ impl Exchange {
         self.shared.is_subscribed.store(is_subscribed, Ordering::Release);
     }
 
-    /// The head of the answer about to be sent is rewritten.
+    /// Requests an edit of the headers of the response about to be sent.
     pub(super) fn rewrites(&self, rewrite: Rewrite) {
         self.shared.rewrite.store(rewrite as u8, Ordering::Release);
     }

@@ -1,35 +1,36 @@
-//! Why a request to another server got no answer, with Go's messages.
+//! Errors of the HTTP client, with the same messages as Go.
 
 use std::io;
 
 use super::dial::{self, Step};
 
-/// A request that got no answer. `Display` gives Go's message.
+/// A failed HTTP request. `Display` gives the same message as Go.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The server does not prove who it is, or speaks no TLS.
+    /// The TLS handshake failed, for example because the certificate is not trusted or the server does not speak TLS.
     #[error("{0}")]
     Tls(String),
-    /// No connection.
+    /// No connection could be established.
     #[error("dial {network}{}{address}: {cause}", if address.is_empty() { "" } else { " " })]
     Dial {
         /// `tcp` or `unix`.
         network: &'static str,
-        /// Where; empty for a name that has no address.
+        /// The dialled address. Empty if name resolution failed.
         address: String,
-        /// Why.
+        /// The reason for the failure.
         cause: String,
     },
-    /// The connection broke within an answer, or what came is none.
+    /// The connection broke during the request or the response, or the response was malformed.
     #[error("{}", error_text(.0))]
     Broken(hyper::Error),
-    /// The connection ended before an answer.
+    /// The server closed the connection before sending any part of a response.
     #[error("EOF")]
     Ended,
 }
 
 impl Error {
-    /// Distinguishes a connection that was closed before an answer from one that was closed within.
+    /// Classifies a hyper error as a connection that closed before the response (`Ended`) or as a broken one
+    /// (`Broken`).
     pub(super) fn lost(cause: hyper::Error, has_received: bool) -> Self {
         let is_cut = io_cause(&cause).is_none() && is_closed(&cause);
         if is_cut && !has_received { Self::Ended } else { Self::Broken(cause) }
@@ -47,7 +48,7 @@ impl From<dial::Error> for Error {
     }
 }
 
-/// A connection that broke. What the system reports names both ends already: the stream has put them in.
+/// Returns Go's message for a broken connection. I/O errors already include the socket addresses.
 pub(super) fn error_text(failure: &hyper::Error) -> String {
     match io_cause(failure) {
         Some(cause) if cause.kind() != io::ErrorKind::UnexpectedEof => return cause.to_string(),

@@ -1,51 +1,50 @@
-//! A request head as Go's net/http reads it, before hyper sees it.
+//! Validation of a request head (request line and headers) by the rules of Go's net/http, before hyper parses it.
 //!
-//! [`read`] decides three things about a complete head: whether it is refused and with which bytes, how the
-//! body that follows is framed, and what hyper is given instead. hyper gets the same head with a `TE: trailers`
-//! line more (so that it sends trailers) and with those bytes of the target escaped that its URI type refuses
-//! and Go's accepts.
+//! [`read`] either rejects a head or returns the framing of its body and a modified head for hyper. The modified head
+//! has an extra `TE: trailers` header, without which hyper sends no trailers. Bytes of the target that Go accepts but
+//! `http::Uri` rejects are percent-encoded.
 
 use bytes::{Bytes, BytesMut};
 
-/// The line given to hyper with each HTTP/1.1 head; the first `te` value of a request is ours.
+/// The header that is inserted first into every HTTP/1.1 request, so that hyper sends trailers.
 const TE_LINE: &[u8] = b"TE: trailers\r\n";
 
-/// Most header lines of a request; with [`TE_LINE`] they are what hyper has places for at no cost. The limit on bytes is
-/// usually met before.
+/// Maximum number of request headers. With [`TE_LINE`] this is 100, the most that hyper parses without a heap
+/// allocation. The size limit is usually reached first.
 const MAX_LINES: usize = 99;
 
 /// How the body after a head is delimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Framing {
-    /// This many bytes.
+    /// The body has exactly this many bytes.
     Length(u64),
-    /// Chunked coding.
+    /// The body uses chunked transfer coding.
     Chunked,
 }
 
-/// A head that may go on to hyper.
+/// A validated request head.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Head {
-    /// What hyper is given.
+    /// The modified head to pass to hyper.
     pub bytes: BytesMut,
-    /// How its body ends.
+    /// How the request body is delimited.
     pub framing: Framing,
-    /// Whether it asks to change protocols.
+    /// Whether the request is a CONNECT or has an `Upgrade` header.
     pub upgrade: bool,
-    /// The request target, where hyper is given another one.
+    /// The target as the client sent it, if `bytes` contains an escaped one.
     pub raw_target: Option<Bytes>,
 }
 
-/// Why a head is refused: the reason phrase, which is also the body unless another body is given.
+/// The error response to an invalid request head. The body defaults to the status text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Refusal {
     status: &'static str,
     body: Option<&'static str>,
 }
 
-/// A head that is no HTTP.
+/// The response to a malformed request head.
 pub(super) const BAD_REQUEST: Refusal = Refusal { status: "400 Bad Request", body: None };
-/// A head above the limit.
+/// The response to a request head that exceeds a size limit.
 pub(super) const TOO_LARGE: Refusal = Refusal { status: "431 Request Header Fields Too Large", body: None };
 const NO_HOST: Refusal = Refusal { status: "400 Bad Request: missing required Host header", body: None };
 const BAD_NAME: Refusal = Refusal { status: "400 Bad Request: invalid header name", body: None };
@@ -56,7 +55,7 @@ const BAD_ENCODING: Refusal =
     Refusal { status: "501 Not Implemented", body: Some("Unsupported transfer encoding") };
 
 impl Refusal {
-    /// The bytes on the wire, after which the connection closes.
+    /// Serialises the error response. The connection is closed after it is sent.
     pub(super) fn to_bytes(self) -> Bytes {
         let body = self.body.unwrap_or(self.status);
         let status = self.status;
@@ -66,7 +65,8 @@ impl Refusal {
     }
 }
 
-/// Where the head at the start of `input` ends, if it does; `scanned` bytes are known to hold no end.
+/// Returns the length of the request head at the start of `input`, or `None` if the head is incomplete. The first
+/// `scanned` bytes were searched before.
 pub(super) fn end_of_head(input: &[u8], scanned: usize) -> Option<usize> {
     let mut at = scanned.saturating_sub(3);
     while let Some(found) = input[at..].iter().position(|byte| *byte == b'\n') {
@@ -76,7 +76,7 @@ pub(super) fn end_of_head(input: &[u8], scanned: usize) -> Option<usize> {
             [b'\r', b'\n', ..] => return Some(lf + 3),
             _ => at = lf + 1,
         }
-        // an empty first line is a head of its own, and no request
+        // An empty first line is returned as a complete head, which `read` then rejects.
         if lf == 0 || (lf == 1 && input[0] == b'\r') {
             return Some(lf + 1);
         }
@@ -84,13 +84,13 @@ pub(super) fn end_of_head(input: &[u8], scanned: usize) -> Option<usize> {
     None
 }
 
-/// Why an incomplete head is refused already: a line of it that no other can mend. `scanned` bytes were looked at.
+/// Rejects an incomplete request head that already has a malformed line. The first `scanned` bytes were checked before.
 pub(super) fn early_refusal(input: &[u8], scanned: usize) -> Option<Refusal> {
     let last = scanned + input[scanned..].iter().rposition(|byte| *byte == b'\n')?;
     read(&input[..=last]).err().filter(|refusal| *refusal == BAD_REQUEST)
 }
 
-/// Reads a complete head, its final empty line included.
+/// Validates a complete request head, including its final empty line.
 pub(super) fn read(head: &[u8]) -> Result<Head, Refusal> {
     let mut lines = head.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
     let request_line = lines.next().unwrap_or_default();
@@ -179,12 +179,12 @@ fn split_at_space(text: &[u8]) -> Result<(&[u8], &[u8]), Refusal> {
     Ok((&text[..space], &text[space + 1..]))
 }
 
-/// The characters of methods and header names.
+/// Returns whether a byte is allowed in a method or header name.
 fn is_token(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
-/// Digits alone, and few enough: 2^63 - 1 is the most Go takes.
+/// Parses a `Content-Length`: digits only, and at most 2^63 - 1, as in Go.
 fn parse_length(value: &[u8]) -> Result<u64, Refusal> {
     if value.is_empty() || !value.iter().all(u8::is_ascii_digit) {
         return Err(BAD_REQUEST);
@@ -194,7 +194,8 @@ fn parse_length(value: &[u8]) -> Result<u64, Refusal> {
     if length > i64::MAX as u64 { Err(BAD_REQUEST) } else { Ok(length) }
 }
 
-/// What Go's URL parser accepts as a request target: `*`, a path, an absolute URL; whole escapes in the path.
+/// Checks a request target as Go's URL parser does: it must be `*`, a path or an absolute URL, with valid
+/// percent-escapes in the path.
 fn check_target(method: &[u8], target: &[u8]) -> Result<(), Refusal> {
     if target.is_empty() || target.iter().any(|byte| *byte < b' ' || *byte == 0x7f) {
         return Err(BAD_REQUEST);
@@ -223,7 +224,8 @@ fn check_target(method: &[u8], target: &[u8]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The target with those bytes escaped that `http::Uri` refuses or cuts off (`#`), or `None` if there are none.
+/// Percent-encodes the bytes of a target that `http::Uri` rejects or truncates at (`#`). Returns `None` if there are
+/// none.
 fn escape_target(target: &[u8]) -> Option<Vec<u8>> {
     let is_plain =
         |byte: u8| matches!(byte, b'!' | b'$'..=b';' | b'=' | b'?'..=b'[' | b']' | b'_' | b'a'..=b'z' | b'~');
@@ -241,26 +243,26 @@ fn escape_target(target: &[u8]) -> Option<Vec<u8>> {
     Some(escaped)
 }
 
-/// Follows a chunked body, so that its end is known; the decoding itself is hyper's.
+/// A state machine that finds the end of a chunked body. hyper does the decoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Chunks {
-    /// In a size line; the digits so far.
+    /// Reading a chunk size. Holds the value of the digits read so far.
     Size(u64),
-    /// Behind the size, before the line feed.
+    /// Between a chunk size and the end of its line. Holds the size.
     Extension(u64),
-    /// In the data; bytes left, the line end after them included.
+    /// Reading chunk data. Holds the remaining bytes, including the final CRLF.
     Data(u64),
-    /// In the trailer section; whether the line so far is empty.
+    /// Reading the trailer section. Holds whether the current line is empty so far.
     Trailer(bool),
-    /// Behind the last line.
+    /// The body has ended.
     Done,
 }
 
 impl Chunks {
-    /// Before the first size line.
+    /// The state at the start of a chunked body.
     pub(super) const START: Self = Self::Size(0);
 
-    /// Reads on in `bytes` until they or the body end; how many belong to the body.
+    /// Consumes `bytes` up to the end of the chunked body and returns how many were consumed.
     pub(super) fn advance(&mut self, bytes: &[u8]) -> usize {
         let mut at = 0;
         while at < bytes.len() {
@@ -299,7 +301,7 @@ impl Chunks {
     }
 
     fn after_size(size: u64) -> Self {
-        // data is followed by CR LF; hyper refuses anything else and the connection ends there
+        // Chunk data is followed by CRLF. hyper rejects anything else and closes the connection.
         if size == 0 { Self::Trailer(true) } else { Self::Data(size.saturating_add(2)) }
     }
 }

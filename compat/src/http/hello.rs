@@ -1,20 +1,20 @@
-//! The first bytes of a client that speaks TLS, seen where plain HTTP is expected.
+//! Detection of a TLS ClientHello on a plain HTTP port.
 //!
-//! They hold no line end for certain, so a reader of lines would wait for the rest of one. [`left`] is how much of
-//! them is still to come; the refusal after that makes a client report plain HTTP.
+//! A ClientHello may contain no line feed, so a line-based parser could wait forever. The server instead reads to the
+//! end of the first TLS record and responds with 400, which lets the client report that the server speaks plain HTTP.
 
-/// Header of a record: kind, version, length.
+/// Length of a TLS record header: content type, version and length.
 const RECORD: usize = 5;
-/// Header of an SSL 2 record, its kind included.
+/// Length of an SSL 2 record header, including the message type.
 const OLD_RECORD: usize = 3;
 
-/// How many bytes the first record still lacks; `None` is no TLS, as far as can be seen.
+/// Returns how many bytes of the first TLS record are still missing, or `None` if `input` does not look like TLS.
 pub(super) fn left(input: &[u8]) -> Option<usize> {
     let length = |high: u8, low: u8| usize::from(u16::from_be_bytes([high, low]));
     let whole = match *input {
         [22] | [22, 3] | [22, 3, _] | [22, 3, _, _] => RECORD,
         [22, 3, _, high, low, ..] => RECORD + length(high, low),
-        // the length of an SSL 2 record counts its kind, 1 for a hello
+        // The length of an SSL 2 record includes its message type, which is 1 for a ClientHello.
         [0x80..=0xff] | [0x80..=0xff, _] => OLD_RECORD,
         [high @ 0x80..=0xff, low, 1, ..] => OLD_RECORD - 1 + length(high & 0x7f, low),
         _ => return None,

@@ -1,9 +1,9 @@
-//! Connections to another server, and the idle ones kept for the next request.
+//! Client connections and the pool of idle connections.
 //!
-//! A connection has no task of its own: the request that has borrowed it drives it, together with the answer it waits for.
-//! So a request costs no switch between tasks, what was read in one piece is passed on in one piece, and dropping a
-//! request or its answer closes the connection, which is how the other server learns of it. An idle connection is
-//! not driven; whether it was closed is found out when it is taken again.
+//! A connection has no task of its own. The request that borrowed the connection polls it while waiting for the
+//! response. This avoids task switches and keeps data that was read together in one piece. Dropping a request or its
+//! response closes the connection, which tells the server to cancel. Idle connections are not polled, so a closed one
+//! is only detected when it is taken from the pool.
 
 use std::fmt;
 use std::future::Future;
@@ -28,21 +28,21 @@ use super::stream::Stream;
 
 /// How long an idle connection is kept (Go: `net/http.DefaultTransport`).
 const MAX_IDLE_TIME: Duration = Duration::from_secs(90);
-/// Idle connections kept at most.
+/// Maximum number of idle connections per server.
 const MAX_IDLE: usize = 64;
-/// Most that is read ahead of an answer; also the longest head of one.
+/// Size of the read buffer, which also limits the size of response headers.
 const MAX_READ_AHEAD: usize = 256 << 10;
-/// Most header lines of an answer: as many as the original was seen to pass, and a few more. hyper makes room for all of
-/// them for each answer.
+/// Maximum number of response headers: slightly more than the Go implementation was observed to forward. hyper
+/// allocates space for this many with every response.
 const MAX_HEADERS: usize = 320;
 
-/// Why a body broke off.
+/// An error that ends a streaming body early.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
-/// A body on its way out.
+/// The boxed body of an outgoing request.
 pub type ClientBody = UnsyncBoxBody<Bytes, BodyError>;
 
-/// What can be the body of a request.
+/// The bounds that the body type of an outgoing request must meet. Implemented for every type that meets them.
 pub trait Outgoing: Body<Data = Bytes, Error: Into<BodyError>> + fmt::Debug + Send + Unpin + 'static {}
 
 impl<B> Outgoing for B where
@@ -50,8 +50,8 @@ impl<B> Outgoing for B where
 {
 }
 
-/// A [`ClientBody`] as connections have it. The type of its errors has a lifetime, for which the compiler cannot show
-/// that a future with a generic connection may change threads; this type has none.
+/// A newtype around [`ClientBody`]. It hides the lifetime in the boxed error type, which prevents the compiler from
+/// proving that a future with a generic connection is `Send`.
 #[derive(Debug)]
 pub struct AnyBody(pub(super) ClientBody);
 
@@ -78,7 +78,7 @@ impl Body for AnyBody {
 /// Idle connections to one server.
 #[derive(Debug)]
 pub(super) struct Pool<B: Outgoing> {
-    /// The last one used is taken first. Never held over an await.
+    /// A stack of idle connections, most recently used last. The lock is never held across an await.
     #[allow(
         clippy::vec_box,
         reason = "a connection stays in its box while it goes from the pool to a reply and back"
@@ -93,7 +93,7 @@ impl<B: Outgoing> Default for Pool<B> {
 }
 
 impl<B: Outgoing> Pool<B> {
-    /// An idle connection that is still open.
+    /// Takes the most recently used idle connection that is still open.
     pub(super) async fn take(self: &Arc<Self>) -> Option<Link<B>> {
         std::future::poll_fn(|cx| {
             loop {
@@ -110,7 +110,7 @@ impl<B: Outgoing> Pool<B> {
     fn put(&self, mut http: Box<Http1<B>>) {
         http.idle_since = Instant::now();
         let mut idle = self.idle.lock();
-        // the oldest stand first
+        // The oldest connections are at the front, so the expired ones form a prefix.
         let n_old = idle.iter().take_while(|old| old.idle_since.elapsed() >= MAX_IDLE_TIME).count();
         drop(idle.drain(..n_old));
         if idle.len() < MAX_IDLE {
@@ -119,30 +119,30 @@ impl<B: Outgoing> Pool<B> {
     }
 }
 
-/// A connection that a request has borrowed.
+/// A client connection that is reserved for one request.
 #[derive(Debug)]
 pub struct Link<B: Outgoing = AnyBody> {
     http: Box<Http1<B>>,
-    /// Where it goes when an answer was read to its end.
+    /// The pool to which the connection returns once the response has been fully read.
     pool: Weak<Pool<B>>,
 }
 
-/// One connection, with hyper on it.
+/// The two halves of a hyper HTTP/1.1 client connection.
 #[derive(Debug)]
 struct Http1<B: Outgoing> {
     sender: SendRequest<B>,
     connection: Connection<TokioIo<Attentive<Stream>>, B>,
-    /// Whether the connection has ended; it must not be driven again.
+    /// Whether the connection future has completed, after which it must not be polled again.
     has_ended: bool,
     has_received: Arc<AtomicBool>,
     idle_since: Instant,
 }
 
-/// Why a request got no answer.
+/// A failed request, classified by whether a retry is safe.
 pub(super) enum Failure<B> {
-    /// The other server never saw it; another connection may be tried.
+    /// The request was never sent, so it can be retried on another connection.
     NotSent(Box<Request<B>>, Error),
-    /// It may have been seen.
+    /// The request may have reached the server.
     Lost(Error),
 }
 
@@ -154,7 +154,7 @@ impl<B> From<Failure<B>> for Error {
     }
 }
 
-/// Speaks HTTP/1.1 over a fresh connection.
+/// Sets up hyper's HTTP/1.1 client on a new stream.
 pub(super) async fn handshake<B: Outgoing>(
     stream: Attentive<Stream>,
 ) -> Result<(SendRequest<B>, Connection<TokioIo<Attentive<Stream>>, B>), Error> {
@@ -169,7 +169,7 @@ pub(super) async fn handshake<B: Outgoing>(
 }
 
 impl<B: Outgoing> Link<B> {
-    /// Speaks HTTP/1.1 over `stream`, which serves one request.
+    /// Creates an unpooled HTTP/1.1 connection over `stream`, for a single request.
     pub async fn over(stream: Stream) -> Result<Self, Error> {
         Self::of_pool(stream, Weak::new()).await
     }
@@ -184,17 +184,17 @@ impl<B: Outgoing> Link<B> {
         Ok(Self { http: Box::new(http), pool })
     }
 
-    /// Set when anything arrives for the request under way.
+    /// Returns a flag that is set when the first byte of the current request's response arrives.
     pub fn has_received(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.http.has_received)
     }
 
-    /// Sends a request and waits for the head of its answer.
+    /// Sends a request and waits for the response headers.
     pub async fn send(self, request: Request<B>) -> Result<Response<Reply<B>>, Error> {
         Ok(self.try_send(request).await?)
     }
 
-    /// The same; a request that was not sent comes back.
+    /// Like [`Self::send`], but returns the request in the error if it was never sent.
     pub(super) async fn try_send(mut self, request: Request<B>) -> Result<Response<Reply<B>>, Failure<B>> {
         let http = &mut *self.http;
         http.has_received.store(false, Ordering::Relaxed);
@@ -243,7 +243,7 @@ impl<B: Outgoing> Http1<B> {
         Error::lost(cause, self.has_received.load(Ordering::Relaxed))
     }
 
-    /// Lets the connection do what it can; an error is why it ended.
+    /// Polls the connection once. Returns an error if the connection has just ended with one.
     fn drive(&mut self, cx: &mut Context<'_>) -> hyper::Result<()> {
         if !self.has_ended
             && let Poll::Ready(ended) = Pin::new(&mut self.connection).poll(cx)
@@ -254,27 +254,27 @@ impl<B: Outgoing> Http1<B> {
         Ok(())
     }
 
-    /// Whether another request can be sent.
+    /// Returns whether the connection is open and ready for another request.
     fn is_idle(&mut self, cx: &mut Context<'_>) -> bool {
         self.drive(cx).is_ok() && !self.has_ended && self.sender.is_ready()
     }
 }
 
-/// The body of an answer, and the connection it comes on.
+/// A streaming response body. It holds its connection until the body ends.
 #[derive(Debug)]
 pub struct Reply<B: Outgoing = AnyBody> {
     body: Incoming,
-    /// `None` at the end, and where a task drives the connection.
+    /// The connection. `None` after the body has ended, or if a separate task drives the connection.
     link: Option<Link<B>>,
 }
 
 impl<B: Outgoing> Reply<B> {
-    /// A body whose connection another task drives.
+    /// Wraps a response body whose connection is driven by a separate task.
     pub(super) fn driven(body: Incoming) -> Self {
         Self { body, link: None }
     }
 
-    /// At the end of the body: the connection serves another request, if it can.
+    /// Returns the connection to its pool if it can be reused. Called at the end of the body.
     fn give_back(&mut self, cx: &mut Context<'_>) {
         if let Some(mut link) = self.link.take()
             && let Some(pool) = link.pool.upgrade()
@@ -311,7 +311,7 @@ impl<B: Outgoing> Body for Reply<B> {
             Poll::Pending => Poll::Pending,
             Poll::Ready(Some(Err(failure))) => {
                 this.link = None;
-                // the body learns of it too, but its error has lost the cause
+                // The connection's error is preferred, because the body's error lacks the underlying cause.
                 Poll::Ready(Some(Err(error_text(&cause.unwrap_or(failure)).into())))
             }
             Poll::Ready(frame) => {

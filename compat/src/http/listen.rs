@@ -13,12 +13,12 @@ pub use super::dial::{Endpoint, endpoint};
 use super::stream::PeerAddr;
 pub use super::stream::{Duplex, Given, Stream};
 
-/// Connections the system may queue before they are accepted (Go takes the system's limit).
+/// Size of the listen backlog. Go uses the system's maximum.
 const BACKLOG: i32 = 4096;
-/// Silence after which a client is probed (as Go does).
+/// Idle time before TCP keepalive probes are sent to a client, as in Go.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// A bound socket. Connections queue in the system until [`serve`](super::conn::serve) takes them.
+/// A listening socket. Connections wait in its backlog until [`serve`](super::conn::serve) accepts them.
 #[derive(Debug)]
 pub struct Listener {
     socket: Socket,
@@ -32,7 +32,8 @@ enum Socket {
 }
 
 impl Listener {
-    /// Binds the socket. A stale Unix socket file is not removed; an own one is, when the listener goes.
+    /// Binds a socket to `address`. An existing Unix socket file is an error. The file that this call creates is
+    /// removed when the listener is dropped.
     pub async fn bind(address: &Multiaddr) -> Result<Self, Error> {
         let failed = |source| Error::Bind { address: address.clone(), source };
         let (socket, address) = match endpoint(address)? {
@@ -41,7 +42,7 @@ impl Listener {
                 (Socket::Unix(listener, path), address.clone())
             }
             Endpoint::Ip(ip, port) => Self::bind_tcp(SocketAddr::new(ip, port)).map_err(failed)?,
-            // no multiaddress is parsed to this
+            // Unreachable in practice: `endpoint` never returns a TLS endpoint.
             Endpoint::Tls(..) => return Err(Error::NotListenable(address.clone())),
             Endpoint::Name(name, port, wants_v6) => {
                 let found = tokio::net::lookup_host((name.as_str(), port)).await.map_err(failed)?;
@@ -60,7 +61,7 @@ impl Listener {
             Some(socket2::Protocol::TCP),
         )?;
         if address.is_ipv6() {
-            // `/ip6/::` is IPv6 alone, so that `/ip4/0.0.0.0` on the same port stays free
+            // An IPv6 socket must not accept IPv4, so that `/ip4/0.0.0.0` can be bound to the same port.
             socket.set_only_v6(true)?;
         }
         socket.set_reuse_address(true)?;
@@ -72,19 +73,19 @@ impl Listener {
         Ok((Socket::Tcp(listener), address))
     }
 
-    /// Where it listens, with the port the system chose.
+    /// Returns the bound address. If port 0 was requested, it contains the port that the system chose.
     pub fn local_addr(&self) -> Multiaddr {
         self.address.clone()
     }
 
-    /// The next connection and who made it.
+    /// Accepts the next connection and returns it with the client's address.
     pub async fn accept(&self) -> io::Result<(Stream, PeerAddr)> {
         match &self.socket {
             Socket::Tcp(listener) => {
                 let (stream, peer) = listener.accept().await?;
-                // answers are written whole; waiting for more would only add to their time
+                // Responses are written in complete pieces, so Nagle's algorithm would only delay them.
                 let _ = stream.set_nodelay(true);
-                // clients that vanished are noticed, or their long polls would stay for ever
+                // TCP keepalive detects dead clients, whose long polls would otherwise never end.
                 let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE);
                 let _ = socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive);
                 Ok((Stream::Tcp(stream), PeerAddr::Ip(peer.ip())))
@@ -113,7 +114,7 @@ fn tcp_multiaddr(address: SocketAddr) -> Multiaddr {
     Multiaddr::empty().with(host).with(Protocol::Tcp(address.port()))
 }
 
-/// Whether only this machine can reach an address.
+/// Returns whether an address is reachable only from this machine: loopback, `localhost` or a Unix socket.
 pub fn is_local(addr: &Multiaddr) -> bool {
     match addr.iter().next() {
         Some(Protocol::Ip4(ip)) => ip.is_loopback(),

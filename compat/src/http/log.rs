@@ -1,7 +1,7 @@
 //! The access log, in the Common Log Format.
 //!
-//! One line per request, written when the last byte of its answer was given to the connection; an answer that
-//! breaks off leaves none.
+//! A request's line is written when the last byte of its response has been passed to the connection. An aborted
+//! response is not logged.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -19,34 +19,35 @@ use tracing::info;
 use super::conn::{Handler, PeerAddr, RawTarget, Request};
 use crate::access::redact;
 
-/// Where lines go.
+/// An access log that writes to a file or to a facility of the process's log.
 #[derive(Debug, Clone)]
 pub struct AccessLog(Arc<Sink>);
 
 #[derive(Debug)]
 enum Sink {
-    /// Appended to a file; the lock is held for one write and never over an await.
+    /// A file opened for appending. The lock is held for one write and never across an await.
     File(Mutex<File>),
     Facility(Facility),
 }
 
-/// Marks a response (as an extension) with the name of its caller, for the user field of the line.
+/// A response extension with the caller's name, for the user field of the access log.
 #[derive(Debug, Clone)]
 pub(crate) struct LoggedUser(pub(crate) String);
 
-/// A log facility of the reference for access lines.
+/// The log facility that receives access log lines. The names are those of the Go implementation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Facility {
-    /// `restapilog`
+    /// `restapilog`, for the REST API.
     RestApi,
-    /// `pinsvcapilog`
+    /// `pinsvcapilog`, for the pinning service.
     PinSvc,
-    /// `ipfsproxylog`
+    /// `ipfsproxylog`, for the IPFS proxy.
     Proxy,
 }
 
 impl AccessLog {
-    /// Lines to a file, created with mode 0644 and appended to, or to the process's log.
+    /// Opens an access log that appends to `file` (created with mode 0644), or that writes to `facility` if `file` is
+    /// `None`.
     pub fn open(file: Option<&Path>, facility: Facility) -> io::Result<Self> {
         let sink = match file {
             None => Sink::Facility(facility),
@@ -61,7 +62,7 @@ impl AccessLog {
         Ok(Self(Arc::new(sink)))
     }
 
-    /// Logs every request that `handler` answers.
+    /// Wraps `handler` to log every request.
     pub fn layer(self, handler: Handler) -> Handler {
         Arc::new(move |request, peer| {
             let log = self.clone();
@@ -102,14 +103,14 @@ impl Sink {
     }
 }
 
-/// Everything known before the response, and where its user field is.
+/// Formats the access log fields that are known before the response. Also returns the byte range of the user field.
 fn start_of_line(host: &PeerAddr, request: &Request) -> (String, Range<usize>) {
     let user = request
         .uri()
         .authority()
         .and_then(|authority| authority.as_str().rsplit_once('@'))
         .map_or("-", |(user, _)| user.split(':').next().unwrap_or_default());
-    // room for the end of the line too
+    // The capacity includes space for the status and size that are appended later.
     let mut line = String::with_capacity(160 + request.uri().path().len());
     let _ = write!(line, "{host} - {user}");
     let user_field = line.len() - user.len()..line.len();
@@ -131,11 +132,11 @@ fn start_of_line(host: &PeerAddr, request: &Request) -> (String, Range<usize>) {
 }
 
 thread_local! {
-    /// The second of the last line and its text: a busy server writes many lines in one.
+    /// The Unix second of the last log line and its formatted timestamp, cached to format it only once per second.
     static PRESENT: RefCell<(u64, String)> = const { RefCell::new((0, String::new())) };
 }
 
-/// Gives the present, as the log writes it, to `read`.
+/// Calls `read` with the current time in the access log's format.
 fn with_present(read: impl FnOnce(&str)) {
     let second = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     PRESENT.with_borrow_mut(|(known, text)| {
@@ -147,7 +148,7 @@ fn with_present(read: impl FnOnce(&str)) {
     });
 }
 
-/// Quotes and backslashes escaped, and what cannot be printed, as Go's access log does.
+/// Appends `text` with quotes, backslashes and unprintable bytes escaped, as Go's access log does.
 fn escape(line: &mut String, text: &[u8]) {
     let is_plain = |byte: u8| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\';
     if let Ok(text) = std::str::from_utf8(text)

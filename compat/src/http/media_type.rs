@@ -1,10 +1,10 @@
-//! `type/subtype; key=value` as Go's `mime.ParseMediaType` reads it, parameter values as bytes.
+//! A parser for `type/subtype; key=value` that matches Go's `mime.ParseMediaType`. Parameter values are bytes.
 
 use std::collections::BTreeMap;
 
 type Params = BTreeMap<String, Vec<u8>>;
 
-/// A content type or a content disposition.
+/// A parsed `Content-Type` or `Content-Disposition` header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MediaType {
     /// The part before the parameters, in lower case.
@@ -13,7 +13,7 @@ pub(super) struct MediaType {
 }
 
 impl MediaType {
-    /// A parameter by its lower-case name.
+    /// Returns the value of the parameter with the lower-case `name`.
     pub(super) fn param(&self, name: &str) -> Option<&[u8]> {
         self.params.get(name).map(Vec::as_slice)
     }
@@ -21,7 +21,7 @@ impl MediaType {
 
 const INVALID_PARAMETER: &str = "mime: invalid media parameter";
 
-/// Parses; the error is Go's text.
+/// Parses a media type with its parameters. Errors are Go's messages.
 pub(super) fn parse(text: &[u8]) -> Result<MediaType, &'static str> {
     let semicolon = text.iter().position(|byte| *byte == b';').unwrap_or(text.len());
     let essence = text[..semicolon].trim_ascii().to_ascii_lowercase();
@@ -35,7 +35,7 @@ pub(super) fn parse(text: &[u8]) -> Result<MediaType, &'static str> {
             break;
         }
         let Some((key, value, after)) = parameter(rest) else {
-            // a final semicolon is forgiven
+            // A trailing semicolon is accepted.
             if rest.trim_ascii() == b";" {
                 break;
             }
@@ -46,19 +46,19 @@ pub(super) fn parse(text: &[u8]) -> Result<MediaType, &'static str> {
             None => &mut params,
             Some((name, _)) => extended.entry(name.to_owned()).or_default(),
         };
-        // equal values that are repeated count once
+        // A repeated parameter is accepted if its value is the same.
         if pieces.get(&key).is_some_and(|known| *known != value) {
             return Err("mime: duplicate parameter name");
         }
         pieces.insert(key, value);
     }
-    // what is written in the ways of RFC 2231 counts before the plain form beside it
+    // An RFC 2231 parameter overrides the plain parameter of the same name.
     for (name, pieces) in extended {
         if let Some(value) = joined(&name, &pieces) {
             params.insert(name, value);
         }
     }
-    // tokens are ASCII
+    // Tokens are ASCII, so each byte is one character.
     Ok(MediaType { essence: essence.into_iter().map(char::from).collect(), params })
 }
 
@@ -78,7 +78,7 @@ fn check_essence(text: &[u8]) -> Result<(), &'static str> {
     }
 }
 
-/// One `; key=value`, and what follows it.
+/// Parses one `; key=value` parameter. Returns the key, the value and the remaining input.
 fn parameter(text: &[u8]) -> Option<(String, Vec<u8>, &[u8])> {
     let rest = text.strip_prefix(b";")?.trim_ascii_start();
     let (key, rest) = token(rest);
@@ -103,7 +103,8 @@ fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
         rest = after;
         match rest {
             [b'"', after @ ..] => return Some((value, after)),
-            // only what has to be escaped; a backslash before a letter is one of a Windows path
+            // A backslash only escapes special characters. Before a letter it is kept, because it may be part of a
+            // Windows path.
             [b'\\', escaped, after @ ..] if is_special(*escaped) => {
                 value.push(*escaped);
                 rest = after;
@@ -117,7 +118,7 @@ fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     }
 }
 
-/// The value of `name*`, or of `name*0`, `name*1*`, … put together up to the first that is missing.
+/// Decodes an RFC 2231 parameter: `name*`, or the continuations `name*0`, `name*1*`, … up to the first gap.
 fn joined(name: &str, pieces: &Params) -> Option<Vec<u8>> {
     if let Some(value) = pieces.get(&format!("{name}*")) {
         return extended(value);
@@ -136,7 +137,7 @@ fn joined(name: &str, pieces: &Params) -> Option<Vec<u8>> {
     whole
 }
 
-/// `charset'language'percent-encoded` of RFC 2231, in UTF-8 or ASCII.
+/// Decodes an RFC 2231 `charset'language'percent-encoded` value. The charset must be UTF-8 or ASCII.
 fn extended(value: &[u8]) -> Option<Vec<u8>> {
     let mut pieces = value.splitn(3, |byte| *byte == b'\'');
     let (charset, _, text) = (pieces.next()?, pieces.next()?, pieces.next()?);
@@ -144,7 +145,7 @@ fn extended(value: &[u8]) -> Option<Vec<u8>> {
     is_known.then(|| unescaped(text)).flatten()
 }
 
-/// Undoes percent-encoding; `None` where a `%` begins nothing.
+/// Decodes percent-escapes. Returns `None` if a `%` is not followed by two hexadecimal digits.
 fn unescaped(text: &[u8]) -> Option<Vec<u8>> {
     let is_whole =
         |at: usize| text.get(at + 1..at + 3).is_some_and(|hex| hex.iter().all(u8::is_ascii_hexdigit));

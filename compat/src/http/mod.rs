@@ -1,17 +1,17 @@
-//! HTTP/1.1 with the habits of Go's net/http, for every HTTP API of the peer.
+//! An HTTP/1.1 server and client that behave like Go's net/http. All HTTP APIs of a peer use them.
 //!
 //! ```text
-//!  listen ── tls ─ conn ── wire ── hyper ── conn ── log ─ access ─ cors ── mux ── an API's handler
-//!  sockets   tasks   heads,  framing  order of        layers         table   answers through `respond`,
-//!                    limits           headers                                uploads through `multipart`
+//!  listen ── tls ── conn ── wire ─────── hyper ─── conn ──── log ─ access ─ cors ── mux ──── an API's handler
+//!  sockets          tasks   validation,  framing   header    middleware             routes   responses: `respond`
+//!                           timeouts               order                                     uploads: `multipart`
 //! ```
 //!
-//! - hyper keeps framing and keep-alive. What it does otherwise than Go's server is put right in `wire` and
-//!   `conn`: trailers that were not requested, time limits, refusals, the order of headers.
-//! - Nothing here knows a route, a configuration file or a cluster; the APIs pass values in. `server` puts the layers
-//!   together for the section that REST API and pinning service share.
-//! - Memory per connection is bounded: a head by its limit, bodies by the pieces in flight.
-//! - A handler that drops an answer's body, or loses its client, ends the work behind it.
+//! - hyper handles framing and keep-alive. `wire` and `conn` correct its differences from Go's server: unrequested
+//!   trailers, timeouts, error responses and header order.
+//! - Each API supplies its own routes. [`server`] assembles the middleware from the configuration section that the REST
+//!   API and the pinning service have in common.
+//! - Memory per connection is bounded: headers have a size limit, and bodies are streamed with backpressure.
+//! - Dropping a response body, for example because the client disconnected, cancels the work that produces it.
 
 pub mod attentive;
 pub mod auth;
@@ -56,26 +56,26 @@ use crate::go::system::error_text;
 #[doc(hidden)]
 pub use crate::go::system::error_text as system_words;
 
-/// What can go wrong before a request is read.
+/// An invalid socket address, or a failure to listen on one.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A listen address that is no TCP or Unix socket.
+    /// The address is neither a TCP address nor a Unix socket.
     #[error("{}", not_listenable(.0))]
     NotListenable(Multiaddr),
-    /// A name that leads to no address of the wanted family.
+    /// The host name has no address of the requested family.
     #[error("listen {}: the name has no such address", place(.0))]
     NoAddress(Multiaddr),
-    /// The system refused.
+    /// Resolving or binding the address failed.
     #[error("listen {}: bind: {}", place(address), error_text(source))]
     Bind {
-        /// Where.
+        /// The requested listen address.
         address: Multiaddr,
-        /// Why.
+        /// The operating system's error.
         source: io::Error,
     },
 }
 
-/// An address as Go's `net` package names it: `tcp4 127.0.0.1:9094`, `unix /run/api`.
+/// Formats an address as Go's `net` package does: `tcp4 127.0.0.1:9094`, `unix /run/api`.
 fn place(address: &Multiaddr) -> String {
     let mut parts = address.iter();
     let (version, host) = match parts.next() {

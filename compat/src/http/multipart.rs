@@ -1,10 +1,10 @@
-//! Uploads: the files of a multipart body, as Go's `mime/multipart` and boxo's `files` read them.
+//! A streaming parser for multipart uploads that matches Go's `mime/multipart` and boxo's `files`.
 //!
-//! [`Multipart`] yields entries in the order of their parts. It holds the head of one part, or one piece of a
-//! body, never more; names and targets may be any bytes. What the parts form is the importer's business.
+//! [`Multipart`] yields one entry per part, in order. It buffers at most the headers of one part or one piece of the
+//! body. File names and symlink targets may be any bytes. The importer, not this parser, builds the directory tree.
 //!
-//! A part that is none (no disposition that can be read, or a body that ends in the first head) is a
-//! [`BadRequest`](crate::api::ErrorKind::BadRequest), all else that goes wrong an internal error with Go's text.
+//! A part without a valid `Content-Disposition`, or a body that ends in the headers of its first part, is a
+//! [`BadRequest`](crate::api::ErrorKind::BadRequest). Other parse errors are internal errors with Go's message.
 
 mod quoted;
 
@@ -22,57 +22,57 @@ use super::mux::clean_bytes;
 use crate::api::{Entry, EntryKind, Error, Result, Upload};
 use crate::go::query::try_unescape;
 
-/// Longest line between parts (Go: the size of its buffer).
+/// Maximum length of a line between parts (Go: the size of its read buffer).
 const MAX_LINE: usize = 4096;
-/// Longest head of a part: a path of 4096 bytes, escaped, a few times over.
+/// Maximum size of a part's headers. It fits several percent-encoded paths of 4096 bytes.
 const MAX_PART_HEAD: usize = 256 << 10;
-/// Longest target of a symbolic link; systems stop at 4096.
+/// Maximum length of a symlink target. Operating systems allow at most 4096 bytes.
 const MAX_TARGET: usize = 64 << 10;
 
-/// The request's type is no multipart form. (Go: net/http `ErrNotMultipart`)
+/// The error message for a request whose content type is not multipart. (Go: net/http `ErrNotMultipart`)
 pub const NOT_MULTIPART: &str = "request Content-Type isn't multipart/form-data";
-/// It is one, without the boundary of its parts. (Go: net/http `ErrMissingBoundary`)
+/// The error message for a multipart content type without a boundary. (Go: net/http `ErrMissingBoundary`)
 pub const NO_BOUNDARY: &str = "no multipart boundary param in Content-Type";
-/// What is read at the end of a body that does not end with its last boundary.
+/// The error message for a body that ends before its closing boundary.
 const CUT: &str = "multipart: NextPart: EOF";
 
-/// The files of a multipart body.
+/// A streaming reader of the files in a multipart body. Read it through the [`Upload`] trait.
 pub struct Multipart<B> {
     body: B,
-    /// Bytes read and not yet used.
+    /// Bytes read from the body but not yet parsed.
     buffer: Bytes,
     is_ended: bool,
-    /// `--boundary`.
+    /// The boundary with its leading `--`.
     dash_boundary: Vec<u8>,
-    /// Line end and `--boundary`: what ends a part.
+    /// Searches for the end of a part: a line ending followed by `--boundary`.
     delimiter: Finder<'static>,
-    /// `\r\n`, or `\n` if the first boundary line ends so.
+    /// The body's line ending: `\r\n`, or `\n` if the first boundary line ends that way.
     line_end: &'static [u8],
     n_parts: u64,
     place: Place,
-    /// Present while the part is quoted-printable.
+    /// The decoder of the current part, if the part is quoted-printable.
     decoder: Option<Decoder>,
     started: Option<oneshot::Sender<()>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
-    /// Before a boundary line.
+    /// Between parts, before a boundary line.
     Between,
-    /// In a part; whether nothing of its body was read yet.
+    /// Inside a part. `is_fresh` is true until its content is first read.
     Part { is_fresh: bool },
-    /// Behind the last boundary.
+    /// After the closing boundary.
     End,
 }
 
-/// Completes when the first entry of an upload was found, so that an answer can wait for it.
+/// Completes when the first entry of an upload has been parsed, so that a handler can delay its response until then.
 pub type Started = oneshot::Receiver<()>;
 
 impl<B> Multipart<B>
 where
     B: Body<Data = Bytes> + Unpin + Send,
 {
-    /// Reads `body` by the headers of its request; the error is [`NOT_MULTIPART`] or [`NO_BOUNDARY`].
+    /// Creates a reader for `body` from the request's headers. The error is [`NOT_MULTIPART`] or [`NO_BOUNDARY`].
     pub fn new(headers: &HeaderMap, body: B) -> std::result::Result<(Self, Started), &'static str> {
         let content_type = headers.get(CONTENT_TYPE).map(|value| value.as_bytes()).unwrap_or_default();
         let parsed = media_type::parse(content_type).map_err(|_| NOT_MULTIPART)?;
@@ -97,14 +97,14 @@ where
         Ok((multipart, when_started))
     }
 
-    /// Reads one more piece of the body; whether there was one.
+    /// Appends the next piece of the body to the buffer. Returns false at the end of the body.
     async fn fill(&mut self) -> Result<bool> {
         while !self.is_ended {
             let Some(frame) = self.body.frame().await else {
                 self.is_ended = true;
                 break;
             };
-            // the sender went away; Go's server gives the same error
+            // A body error means that the client disconnected. Go's server reports the same message.
             let frame = frame.map_err(|_| Error::internal("unexpected EOF"))?;
             let Ok(data) = frame.into_data() else { continue };
             if data.is_empty() {
@@ -113,7 +113,8 @@ where
             self.buffer = if self.buffer.is_empty() {
                 data
             } else {
-                // in place where there is room, so that a head in single bytes is not copied for each of them
+                // The buffer is extended in place if possible, so that input in single bytes does not cause a copy for
+                // each byte.
                 let mut joined = std::mem::take(&mut self.buffer)
                     .try_into_mut()
                     .unwrap_or_else(|shared| BytesMut::from(&shared[..]));
@@ -125,7 +126,8 @@ where
         Ok(false)
     }
 
-    /// A line with its end, or what is left at the end of the body. `limit` bounds it.
+    /// Reads a line of at most `limit` bytes, with its line ending. At the end of the body, returns the remaining
+    /// bytes.
     async fn line(&mut self, limit: usize) -> Result<Bytes> {
         let mut searched = 0;
         loop {
@@ -134,7 +136,7 @@ where
                 return Ok(self.buffer.split_to(at + 1));
             }
             searched = self.buffer.len();
-            // the same however the body is cut
+            // This check makes the limit independent of how the body is split into pieces.
             if searched > limit {
                 return Err(Error::internal("multipart: NextPart: bufio: buffer full"));
             }
@@ -144,7 +146,7 @@ where
         }
     }
 
-    /// Goes behind the next boundary line; `false` is the end of the form.
+    /// Skips past the next boundary line. Returns false at the closing boundary.
     async fn next_part(&mut self) -> Result<bool> {
         if let Place::Part { .. } = self.place {
             while self.read_part().await?.is_some() {}
@@ -175,7 +177,7 @@ where
                 let line = quoted(&line);
                 return Err(Error::internal(format!("multipart: expecting a new Part; got line {line}")));
             }
-            // before the first boundary anything may stand
+            // Lines before the first boundary are the preamble, which is ignored.
             if self.n_parts == 0 {
                 continue;
             }
@@ -191,7 +193,7 @@ where
         let Some(rest) = line.strip_prefix(&self.dash_boundary[..]) else { return false };
         let rest = trim_blanks(rest);
         if self.n_parts == 0 && rest == b"\n" {
-            // some senders end lines with a line feed alone
+            // Some clients end lines with a bare line feed.
             self.line_end = b"\n";
             self.delimiter = Finder::new(&[b"\n", &self.dash_boundary[..]].concat()).into_owned();
         }
@@ -205,11 +207,11 @@ where
             .is_some_and(|rest| rest.is_empty() || rest == self.line_end)
     }
 
-    /// The headers of the part that begins here.
+    /// Reads the headers of the current part.
     async fn part_head(&mut self) -> Result<PartHead> {
         let mut head = PartHead::default();
         let mut length = 0;
-        // with the lines that continue it
+        // The current header field, including its folded continuation lines.
         let mut field = Vec::new();
         loop {
             let line = self.line(MAX_PART_HEAD).await?;
@@ -244,7 +246,7 @@ where
         }
     }
 
-    /// The next piece of the current part as its sender meant it, or `None` behind it.
+    /// Returns the next piece of the current part with quoted-printable encoding removed, or `None` at the part's end.
     async fn read_plain(&mut self) -> Result<Option<Bytes>> {
         loop {
             let piece = self.read_part().await?;
@@ -262,11 +264,11 @@ where
         }
     }
 
-    /// The next piece of the current part, or `None` behind it.
+    /// Returns the next undecoded piece of the current part, or `None` at the part's end.
     async fn read_part(&mut self) -> Result<Option<Bytes>> {
         loop {
             let Place::Part { is_fresh } = self.place else { return Ok(None) };
-            // an empty body may have no line end of its own
+            // In an empty part, the boundary may follow the headers without a preceding line ending.
             if is_fresh {
                 let n = self.dash_boundary.len();
                 while self.buffer.len() < n + 2 && self.dash_boundary.starts_with(head_of(&self.buffer, n)) {
@@ -296,7 +298,7 @@ where
         }
     }
 
-    /// What the start of the buffer is, within a part.
+    /// Decides how much of the buffer is content of the current part.
     fn split(&self) -> Split {
         let delimiter = self.delimiter.needle();
         let mut from = 0;
@@ -312,18 +314,18 @@ where
         if self.is_ended && self.buffer.is_empty() {
             return Split::More;
         }
-        // the end of the buffer may be the start of a delimiter
+        // The end of the buffer may be the start of a delimiter, so that suffix is held back.
         let tail = self.buffer.len().saturating_sub(delimiter.len() - 1).max(from);
         let keep = (tail..self.buffer.len()).find(|at| delimiter.starts_with(&self.buffer[*at..]));
         match keep.unwrap_or(self.buffer.len()) {
-            // what began to be one at the end of a body that was cut is none of the part's
+            // A partial delimiter at the end of a truncated body is not part of the content.
             0 if self.is_ended => Split::End,
             0 => Split::More,
             n => Split::Data(n),
         }
     }
 
-    /// Whether a boundary ends at `at` of the buffer; `None` if that is not known yet.
+    /// Returns whether the buffer at offset `at` is a valid end of a boundary, or `None` if more input is needed.
     fn ends_here(&self, at: usize) -> Option<bool> {
         match &self.buffer[at..] {
             [] => self.is_ended.then_some(true),
@@ -335,11 +337,11 @@ where
 }
 
 enum Split {
-    /// So many bytes are data.
+    /// The first bytes of the buffer, this many, are content.
     Data(usize),
-    /// The part ends.
+    /// The part ends at the start of the buffer.
     End,
-    /// Too few bytes to decide.
+    /// More input is needed to find the end of the part.
     More,
 }
 
@@ -356,7 +358,7 @@ fn quoted(line: &[u8]) -> String {
     format!("{:?}", String::from_utf8_lossy(line))
 }
 
-/// The headers of a part that matter.
+/// The headers of a multipart part that the parser uses.
 #[derive(Default)]
 struct PartHead {
     disposition: Option<Vec<u8>>,
@@ -385,12 +387,12 @@ impl PartHead {
         Ok(())
     }
 
-    /// Only this one is undone; all others are the body as it is.
+    /// Returns whether the part is quoted-printable. All other transfer encodings are passed through undecoded.
     fn is_quoted_printable(&self) -> bool {
         self.transfer_encoding.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(b"quoted-printable"))
     }
 
-    /// Path, kind and `abspath`; the target of a link is filled in by the caller.
+    /// Builds the upload entry from the part's headers. The caller fills in the target of a symlink.
     fn entry(&self) -> Result<Entry> {
         let kind = match self.essence()?.as_deref() {
             Some("multipart/form-data" | "application/x-directory") => EntryKind::Directory,
@@ -415,7 +417,7 @@ impl PartHead {
 
     fn essence(&self) -> Result<Option<String>> {
         match self.content_type.as_deref() {
-            // the headers of nearly every part need no parsing
+            // Nearly every part has one of these content types, so they skip the parser.
             None | Some([] | b"application/octet-stream") => Ok(None),
             Some(text) => media_type::parse(text).map(|parsed| Some(parsed.essence)).map_err(Error::internal),
         }
@@ -453,7 +455,7 @@ where
             }
         }
         if let Some(started) = self.started.take() {
-            // the caller may have gone
+            // Sending fails only if the `Started` receiver was dropped, which is harmless.
             let _ = started.send(());
         }
         Ok(Some(entry))

@@ -1,4 +1,4 @@
-//! Routes in an ordered table, matched as gorilla/mux 1.8.1 matches them.
+//! A request router that matches an ordered table of routes as gorilla/mux 1.8.1 does.
 //!
 //! ```text
 //!  /pins/{hash}/recover              one segment
@@ -14,29 +14,29 @@ use super::conn::RawTarget;
 use super::respond::{self, Body, Response};
 pub use crate::go::query::escape_path;
 
-/// One line of a table.
+/// One entry of a route table.
 #[derive(Debug, Clone, Copy)]
 pub struct Route<T> {
-    /// `GET`, `POST`, …
+    /// The HTTP method, such as `GET`.
     pub method: &'static str,
-    /// Segments between slashes; `{name}`, `{name:a|b}` and `{name:.*}` are captured.
+    /// The path pattern. Segments of the form `{name}`, `{name:a|b}` and `{name:.*}` are captured.
     pub pattern: &'static str,
-    /// What is found there.
+    /// The value that [`Mux::find`] returns for this route.
     pub target: T,
 }
 
-/// A table of routes; the first that matches wins.
+/// A route table. The first matching route wins.
 #[derive(Debug)]
 pub struct Mux<T> {
     routes: Vec<Compiled<T>>,
-    /// Routes from this one on are not the reference's.
+    /// Index of the first route that the Go implementation does not have.
     first_added: usize,
 }
 
 #[derive(Debug)]
 struct Compiled<T> {
     method: &'static str,
-    /// What every path begins with that can match: most are distinguished by this alone.
+    /// The literal start of the pattern, used to reject most paths quickly.
     prefix: &'static str,
     segments: Vec<Segment>,
     target: T,
@@ -50,7 +50,7 @@ enum Segment {
     Rest(&'static str),
 }
 
-/// What a path captured, by name; bytes that are no UTF-8 are replaced one by one, as Go prints them.
+/// The path parameters that a route captured. Each invalid UTF-8 byte is replaced by U+FFFD, as Go prints it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Params(Vec<(&'static str, String)>);
 
@@ -61,19 +61,19 @@ impl Params {
     }
 }
 
-/// Where a request leads.
+/// The result of a route lookup.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Found<'a, T> {
-    /// A route and what it captured.
+    /// The target of the matching route, and its path parameters.
     Route(&'a T, Params),
-    /// 404.
+    /// No route matches. The response should be 404.
     NotFound,
-    /// 405, with an empty body.
+    /// A route matches the path but not the method. The response should be 405 with an empty body.
     MethodNotAllowed,
 }
 
 impl<T> Mux<T> {
-    /// Compiles a table.
+    /// Compiles a route table. The order of `routes` is the order of matching.
     pub fn new(routes: impl IntoIterator<Item = Route<T>>) -> Self {
         let compile = |route: Route<T>| Compiled {
             method: route.method,
@@ -84,15 +84,17 @@ impl<T> Mux<T> {
         Self { routes: routes.into_iter().map(compile).collect(), first_added: usize::MAX }
     }
 
-    /// Takes the routes from `first` on for additions to the reference's: whatever they do not match is answered as if they
-    /// were not there.
+    /// Marks the routes from index `first` on as additions to the Go implementation's. Such routes do not affect the
+    /// choice between 404 and 405 for requests that they do not match.
     #[must_use]
     pub fn with_additions_from(self, first: usize) -> Self {
         Self { first_added: first, ..self }
     }
 
-    /// Finds the route of a decoded path. "Method not allowed" is forgotten as soon as a later route has the
-    /// method, whatever its path: a property of the reference's router that clients can see.
+    /// Finds the route for a method and a percent-decoded path.
+    ///
+    /// As in gorilla/mux, a path that matches with the wrong method gives 404 rather than 405 if any later route has
+    /// the request's method.
     pub fn find(&self, method: &Method, path: &[u8]) -> Found<'_, T> {
         let mut is_known_path = false;
         for (at, route) in self.routes.iter().enumerate() {
@@ -131,7 +133,7 @@ impl<T> Compiled<T> {
         let mut params = Params::default();
         for (i, segment) in self.segments.iter().enumerate() {
             if let Segment::Rest(name) = segment {
-                // `.` of the reference's pattern does not match a line feed
+                // The `.` in the Go implementation's regular expression does not match a line feed.
                 if rest.contains(&b'\n') {
                     return None;
                 }
@@ -158,7 +160,7 @@ impl<T> Compiled<T> {
     }
 }
 
-/// UTF-8 with U+FFFD for each byte that is none.
+/// Decodes UTF-8, replacing each invalid byte by U+FFFD.
 pub fn lossy(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -168,34 +170,35 @@ pub fn lossy(bytes: &[u8]) -> String {
     text
 }
 
-/// The percent-decoded path of a request.
+/// Returns the percent-decoded path of a URI.
 pub fn decoded_path(uri: &Uri) -> Cow<'_, [u8]> {
     percent_decode(uri.path().as_bytes()).into()
 }
 
-/// 405 as the reference sends it: no body, no `Allow`.
+/// Builds a 405 response as the Go implementation sends it: without a body or an `Allow` header.
 pub fn method_not_allowed() -> Response {
     respond::empty(StatusCode::METHOD_NOT_ALLOWED)
 }
 
-/// The 307 of a path that ends in a slash. `/` itself is left to the router.
+/// Returns a 307 redirect that removes a trailing slash from the path. Returns `None` for `/` and for paths without
+/// one.
 pub fn slash_redirect(method: &Method, uri: &Uri) -> Option<Response> {
     slash_redirect_to(method, uri, query(uri).as_bytes())
 }
 
-/// The redirect of a request, if its path wants one; the query goes on as it was sent.
+/// Returns the [`slash_redirect`] or [`clean_redirect`] that a request needs, if any. The query is kept as it was sent.
 pub fn redirect_of<B>(request: &http::Request<B>) -> Option<Response> {
     let query = sent_query(request);
     slash_redirect_to(request.method(), request.uri(), &query)
         .or_else(|| clean_redirect_to(request.uri(), &query))
 }
 
-/// [`clean_redirect`] with the query as it was sent.
+/// Like [`clean_redirect`], but keeps the query exactly as the client sent it.
 pub fn clean_redirect_of<B>(request: &http::Request<B>) -> Option<Response> {
     clean_redirect_to(request.uri(), &sent_query(request))
 }
 
-/// The query with its `?`, before anything in it was escaped for the sake of a [`Uri`].
+/// Returns the query as the client sent it, including its `?` and without the escaping added for [`Uri`].
 fn sent_query<B>(request: &http::Request<B>) -> Vec<u8> {
     match request.extensions().get::<RawTarget>() {
         Some(RawTarget(raw)) => memchr::memchr(b'?', raw).map_or_else(Vec::new, |at| raw[at..].to_vec()),
@@ -226,7 +229,7 @@ fn slash_redirect_to(method: &Method, uri: &Uri, query: &[u8]) -> Option<Respons
         let html = http::HeaderValue::from_static("text/html; charset=utf-8");
         response.headers_mut().insert(http::header::CONTENT_TYPE, html);
     }
-    // of this one the original escapes what is no ASCII
+    // The Go implementation escapes non-ASCII bytes in the `Location` of a 307, but not in that of a 301.
     let location: Vec<u8> = location.bytes().flat_map(escape_beyond_ascii).collect();
     insert_location(&mut response, &location);
     Some(response)
@@ -236,7 +239,7 @@ fn escape_beyond_ascii(byte: u8) -> Vec<u8> {
     if byte.is_ascii() { vec![byte] } else { format!("%{byte:02x}").into_bytes() }
 }
 
-/// The 301 of a path with repeated slashes or dot segments.
+/// Returns a 301 redirect to the cleaned path if the path has repeated slashes or dot segments.
 pub fn clean_redirect(uri: &Uri) -> Option<Response> {
     clean_redirect_to(uri, query(uri).as_bytes())
 }
@@ -258,7 +261,7 @@ fn insert_location(response: &mut Response, location: &[u8]) {
     }
 }
 
-/// `http://host` of an absolute target.
+/// Returns `scheme://host` of an absolute URI, or the empty string for any other URI.
 fn origin(uri: &Uri) -> String {
     match (uri.scheme_str(), uri.authority()) {
         (Some(scheme), Some(authority)) => format!("{scheme}://{authority}"),
@@ -271,12 +274,12 @@ fn query(uri: &Uri) -> String {
 }
 
 fn is_clean(path: &[u8]) -> bool {
-    // nearly all paths are; only the others are built anew
+    // Nearly all paths are clean, so only those that contain `//` or `/.` are cleaned and compared.
     let suspicious = path.windows(2).any(|pair| pair == b"//" || pair == b"/.");
     path.first() == Some(&b'/') && (!suspicious || clean_bytes(path) == path)
 }
 
-/// Go's `path.Clean` of a rooted path, a final slash kept.
+/// Cleans an absolute path like Go's `path.Clean`, but keeps a trailing slash.
 pub(super) fn clean_bytes(path: &[u8]) -> Vec<u8> {
     let mut segments: Vec<&[u8]> = Vec::new();
     for segment in path.split(|byte| *byte == b'/') {

@@ -1,22 +1,22 @@
-//! The document that describes an API, kept as YAML for people and served as JSON.
+//! The OpenAPI documents of the APIs, maintained as YAML and served as JSON.
 //!
-//! The test `openapi` holds the documents against the tables of routes and against what the parsers read.
+//! The test `openapi` checks the documents against the route tables and the parameters that the parsers read.
 
 use std::sync::OnceLock;
 
 use bytes::Bytes;
 
-/// A document of `compat/openapi/`.
+/// An OpenAPI document, embedded from `compat/openapi/`.
 #[derive(Debug)]
 pub struct Document {
     yaml: &'static str,
     json: OnceLock<Bytes>,
 }
 
-/// The REST API.
+/// The OpenAPI document of the REST API.
 pub static REST: Document = Document::new(include_str!("../../openapi/rest.yaml"));
 
-/// The pinning service.
+/// The OpenAPI document of the pinning service.
 pub static PINSVC: Document = Document::new(include_str!("../../openapi/pinsvc.yaml"));
 
 impl Document {
@@ -24,11 +24,11 @@ impl Document {
         Self { yaml, json: OnceLock::new() }
     }
 
-    /// The document as JSON, made when it is first requested.
+    /// Returns the document as JSON. The conversion runs on first use and is cached.
     pub fn json(&self) -> Bytes {
         let made = || {
             let document = serde_norway::from_str::<serde_json::Value>(self.yaml);
-            // a document that cannot be read fails the test, and is an empty one here
+            // Invalid YAML is served as `null`. The `openapi` test catches that case.
             let mut json = serde_json::to_vec(&document.unwrap_or_default()).unwrap_or_default();
             json.push(b'\n');
             json.into()

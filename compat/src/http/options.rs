@@ -1,33 +1,34 @@
-//! Limits of connections.
+//! Timeouts and limits of server connections.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// See [`limit_connections`].
+/// The process-wide default of [`ConnOptions::max_connections`], set by [`limit_connections`].
 static MAX_CONNECTIONS: AtomicUsize = AtomicUsize::new(16_384);
 
-/// Limits of a connection. A duration of zero is no limit.
+/// Timeouts and limits of server connections. A timeout of zero disables that timeout, unless stated otherwise.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnOptions {
-    /// Longest time from the first byte of a head, or from the accept, to its end; 0 falls back to `read_timeout`.
+    /// Timeout for reading request headers, from their first byte or from the accept. Zero selects `read_timeout`.
     pub read_header_timeout: Duration,
-    /// Longest time for a whole request.
+    /// Timeout for reading a whole request, including its body.
     pub read_timeout: Duration,
-    /// Longest time from a head to the end of its answer.
+    /// Timeout from the end of the request headers to the end of the response.
     pub write_timeout: Duration,
-    /// Longest silence between requests; 0 falls back to `read_timeout`.
+    /// Timeout for an idle keep-alive connection. Zero selects `read_timeout`.
     pub idle_timeout: Duration,
-    /// Largest head; 4096 bytes more are let through, as Go does.
+    /// Maximum size of the request line and headers. As in Go, 4096 additional bytes are tolerated.
     pub max_header_bytes: usize,
-    /// How long an answer of which nothing is written goes on after its client has ended its side.
+    /// How long a response may go without writing, after the client has half-closed the connection, before it is
+    /// cancelled.
     pub half_closed_grace: Duration,
-    /// Whether answers are mostly large pieces (the proxy) or mostly many small ones.
+    /// Whether to use vectored writes, which suit large response bodies such as the IPFS proxy's.
     pub large_bodies: bool,
-    /// Connections open at a time on one listener. One more replaces the oldest that is idle, does not read or
-    /// only subscribes to events. If there is none, it waits.
+    /// Maximum number of open connections per listener. At the limit, a new connection replaces the oldest one that is
+    /// idle, is not being read by its client, or is an event subscription. If there is none, the new connection waits.
     pub max_connections: usize,
-    /// Our end and the other one, for error messages; set for each connection.
+    /// The local and remote socket addresses, for error messages. The server sets them for each connection.
     pub ends: Option<(SocketAddr, SocketAddr)>,
 }
 
@@ -60,7 +61,7 @@ impl Default for ConnOptions {
     }
 }
 
-/// Sets the default of [`ConnOptions::max_connections`]: fewer than the process may have files.
+/// Sets the process-wide default of [`ConnOptions::max_connections`]. It should be below the limit on open files.
 pub fn limit_connections(n_connections: usize) {
     MAX_CONNECTIONS.store(n_connections.max(1), Ordering::Relaxed);
 }

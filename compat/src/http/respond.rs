@@ -1,7 +1,7 @@
-//! Answers: bodies, their framing, and the streaming framework. (Go: `api/common/api.go`)
+//! Response bodies and helpers for JSON and streaming responses. (Go: `api/common/api.go`)
 //!
-//! A body is empty, whole, or frames as they come. Each frame of data is one chunk on the wire; frames that are
-//! ready together leave in one write. The end of a stream may carry trailers, announced by a `Trailer` header.
+//! A body is empty, a single buffer, or a stream of frames. Each data frame becomes one HTTP chunk, and frames that are
+//! ready together are sent in one write. A stream may end with trailers, which a `Trailer` header announces.
 
 use std::fmt;
 use std::pin::Pin;
@@ -20,44 +20,45 @@ use super::upstream::Upstream;
 use crate::api;
 use crate::types::Document;
 
-/// Longest list of an upload's events that is kept for an answer that is not streamed: two million files. A few bytes
-/// of a form can make long paths.
+/// Maximum size of a buffered (not streamed) response to an upload, enough for about two million files. The limit is
+/// needed because a small upload can produce long paths in the response.
 pub(crate) const MAX_COLLECTED_BYTES: usize = 512 << 20;
 
-/// The error for a longer list.
+/// Returns the error message for a buffered response that exceeds `limit` bytes.
 pub(crate) fn too_large_to_collect(limit: usize) -> String {
     format!("the answer has more than {limit} bytes: ask for stream-channels=true")
 }
 
-/// Longest body that is sent with its length; longer ones are one chunk, as Go's server does.
+/// Maximum size of a body that is sent with `Content-Length`. As in Go, longer bodies use chunked encoding.
 const MAX_LENGTH: usize = 2048;
 
-/// The trailer, and sometimes the header, with a late failure.
+/// The trailer (sometimes a header) that reports an error that occurred after a streaming response began.
 pub const X_STREAM_ERROR: HeaderName = HeaderName::from_static("x-stream-error");
 
-/// The header with the cursor of the next page; the last page has none.
+/// The response header with the cursor of the next page. It is absent on the last page.
 pub const X_NEXT_CURSOR: HeaderName = HeaderName::from_static("x-next-cursor");
 const APPLICATION_JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// An answer.
+/// An HTTP response as returned by a handler.
 pub type Response = HttpResponse<Body>;
 
-/// Marks an answer (as an extension) whose body may end with trailers that its head does not announce.
+/// A response extension that allows the body to end with an `X-Stream-Error` trailer that no `Trailer` header
+/// announces.
 #[derive(Debug, Clone, Copy)]
 pub struct UnannouncedTrailers;
 
-/// Marks a response (as an extension) that never ends by itself and that its client can resume. A full listener may close
-/// it to admit another client.
+/// A response extension that marks an endless stream which the client can resume. A listener at its connection limit
+/// may close such a response to admit another client.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Subscription;
 
-/// Called with the bytes of a body once it was given to the connection in full.
+/// A callback that receives a body's size in bytes after the whole body has been passed to the connection.
 type Finish = Box<dyn FnOnce(u64) + Send>;
 
-/// The body of an answer.
+/// A response body: empty, buffered or streamed.
 pub struct Body {
     inner: Inner,
-    /// Bytes given out so far; of a whole body, all of it.
+    /// Bytes yielded so far. For a buffered body, its full length from the start.
     bytes: u64,
     finish: Option<Finish>,
 }
@@ -71,31 +72,31 @@ enum Inner {
 }
 
 impl Body {
-    /// No body.
+    /// Returns an empty body.
     pub fn empty() -> Self {
         Self::new(Inner::Empty, 0)
     }
 
-    /// A body of known length.
+    /// Returns a buffered body, which is sent with `Content-Length`.
     pub fn whole(bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
         let length = bytes.len() as u64;
         Self::new(if bytes.is_empty() { Inner::Empty } else { Inner::Whole(bytes) }, length)
     }
 
-    /// Frames as they come: each data frame is one chunk, a trailers frame is the end.
+    /// Returns a streaming body. Each data frame is sent as one chunk, and a trailers frame ends the body.
     pub fn frames(
         frames: impl futures::Stream<Item = Result<Frame<Bytes>, BodyError>> + Send + 'static,
     ) -> Self {
         Self::new(Inner::Frames(frames.boxed()), 0)
     }
 
-    /// What another server answers, passed on as it arrives.
+    /// Returns a body that forwards an upstream server's response as it arrives.
     pub fn upstream(body: Reply) -> Self {
         Self::new(Inner::Upstream(Box::new(Upstream::new(body))), 0)
     }
 
-    /// The same, with a first piece that was read already.
+    /// Like [`Self::upstream`], but first sends `first`, a piece that the caller has already read from `body`.
     pub fn upstream_behind(first: &Bytes, body: Reply) -> Self {
         Self::new(Inner::Upstream(Box::new(Upstream::behind(first, body))), 0)
     }
@@ -104,8 +105,8 @@ impl Body {
         Self { inner, bytes, finish: None }
     }
 
-    /// Calls `finish` with the number of body bytes once all are given out; not if the body breaks off. Those that were
-    /// to be called before are called first.
+    /// Registers a callback that receives the body's size in bytes after the whole body has been sent. It is not called
+    /// if the body is aborted. Callbacks run in the order of registration.
     #[must_use]
     pub fn on_finish(mut self, finish: impl FnOnce(u64) + Send + 'static) -> Self {
         self.finish = Some(match self.finish.take() {
@@ -133,7 +134,7 @@ impl Default for Body {
 
 impl Drop for Body {
     fn drop(&mut self) {
-        // short bodies, and those of HEAD, may never be requested
+        // hyper may never poll an empty body or the body of a HEAD response, so completion is detected on drop.
         let is_complete = match &self.inner {
             Inner::Empty | Inner::Whole(_) | Inner::Ended => true,
             Inner::Upstream(body) => http_body::Body::is_end_stream(&**body),
@@ -201,21 +202,21 @@ impl http_body::Body for Body {
     }
 }
 
-/// An answer without body and without content type.
+/// Builds a response without a body or a content type.
 pub fn empty(status: StatusCode) -> Response {
     let mut response = HttpResponse::new(Body::empty());
     *response.status_mut() = status;
     response
 }
 
-/// An answer without body whose type is JSON, as Go's APIs send on 202 and 204.
+/// Builds a response without a body but with a JSON content type, as the Go APIs do for 202 and 204.
 pub fn empty_json(status: StatusCode) -> Response {
     let mut response = empty(status);
     response.headers_mut().insert(CONTENT_TYPE, APPLICATION_JSON);
     response
 }
 
-/// A finished JSON document as it goes on the wire, its line feed included if it has one.
+/// Builds a JSON response from serialised bytes, which are sent unchanged.
 pub fn document(status: StatusCode, document: impl Into<Bytes>) -> Response {
     let document = document.into();
     let body = if document.len() > MAX_LENGTH {
@@ -229,13 +230,15 @@ pub fn document(status: StatusCode, document: impl Into<Bytes>) -> Response {
     response
 }
 
-/// `value` as JSON and a line feed.
+/// Builds a response whose body is `value` as JSON, followed by a line feed.
 pub fn json<T: serde::Serialize>(status: StatusCode, value: &T) -> Response {
     document(status, Lines::default().line(value))
 }
 
-/// A long answer: 204 if there is nothing, the first error as 500 with `error_document` as its
-/// body, else 200 with one chunk for each item and its line feed, and later errors in the trailer.
+/// Builds a streaming response with one line of JSON per item.
+///
+/// The status is 204 if there are no items. If the first item is an error, the status is 500 and `error_document`
+/// builds the body. Otherwise the status is 200, and later errors are reported in the `X-Stream-Error` trailer.
 pub async fn stream<T>(
     mut items: api::Items<T>,
     error_document: impl FnOnce(StatusCode, &str) -> Bytes,
@@ -272,7 +275,7 @@ where
     response
 }
 
-/// The frames of a long answer that has at least one item.
+/// The frames of a streaming JSON response that has at least one item.
 struct Stream<T> {
     first: Option<Bytes>,
     items: api::Items<T>,
@@ -281,7 +284,7 @@ struct Stream<T> {
     is_done: bool,
 }
 
-/// Errors kept for the trailer; a source that fails more often than this has made its point.
+/// Maximum number of errors reported in the trailer. Further errors are dropped.
 const MAX_ERRORS: usize = 64;
 
 impl<T: Document> futures::Stream for Stream<T> {
@@ -318,23 +321,23 @@ impl<T: Document> futures::Stream for Stream<T> {
     }
 }
 
-/// Encodes lines into shared memory, so that a million small items are not a million allocations.
+/// An encoder of JSON lines that share large buffers, to avoid one allocation per item.
 #[derive(Default)]
 pub struct Lines {
     buffer: BytesMut,
     scratch: Vec<u8>,
 }
 
-/// Size of the blocks that lines share.
+/// Size of each buffer that JSON lines share.
 const LINES_BLOCK: usize = 32 << 10;
 
 impl Lines {
-    /// `item` as JSON and a line feed.
+    /// Encodes `item` as JSON, followed by a line feed.
     pub fn line<T: serde::Serialize>(&mut self, item: &T) -> Bytes {
         self.share(|scratch| crate::go::json::write_into(scratch, item))
     }
 
-    /// A row of a listing and a line feed.
+    /// Encodes `item` with its own [`Document`] writer, followed by a line feed.
     pub fn document<T: Document>(&mut self, item: &T) -> Bytes {
         self.share(|scratch| item.write_json(scratch))
     }
@@ -351,7 +354,8 @@ impl Lines {
     }
 }
 
-/// Joins small frames into chunks of the size of Go's buffer, for answers that are not flushed item by item.
+/// A stream adapter that regroups frames into chunks of 2048 bytes, the size of Go's buffer. It is for responses that
+/// are not flushed after each item.
 pub struct Coalesce<S> {
     frames: Option<S>,
     buffer: BytesMut,
@@ -359,7 +363,7 @@ pub struct Coalesce<S> {
 }
 
 impl<S> Coalesce<S> {
-    /// Joins the frames of `frames`.
+    /// Wraps a stream of frames.
     pub fn new(frames: S) -> Self {
         Self { frames: Some(frames), buffer: BytesMut::new(), last: None }
     }
@@ -399,7 +403,8 @@ where
     }
 }
 
-/// A message as a header value: line ends become spaces, blanks around it go.
+/// Converts a message to a header value: line breaks become spaces, other control bytes except tabs are removed, and
+/// the result is trimmed.
 pub fn header_safe(message: &str) -> HeaderValue {
     let bytes: Vec<u8> = message
         .bytes()
@@ -409,7 +414,7 @@ pub fn header_safe(message: &str) -> HeaderValue {
     HeaderValue::from_bytes(bytes.trim_ascii()).unwrap_or(HeaderValue::from_static(""))
 }
 
-/// Adds configured headers before those the answer has, as Go's APIs do. (Go: `api/common/api.go`, `SetHeaders`)
+/// Inserts the `custom` headers before a response's own, as the Go APIs do. (Go: `api/common/api.go`, `SetHeaders`)
 pub fn add_custom(response: &mut Response, custom: &[(HeaderName, HeaderValue)]) {
     if custom.is_empty() {
         return;

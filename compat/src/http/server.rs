@@ -1,11 +1,12 @@
-//! The server of an API: one configured section, one table of routes, served on any number of listeners.
+//! The HTTP server of one API: a configuration section and a route table, served on any number of listeners.
 //!
 //! ```text
 //!  listeners ─ TLS ─ conn ── log ── hosts ── guard ── cors ── redirects ── routes ── origin ── Site::answer
 //!                                   403      401, 403         307, 301     404, 405  403       configured headers
 //! ```
 //!
-//! REST API and pinning service are the same but for their routes and their error document, which a [`Site`] brings.
+//! The REST API and the pinning service differ only in their routes, handlers and error format, which a [`Site`]
+//! provides.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,28 +32,28 @@ use crate::config::HttpApi;
 use crate::go::query::Query;
 use crate::types::{Multiaddr, Scope};
 
-/// What the types of the HTTP APIs, which hold a [`Server`], have in common.
+/// Implements the methods common to the API types that wrap a [`Server`].
 macro_rules! api {
     ($name:ident, $routes:expr) => {
         impl $name {
-            /// Method and pattern of every route.
+            /// Returns the method and path pattern of every route.
             pub fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
                 $routes.iter().map(|(method, pattern, _)| (*method, *pattern))
             }
 
-            /// Method, pattern and permission of every route.
+            /// Returns the method, path pattern and required permission of every route.
             pub fn permissions()
             -> impl Iterator<Item = (&'static str, &'static str, $crate::access::Permission)> {
                 $routes.iter().map(|(method, pattern, endpoint)| (*method, *pattern, endpoint.permission()))
             }
 
-            /// The same API behind `layer`.
+            /// Wraps the API's handler in the middleware `layer`.
             #[must_use]
             pub fn layered(self, layer: $crate::http::conn::Layer) -> Self {
                 Self(self.0.layered(layer))
             }
 
-            /// The API, to be served in more ways than on listeners.
+            /// Returns the underlying server, for example to serve connections that do not come from a listener.
             pub fn server(&self) -> &$crate::http::server::Server {
                 &self.0
             }
@@ -63,7 +64,7 @@ macro_rules! api {
                 self.server()
             }
 
-            /// Serves all `listeners` until `stop`, then ends what is still under way.
+            /// Serves all `listeners` until `stop` is cancelled, then shuts down the open connections.
             pub async fn serve(
                 self,
                 listeners: Vec<$crate::http::listen::Listener>,
@@ -76,61 +77,61 @@ macro_rules! api {
 }
 pub(crate) use api;
 
-/// A request that has found its route.
+/// A request that has matched a route.
 pub struct Call {
-    /// What the path captured.
+    /// The path parameters that the route captured.
     pub params: Params,
-    /// The query.
+    /// The parsed query string.
     pub query: Query,
-    /// The request, its body unread.
+    /// The request, with its body still unread.
     pub request: Request,
 }
 
 impl Call {
-    /// Who asks, where credentials are configured.
+    /// Returns the user who authenticated by password or JWT, if any.
     pub fn user(&self) -> Option<&User> {
         self.request.extensions().get()
     }
 }
 
-/// Answers a request that has found its route. Dropping the future ends the work.
+/// A function that handles a routed request for an endpoint `E`. Dropping its future cancels the work.
 pub type Answer<E> = Arc<dyn Fn(E, Call) -> BoxFuture<'static, Response> + Send + Sync>;
 
-/// What makes an API the one it is.
+/// The definition of an API: its routes, handler and error format.
 pub struct Site<E: 'static> {
-    /// Where access lines go if no file is configured.
+    /// The log facility for the access log, used if no log file is configured.
     pub facility: Facility,
-    /// Method, pattern and endpoint, in the order that decides between 404 and 405.
+    /// The method, path pattern and endpoint of each route. Their order affects the choice between 404 and 405.
     pub routes: &'static [(&'static str, &'static str, E)],
-    /// What the endpoints answer.
+    /// The handler for all endpoints.
     pub answer: Answer<E>,
-    /// The error document with its line feed; refusals are logged here too.
+    /// Builds an error body, including its final line feed, and logs the error.
     pub document: Document,
-    /// What sees a request before all else but the log.
+    /// Optional middleware that runs after the access log and the host check, but before authentication.
     pub front: Option<Layer>,
 }
 
-/// Why an API cannot be served as configured.
+/// A failure to create a [`Server`] from its configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The certificate or its key.
+    /// The TLS certificate or private key cannot be loaded.
     #[error(transparent)]
     Tls(#[from] tls::Error),
     /// The access log cannot be opened.
     #[error("cannot open the access log {path}: {source}")]
     Log {
-        /// The configured file.
+        /// The path of the access log.
         path: PathBuf,
-        /// Why.
+        /// The operating system's error.
         source: std::io::Error,
     },
 }
 
-/// Marks an answer (as an extension) whose own headers replace configured ones of the same name.
+/// A response extension that makes the response's headers replace configured headers of the same name.
 #[derive(Debug, Clone, Copy)]
 pub struct ReplacesConfigured;
 
-/// An API, ready to serve.
+/// A configured HTTP API, ready to serve.
 #[derive(Clone)]
 pub struct Server {
     handler: Handler,
@@ -141,7 +142,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// `site` as `config` wants it served, without scoped tokens. `folder` is where relative files lie.
+    /// Creates a server for `site` that does not accept scoped tokens. Relative paths in `config` start at `folder`.
     pub fn new<E: Copy + Send + Sync>(config: &HttpApi, folder: &Path, site: Site<E>) -> Result<Self, Error> {
         let permission = |&(method, pattern, _): &(&'static str, &'static str, E)| match (method, pattern) {
             ("GET", "/health") => (method, pattern, Permission::Public),
@@ -185,19 +186,19 @@ impl Server {
         })
     }
 
-    /// The same API behind `layer`.
+    /// Wraps the server's handler in the middleware `layer`.
     #[must_use]
     pub fn layered(mut self, layer: Layer) -> Self {
         self.handler = layer(self.handler);
         self
     }
 
-    /// Answers requests, logged; for servers of one's own.
+    /// Returns the request handler with all its middleware, including the access log, for use in a custom server.
     pub fn handler(&self) -> Handler {
         Arc::clone(&self.handler)
     }
 
-    /// Serves all `listeners` until `stop`, then ends what is still under way.
+    /// Serves all `listeners` until `stop` is cancelled, then shuts down the open connections.
     pub async fn serve(self, listeners: Vec<Listener>, stop: CancellationToken) {
         let serving = listeners.into_iter().map(|listener| {
             let authenticated = if self.is_authenticated { " - authenticated" } else { "" };
@@ -210,7 +211,7 @@ impl Server {
         join_all(serving).await;
     }
 
-    /// Serves one connection that came another way, until it ends or `stop`.
+    /// Serves one connection that does not come from a listener, until it ends or `stop` is cancelled.
     pub async fn serve_stream<S>(&self, stream: S, peer: PeerAddr, stop: CancellationToken)
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -253,7 +254,7 @@ impl Server {
         self.log_listening(how);
     }
 
-    /// Logs where the API is served.
+    /// Logs that the API is listening. `how` describes the transport and the address.
     pub fn log_listening(&self, how: &str) {
         match self.facility {
             Facility::RestApi => info!(target: "restapi", multiline = true, "RESTAPI {how}"),
@@ -263,10 +264,10 @@ impl Server {
     }
 }
 
-/// The route with which the tables of both APIs go beyond the reference's.
+/// The first route in both APIs' tables that the Go implementation does not have.
 const FIRST_ADDED: &str = "/openapi.json";
 
-/// Everything between the log and the answers of `site`.
+/// Builds the handler for `site` with all middleware except the access log.
 fn handler<E: Copy + Send + Sync>(
     config: &HttpApi,
     site: Site<E>,
@@ -293,7 +294,7 @@ fn handler<E: Copy + Send + Sync>(
         cors: Arc::clone(&cors),
         reject: Arc::clone(&reject),
     };
-    // A request without a route gets a redirect, 404 or 405, and only from a caller that is known.
+    // A request that matches no route gets its redirect, 404 or 405 only after authentication. OPTIONS is exempt.
     let permission_of = move |request: &Request| match permissions
         .find(request.method(), &mux::decoded_path(request.uri()))
     {
@@ -310,7 +311,7 @@ fn handler<E: Copy + Send + Sync>(
     access::host_layer(handler, &config.allowed_hosts, reject)
 }
 
-/// Configured headers; names and values that HTTP cannot carry are left out, as Go's server does.
+/// Parses the configured response headers. Invalid names and values are skipped, as Go's server does.
 fn custom_headers(config: &HttpApi) -> Vec<(HeaderName, HeaderValue)> {
     let pairs =
         config.headers.iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value)));

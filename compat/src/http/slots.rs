@@ -1,7 +1,7 @@
-//! The connections of one listener, and which of them is closed when it is full.
+//! The connection limit of a listener, and the eviction of connections when the limit is reached.
 //!
-//! A new client is always accepted first and then takes the slot of another, so that a crowd cannot keep it in the
-//! system's queue. A request that makes progress is never interrupted.
+//! A new client is accepted first and then evicts another connection, so that idle connections cannot keep it waiting
+//! in the listen backlog. A request that is making progress is never interrupted.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -14,20 +14,20 @@ use tracing::error;
 
 use super::exchange::{MODE_HTTP, Shared};
 
-/// How long a client may take to send its first request, or to read, before another can take its slot.
+/// How long a client may delay its first request, or leave a response unread, before it is preferred for eviction.
 const GRACE: Duration = Duration::from_secs(1);
-/// Pause between two searches for a connection to close.
+/// Interval between searches for a connection to evict.
 const SEARCH_EVERY: Duration = Duration::from_millis(20);
-/// Connections that are remembered before those that have ended are forgotten.
+/// Minimum length of the connection list before finished connections are pruned from it.
 const MIN_REMEMBERED: usize = 64;
-/// How long requests may take to finish after the stop.
+/// How long in-flight requests may take to finish during shutdown.
 const STOP_GRACE: Duration = Duration::from_secs(2);
 
-/// The tasks of the connections.
+/// The connection tasks of one listener, limited in number.
 pub(super) struct Slots {
     limit: usize,
     tasks: JoinSet<()>,
-    /// The oldest is first.
+    /// The connections in order of acceptance, oldest first.
     connections: VecDeque<Connection>,
 }
 
@@ -37,17 +37,17 @@ struct Connection {
     opened_at: Instant,
 }
 
-/// How much it hurts to close a connection; the first variant hurts least.
+/// The cost of evicting a connection. `Low` connections are evicted first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cost {
-    /// It is idle, its client does not read, or its client can resume its subscription.
+    /// The connection is idle, its client has stopped reading, or it carries a resumable subscription.
     Low,
-    /// It is idle but new, so its request may be on its way.
+    /// The connection is idle but new, so its first request may still arrive.
     High,
 }
 
 impl Connection {
-    /// `None` if it must stay open.
+    /// Returns the cost of evicting this connection, or `None` if it must stay open.
     fn cost_of_closing(&self, now: Instant) -> Option<Cost> {
         let shared = self.shared.upgrade()?;
         let blocked_since = *shared.blocked_since.lock();
@@ -101,7 +101,7 @@ impl Slots {
         }
     }
 
-    /// Frees the memory of connections as they end. It never returns.
+    /// Joins connection tasks as they finish, to free their memory. Never returns.
     pub(super) async fn reap(&mut self) {
         while let Some(ended) = self.tasks.join_next().await {
             log_panic(ended);

@@ -1,4 +1,4 @@
-//! One connection, whatever it runs on, and who is at its other end.
+//! A byte stream over any supported transport, and the address of a client.
 
 use std::fmt;
 use std::io;
@@ -10,14 +10,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::client::TlsStream;
 
-/// Who sent a request. `Display` is the access log's first field.
+/// The address of the client that sent a request. `Display` gives the first field of the access log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerAddr {
-    /// By TCP.
+    /// The IP address of a TCP client.
     Ip(IpAddr),
-    /// Through a Unix socket.
+    /// A client on a Unix socket.
     Unix,
-    /// Through a libp2p stream; the peer id.
+    /// The peer ID of a client on a libp2p stream.
     Libp2p(String),
 }
 
@@ -31,25 +31,25 @@ impl fmt::Display for PeerAddr {
     }
 }
 
-/// A connection of any kind.
+/// A connection over any supported transport.
 #[derive(Debug)]
 pub enum Stream {
-    /// TCP.
+    /// A TCP connection.
     Tcp(TcpStream),
-    /// A Unix socket.
+    /// A Unix socket connection.
     Unix(UnixStream),
-    /// TLS over one of the others, as its client.
+    /// A client-side TLS connection over another stream.
     Tls(Box<TlsStream<Stream>>),
-    /// One that another program has opened.
+    /// A stream supplied by the caller.
     Given(Given),
 }
 
-/// What can be read and written: a stream of bytes, wherever it leads.
+/// A bidirectional byte stream. Implemented for every type that meets the bounds.
 pub trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Duplex for S {}
 
-/// A stream that another program has opened.
+/// A type-erased byte stream supplied by the caller, for transports that [`Stream`] has no variant for.
 pub struct Given(pub Box<dyn Duplex>);
 
 impl fmt::Debug for Given {
@@ -59,7 +59,7 @@ impl fmt::Debug for Given {
 }
 
 impl Stream {
-    /// Our end and the other one, of TCP.
+    /// Returns the local and remote socket addresses of a TCP connection, or `None` for other transports.
     pub fn ends(&self) -> Option<(SocketAddr, SocketAddr)> {
         match self {
             Self::Tcp(stream) => Some((stream.local_addr().ok()?, stream.peer_addr().ok()?)),
@@ -68,8 +68,8 @@ impl Stream {
         }
     }
 
-    /// Both ends as Go names them in errors: `tcp 127.0.0.1:1->127.0.0.1:2`, `unix @->/run/api`; empty where they
-    /// have no names.
+    /// Formats both socket addresses as Go does in errors: `tcp 127.0.0.1:1->127.0.0.1:2` or `unix @->/run/api`.
+    /// Returns the empty string if they are unknown.
     pub(super) fn names(&self) -> String {
         if let Self::Unix(stream) = self {
             let theirs = stream.peer_addr().ok();
@@ -79,7 +79,7 @@ impl Stream {
         self.ends().map(|(ours, theirs)| format!("tcp {ours}->{theirs}")).unwrap_or_default()
     }
 
-    /// The address a program on the same machine dials to reach `ip`: unspecified ones become loopback.
+    /// Returns the IP address that a local client should dial to reach `ip`. Unspecified addresses become loopback.
     pub fn reachable(ip: IpAddr) -> IpAddr {
         match ip {
             IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -89,7 +89,7 @@ impl Stream {
     }
 }
 
-/// The same call on whatever the connection is.
+/// Evaluates an expression on the inner stream of any `Stream` variant.
 macro_rules! each {
     ($connection:expr, $stream:ident => $call:expr) => {
         match $connection {
@@ -133,7 +133,7 @@ impl AsyncWrite for Stream {
     }
 }
 
-/// Gives a type the writing half of one of its fields.
+/// Implements `AsyncWrite` for a type by delegating to one of its fields.
 macro_rules! writes_through {
     ($outer:ident $(<$inner:ident>)?, $field:ident) => {
         impl $(<$inner: AsyncWrite + Unpin>)? AsyncWrite for $outer $(<$inner>)? {

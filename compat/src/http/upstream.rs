@@ -1,8 +1,8 @@
-//! A body from another server, passed on: small pieces that are there together leave together.
+//! Forwarding of an upstream server's response body, with small pieces coalesced.
 //!
-//! Kubo writes some answers a few bytes at a time. Passing each on as a chunk of its own would cost a write for
-//! every word; waiting for more would delay long polls. So after a small piece the task steps aside once or twice,
-//! which lets the connection hand over what it has read already, and no more.
+//! Kubo writes some responses a few bytes at a time. Forwarding each piece as a chunk would cost one write per piece,
+//! and waiting for more data would delay long polls. So after a small piece the task yields up to twice, which lets the
+//! connection deliver only the data that has already arrived.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -13,22 +13,22 @@ use http_body::{Body, Frame, SizeHint};
 
 use super::link::{BodyError, Reply};
 
-/// Pieces from this size on are passed as they are.
+/// Pieces of at least this size are forwarded without copying if nothing is buffered.
 const LARGE: usize = 2048;
-/// Most that is joined (the buffer of Go's proxy).
+/// Size at which coalesced data is forwarded at once (the buffer size of Go's reverse proxy).
 const MAX_JOINED: usize = 32 << 10;
-/// How often the task steps aside for more.
+/// Maximum number of consecutive times that the task yields to wait for more data.
 const MAX_PAUSES: u8 = 2;
 
 type Piece = Option<Result<Frame<Bytes>, BodyError>>;
 
-/// The body of another server's answer.
+/// An upstream response body that coalesces small pieces.
 pub(super) struct Upstream {
     body: Reply,
     joined: BytesMut,
     pause: Option<BoxFuture<'static, ()>>,
     n_pauses: u8,
-    /// What came behind the joined pieces.
+    /// The trailers, error or end of stream to return after the buffered data.
     next: Option<Piece>,
 }
 
@@ -37,7 +37,7 @@ impl Upstream {
         Self { body, joined: BytesMut::new(), pause: None, n_pauses: 0, next: None }
     }
 
-    /// `first` was read already.
+    /// Creates a body that starts with `first`, a piece that was already read from `body`.
     pub(super) fn behind(first: &Bytes, body: Reply) -> Self {
         Self { joined: BytesMut::from(&first[..]), ..Self::new(body) }
     }

@@ -1,16 +1,15 @@
-//! The socket as hyper sees it.
+//! An I/O adapter between a socket and hyper that makes the server behave like Go's.
 //!
-//! [`Wire`] stands between a connection and hyper's HTTP/1.1 server. On the way in it holds each request head
-//! back until it is complete, checks it as Go's server does and hands it over with a `TE: trailers` line
-//! ([`head`](super::head)); bodies pass as they are, only their end is followed. On the way out it puts back the
-//! `Trailer` line that hyper takes from answers without a chunked body. It also keeps the time limits of a
-//! connection, which hyper does not have.
+//! [`Wire`] buffers each request head until it is complete, validates it as Go's server does, and passes it to hyper
+//! with a `TE: trailers` header (see [`head`](super::head)). Request bodies pass through unchanged, and only their end
+//! is tracked. In responses, `Wire` restores the `Trailer` header that hyper removes if the body is not chunked. It
+//! also enforces the connection's timeouts, which hyper lacks.
 //!
-//! hyper gives up an exchange when the input ends, but a client may close its writing side alone and wait for the
-//! answer. So the end of the input is buffered while an answer is under way, until nothing was written for
-//! `half_closed_grace`: a client that is gone takes no bytes, and the work for it ends then or with a failed write.
+//! hyper cancels a request at end of input, but a client may half-close the connection and wait for the response. So
+//! `Wire` withholds the end of input while a response is in flight, until nothing has been written for
+//! `half_closed_grace`. The work for a disconnected client ends with that timeout or with a failed write.
 //!
-//! [`Exchange`](super::exchange::Exchange) is the other side of it: what the service knows of the request it answers.
+//! `Wire` and the hyper service communicate through [`Shared`] and [`Exchange`](super::exchange::Exchange).
 
 use std::io;
 use std::pin::Pin;
@@ -28,33 +27,34 @@ use super::head::{self, Chunks, Framing, Head, Refusal};
 use super::hello;
 use super::options::ConnOptions;
 
-/// Go's server reads this much more than the configured limit.
+/// Bytes by which a request head may exceed `max_header_bytes`, as in Go's server.
 const HEAD_SLACK: usize = 4096;
-/// How much is read at once while a head is incomplete.
+/// Size of one read while a request head is incomplete.
 const HEAD_READ: usize = 8192;
-/// How long a connection that closes with input unread stays half open, so that the last answer is not lost.
+/// How long a connection that closes with unread input stays half open, so that the last response is not lost.
 const LINGER: Duration = Duration::from_millis(500);
-/// How long the rest of a TLS hello may take before it is refused as it is.
+/// How long to wait for the rest of a TLS ClientHello before responding with 400.
 const HELLO_TIME: Duration = Duration::from_secs(1);
-/// What the next bytes from the socket are.
+/// The state of a connection's input, which determines how the next bytes are treated.
 enum Input {
-    /// A head; the bytes of it that were searched for its end.
+    /// Reading a request head, of which `scanned` bytes have been searched for its end.
     Head { scanned: usize },
-    /// A body of known length; bytes left.
+    /// Reading a body of known length. Holds the remaining bytes.
     Sized(u64),
-    /// A chunked body.
+    /// Reading a chunked body.
     Chunked(Chunks),
-    /// Another protocol.
+    /// Passing bytes through after a protocol upgrade.
     Raw,
-    /// Refused: to be written once the answers before it are out.
+    /// The request head was invalid. The error response is sent once all earlier responses have been written.
     Refused(Refusal),
-    /// Ending: the refusal's bytes left, then closed for writing, then waiting for the other side.
+    /// Closing: writing the rest of the error response, shutting down the write side, then waiting for the client to
+    /// close.
     Ending { left: Bytes, closed: bool },
     /// Nothing more is read.
     Closed,
 }
 
-/// Which limit the timer stands for.
+/// The timeout that the read timer currently tracks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Limit {
     Head,
@@ -65,25 +65,25 @@ enum Limit {
     HalfClosed,
 }
 
-/// A connection with the habits of Go's server.
+/// A socket wrapper that adds the request validation and the timeouts of Go's HTTP server.
 pub(super) struct Wire<S> {
     io: S,
     shared: Arc<Shared>,
     options: ConnOptions,
     buffer: BytesMut,
-    /// Bytes at the start of `buffer` that hyper may have.
+    /// Number of bytes at the start of `buffer` that are ready to be passed to hyper.
     ready: usize,
     input: Input,
     is_first: bool,
-    /// The input has ended; when that was, or when bytes were last written since.
+    /// Set once the client has half-closed: the time of the end of input, or of the latest write after it.
     half_closed: Option<Instant>,
     head_since: Instant,
     timer: Option<(Limit, Pin<Box<Sleep>>)>,
     write_timer: Option<Pin<Box<Sleep>>>,
-    /// Rewritten output, not yet taken by the socket.
+    /// Rewritten response bytes that have not yet been written to the socket.
     output: BytesMut,
     write_blocked: bool,
-    /// Whether the last write or flush took nothing at all.
+    /// Whether the last write or flush made no progress.
     is_stalled: bool,
 }
 
@@ -107,7 +107,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         }
     }
 
-    /// Whether `limit` has run out, set at first sight to end at `at`.
+    /// Polls the timer for `limit`. The deadline `at` is only used if the timer is not already running for `limit`.
     fn poll_limit(&mut self, cx: &mut Context<'_>, limit: Limit, at: Option<Instant>) -> Poll<()> {
         let Some(at) = at else {
             self.timer = None;
@@ -120,7 +120,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         sleep.as_mut().poll(cx)
     }
 
-    /// Reads more into the buffer; `Ok(0)` is the end.
+    /// Reads from the socket into the buffer. `Ok(0)` means end of input.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let before = self.buffer.len();
         let mut chunk = [std::mem::MaybeUninit::uninit(); HEAD_READ];
@@ -130,7 +130,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Poll::Ready(Ok(self.buffer.len() - before))
     }
 
-    /// One step at a head: `Ready(true)` goes on, `Ready(false)` is the end of the input.
+    /// Makes one step of progress on a request head. Returns true to continue and false to report end of input.
     fn poll_head(&mut self, cx: &mut Context<'_>, scanned: usize) -> Poll<io::Result<bool>> {
         match self.shared.mode.load(Ordering::Acquire) {
             MODE_RAW => {
@@ -180,12 +180,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         }
     }
 
-    /// The end of the input, buffered while an answer is under way and its bytes are taken.
+    /// Withholds the end of input from hyper while a response is in flight and still making progress.
     fn poll_half_closed(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let grace = self.options.half_closed_grace;
         while self.shared.in_flight.load(Ordering::Acquire) > 0 {
             let since = *self.half_closed.get_or_insert_with(Instant::now);
-            // the timer may be older than what was written last
+            // A write may have moved the deadline since the timer was set, so the elapsed time is checked again.
             ready!(self.poll_limit(cx, Limit::HalfClosed, Some(since + grace)));
             self.timer = None;
             if since.elapsed() >= grace {
@@ -199,7 +199,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         self.options.max_header_bytes + HEAD_SLACK
     }
 
-    /// Limits on the time before and within a head; they rest while an answer is under way.
+    /// Enforces the idle timeout and the header timeout. Both are suspended while a response is in flight.
     fn poll_head_limits(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         if self.shared.in_flight.load(Ordering::Acquire) > 0 {
             self.timer = None;
@@ -224,7 +224,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Poll::Ready(Ok(true))
     }
 
-    /// Before the answer to a request for another protocol: only the end of the input is of interest.
+    /// Watches for the end of input, without parsing, while an upgrade request awaits its response.
     fn poll_undecided(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         if self.buffer.len() >= self.max_head() {
             return Poll::Pending;
@@ -237,7 +237,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         self.poll_half_closed(cx)
     }
 
-    /// Replaces the head at the start of the buffer by what hyper is given.
+    /// Replaces the request head at the start of the buffer by the modified one, and marks it as ready for hyper.
     fn hand_over(&mut self, head: Head, end: usize) {
         self.ready = head.bytes.len();
         let rest = self.buffer.split_off(end);
@@ -249,7 +249,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             Framing::Chunked => Input::Chunked(Chunks::START),
         };
         if self.is_first || !matches!(self.timer, Some((Limit::Head, _))) {
-            // the whole request counts from its head
+            // `read_timeout` counts from the start of the request head, or from the accept for the first request.
             self.head_since = if self.is_first { self.head_since } else { Instant::now() };
         }
         self.is_first = false;
@@ -263,7 +263,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         }
     }
 
-    /// Body bytes straight into hyper's buffer.
+    /// Reads request body bytes directly into hyper's buffer.
     fn poll_body(&mut self, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = out.filled().len();
         let polled = Pin::new(&mut self.io).poll_read(cx, out);
@@ -286,14 +286,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             Input::Chunked(chunks) => chunks.advance(read),
             _ => read.len(),
         };
-        // what is behind the body belongs to the next head
+        // Bytes after the end of the body belong to the next request.
         self.buffer.extend_from_slice(&read[taken..]);
         out.set_filled(before + taken);
         self.end_of_body();
         Poll::Ready(Ok(()))
     }
 
-    /// Buffered bytes that belong to the body become ready.
+    /// Marks the buffered bytes that belong to the request body as ready for hyper.
     fn take_buffered_body(&mut self) {
         match &mut self.input {
             Input::Sized(left) => {
@@ -313,7 +313,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         }
     }
 
-    /// Writes the refusal, closes for writing, waits a moment for the other side to close.
+    /// Writes the error response, shuts down the write side, and waits up to `LINGER` for the client to close.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Input::Ending { left, closed } = &mut self.input else { return Poll::Ready(Ok(())) };
         while !left.is_empty() {
@@ -370,7 +370,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Poll::Ready(Ok(()))
     }
 
-    /// Tells the listener since when the socket has taken no output.
+    /// Records since when writes have been blocked. The listener uses that time to choose a connection to evict.
     fn note_progress<T>(&mut self, polled: Poll<T>) -> Poll<T> {
         if std::mem::replace(&mut self.is_stalled, polled.is_pending()) != polled.is_pending() {
             *self.shared.blocked_since.lock() = polled.is_pending().then(Instant::now);
@@ -378,14 +378,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         polled
     }
 
-    /// The socket took bytes: a client that has ended its side is still there.
+    /// Restarts the grace period of a half-closed client after a successful write.
     fn took(&mut self) {
         if let Some(since) = &mut self.half_closed {
             *since = Instant::now();
         }
     }
 
-    /// Notes whether the socket took all it was given; the reader may wait for that to refuse a request.
+    /// Records whether a write was complete. If writes become unblocked, wakes the reader, which may be waiting to send
+    /// an error response.
     fn wrote(&mut self, polled: Poll<io::Result<usize>>, given: usize) -> Poll<io::Result<usize>> {
         let was_blocked = self.write_blocked;
         self.write_blocked = !matches!(polled, Poll::Ready(Ok(n)) if n >= given);
@@ -450,7 +451,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
                     _ => Poll::Ready(Ok(bytes.len())),
                 };
             }
-            // what stands before it must not be cut within it
+            // The text to rewrite is not in this write, so the bytes are buffered whole and the rewrite stays pending.
             this.output.extend_from_slice(bytes);
             return Poll::Ready(Ok(bytes.len()));
         }
@@ -489,7 +490,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
         let this = self.get_mut();
         ready!(this.poll_output(cx))?;
         match this.input {
-            // a request not read to its end: closing now would take the answer away from its sender
+            // The request body is unread. Closing now would reset the connection, and the client could lose the
+            // response.
             Input::Sized(_) | Input::Chunked(_) => {
                 this.timer = None;
                 this.input = Input::Ending { left: Bytes::new(), closed: false };
@@ -501,7 +503,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
     }
 }
 
-/// The first limit that is set; zero is none.
+/// Returns the first non-zero timeout.
 fn first_set(limits: &[Duration]) -> Option<Duration> {
     limits.iter().copied().find(|limit| !limit.is_zero())
 }

@@ -1,4 +1,4 @@
-//! Credentials and tokens, compared with the reference's answers.
+//! Tests that passwords and JWTs are accepted and refused as by the Go implementation.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn with_basic(text: &str) -> Result<String, Refusal> {
     user(format!("Basic {}", base64::prelude::BASE64_STANDARD.encode(text)).as_bytes())
 }
 
-/// A token of `head` and `claims`, signed with HMAC-SHA256.
+/// Builds a JWT from a header and claims, signed with HMAC-SHA256.
 fn token(head: &str, claims: &str, password: &str) -> String {
     let signed = format!("{}.{}", URL_SAFE_NO_PAD.encode(head), URL_SAFE_NO_PAD.encode(claims));
     let signature = mac::<Hmac<Sha256>>(password, &signed).finalize().into_bytes();
@@ -26,7 +26,7 @@ fn token(head: &str, claims: &str, password: &str) -> String {
 
 const HS256: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 
-/// Whether a token with these claims, signed by `user`, counts in the year 2001.
+/// Signs the claims with the password of `user` and verifies the JWT at a fixed time in 2001.
 fn verified(claims: &str) -> Result<String, &'static str> {
     credentials().verify(token(HS256, claims, "secret").as_bytes(), 1_000_000_000)
 }
@@ -96,7 +96,7 @@ fn tokens_count_by_their_method_issuer_and_signature() {
     assert_eq!(verified(claims).as_deref(), Ok("user"));
     let at = |token: &str| credentials().verify(token.as_bytes(), 1_000_000_000);
     let is_signed = [
-        // HS384 and HS512 of the recordings
+        // These HS384 and HS512 tokens come from recordings of the Go implementation.
         "eyJhbGciOiJIUzM4NCIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJ1c2VyIn0.4bjguzmWsGu7GVH8UaxoBOkizu60iYjtnnYSA_U9xg8w_u-Uc1IoT61h4Mn-WD7l",
         "eyJhbGciOiJIUzUxMiJ9.eyJpc3MiOiJ1c2VyIn0.r3lQlEXqsPWA_5a1-Z6oFo-dwICClmX_Wx571gd6Dtb2x9CDEjemTfDEp8IK-IRy4gLMOXaniuOBijYy3m54Vg",
     ];

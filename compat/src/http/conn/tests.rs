@@ -1,4 +1,4 @@
-//! Connections as clients see them, byte by byte.
+//! Byte-level tests of the HTTP server's connections.
 
 use futures::StreamExt;
 use http_body_util::BodyExt;
@@ -9,10 +9,10 @@ use super::*;
 use crate::api;
 
 const LIMIT: Duration = Duration::from_secs(10);
-/// A time limit under test.
+/// The timeout that the tests configure and expect to expire.
 const SHORT: Duration = Duration::from_millis(150);
 
-/// A handler with one path for each kind of answer.
+/// Returns a handler with one path for each kind of response.
 fn handler() -> Handler {
     Arc::new(|request: Request, _peer| {
         boxed(async move {
@@ -90,7 +90,7 @@ fn connect(options: ConnOptions) -> (DuplexStream, JoinSet<()>) {
     (client, tasks)
 }
 
-/// Sends `bytes` in pieces of `step` and reads until the server closes; the date is taken out.
+/// Sends `bytes` in pieces of `step` bytes and returns the server's output without `Date` headers.
 async fn exchange_by(bytes: &[u8], step: usize, options: ConnOptions) -> String {
     let (mut client, _tasks) = connect(options);
     for piece in bytes.chunks(step) {
@@ -227,7 +227,7 @@ async fn a_client_that_speaks_tls_is_refused_at_once() {
     let since = tokio::time::Instant::now();
     let without_limit = ConnOptions { read_header_timeout: Duration::ZERO, ..ConnOptions::default() };
     let old = [&[0x80, 5, 1, 3, 1][..], &[7; 2]].concat();
-    // a hello with post-quantum keys is longer than the head of a request may be
+    // A ClientHello with post-quantum keys is longer than the size limit for request headers.
     for hello in [record(200), record(12_000), old] {
         for step in [1, 3, 100, usize::MAX] {
             let answer = exchange_by(&hello, step, without_limit).await;
@@ -236,7 +236,7 @@ async fn a_client_that_speaks_tls_is_refused_at_once() {
         }
     }
     assert_eq!(since.elapsed(), Duration::ZERO);
-    // one that stops midway
+    // A truncated ClientHello is refused after a short timeout.
     assert!(exchange_by(&record(200)[..100], 100, without_limit).await.starts_with("HTTP/1.1 400 "));
     assert!(since.elapsed() < Duration::from_secs(2));
 }
@@ -320,7 +320,7 @@ async fn a_panic_closes_its_connection_and_no_other() {
     tokio::time::timeout(LIMIT, tasks.join_next()).await.expect("serve ends").unwrap().unwrap();
 }
 
-/// Sends `text`, ends the client's side and reads what comes.
+/// Sends `text`, half-closes the connection and returns the server's output.
 async fn half_closed(text: &str, options: ConnOptions) -> String {
     let (mut client, _tasks) = connect(options);
     client.write_all(text.as_bytes()).await.unwrap();
@@ -344,7 +344,7 @@ async fn a_client_that_has_ended_its_side_gets_its_answers() {
         (format!("GET /items {close}\r\n"), "X-Stream-Error: mid err\r\n\r\n"),
         (format!("GET /late HTTP/1.1\r\nHost: x\r\n\r\nGET /small {close}\r\n"), "{\"b\":1}\n"),
         ("GET /late HTTP/1.1\r\nHost: x\r\n\r\nGET /sma".to_string(), "late\n"),
-        // a body that breaks off is none
+        // A truncated body is a read error for the handler.
         (format!("POST /echo {close}Content-Length: 50\r\n\r\nhello"), "cut"),
     ] {
         let answer = half_closed(&request, ConnOptions::default()).await;
@@ -356,7 +356,7 @@ async fn a_client_that_has_ended_its_side_gets_its_answers() {
 
 #[tokio::test]
 async fn an_answer_goes_on_as_long_as_a_half_closed_client_takes_it() {
-    // the whole takes longer than the grace, its pieces do not
+    // The whole response takes longer than the grace period, but each pause between items is shorter.
     let options = ConnOptions { half_closed_grace: SHORT * 12, ..ConnOptions::default() };
     let answer = half_closed("GET /slow HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", options).await;
     assert!(answer.contains("2\r\n4\n\r\n0\r\n"), "{answer}");
@@ -372,10 +372,10 @@ async fn work_for_a_client_that_is_gone_ends_within_the_grace() {
         client.write_all(request.as_bytes()).await.unwrap();
         drop(client);
         tokio::time::timeout(LIMIT, tasks.join_next()).await.expect("the connection ends").unwrap().unwrap();
-        // nor does one that only listens keep it for ever
+        // A half-closed client that only reads cannot keep the request alive either.
         assert_eq!(half_closed(request, options).await, "");
     }
-    // a write that fails shows it earlier than the grace does
+    // A failed write ends the connection before the grace period expires.
     let (mut client, mut tasks) = connect(ConnOptions { half_closed_grace: LIMIT * 2, ..options });
     client.write_all(b"GET /slow HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     drop(client);

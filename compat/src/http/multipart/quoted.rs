@@ -1,18 +1,18 @@
-//! Quoted-printable bodies of parts, as Go's `mime/quotedprintable` reads them: line by line, forgiving where it is.
+//! A quoted-printable decoder for multipart parts, as lenient as Go's `mime/quotedprintable`.
 
 use crate::api::{Error, Result};
 
-/// Longest line (Go: the size of its buffer); the format allows 76 bytes.
+/// Maximum length of an encoded line (Go: the size of its read buffer). The standard allows only 76 bytes.
 const MAX_LINE: usize = 4096;
 
-/// Decodes a body that comes in pieces; it holds a line at most.
+/// An incremental quoted-printable decoder. It buffers at most one line.
 #[derive(Default)]
 pub(super) struct Decoder {
     line: Vec<u8>,
 }
 
 impl Decoder {
-    /// What the next piece adds.
+    /// Consumes a piece of input and returns the decoded bytes of the lines that it completes.
     pub(super) fn feed(&mut self, piece: &[u8]) -> Result<Vec<u8>> {
         let mut plain = Vec::with_capacity(piece.len());
         for part in piece.split_inclusive(|byte| *byte == b'\n') {
@@ -28,7 +28,7 @@ impl Decoder {
         Ok(plain)
     }
 
-    /// What is left at the end of the body.
+    /// Decodes the last, unterminated line.
     pub(super) fn finish(&mut self) -> Result<Vec<u8>> {
         let mut plain = Vec::new();
         decode(&std::mem::take(&mut self.line), true, &mut plain)?;
@@ -51,7 +51,7 @@ fn decode(line: &[u8], is_last: bool, plain: &mut Vec<u8>) -> Result<()> {
     };
     decode_text(text, plain)?;
     let behind = end.trim_ascii_start();
-    // a soft line end, or an end of the body that is one
+    // A trailing `=` is a soft line break. It is also accepted at the very end of the body.
     if end.contains(&b'\n') || (behind.is_empty() && is_last && !text.is_empty()) {
         return Ok(());
     }
@@ -73,7 +73,7 @@ fn decode_text(text: &[u8], plain: &mut Vec<u8>) -> Result<()> {
                     rest = after;
                 }
                 [] | [b'\r', ..] => return Err(Error::internal("unexpected EOF")),
-                // one that begins nothing is itself
+                // An `=` that starts no valid escape is kept literally.
                 _ => plain.push(b'='),
             },
             b'\t' | b'\r' | b' '..=b'~' | 0x80.. => plain.push(*byte),

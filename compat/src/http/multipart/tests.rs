@@ -1,4 +1,4 @@
-//! Upload bodies as recorded, cut in every way.
+//! Tests of the multipart parser, with bodies split into pieces of various sizes.
 
 use std::convert::Infallible;
 
@@ -12,7 +12,7 @@ use crate::api::ErrorKind;
 const FILE: &str = "Content-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\
     Content-Type: application/octet-stream\r\n\r\n";
 
-/// All entries with their contents, or the error after them; the body comes in pieces of `step`.
+/// Parses a body in pieces of `step` bytes. Returns the entries with their contents, and the error if there was one.
 async fn read_by(content_type: &str, body: &[u8], step: usize) -> (Vec<(Entry, Vec<u8>)>, Option<Error>) {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, content_type.parse().unwrap());
@@ -38,7 +38,7 @@ async fn read_by(content_type: &str, body: &[u8], step: usize) -> (Vec<(Entry, V
     }
 }
 
-/// As text: `path=content …`, then `!error`; the same for all ways to cut the body.
+/// Parses a body and formats the result as `path=content … !error`. Asserts that the piece size makes no difference.
 async fn read(body: &str) -> String {
     let mut texts = Vec::new();
     for step in [1, 2, 3, 5, 8, 4096] {

@@ -1,4 +1,4 @@
-//! The side that looks at a certificate: ctl at a peer, the proxy at its daemon.
+//! The TLS client, used by ctl to reach a peer and by the IPFS proxy to reach its daemon.
 
 use std::fmt;
 use std::io;
@@ -20,7 +20,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::Error;
 
-/// How servers are looked at.
+/// A TLS client configuration, which determines how server certificates are verified.
 #[derive(Clone)]
 pub struct Client(Arc<ClientConfig>);
 
@@ -39,14 +39,15 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// Trusts what the system trusts, `SSL_CERT_FILE` and `SSL_CERT_DIR` included.
+    /// Creates a client that verifies certificates against the system's roots, including `SSL_CERT_FILE` and
+    /// `SSL_CERT_DIR`.
     pub fn checking() -> Result<Self, Error> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let verifier = Verifier::new(Arc::clone(&provider))?;
         Self::with(provider, Some(Arc::new(verifier)))
     }
 
-    /// Takes any certificate, for `--no-check-certificate`.
+    /// Creates a client that accepts any certificate, for `--no-check-certificate`.
     pub fn unchecking() -> Result<Self, Error> {
         Self::with(Arc::new(aws_lc_rs::default_provider()), None)
     }
@@ -83,7 +84,7 @@ impl Client {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Shakes hands with the server called `host`, a name or an address.
+    /// Performs a TLS handshake over `stream` with the server `host`, which is a host name or an IP address.
     pub async fn connect<S>(&self, host: &str, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -96,13 +97,13 @@ impl Client {
     }
 }
 
-/// Whether the other side sent something that is no record of TLS.
+/// Returns whether a handshake failed because the server's data was not a TLS record.
 pub(super) fn is_no_record(error: &io::Error) -> bool {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     matches!(cause, Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)))
 }
 
-/// Why a handshake failed, with Go's message where that is clear.
+/// Describes a failed TLS handshake, using Go's message if there is an equivalent.
 pub fn error_text(error: &io::Error) -> String {
     let Some(cause) = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) else {
         return match error.kind() {
@@ -158,7 +159,7 @@ fn certificate_error_text(cause: &CertificateError) -> String {
     }
 }
 
-/// The names of one kind, comma separated, out of the library's list of all.
+/// Extracts the names of one kind from rustls's list of a certificate's names, and joins them with commas.
 fn inner(presented: &[String], kind: &str) -> String {
     let of_kind = presented.iter().filter_map(|name| name.strip_prefix(kind)?.strip_suffix(')'));
     let plain = of_kind.map(|name| match name.parse::<IpAddr>() {
@@ -168,10 +169,10 @@ fn inner(presented: &[String], kind: &str) -> String {
     plain.collect::<Vec<_>>().join(", ")
 }
 
-/// Looks at the certificate of a server, or only at whether the server has its key.
+/// Verifies a server's handshake signature and, unless verification is off, its certificate.
 #[derive(Debug)]
 struct Look {
-    /// Who knows which certificates are trusted; `None` believes any.
+    /// The verifier for certificate chains. `None` accepts any certificate.
     trusted: Option<Arc<dyn ServerCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -186,7 +187,7 @@ impl ServerCertVerifier for Look {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let Some(trusted) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
-        // the name before the chain, as Go does: its error for a certificate that fails both is of more use
+        // As in Go, the name is checked before the chain, because the name error is more useful if both checks fail.
         verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
         trusted.verify_server_cert(certificate, chain, name, ocsp, now)
     }

@@ -1,4 +1,4 @@
-//! A handshake with a server that may speak another protocol than TLS.
+//! A client TLS handshake that reports whether a non-TLS server speaks plain HTTP.
 
 use std::io;
 use std::pin::Pin;
@@ -11,13 +11,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::client::{Client, error_text, is_no_record};
 use crate::http::stream::{Given, Stream, writes_through};
 
-/// The start of every answer in plain HTTP.
+/// The first bytes of every plain HTTP response.
 const HTTP: &[u8] = b"HTTP/";
 
-/// What a server gets that speaks neither TLS nor HTTP. (Go: `crypto/tls`)
+/// The error message for a server that speaks neither TLS nor HTTP. (Go: `crypto/tls`)
 const NO_TLS: &str = "tls: first record does not look like a TLS handshake";
 
-/// Shakes hands with the server of that name; the error is Go's text.
+/// Performs a TLS handshake with the server `host`. Errors are Go's messages.
 pub(crate) async fn dial(tls: &Client, host: &str, stream: Stream) -> Result<Stream, String> {
     let is_http = Arc::new(AtomicBool::new(false));
     let noted = Noted { stream, has_read: false, is_http: Arc::clone(&is_http) };
@@ -28,7 +28,7 @@ pub(crate) async fn dial(tls: &Client, host: &str, stream: Stream) -> Result<Str
     }
 }
 
-/// A stream that notes whether the first bytes it reads are those of HTTP.
+/// A stream wrapper that records whether the first bytes it reads look like an HTTP response.
 struct Noted {
     stream: Stream,
     has_read: bool,
@@ -62,7 +62,7 @@ mod tests {
 
     use super::*;
 
-    /// What a client reports when a server answers its first bytes so.
+    /// Returns the client's handshake error when the server replies to the ClientHello with the given bytes.
     async fn refusal(answer: &'static [u8]) -> String {
         let (here, mut there) = UnixStream::pair().unwrap();
         let server = async {

@@ -1,4 +1,4 @@
-//! Certificate chains and private keys out of PEM files, found as Go finds them.
+//! Loading of certificate chains and private keys from PEM data, by the rules of Go's `crypto/tls`.
 
 use std::sync::Arc;
 
@@ -20,20 +20,20 @@ struct Block {
     bytes: Vec<u8>,
 }
 
-/// The chain of `certificate` and the key of `key`; the error is the reference's message, where it has one.
+/// Parses a PEM certificate chain and its PEM private key. Errors use Go's message if there is an equivalent.
 pub fn key_pair(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, String> {
     let chain = chain(blocks(certificate))?;
     let key = signing_key(blocks(key))?;
     let pair = CertifiedKey::new(chain, key);
     match pair.keys_match() {
-        // a key without its public half is noticed by the first client
+        // If the public key cannot be derived from the private key, a mismatch only shows in the first handshake.
         Ok(()) | Err(Error::InconsistentKeys(InconsistentKeys::Unknown)) => Ok(pair),
         Err(Error::InconsistentKeys(_)) => Err("tls: private key does not match public key".into()),
         Err(e) => Err(format!("x509: the first certificate cannot be read: {e}")),
     }
 }
 
-/// Every certificate of a PEM file.
+/// Returns every certificate in PEM data.
 #[cfg(test)]
 pub(super) fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
     let found = blocks(pem).into_iter().filter(|block| block.label == CERTIFICATE);
@@ -79,7 +79,7 @@ fn signing_key(mut blocks: Vec<Block>) -> Result<Arc<dyn SigningKey>, String> {
     })
 }
 
-/// Labels do not always name what a block holds: every encoding is tried.
+/// Parses a private key. PEM labels are unreliable, so PKCS #1, PKCS #8 and SEC 1 are all tried.
 fn parse(block: &Block) -> Result<Arc<dyn SigningKey>, String> {
     let der = || block.bytes.clone();
     let forms: [PrivateKeyDer<'static>; 3] = [
@@ -102,7 +102,7 @@ fn labels(blocks: &[Block]) -> String {
     blocks.iter().map(|block| block.label.as_str()).collect::<Vec<_>>().join(" ")
 }
 
-/// The blocks of a PEM file; text between them, and blocks that cannot be read, are left out.
+/// Splits PEM data into blocks. Malformed blocks and text between blocks are skipped.
 fn blocks(pem: &[u8]) -> Vec<Block> {
     let text = String::from_utf8_lossy(pem);
     let mut blocks = Vec::new();

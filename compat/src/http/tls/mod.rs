@@ -1,13 +1,13 @@
-//! TLS before HTTP.
+//! TLS for the HTTP server and client.
 //!
 //! ```text
 //!  key files ── keys ── Server ── accept: first bytes ──► handshake ── conn
-//!                                         └─ plain HTTP: a sentence    others: closed
+//!                                         └─ plain HTTP: status 400    other protocols: closed
 //! ```
 //!
-//! - No protocol is negotiated by ALPN: HTTP/1.1 alone is spoken, as by the reference.
-//! - A handshake has a time limit, and a connection's place while it lasts; nothing of it waits for ever.
-//! - The cryptographic provider is passed on, never installed for the whole process.
+//! - ALPN is not used. Like the Go implementation, the server only speaks HTTP/1.1.
+//! - Every server handshake has a timeout, and counts towards the listener's connection limit.
+//! - The cryptographic provider is passed explicitly and never installed as the process-wide default.
 
 mod client;
 mod dial;
@@ -38,35 +38,35 @@ pub use client::{Client, error_text};
 pub(crate) use dial::dial;
 pub use keys::key_pair;
 
-/// Why TLS cannot be served, or not be trusted.
+/// A failure to set up a TLS server or client.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file of the configuration.
+    /// The certificate or private key file cannot be read or is invalid.
     #[error("error loading TLS certificate/key: {0}")]
     Keys(String),
-    /// The cryptographic library, or the system's roots.
+    /// rustls rejected the configuration, or the system's root certificates cannot be loaded.
     #[error("tls: {0}")]
     Library(#[from] rustls::Error),
 }
 
-/// Longest handshake where a section has no time limit at all.
+/// Timeout for a TLS handshake if no read or write timeout is configured.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the last message to a client that speaks no TLS may take to arrive.
+/// How long the server waits for a refused client to receive the error and close the connection.
 const LINGER: Duration = Duration::from_millis(500);
-/// The answer to a client that speaks HTTP without TLS. (Go: `net/http`)
+/// The response to a client that sends plain HTTP to a TLS port. (Go: `net/http`)
 const PLAIN_HTTP: &[u8] =
     b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
-/// Starts of requests that are recognised: those of Go's `tlsRecordHeaderLooksLikeHTTP`, and what else clients send.
+/// Prefixes that identify a plain HTTP request: those of Go's `tlsRecordHeaderLooksLikeHTTP`, plus DELETE and PATCH.
 const REQUESTS: [&[u8; HEADER]; 7] = [b"GET /", b"HEAD ", b"POST ", b"PUT /", b"OPTIO", b"DELET", b"PATCH"];
-/// Length of a record's header.
+/// Length of a TLS record header.
 const HEADER: usize = 5;
-/// Length of the start of a handshake: its kind, its length, the version it asks for.
+/// Length of the start of a ClientHello: message type, length and protocol version.
 const HELLO: usize = 6;
-/// The alert, behind its record's kind and version, that an older version gets. (Go: `crypto/tls`)
+/// The length and body of the `protocol_version` alert that clients older than TLS 1.2 get. (Go: `crypto/tls`)
 const TOO_OLD: [u8; 4] = [0, 2, 2, 70];
 
-/// The suites of the reference as far as there are any: in TLS 1.2 it names four for RSA keys, of which three have no
-/// forward secrecy or an encryption that has been broken in practice, and none for ECDSA keys.
+/// The enabled cipher suites. For TLS 1.2 the Go implementation lists four RSA suites, of which three are omitted here
+/// because they lack forward secrecy or use a broken cipher mode. It lists no ECDSA suite, so one is added.
 const SUITES: [SupportedCipherSuite; 5] = [
     aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256,
     aws_lc_rs::cipher_suite::TLS13_AES_256_GCM_SHA384,
@@ -75,12 +75,12 @@ const SUITES: [SupportedCipherSuite; 5] = [
     aws_lc_rs::cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
 ];
 
-/// The side that has the certificate.
+/// A TLS server configuration with its certificate and private key.
 #[derive(Clone)]
 pub struct Server(Arc<ServerConfig>);
 
 impl Server {
-    /// From a certificate chain and its key, PEM files both.
+    /// Loads a certificate chain and its private key from PEM files. Performs blocking I/O.
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, Error> {
         let read = |path| crate::text::read_file(path).map_err(Error::Keys);
         let pair = key_pair(&read(certificate)?, &read(key)?).map_err(Error::Keys)?;
@@ -102,7 +102,7 @@ impl Server {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Shakes hands within the time that `options` leave; `None` is a client that does not get there.
+    /// Performs the server side of a TLS handshake. Returns `None` if it fails or exceeds the timeouts in `options`.
     pub async fn accept<S>(&self, stream: S, options: &ConnOptions) -> Option<TlsStream<Rewound<S>>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -134,7 +134,7 @@ impl Server {
                 return refused("client sent an HTTP request to an HTTPS server");
             }
             if header[0] == 0x80 {
-                // SSL 2: answered in a record of TLS 1.0, as there is no version to repeat
+                // An SSL 2 client gets its alert in a TLS 1.0 record, because it sent no record version to echo.
                 end_plain(stream, &[&[21, 3, 1], &TOO_OLD[..]].concat()).await;
                 return refused("unsupported SSLv2 handshake received");
             }
@@ -156,19 +156,19 @@ impl Server {
     }
 }
 
-/// The shortest of the limits that are set, as in Go.
+/// Returns the TLS handshake timeout: as in Go, the shortest of the configured read and write timeouts.
 fn limit(options: &ConnOptions) -> Duration {
     let limits = [options.read_header_timeout, options.read_timeout, options.write_timeout];
     limits.into_iter().filter(|limit| !limit.is_zero()).min().unwrap_or(HANDSHAKE_TIMEOUT)
 }
 
-/// Whether a first record can be one of TLS: a handshake or an alert, of a version below 16.
+/// Returns whether a header can start a TLS connection: a handshake or alert record with a major version below 16.
 fn is_record(header: &[u8]) -> bool {
     matches!(header[0], 21 | 22) && header[1] < 16
 }
 
-/// Sends `message` and closes, when the other side has closed or after a moment: closed at once, with input unread, the
-/// message would be lost.
+/// Sends `message`, then discards input until the client closes or `LINGER` expires. Closing with unread input would
+/// reset the connection and could lose the message.
 async fn end_plain<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, message: &[u8]) {
     let ending = async {
         stream.write_all(message).await?;
@@ -180,11 +180,11 @@ async fn end_plain<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, message: &[
     let _ = tokio::time::timeout(LINGER, ending).await;
 }
 
-/// A stream whose first bytes were read already.
+/// A stream that replays the bytes that were read for protocol detection, then continues with the inner stream.
 #[derive(Debug)]
 pub struct Rewound<S> {
     start: [u8; HEADER + HELLO],
-    /// How many of them there are.
+    /// Number of valid bytes in `start`.
     length: usize,
     n_taken: usize,
     stream: S,

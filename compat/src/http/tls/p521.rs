@@ -1,14 +1,14 @@
-//! Key exchange on P-521, the first group of the reference; the TLS library has none of its own.
+//! Key exchange on P-521, which is the Go implementation's preferred group but is not provided by rustls.
 
 use aws_lc_rs::agreement::{ECDH_P521, EphemeralPrivateKey, PublicKey, UnparsedPublicKey, agree_ephemeral};
 use aws_lc_rs::rand::SystemRandom;
 use rustls::crypto::{ActiveKeyExchange, GetRandomFailed, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 
-/// First byte of a point that is not compressed, the one form TLS knows.
+/// First byte of an uncompressed curve point, the only form that TLS allows.
 const UNCOMPRESSED: u8 = 4;
 
-/// The group.
+/// The P-521 key exchange group.
 pub(super) static SECP521R1: P521 = P521;
 
 #[derive(Debug)]

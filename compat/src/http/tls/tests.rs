@@ -1,4 +1,4 @@
-//! Handshakes with every kind of key, and with those who make none.
+//! Tests of TLS handshakes with every key type, and with clients that do not speak TLS.
 
 use rustls::pki_types::CertificateDer;
 use rustls::{NamedGroup, ProtocolVersion};
@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use super::*;
 
-/// How long anything here may take.
+/// Timeout after which a test fails.
 const LIMIT: Duration = Duration::from_secs(20);
 
 fn file(name: &str) -> std::path::PathBuf {
@@ -18,7 +18,7 @@ fn load(certificate: &str, key: &str) -> Result<Server, Error> {
     Server::load(&file(certificate), &file(key))
 }
 
-/// A client that trusts one certificate, and its provider changed by `change`.
+/// Returns a client that trusts one certificate. `change` can modify its cryptographic provider.
 fn client(certificate: &str, change: impl FnOnce(&mut CryptoProvider)) -> Client {
     let pem = std::fs::read(file(certificate)).unwrap();
     let certificate: CertificateDer<'static> = keys::certificates(&pem).remove(0);
@@ -27,7 +27,7 @@ fn client(certificate: &str, change: impl FnOnce(&mut CryptoProvider)) -> Client
     Client::trusting(certificate, provider)
 }
 
-/// What a server makes of the other end of the stream.
+/// Spawns a TLS server for one connection. Returns the client's stream and the task, which yields the text it received.
 fn serving(server: &Server, options: ConnOptions) -> (DuplexStream, JoinSet<Option<String>>) {
     let (here, there) = tokio::io::duplex(1 << 16);
     let server = server.clone();
@@ -156,7 +156,7 @@ async fn an_untrusted_certificate_is_refused_unless_verification_is_off() {
     Client::checking().unwrap();
 }
 
-/// What a client reads that sends `bytes` and no more, and whether the handshake was given up.
+/// Sends raw bytes to a TLS server, asserts that the handshake fails, and returns the server's output.
 async fn answer(bytes: &[u8], options: ConnOptions) -> Vec<u8> {
     let server = load("rsa.crt", "rsa.key").unwrap();
     let (mut here, mut serving) = serving(&server, options);
@@ -177,12 +177,12 @@ async fn plain_http_gets_an_error_and_anything_else_is_closed_silently() {
     for start in [&b"hello\r\n"[..], b"\0\0\0\0\0\0", b"\x16\xff\xff\xff\xff", b"GET x"] {
         assert_eq!(answer(start, ConnOptions::default()).await, b"", "{start:?}");
     }
-    // TLS 1.1 and older
+    // Clients of TLS 1.1 and older get a `protocol_version` alert.
     let old = answer(b"\x16\x03\x01\x00\x30\x01\x00\x00\x2c\x03\x02", ConnOptions::default()).await;
     assert_eq!(old, [21, 3, 1, 0, 2, 2, 70]);
     let older = answer(b"\x80\x2e\x01\x03\x01\x00\x15", ConnOptions::default()).await;
     assert_eq!(older, [21, 3, 1, 0, 2, 2, 70]);
-    // broken inside of TLS: an alert at most
+    // Malformed TLS records get at most an alert.
     for start in [&b"\x16\x03\x01\x00\x05hello"[..], b"\x16\x03\x01\xff\xff", b"\x15\x03\x01\x00\x02\x02\x28"]
     {
         assert!(matches!(answer(start, ConnOptions::default()).await[..], [] | [21, 3, ..]), "{start:?}");
@@ -205,7 +205,7 @@ async fn handshakes_that_hang_end_with_the_shortest_limit() {
     ] {
         assert_eq!(limit(&options), expected);
     }
-    // nothing, less than a header, and a header that promises more
+    // The client stalls after sending nothing, a partial record header, or a partial record.
     for start in [&b""[..], b"\x16\x03", b"\x16\x03\x01\x02\x00\x01", b"\x16\x03\x01\x00\x01\x01"] {
         assert_eq!(answer(start, of(30, 0, 0)).await, b"", "{start:?}");
     }
