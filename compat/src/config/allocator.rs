@@ -4,16 +4,17 @@ use super::declare::{Kept, section};
 use super::section::{Component, require};
 
 section! {
-    /// The allocator.
+    /// Configuration of the allocator, which chooses the peers that a pin is allocated to.
     Balanced, BalancedTable = "balanced.jsonConfig" {
-        /// Names of metrics, the first divides first. Default `tag:group`, `freespace`; never empty.
+        /// Names of the metrics by which peers are partitioned and ranked, in order. Default `tag:group`, `freespace`.
+        /// Must not be empty.
         pub allocate_by: Vec<String> = vec!["tag:group".to_owned(), "freespace".to_owned()]
             => "AllocateBy" Kept;
     }
 }
 
 impl Balanced {
-    /// What applies where the file has no such section: files older than the allocator by tags.
+    /// Returns the settings for a file without this section, which predates allocation by tags.
     pub(super) fn when_absent() -> Self {
         Self { allocate_by: vec!["freespace".to_owned()] }
     }

@@ -1,4 +1,4 @@
-//! The `api.restapi` and `api.pinsvcapi` sections: the same keys, other ports.
+//! The `api.restapi` and `api.pinsvcapi` sections, which have the same keys and different default ports.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,66 +22,68 @@ use crate::types::{Multiaddr, PeerId, parse_peer_id};
 
 const MIN_MAX_HEADER_BYTES: i64 = 4096;
 
-/// An HTTP API: the REST API or the pinning service.
+/// Configuration of the REST API or the pinning service API.
 #[derive(Debug, Clone)]
 pub struct HttpApi {
-    /// `restapi` or `pinsvcapi`: the section's name, also in messages and log facilities.
+    /// The section's name, `restapi` or `pinsvcapi`. It also appears in error messages and log facilities.
     pub key: &'static str,
-    /// Where it listens (TCP or Unix); never empty.
+    /// TCP or Unix socket addresses to listen on. Never empty.
     pub http_listen_multiaddress: Vec<Multiaddr>,
-    /// Certificate chain for HTTPS; both files or none. Relative to the configuration folder.
+    /// PEM certificate chain for HTTPS, relative to the configuration directory. Must be set together with
+    /// `ssl_key_file`.
     pub ssl_cert_file: String,
-    /// Private key for HTTPS.
+    /// PEM private key for HTTPS, relative to the configuration directory.
     pub ssl_key_file: String,
-    /// Zero: none. Default 0.
+    /// Timeout for reading a whole request. Default 0, which means no timeout.
     pub read_timeout: Duration,
-    /// Zero: none. Default 5 s.
+    /// Timeout for reading request headers. Default 5 s. Zero selects `read_timeout`.
     pub read_header_timeout: Duration,
-    /// Zero: none. Default 0.
+    /// Timeout for writing a response. Default 0, which means no timeout.
     pub write_timeout: Duration,
-    /// Zero: none. Default 2 min.
+    /// Timeout for an idle keep-alive connection. Default 2 min. Zero selects `read_timeout`.
     pub idle_timeout: Duration,
-    /// At least 4096, the default.
+    /// Maximum size of request headers in bytes. The default and minimum is 4096.
     pub max_header_bytes: i64,
-    /// Where the API's own libp2p host listens; with `id` and `private_key`, or none of the three.
+    /// Listen addresses of the API's own libp2p host. Must be set together with `id` and `private_key`.
     pub libp2p_listen_multiaddress: Vec<Multiaddr>,
     /// The peer id of the API's own libp2p host.
     pub id: Option<PeerId>,
     /// The key of the API's own libp2p host.
     pub private_key: Option<Keypair>,
-    /// Users and passwords; `None`: open to all.
+    /// Passwords by user name, for basic authentication. `None` disables basic authentication.
     pub basic_auth_credentials: Option<BTreeMap<String, String>>,
-    /// Access log. Empty: the log facility. Relative to the configuration folder.
+    /// Access log file, relative to the configuration directory. If empty, requests are logged to the process's log.
     pub http_log_file: String,
-    /// Added to every response.
+    /// Headers added to every response.
     pub headers: BTreeMap<String, Vec<String>>,
-    /// Default `*`, missing none.
+    /// Origins that CORS allows. Default `*`, but empty if the section omits the key.
     pub cors_allowed_origins: Vec<String>,
-    /// Default `GET`, missing none.
+    /// Methods that CORS allows. Default `GET`, but empty if the section omits the key.
     pub cors_allowed_methods: Vec<String>,
-    /// Default none.
+    /// Request headers that CORS allows. Default empty.
     pub cors_allowed_headers: Vec<String>,
-    /// Default the four headers clients of the API read, missing none.
+    /// Response headers that CORS exposes to scripts. Default: the four that API clients read, but empty if the section
+    /// omits the key.
     pub cors_exposed_headers: Vec<String>,
-    /// Default true, missing false.
+    /// Whether CORS allows requests with credentials. Default true, but false if the section omits the key.
     pub cors_allow_credentials: bool,
-    /// Default 0.
+    /// How long browsers may cache a CORS preflight response. Default 0.
     pub cors_max_age: Duration,
-    /// Whether the REST API has a page for browsers under `/ui/`. Default true.
+    /// Whether the REST API serves the web UI under `/ui/`. Default true.
     pub ui: bool,
     /// Whether anonymous callers are refused even without `basic_auth_credentials`. Default false.
     pub require_token: bool,
-    /// Host names that requests may use, beside IP addresses and `localhost`. Default none, which allows every name.
+    /// Host names that requests may use, besides IP addresses and `localhost`. Default empty, which allows every name.
     pub allowed_hosts: Vec<String>,
 }
 
 impl HttpApi {
-    /// The defaults of the REST API.
+    /// Returns the default configuration of the REST API.
     pub fn rest() -> Self {
         Self::new("restapi", "/ip4/127.0.0.1/tcp/9094")
     }
 
-    /// The defaults of the pinning service.
+    /// Returns the default configuration of the pinning service API.
     pub fn pinsvc() -> Self {
         Self::new("pinsvcapi", "/ip4/127.0.0.1/tcp/9097")
     }
@@ -121,18 +123,18 @@ impl HttpApi {
         }
     }
 
-    /// These values with the variables over them.
+    /// Applies the environment variables in `env` and validates the result. `folder` is the configuration directory.
     pub fn with_env(mut self, env: &Env, folder: &Path) -> Result<Self, Error> {
         section::apply_env(&mut self, env, folder).map_err(Error::Value)?;
         Ok(self)
     }
 
-    /// The file of the access log, if there is one.
+    /// Returns the path of the access log, if one is configured. `folder` is the configuration directory.
     pub fn http_log_path(&self, folder: &Path) -> Option<PathBuf> {
         (!self.http_log_file.is_empty()).then(|| folder.join(&self.http_log_file))
     }
 
-    /// Certificate and key files, if HTTPS is configured.
+    /// Returns the paths of the certificate and the private key, if HTTPS is configured.
     pub fn tls_paths(&self, folder: &Path) -> Option<(PathBuf, PathBuf)> {
         tls_paths(folder, &self.ssl_cert_file, &self.ssl_key_file)
     }
@@ -150,17 +152,17 @@ impl HttpApi {
     }
 }
 
-/// The paths of a certificate and its key, if either is set.
+/// Returns the paths of a certificate and its private key below `folder`, if either name is set.
 pub(super) fn tls_paths(folder: &Path, certificate: &str, key: &str) -> Option<(PathBuf, PathBuf)> {
     (!certificate.is_empty() || !key.is_empty()).then(|| (join(folder, certificate), join(folder, key)))
 }
 
-/// `name` below `folder`, or `folder` itself where there is no name, as Go joins paths.
+/// Joins paths as Go does: an empty `name` gives `folder` without a trailing slash.
 fn join(folder: &Path, name: &str) -> PathBuf {
     if name.is_empty() { folder.to_owned() } else { folder.join(name) }
 }
 
-/// Reads certificate and key to know that they can be served.
+/// Checks that a certificate and its private key can be loaded.
 fn check_keys(certificate: &Path, key: &Path) -> Result<(), String> {
     let pair = read_file(certificate).and_then(|certificate| tls::key_pair(&certificate, &read_file(key)?));
     pair.map(|_| ()).map_err(|reason| tls::Error::Keys(reason).to_string())

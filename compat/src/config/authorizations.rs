@@ -1,4 +1,5 @@
-//! `api.ipfsproxy.authorizations`: secrets and the paths that they open, in the format of Kubo's `API.Authorizations`.
+//! `api.ipfsproxy.authorizations`: secrets and the paths that each may access, in the format of Kubo's
+//! `API.Authorizations`.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use super::section::{Env, Key};
 use super::value::{Value, mismatch};
 use crate::access::Secret;
 
-/// The entries by their names. Secrets are never printed.
+/// Named secrets for the IPFS proxy, each with the path prefixes it may access. `Debug` output hides the secrets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Authorizations(BTreeMap<String, Entry>);
 
@@ -19,14 +20,14 @@ struct Entry {
 }
 
 impl Authorizations {
-    /// The secrets for a guard.
+    /// Returns the name, `Authorization` header value and allowed path prefixes of each entry.
     pub(crate) fn secrets(&self) -> impl Iterator<Item = Secret> {
         self.0.iter().filter_map(|(name, entry)| {
             Some(Secret::new(name, &entry.secret.header()?, entry.allowed_paths.clone()))
         })
     }
 
-    /// Refuses entries that Kubo would skip in silence, or that could never match.
+    /// Rejects entries that Kubo would silently ignore, or that could never match a request.
     pub(super) fn check(&self) -> Result<(), String> {
         let mut names_by_header = BTreeMap::new();
         for (name, entry) in &self.0 {

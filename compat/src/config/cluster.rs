@@ -1,4 +1,4 @@
-//! The `cluster` section: the peer itself, its addresses and periods.
+//! The `cluster` section: the peer's name, network settings, intervals and replication factors.
 
 use std::path::{Path, PathBuf};
 
@@ -9,157 +9,161 @@ use crate::go::size::exact_bytes;
 use crate::go::time::Duration;
 use crate::types::Multiaddr;
 
-/// Where the swarm listens.
+/// Default listen addresses for connections from other cluster peers.
 const LISTEN: [&str; 2] = ["/ip4/0.0.0.0/tcp/9096", "/ip4/0.0.0.0/udp/9096/quic"];
 
-/// The least `memory_limit`: with less a few uploads would wait for each other.
+/// Smallest non-zero `memory_limit`. With less, even a few uploads would have to wait for each other.
 const MIN_MEMORY_LIMIT: u64 = 64 << 20;
 
 section! {
-    /// The peer: identity towards people, network, periods, replication.
+    /// Configuration of the peer itself: its name, network settings, intervals and replication factors.
     Cluster, ClusterTable = "ipfscluster.configJSON" {
         - id = "ID" omit_empty;
-        /// Name shown beside the peer id. Default: the host's name.
+        /// Display name of the peer. Default: the machine's host name.
         pub peername: String = gethostname::gethostname().to_string_lossy().into_owned() => "Peername" Kept;
         - private_key = "PrivateKey" omit_empty hidden;
-        /// Key of the private network. `None`: an unprotected network.
+        /// Pre-shared key of the cluster's private network. With `None`, the network is unprotected.
         pub secret: Option<[u8; 32]> = None => "Secret" Secret hidden;
-        /// Leave the peerset at shutdown. Default false. In CRDT mode there is none to leave, and the pinset is removed from
-        /// this peer's disk all the same, as by the reference.
+        /// Whether the peer leaves the peerset at shutdown. Default false. CRDT mode has no peerset to leave, but the
+        /// local copy of the pinset is still deleted, as in the Go implementation.
         pub leave_on_shutdown: bool = false => "LeaveOnShutdown" Plain;
-        /// Where the swarm listens; never empty. QUIC addresses are kept and inert.
+        /// Listen addresses for connections from other cluster peers. Never empty. QUIC addresses are accepted but not
+        /// used.
         pub listen_multiaddress: Vec<Multiaddr> = LISTEN.map(default_addr).to_vec()
             => "ListenMultiaddress" Addrs("error parsing listen_multiaddress");
-        /// Announced instead of the detected addresses, if any.
+        /// Addresses to announce to other peers. If empty, the detected addresses are announced.
         pub announce_multiaddress: Vec<Multiaddr> = Vec::new()
             => "AnnounceMultiaddress" Addrs("error parsing announce");
         /// Addresses, or masks ending in `/ipcidr/n`, that are never announced.
         pub no_announce_multiaddress: Vec<Multiaddr> = Vec::new()
             => "NoAnnounceMultiaddress" Addrs("error parsing no_announce");
-        /// Relay for others. Default true, missing false.
+        /// Whether the peer acts as a libp2p relay for others. Default true, but false if the file omits the key.
         pub enable_relay_hop: bool = true => "EnableRelayHop" Plain;
-        /// When connections are trimmed.
+        /// Thresholds for closing excess libp2p connections.
         pub connection_manager: ConnectionManager = ConnectionManager::default() => "ConnectionManager" Inner;
-        /// Limits on what connections may use.
+        /// Limits on the memory and file descriptors that libp2p connections may use.
         pub resource_manager: ResourceManager = ResourceManager::default() => "ResourceManager" Inner;
-        /// Gossip.
+        /// Gossipsub parameters.
         pub pubsub: Pubsub = Pubsub::default() => "PubSub" Inner;
-        /// Longest dial to one peer. Default 3 s, above zero.
+        /// Timeout for dialling a peer. Default 3 s. Must be positive.
         pub dial_peer_timeout: Duration = Duration::from_secs(3) => "DialPeerTimeout" Kept;
-        /// Period of the state sync (expired pins, untracked pins). Default 5 min, above zero.
+        /// Interval between searches for expired pins. Default 5 min. Must be positive.
         pub state_sync_interval: Duration = Duration::from_mins(5) => "StateSyncInterval" Kept;
-        /// Period of recovering failed pins. Default 12 min, above zero.
+        /// Interval between attempts to recover failed pins. Default 12 min. Must be positive.
         pub pin_recover_interval: Duration = Duration::from_mins(12) => "PinRecoverInterval" Kept;
-        /// Fewest copies of a pin; -1: everywhere. Never 0.
+        /// Default minimum number of replicas of a pin. -1, the default, pins on every peer. Must not be 0.
         pub replication_factor_min: i64 = -1 => "ReplicationFactorMin" Kept;
-        /// Most copies of a pin; -1: everywhere. Never 0.
+        /// Default maximum number of replicas of a pin. -1, the default, pins on every peer. Must not be 0.
         pub replication_factor_max: i64 = -1 => "ReplicationFactorMax" Kept;
-        /// Period of the ping metric, which lives twice as long. Default 15 s, above zero.
+        /// Interval between ping metrics, each of which is valid for two intervals. Default 15 s. Must be positive.
         pub monitor_ping_interval: Duration = Duration::from_secs(15) => "MonitorPingInterval" Kept;
-        /// Period of watching the peerset. Default 5 s, above zero.
+        /// Interval between checks of the peerset for changes. Default 5 s. Must be positive.
         pub peer_watch_interval: Duration = Duration::from_secs(5) => "PeerWatchInterval" Kept;
-        /// Zero disables mDNS, anything else enables it. Default 10 s.
+        /// Switch for mDNS discovery: zero disables it, and any other duration enables it. Default 10 s.
         pub mdns_interval: Duration = Duration::from_secs(10) => "MDNSInterval" Kept;
-        /// Allocate only to trusted peers.
+        /// Whether pins are allocated only to trusted peers. Default false.
         pub pin_only_on_trusted_peers: bool = false => "PinOnlyOnTrustedPeers" Plain;
-        /// Allocate only to peers that are not trusted.
+        /// Whether pins are allocated only to untrusted peers. Default false.
         pub pin_only_on_untrusted_peers: bool = false => "PinOnlyOnUntrustedPeers" Plain;
-        /// Do not re-allocate pins of lost peers. Default true, missing false.
+        /// Whether to skip re-allocating the pins of offline peers. Default true, but false if the file omits the key.
         pub disable_repinning: bool = true => "DisableRepinning" Plain;
-        /// How pins of lost peers are re-allocated, where that is not disabled. Left out of files while it is the default.
+        /// Settings for re-allocating the pins of offline peers. Omitted from the file if all are at their defaults.
         pub repair: Repair = Repair::default() => "Repair" Inner unless_default;
-        /// Bytes of memory that uploads, lists and waiting pins may take together; what does not fit waits. Default 0: no
-        /// limit. At least 64 MiB.
+        /// Memory budget in bytes shared by uploads, listings and queued pins. Work that does not fit waits. Default 0,
+        /// which means no limit. Any other value must be at least 64 MiB.
         pub memory_limit: u64 = 0 => "MemoryLimit" Bytes unless_default;
-        /// Refuse to change the pinset from here.
+        /// Whether this peer refuses requests that change the pinset. Default false.
         pub follower_mode: bool = false => "FollowerMode" Plain omit_empty;
-        /// Name of the peerstore file. Empty: `peerstore`.
+        /// Name of the peerstore file in the configuration directory. If empty, the name is `peerstore`.
         pub peerstore_file: String = String::new() => "PeerstoreFile" Kept omit_empty;
-        /// Addresses to dial first at the start.
+        /// Addresses of peers to dial first at startup.
         pub peer_addresses: Vec<Multiaddr> = Vec::new()
             => "PeerAddresses" AddrList("error parsing peer_addresses");
     }
 }
 
 section! {
-    /// When connections are trimmed.
+    /// Thresholds for closing excess libp2p connections.
     ConnectionManager, ConnectionManagerTable = "ipfscluster.connMgrConfigJSON" {
-        /// More connections than this are trimmed. Default 400, above zero.
+        /// Number of connections above which some are closed. Default 400. Must be positive.
         pub high_water: i64 = 400 => "HighWater" Plain;
-        /// Down to this many. Default 100, above zero, at most `high_water`.
+        /// Number of connections that remain after closing excess ones. Default 100. Must be between 1 and
+        /// `high_water`.
         pub low_water: i64 = 100 => "LowWater" Plain;
-        /// New connections are spared for this long. Default 2 min, not zero.
+        /// Age below which a connection is not closed as excess. Default 2 min. Must not be zero.
         pub grace_period: Duration = Duration::from_mins(2) => "GracePeriod" Plain;
     }
 }
 
 section! {
-    /// How pins get new peers in place of lost ones.
+    /// Settings for repair, which re-allocates the pins of offline peers.
     Repair, RepairTable = "ipfscluster.repairConfigJSON" {
-        /// How long a peer may be away before its pins with too few copies move; twice as long for those with enough. Default
-        /// 0: four times `monitor_ping_interval`.
+        /// How long a peer may be offline before its pins with too few replicas are re-allocated. Its other pins follow
+        /// after twice this time. Default 0, which means four times `monitor_ping_interval`.
         pub grace_period: Duration = Duration::ZERO => "GracePeriod" Kept unless_default;
-        /// Default 100, above zero.
+        /// Maximum number of pins re-allocated per second. Default 100. Must be positive.
         pub max_pins_per_second: u64 = 100 => "MaxPinsPerSecond" Kept omit_empty;
-        /// Bytes of content; default 0: no limit.
+        /// Maximum bytes of content re-allocated per second. Default 0, which means no limit.
         pub max_bytes_per_second: u64 = 0 => "MaxBytesPerSecond" Plain omit_empty;
-        /// Log what would move, and move nothing. Default false.
+        /// Whether repair only logs what it would re-allocate. Default false.
         pub dry_run: bool = false => "DryRun" Plain omit_empty;
-        /// Let replicas on untrusted peers replace replicas on trusted ones. Default false.
+        /// Whether replicas on untrusted peers may replace replicas on trusted peers. Default false.
         pub count_untrusted_replicas: bool = false => "CountUntrustedReplicas" Plain omit_empty;
     }
 }
 
 section! {
-    /// Limits on what connections may use.
+    /// Limits on the memory and file descriptors that libp2p connections may use.
     ResourceManager, ResourceManagerTable = "ipfscluster.resourceMgrConfigJSON" {
-        /// Whether there are limits. Default true, missing false.
+        /// Whether the resource limits are enforced. Default true, but false if the object omits the key.
         pub enabled: bool = true => "Enabled" Plain;
-        /// Bytes; 0: a quarter of the memory.
+        /// Memory limit in bytes. Default 0, which means a quarter of the machine's memory.
         pub memory_limit_bytes: u64 = 0 => "MemoryLimitBytes" Plain;
-        /// File descriptors; 0: half of what the process may open.
+        /// Limit on file descriptors. Default 0, which means half of the process's limit.
         pub file_descriptors_limit: u64 = 0 => "FileDescriptorsLimit" Plain;
     }
 }
 
 section! {
-    /// Gossip.
+    /// Gossipsub parameters.
     Pubsub, PubsubTable = "ipfscluster.pubSubConfigJSON" {
-        /// How long a message is known as seen. Default 30 min, above zero.
+        /// How long a message is remembered in order to drop duplicates. Default 30 min. Must be positive.
         pub seen_messages_ttl: Duration = Duration::from_mins(30) => "SeenMessagesTTL" Kept;
-        /// Default 10 s, above zero.
+        /// Interval between gossipsub heartbeats. Default 10 s. Must be positive.
         pub heartbeat_interval: Duration = Duration::from_secs(10) => "HeartbeatInterval" Kept;
-        /// Factor of the mesh's degrees (D 6, Dlo 5, Dhi 12, Dscore 4, Dout 2, Dlazy 6). Default 4, at least 1.
+        /// Multiplier for the mesh degrees (D 6, Dlo 5, Dhi 12, Dscore 4, Dout 2, Dlazy 6). Default 4. Must be
+        /// positive.
         pub d_factor: i64 = 4 => "DFactor" Plain;
-        /// Heartbeats whose messages are gossiped. Default 2, above zero.
+        /// Number of past heartbeats whose messages are advertised in gossip. Default 2. Must be positive.
         pub history_gossip: i64 = 2 => "HistoryGossip" Plain;
-        /// Heartbeats whose messages are kept. Default 6, above zero.
+        /// Number of past heartbeats whose messages stay in the cache. Default 6. Must be positive.
         pub history_length: i64 = 6 => "HistoryLength" Plain;
-        /// Send own messages to all peers of the topic. Default false.
+        /// Whether the peer sends its own messages to all peers of a topic, not only to its mesh. Default false.
         pub flood_publish: bool = false => "FloodPublish" Plain;
     }
 }
 
 impl Cluster {
-    /// The defaults with a new random secret, as `init` writes them.
+    /// Returns the defaults with a new random secret, as `init` writes them.
     pub fn with_new_secret() -> Self {
         Self { secret: Some(rand::random()), ..Self::default() }
     }
 
-    /// What a file without this section gives: nothing, so that validation refuses it.
+    /// Returns the value for a file without a `cluster` section. It has no listen address, so validation rejects it.
     pub(super) fn undefined() -> Self {
         Self { listen_multiaddress: Vec::new(), ..Self::default() }
     }
 
-    /// Where the peerstore file lies, given the configuration folder.
+    /// Returns the path of the peerstore file. `folder` is the configuration directory.
     pub fn peerstore_path(&self, folder: &Path) -> PathBuf {
         let name = if self.peerstore_file.is_empty() { "peerstore" } else { &self.peerstore_file };
-        // Go joins even an absolute name below the folder.
+        // Go's `filepath.Join` puts even an absolute name below the directory.
         folder.join(name.trim_start_matches('/'))
     }
 }
 
-/// Parses the secret of a private network: 64 hexadecimal digits, or nothing for an unprotected one.
+/// Parses a cluster secret of 64 hexadecimal digits. An empty string gives `None` (an unprotected network) and logs a
+/// warning.
 pub fn parse_secret(text: &str) -> Result<Option<[u8; 32]>, String> {
     let secret = match hex::decode(text) {
         Ok(secret) => secret,
@@ -174,7 +178,7 @@ pub fn parse_secret(text: &str) -> Result<Option<[u8; 32]>, String> {
     secret.map(Some).map_err(|_| format!("input secret is {n_bytes} bytes, cluster secret should be 32"))
 }
 
-/// Go reads digits before it counts them, so a bad one comes first; it names bytes, not characters.
+/// Returns Go's error for invalid hexadecimal text. Go reports an invalid byte before an odd length.
 fn bad_hex(text: &str) -> String {
     match text.bytes().find(|byte| !byte.is_ascii_hexdigit()) {
         Some(byte) => format!("encoding/hex: invalid byte: U+{byte:04X} {}", quote_char(char::from(byte))),
@@ -182,7 +186,7 @@ fn bad_hex(text: &str) -> String {
     }
 }
 
-/// 64 hexadecimal digits, or nothing.
+/// The codec of the cluster secret: 64 hexadecimal digits, or an empty string for none.
 pub(super) struct Secret;
 
 impl Form<Option<[u8; 32]>> for Secret {

@@ -13,56 +13,58 @@ const REBROADCAST_INTERVAL: Duration = Duration::from_mins(1);
 const PEERSET_METRIC: &str = "ping";
 const NAMESPACE: &str = "/c";
 
-/// The CRDT pinset.
+/// Configuration of CRDT consensus.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Crdt {
-    /// Name of the cluster; the gossip topic derives from it. Default `ipfs-cluster`.
+    /// Name of the cluster, from which the gossip topic is derived. Default `ipfs-cluster`.
     pub cluster_name: String,
-    /// Whether every peer may write (`*` in the file). Default true, missing false.
+    /// Whether every peer may change the pinset (`*` in `trusted_peers`). Default true, but false if the section omits
+    /// that key.
     pub trust_all: bool,
-    /// The peers that may write besides this one, unless all may.
+    /// Other peers that may change the pinset. Ignored if `trust_all` is set.
     pub trusted_peers: Vec<PeerId>,
-    /// Many pins in one update.
+    /// Settings for committing many pins in one CRDT update.
     pub batching: Batching,
-    /// Period of repairs of a dirty DAG; zero disables them. Default 1 h.
+    /// Interval between repairs of a DAG that is marked dirty. Default 1 h. Zero disables repairs.
     pub repair_interval: Duration,
-    /// Period of announcing the heads again. Default 1 min, above zero.
+    /// Interval between broadcasts of the current DAG heads. Default 1 min. Must be positive.
     pub rebroadcast_interval: Duration,
-    /// The metric whose senders are the members. Default `ping`.
+    /// Name of the metric whose senders count as the cluster's members. Default `ping`.
     pub peerset_metric: String,
-    /// Prefix of the keys. Default `/c`.
+    /// Prefix of the CRDT's datastore keys. Default `/c`.
     pub datastore_namespace: String,
-    /// When the history is compacted. Left out of files while it is the default.
+    /// Settings for history compaction. Omitted from the file if all are at their defaults.
     pub compaction: Compaction,
 }
 
 section! {
-    /// When the history of the pinset is compacted.
+    /// Settings that decide when the CRDT history is compacted.
     Compaction, CompactionTable = "crdt.compactionConfigJSON" {
-        /// Time between two rounds of compaction. Default 30 s, above zero.
+        /// Interval between compaction rounds. Default 30 s. Must be positive.
         pub check_interval: Duration = Duration::from_secs(30) => "CheckInterval" Kept unless_default;
-        /// How long all members must have been Rust peers. Default 5 min, not negative.
+        /// How long all members must have been Rust peers before compaction starts. Default 5 min. Must not be
+        /// negative.
         pub delay: Duration = Duration::from_mins(5) => "Delay" Kept unless_default;
-        /// A smaller history is kept. Default 64 MiB.
+        /// Size in bytes below which the history is not compacted. Default 64 MiB.
         pub min_history_bytes: u64 = 64 << 20 => "MinHistoryBytes" Kept unless_default;
-        /// A history of up to so many times the size of the pins is kept. Default 4.
+        /// The history is compacted only if it exceeds this multiple of the pinset's size. Default 4.
         pub history_ratio: u64 = 4 => "HistoryRatio" Kept unless_default;
     }
 }
 
-/// Many pins in one update.
+/// Settings for committing many pins in one CRDT update.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Batching {
-    /// Commit at this many pins; not above zero: no batching. Default 0.
+    /// Number of pins at which a batch is committed. Default 0. Zero or less disables batching.
     pub max_batch_size: i64,
-    /// Commit when the oldest waits this long; not above zero: no batching. Default 0.
+    /// Age of the oldest queued pin at which a batch is committed. Default 0. Zero or less disables batching.
     pub max_batch_age: Duration,
-    /// More waiting pins than this are refused. Default 50000, above zero.
+    /// Maximum number of queued pins, beyond which new ones are refused. Default 50000. Must be positive.
     pub max_queue_size: i64,
 }
 
 impl Batching {
-    /// Batching needs both a size and an age.
+    /// Returns whether batching is on, which requires a positive `max_batch_size` and a positive `max_batch_age`.
     pub fn is_enabled(&self) -> bool {
         self.max_batch_size > 0 && self.max_batch_age > Duration::ZERO
     }
@@ -162,7 +164,7 @@ impl Keys for Crdt {
         set_number(table.batching.0.max_queue_size, &mut self.batching.max_queue_size);
         set_text(table.peerset_metric, &mut self.peerset_metric);
         set_text(table.datastore_namespace, &mut self.datastore_namespace);
-        // The reference drops the error and keeps the defaults from the first bad duration on.
+        // The Go implementation ignores an invalid duration and leaves that key and the later ones at their defaults.
         for (key, text, slot) in [
             ("rebroadcast_interval", &table.rebroadcast_interval, &mut self.rebroadcast_interval),
             ("max_batch_age", &table.batching.0.max_batch_age, &mut self.batching.max_batch_age),

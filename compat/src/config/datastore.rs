@@ -1,7 +1,7 @@
-//! The `datastore.*` sections: ours, and those of the reference's four engines.
+//! The `datastore.*` sections: `lmdb`, and those of the Go implementation's four storage engines.
 //!
-//! Data is kept in LMDB whichever section is present, where `lmdb` puts it. The sections of the other engines are read,
-//! checked and written back, and their `folder` is where the reference keeps its data; nothing else of them has effect.
+//! Data is always stored in LMDB, at the location that `lmdb` gives. The other sections are parsed, validated and
+//! written back. Only their `folder` is used, to find the data of a Go peer.
 
 use std::path::{Path, PathBuf};
 
@@ -13,29 +13,29 @@ use crate::go::time::Duration;
 const MIN_MAP_SIZE_BYTES: u64 = 16_777_216;
 const FORMAT_MAJOR_VERSIONS: std::ops::RangeInclusive<i64> = 13..=24;
 
-/// The datastore sections. With CRDT consensus one of the reference's is present, or `lmdb`, or both.
+/// The datastore sections. CRDT consensus requires one Go engine's section, the `lmdb` section, or both.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Datastore {
-    /// The reference's oldest engine.
+    /// The section of the Go implementation's Badger 1 engine.
     pub badger: Section<Badger>,
-    /// Its third version.
+    /// The section of the Go implementation's Badger 3 engine.
     pub badger3: Section<Badger3>,
-    /// LevelDB.
+    /// The section of the Go implementation's LevelDB engine.
     pub leveldb: Section<Leveldb>,
-    /// Ours: these values count whichever section is present.
+    /// The section of the LMDB database. Its values apply even if the file omits it.
     pub lmdb: Section<Lmdb>,
-    /// The reference's default.
+    /// The section of Pebble, the Go implementation's default engine.
     pub pebble: Section<Pebble>,
 }
 
 impl Datastore {
-    /// The name of the section that a configuration is for, see [`Self::chosen`]; `None` if that is not clear.
+    /// Like [`Self::chosen`], but returns `None` instead of an error.
     pub fn present(&self) -> Option<&'static str> {
         self.chosen().ok()
     }
 
-    /// The one of the reference's sections that is present, or `lmdb` where none is. The error begins with the
-    /// reference's text and names what was found.
+    /// Returns the name of the one Go engine whose section is present, or `lmdb` if only that section is. If the choice
+    /// is missing or ambiguous, the error starts with Go's message and explains which sections were found.
     pub fn chosen(&self) -> Result<&'static str, String> {
         let folders = self.folders().into_iter().filter(|(name, present, _)| *present && *name != "lmdb");
         let names: Vec<&'static str> = folders.map(|(name, _, _)| name).collect();
@@ -54,8 +54,10 @@ impl Datastore {
         }
     }
 
-    /// Where the reference's engines keep their data, given the configuration folder: name and folder. Those that hold
-    /// the configuration or our own data are left out: their content does not show which program wrote it.
+    /// Returns the name and data directory of each Go engine. `folder` is the configuration directory.
+    ///
+    /// A directory that contains the configuration or the LMDB database is omitted, because its files need not come
+    /// from a Go peer.
     pub fn reference_folders(&self, folder: &Path) -> Vec<(&'static str, PathBuf)> {
         let ours = self.lmdb.path(folder);
         let folders = self.folders().into_iter().filter(|(name, _, _)| *name != "lmdb");
@@ -77,24 +79,24 @@ impl Datastore {
 }
 
 section! {
-    /// Our database.
+    /// Configuration of the LMDB database in which ipfs-cluster-rs stores its data.
     Lmdb, LmdbTable = "lmdb.jsonConfig" {
-        /// Its folder, relative to the configuration folder; `~/` is the home folder. Default `lmdb`.
+        /// Database directory, relative to the configuration directory. `~/` means the home directory. Default `lmdb`.
         pub folder: String = "lmdb".to_owned() => "Folder" Kept unless_default;
-        /// Address space for the database, in bytes. Default 1 TiB, at least 16 MiB.
+        /// Address space reserved for the database, in bytes. Default 1 TiB. Must be at least 16 MiB.
         pub map_size_bytes: u64 = 1_099_511_627_776 => "MapSizeBytes" Kept unless_default;
     }
 }
 
 impl Lmdb {
-    /// The folder, given the configuration folder.
+    /// Returns the database directory. `folder` is the configuration directory.
     pub fn path(&self, folder: &Path) -> PathBuf {
         place(folder, Path::new(&self.folder))
     }
 }
 
-/// Where a user's path for data leads that begins at `folder`. No shell has looked at it, so `~` is still the home folder
-/// here, unless `folder` holds one of that name.
+/// Resolves a configured data path against `folder`. A leading `~` expands to the home directory, unless `folder`
+/// contains an entry named `~`.
 pub(super) fn place(folder: &Path, path: &Path) -> PathBuf {
     let literal = folder.join(path);
     match (path.strip_prefix("~"), std::env::home_dir()) {
@@ -113,13 +115,13 @@ impl Component for Lmdb {
     }
 }
 
-/// Declares a badger section.
+/// Declares the configuration section of one Badger version.
 macro_rules! badger {
     ($(#[$meta:meta])* $name:ident, $table:ident, $options:ident, $key:literal, $go:literal) => {
         section! {
             $(#[$meta])*
             $name, $table = $go {
-                /// Where the reference keeps its data, relative to the configuration folder.
+                /// Data directory of the Go implementation, relative to the configuration directory.
                 pub folder: String = $key.to_owned() => "Folder" Kept unless_default;
                 gc_discard_ratio: f64 = 0.2 => "GCDiscardRatio" Kept;
                 gc_interval: Duration = Duration::from_mins(15) => "GCInterval" KeptAs("badger.gc_interval");
@@ -142,18 +144,18 @@ macro_rules! badger {
 }
 
 badger!(
-    /// The reference's oldest engine.
+    /// Configuration of the Go implementation's Badger 1 engine.
     Badger, BadgerTable, BadgerOptions, "badger", "badger.jsonConfig"
 );
 badger!(
-    /// The third version of the reference's oldest engine.
+    /// Configuration of the Go implementation's Badger 3 engine.
     Badger3, Badger3Table, Badger3Options, "badger3", "badger3.jsonConfig"
 );
 
 section! {
-    /// LevelDB.
+    /// Configuration of the Go implementation's LevelDB engine.
     Leveldb, LeveldbTable = "leveldb.jsonConfig" {
-        /// Where the reference keeps its data, relative to the configuration folder.
+        /// Data directory of the Go implementation, relative to the configuration directory.
         pub folder: String = "leveldb".to_owned() => "Folder" Kept unless_default;
         leveldb_options: LeveldbOptions = LeveldbOptions::default() => "LevelDBOptions" Options;
     }
@@ -170,9 +172,9 @@ impl Component for Leveldb {
 }
 
 section! {
-    /// The reference's default engine.
+    /// Configuration of Pebble, the Go implementation's default engine.
     Pebble, PebbleTable = "pebble.jsonConfig" {
-        /// Where the reference keeps its data, relative to the configuration folder.
+        /// Data directory of the Go implementation, relative to the configuration directory.
         pub folder: String = "pebble".to_owned() => "Folder" Kept unless_default;
         pebble_options: PebbleOptions = PebbleOptions::default() => "PebbleOptions" Options;
     }
@@ -183,7 +185,8 @@ impl Component for Pebble {
         "pebble"
     }
 
-    /// Zeros that the engine itself replaces by its defaults are left to it; so it is with the reference.
+    /// Validates the Pebble options. As in the Go implementation, zero is accepted because Pebble replaces it by a
+    /// default.
     fn validate(&self) -> Result<(), String> {
         let options = &self.pebble_options;
         let mut lines = String::new();

@@ -1,17 +1,18 @@
-//! Sections declared key by key: each key stands once, with its type, its default, the reference's name of it, and its
-//! form in the file.
+//! The `section!` macro, which declares each configuration key once: its type, default, Go field name and [`Form`] (the
+//! codec between the typed value and the file).
 //!
 //! ```text
 //! section! {
-//!     /// What it is.
+//!     /// Description of the section.
 //!     Name, NameTable = "package.goType" {
-//!         /// What the key means, with unit and limits.
+//!         /// Meaning of the key, with its unit and limits.
 //!         pub key: Duration = Duration::from_secs(5) => "GoName" Kept omit_empty;
 //!     }
 //! }
 //! ```
 //!
-//! The flags are those of [`Key`](super::section::Key); `- old = "Old";` is a key that is read and has no effect.
+//! The trailing flags are methods of [`Key`](super::section::Key). A line such as `- old = "Old";` declares an obsolete
+//! key that is accepted but has no effect.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,20 +24,20 @@ use super::value::{Map, Nested, Size, Texts, Value};
 use crate::go::time::Duration;
 use crate::types::Multiaddr;
 
-/// A section, or a part of one, and its table.
+/// Conversion between a typed section (or a nested part of one) and its table of raw values.
 pub(super) trait Keys {
-    /// The values of the file and the environment.
+    /// The section's raw values, as the file and the environment hold them.
     type Table: Table + Default + Clone + fmt::Debug + PartialEq;
 
-    /// The present values. Defaults that the file leaves out are empty, unless `is_whole`.
+    /// Returns the current values as a table. Values that the file omits at their default are empty, unless `is_whole`.
     fn to_table(&self, is_whole: bool) -> Self::Table;
 
-    /// Puts the values of a table over those here. `path` is the name of this part in errors, `folder` the configuration
-    /// folder.
+    /// Applies the values of `table` to this section. `path` names the section in errors, and `folder` is the
+    /// configuration directory.
     fn take(&mut self, table: Self::Table, path: &str, folder: &Path) -> Result<(), String>;
 }
 
-/// Where a value stands.
+/// The location of a configuration key, for error messages and for resolving relative paths.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct At<'a> {
     pub(super) path: &'a str,
@@ -44,16 +45,16 @@ pub(super) struct At<'a> {
     pub(super) folder: &'a Path,
 }
 
-/// The name of the key in errors: `cluster.pubsub.d_factor`.
+/// Formats the key's full name, such as `cluster.pubsub.d_factor`.
 impl fmt::Display for At<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.path, self.key)
     }
 }
 
-/// How a value of a section stands in the file.
+/// A codec between a typed configuration value and its representation in the file.
 pub(super) trait Form<T> {
-    /// What the file has.
+    /// The value's representation in the file.
     type Stored: Value + Default + Clone + fmt::Debug + PartialEq;
 
     fn store(&self, value: &T, is_whole: bool) -> Self::Stored;
@@ -61,10 +62,10 @@ pub(super) trait Form<T> {
     fn take(&self, stored: Self::Stored, value: &mut T, at: At<'_>) -> Result<(), String>;
 }
 
-/// What the file has counts; a missing key is empty, zero or false.
+/// A codec that always uses the file's value, so a missing key gives an empty, zero or false value.
 pub(super) struct Plain;
 
-/// What the file has counts, unless it is empty, zero or false: then nothing changes.
+/// A codec that uses the file's value unless it is empty, zero or false, in which case the current value stays.
 pub(super) struct Kept;
 
 macro_rules! stored_as_they_are {
@@ -136,7 +137,7 @@ impl Form<PathBuf> for Kept {
     }
 }
 
-/// How a duration is taken from its text in the file.
+/// A codec for durations, which the file holds as strings.
 pub(super) trait Span {
     fn set(&self, text: &str, value: &mut Duration, at: At<'_>) -> Result<(), String>;
 }
@@ -166,7 +167,7 @@ impl Span for Plain {
     }
 }
 
-/// As [`Kept`], where the reference's error has another name for the key.
+/// Like [`Kept`] for durations, but errors use the given key name, to match the Go implementation.
 pub(super) struct KeptAs(pub(super) &'static str);
 
 impl Span for KeptAs {
@@ -175,7 +176,7 @@ impl Span for KeptAs {
     }
 }
 
-/// What does not parse is zero, which validation refuses: the reference drops the error.
+/// A duration codec that, like the Go implementation, turns invalid text into zero, which validation then rejects.
 pub(super) struct OrZero;
 
 impl Span for OrZero {
@@ -185,7 +186,7 @@ impl Span for OrZero {
     }
 }
 
-/// Bytes, in the file with or without a unit.
+/// A codec for sizes in bytes, which the file holds with or without a unit.
 pub(super) struct Bytes;
 
 impl Form<u64> for Bytes {
@@ -201,7 +202,7 @@ impl Form<u64> for Bytes {
     }
 }
 
-/// A number of which zero stands for another.
+/// A codec for an integer that replaces zero by the given value.
 pub(super) struct ZeroIs(pub(super) i64);
 
 impl Form<i64> for ZeroIs {
@@ -217,13 +218,13 @@ impl Form<i64> for ZeroIs {
     }
 }
 
-/// One address or several; errors begin with this text. Without one in the file there is none.
+/// A codec for one multiaddress or a list of them. A missing key gives an empty list. The field is the error prefix.
 pub(super) struct Addrs(pub(super) &'static str);
 
-/// As [`Addrs`]; without one in the file nothing changes.
+/// Like [`Addrs`], but a missing or empty key keeps the current value.
 pub(super) struct KeptAddrs(pub(super) &'static str);
 
-/// As [`Addrs`], always written as a list.
+/// Like [`Addrs`], but even a single address is written as a list.
 pub(super) struct AddrList(pub(super) &'static str);
 
 impl Form<Vec<Multiaddr>> for Addrs {
@@ -288,7 +289,7 @@ impl Form<Multiaddr> for KeptAddrs {
     }
 }
 
-/// Options that are written back as they came; they are always there.
+/// A codec for a nested table of raw options, which is always written back.
 pub(super) struct Options;
 
 impl<T: Table + Default + Clone + fmt::Debug + PartialEq> Form<T> for Options {
@@ -304,7 +305,7 @@ impl<T: Table + Default + Clone + fmt::Debug + PartialEq> Form<T> for Options {
     }
 }
 
-/// Keys in an object of their own, which the file may leave out as a whole.
+/// A codec for a nested section, which keeps its current values if the file omits the whole object.
 pub(super) struct Inner;
 
 impl<T: Keys> Form<T> for Inner {
@@ -322,7 +323,7 @@ impl<T: Keys> Form<T> for Inner {
     }
 }
 
-/// Declares a section; see the page of this file.
+/// Declares a configuration section and its table. The module documentation shows the syntax.
 macro_rules! section {
     ($(#[$meta:meta])* $name:ident, $table:ident = $go_type:literal {
         $(

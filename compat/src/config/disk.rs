@@ -1,4 +1,4 @@
-//! Files and folders of a configuration. Errors are Go's texts.
+//! Reading and writing of configuration files and directories. Errors use Go's wording.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -6,12 +6,12 @@ use std::path::Path;
 use crate::go::system::go_error;
 use crate::text::{self, read_file};
 
-/// Reads the text of a configuration file, in whatever encoding it was saved.
+/// Reads a configuration file and decodes it from the encoding in which it was saved. Performs blocking I/O.
 pub fn read_text(path: &Path) -> Result<String, String> {
     read_file(path).map(|bytes| text::decode(bytes, &path.display().to_string()))
 }
 
-/// Makes a folder that only its owner may enter, and those above it. The error names the one that cannot be made.
+/// Creates a directory and its missing parents with mode 0700. The error names the directory that could not be created.
 pub fn make_folder(folder: &Path) -> Result<(), String> {
     use std::os::unix::fs::DirBuilderExt as _;
     match std::fs::metadata(folder) {
@@ -23,14 +23,16 @@ pub fn make_folder(folder: &Path) -> Result<(), String> {
         make_folder(parent)?;
     }
     match std::fs::DirBuilder::new().mode(0o700).create(folder) {
-        // another process made it meanwhile
+        // Another process has created the directory in the meantime.
         Err(reason) if reason.kind() == ErrorKind::AlreadyExists && folder.is_dir() => Ok(()),
         made => made.map_err(|reason| go_error("mkdir", folder, &reason)),
     }
 }
 
-/// Writes a file only its owner may read, through one beside it: a crash or a full disk leaves the old or the new text.
-/// Where nothing may be put beside it, or it cannot be replaced (a mount of its own), it is written in place.
+/// Atomically replaces a file by one with mode 0600, so that a crash or a full disk leaves the old or the new content.
+///
+/// If no temporary file can be created next to it, or it cannot be replaced (for example a bind mount), the file is
+/// overwritten in place.
 pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
     use std::io::Write as _;
     use std::os::unix::fs::OpenOptionsExt as _;
@@ -45,10 +47,10 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
     };
     let replaced = write(Path::new(&beside)).and_then(|()| std::fs::rename(&beside, &target));
     let Err(reason) = replaced else { return Ok(()) };
-    // Best effort: it may not even exist.
+    // Removing the temporary file is best effort, because it may never have been created.
     let _ = std::fs::remove_file(&beside);
     let written = match reason.kind() {
-        // no room for the new text: the old one must not go
+        // On a full disk, overwriting in place would destroy the old content.
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Err(reason),
         _ => write(&target),
     };

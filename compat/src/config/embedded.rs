@@ -1,4 +1,4 @@
-//! The `ipfs_connector.embedded` section: an IPFS daemon of our own, in the process of the peer.
+//! The `ipfs_connector.embedded` section: an IPFS node that runs inside the peer's process.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use super::provide::ProvideStrategy;
 use super::section::{Component, default_addr, require};
 use crate::types::Multiaddr;
 
-/// Peers to begin with in the public network. (Kubo: `config.DefaultBootstrapAddresses`)
+/// Default bootstrap nodes of the public IPFS network. (Kubo: `config.DefaultBootstrapAddresses`)
 const BOOTSTRAP: [&str; 6] = [
     "/dnsaddr/bootstrap.libp2p.io/p2p/QmNnooDu7bfjPFoTZYxMNLWUQJyrVwtbZg5gBMjTezGAJN",
     "/dnsaddr/bootstrap.libp2p.io/p2p/QmQCU2EcMqAqQPR2i9bChDtGNJchTbq5TbXJJ16u19uLTa",
@@ -20,62 +20,63 @@ const BOOTSTRAP: [&str; 6] = [
     "/ip4/104.131.131.82/tcp/4001/p2p/QmaCpDMGvV2BGHeYERUEnRQAwe3N8SzbUtfsmvsqQLuvuJ",
 ];
 
-/// Where the node listens for other nodes.
+/// Default listen addresses for connections from other IPFS nodes.
 const SWARM: [&str; 2] = ["/ip4/0.0.0.0/tcp/4001", "/ip4/0.0.0.0/udp/4001/quic-v1"];
 
-/// Where it serves files over HTTP. Kubo's port is 8080, and Kubo does not start without it.
+/// Default address of the HTTP gateway. It avoids port 8080, because Kubo does not start if that port is in use.
 const GATEWAY: &str = "/ip4/127.0.0.1/tcp/9098";
 
 section! {
-    /// The embedded IPFS node.
+    /// Configuration of the embedded IPFS node.
     Embedded, EmbeddedTable = "embedded.jsonConfig" {
-        /// Its data. Default `ipfs`, relative to the configuration folder.
+        /// The IPFS node's data directory, relative to the configuration directory. Default `ipfs`.
         pub folder: PathBuf = PathBuf::from("ipfs") => "Folder" Kept;
-        /// Most bytes of blocks it stores. Default 10 GB.
+        /// Maximum total size of stored blocks, in bytes. Default 10 GB.
         pub storage_max_bytes: u64 = 10_000_000_000 => "StorageMaxBytes" Kept;
-        /// Where it listens for other nodes.
+        /// Listen addresses for connections from other IPFS nodes. Default port 4001, over TCP and QUIC.
         pub swarm_listen_multiaddress: Vec<Multiaddr> = SWARM.map(default_addr).to_vec()
             => "SwarmListenMultiaddress" Addrs("error parsing embedded.swarm_listen_multiaddress");
-        /// Nodes to connect to first; empty: none. Default those of Kubo.
+        /// IPFS nodes to connect to at startup. May be empty. Default: Kubo's bootstrap nodes.
         pub bootstrap: Vec<Multiaddr> = BOOTSTRAP.map(default_addr).to_vec()
             => "Bootstrap" AddrList("error parsing embedded.bootstrap");
-        /// Where its RPC listens besides its Unix socket. Default nowhere.
+        /// Listen addresses of the node's RPC API, in addition to its Unix socket. Default empty.
         pub api_listen_multiaddress: Vec<Multiaddr> = Vec::new()
             => "APIListenMultiaddress" Addrs("error parsing embedded.api_listen_multiaddress");
-        /// What callers of its RPC over TCP must show; required where others can reach it. Default nothing.
+        /// Token that RPC clients must present over TCP. Required if the RPC API is reachable from other machines.
         pub api_token: String = String::new() => "APIToken" Plain omit_empty hidden;
-        /// Where it serves files over HTTP. Default port 9098 of this machine.
+        /// Listen addresses of the HTTP gateway. Default `/ip4/127.0.0.1/tcp/9098`.
         pub gateway_listen_multiaddress: Vec<Multiaddr> = vec![default_addr(GATEWAY)]
             => "GatewayListenMultiaddress" Addrs("error parsing embedded.gateway_listen_multiaddress");
-        /// Look for nodes in the local network. Default true.
+        /// Whether to discover IPFS nodes in the local network by mDNS. Default true.
         pub mdns: bool = true => "MDNS" Plain;
-        /// What it announces to the DHTs. Default `all`.
+        /// Which content the node announces to the DHTs. Default `all`.
         pub provide_strategy: ProvideStrategy = ProvideStrategy::default()
             => "ProvideStrategy" Strategy unless_default;
-        /// The gateway serves what is here and fetches nothing. Default false.
+        /// Whether the gateway serves only local content and fetches nothing from the network. Default false.
         pub no_fetch: bool = false => "NoFetch" Plain omit_empty;
-        /// The gateway asks DNS for no website by the `Host` of a request. Default false.
+        /// Whether the gateway skips DNSLink lookups for the `Host` of a request. Default false.
         pub no_dnslink: bool = false => "NoDNSLink" Plain omit_empty;
-        /// What the gateway serves under which names, besides `localhost`. Default none.
+        /// Gateway settings per host name, in addition to the built-in entry for `localhost`. Default empty.
         pub public_gateways: PublicGateways = PublicGateways::new() => "PublicGateways" Hosts omit_empty;
-        /// Domains and their content, which are not looked up in DNS. Default none.
+        /// Static DNSLink records: content paths by domain name, used instead of DNS. Default empty.
         pub dnslinks: BTreeMap<String, String> = BTreeMap::new() => "DNSLinks" Plain unless_default;
     }
 }
 
 impl Embedded {
-    /// Where the node's data lies.
+    /// Returns the IPFS node's data directory. `folder` is the configuration directory.
     pub fn path(&self, folder: &Path) -> PathBuf {
         place(folder, &self.folder)
     }
 
-    /// What the gateway serves under which names: `localhost` by subdomains, unless the configuration overrides it.
+    /// Returns the effective gateway settings per host name. `localhost` is a subdomain gateway unless configured
+    /// otherwise.
     pub fn known_gateways(&self) -> BTreeMap<String, PublicGateway> {
         gateways::known(&self.public_gateways)
     }
 }
 
-/// Words joined by `+`.
+/// The codec of `provide_strategy`: words joined by `+`.
 pub(super) struct Strategy;
 
 impl Form<ProvideStrategy> for Strategy {
@@ -91,7 +92,7 @@ impl Form<ProvideStrategy> for Strategy {
     }
 }
 
-/// An object with a key for each host.
+/// The codec of `public_gateways`: a JSON object keyed by host name.
 pub(super) struct Hosts;
 
 impl Form<PublicGateways> for Hosts {
@@ -112,7 +113,7 @@ impl Component for Embedded {
         "embedded"
     }
 
-    /// A missing key has its default; an empty list is one.
+    /// Starts from the defaults, so that a missing key keeps its default and an explicit empty list stays empty.
     fn blank_table(&self) -> EmbeddedTable {
         self.to_table(false)
     }

@@ -1,10 +1,10 @@
-//! The options of the reference's database engines: read, checked, written back, without effect here.
+//! Options of the Go implementation's storage engines. They are parsed, validated and written back, but have no effect.
 //!
-//! Each key stands once, with the end of its variable and, unless that is zero, what the reference writes for a new file. The types
-//! stay because variables set these keys too, and because a file that is accepted here has to start an original peer.
+//! Each key is declared with the suffix of its environment variable and, unless it is zero, the default that Go writes
+//! to a new file. The keys are typed because environment variables can set them, and because a file accepted here must
+//! also start a Go peer.
 //!
-//! The reference drops zeros and `false` from a file where its default is something else; here a value that is
-//! in the file counts.
+//! The Go implementation replaces a zero or `false` in the file by its default. Here, the value in the file is kept.
 
 use super::json::{Json, Kind, Writer};
 use super::section::{Env, Key, shape_of, table};
@@ -137,7 +137,7 @@ table! {
 }
 
 table! {
-    /// Options of one level of pebble's.
+    /// Options of one level of Pebble's LSM tree.
     LevelOptions = "pebble.levelOptions" {
         block_restart_interval: i64 = "BlockRestartInterval",
         block_size: i64 = "BlockSize",
@@ -151,7 +151,7 @@ table! {
 }
 
 impl LevelOptions {
-    /// What the reference writes for the `level`-th of seven levels: file sizes double.
+    /// Returns the defaults that Go writes for `level` (0 to 6). The target file size doubles with each level.
     fn engine_defaults(level: u32) -> Self {
         Self {
             block_restart_interval: 16,
@@ -166,7 +166,7 @@ impl LevelOptions {
     }
 }
 
-/// A duration that the file holds as a number of nanoseconds and the environment as Go writes durations.
+/// A duration that is a number of nanoseconds in the file, and a Go duration string in an environment variable.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Nanos(i64);
 
@@ -197,7 +197,7 @@ impl Value for Nanos {
     }
 }
 
-/// Factors per level; `null` where the file names none.
+/// Per-level LevelDB multipliers. An absent list is written as `null`.
 impl Value for Option<Vec<f64>> {
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match &json.kind {
@@ -250,7 +250,7 @@ impl Value for Option<Vec<f64>> {
     }
 }
 
-/// Levels: a list of tables. The environment cannot usefully set it.
+/// Per-level Pebble options, as a list of objects. Environment variables cannot set them.
 impl Value for Vec<Nested<LevelOptions>> {
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match &json.kind {

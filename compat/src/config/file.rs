@@ -1,8 +1,8 @@
-//! The outer shape of `service.json`: sections that hold components by name.
+//! The outer structure of `service.json`: top-level sections that contain named components.
 
 use super::json::{Json, Kind};
 
-/// The sections besides `source` and `cluster`, in the order of the file.
+/// The top-level sections other than `source` and `cluster`, in the order in which they are written.
 pub(super) const SECTIONS: [&str; 10] = [
     "consensus",
     "api",
@@ -16,10 +16,10 @@ pub(super) const SECTIONS: [&str; 10] = [
     "datastore",
 ];
 
-/// A configuration file taken apart, its components not yet read.
+/// A configuration file split into its components, each still as unparsed JSON.
 #[derive(Debug, Default)]
 pub(super) struct Document<'a> {
-    /// The URL of the configuration; empty where the file is one itself.
+    /// The URL of a remote configuration. Empty if the file contains the configuration itself.
     pub(super) source: String,
     /// The `cluster` section.
     pub(super) cluster: Option<&'a Json<'a>>,
@@ -27,8 +27,8 @@ pub(super) struct Document<'a> {
 }
 
 impl<'a> Document<'a> {
-    /// Takes a file apart. Section names match in any case, unknown ones are dropped; component names match
-    /// exactly.
+    /// Splits a file into components. Section names are case-insensitive and unknown sections are ignored. Component
+    /// names are case-sensitive.
     pub(super) fn new(json: &'a Json<'a>) -> Result<Self, String> {
         let mut document = Self::default();
         let entries = match &json.kind {
@@ -65,13 +65,13 @@ impl<'a> Document<'a> {
         Ok(document)
     }
 
-    /// The JSON of a component; `null` counts as absent.
+    /// Returns the JSON of a component. The last duplicate wins, and `null` counts as absent.
     pub(super) fn component(&self, section: usize, name: &str) -> Option<&'a Json<'a>> {
         let found = self.sections[section].iter().rev().find(|(key, _)| *key == name);
         found.map(|(_, json)| *json).filter(|json| !matches!(json.kind, Kind::Null))
     }
 
-    /// The components of a section, the last of each name.
+    /// Returns all components of a section in file order, including duplicates.
     pub(super) fn components(&self, section: usize) -> &[(&'a str, &'a Json<'a>)] {
         &self.sections[section]
     }
@@ -81,7 +81,7 @@ impl<'a> Document<'a> {
 const FLAT_KEYS: [&str; 4] =
     ["cluster_peers", "cluster_multiaddress", "api_listen_multiaddress", "ipfs_api_multiaddress"];
 
-/// The first key that marks a flat file of a version 0.0.x, if there is one.
+/// Returns a key that identifies the file as a flat file of version 0.0.x, if it has one.
 pub(super) fn flat_key(json: &Json<'_>) -> Option<&'static str> {
     let Kind::Object(entries) = &json.kind else { return None };
     FLAT_KEYS.into_iter().find(|key| entries.iter().any(|(name, _)| name == key))

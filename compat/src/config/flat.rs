@@ -1,7 +1,7 @@
-//! `service.json` as versions 0.0.x had it: one flat object, identity and peers included.
+//! Conversion of the `service.json` of versions 0.0.x: one flat object that includes the identity and the peers.
 //!
-//! Such a file is not loaded. `init` carries its values over to a configuration of today; what has no place any more
-//! is named.
+//! A peer does not load such a file. `init --convert` converts it to the current format and reports the keys that have
+//! no equivalent.
 
 use std::path::Path;
 
@@ -14,19 +14,19 @@ use super::{Config, Consensus, Engine, Error, Identity, parse_json, parse_secret
 use crate::go::time::Duration;
 use crate::types::{Multiaddr, multiaddr_peer, parse_multiaddr};
 
-/// Longest period that is taken over: a year, in seconds.
+/// Longest interval that is converted: one year, in seconds.
 const MAX_SECONDS: i64 = 365 * 24 * 3600;
 
-/// The values of a flat file, under today's keys.
+/// The result of converting a flat 0.0.x file to the current format.
 #[derive(Debug)]
 pub struct Converted {
-    /// The defaults with its values over them.
+    /// The default configuration with the flat file's values applied.
     pub config: Config,
-    /// The identity of the peer, where the file has it.
+    /// The peer's identity, if the flat file contains one.
     pub identity: Option<Identity>,
     /// The addresses of other peers, for the peerstore.
     pub peers: Vec<Multiaddr>,
-    /// Keys with a value that nothing takes over.
+    /// Keys that had a value but have no equivalent in the current format.
     pub dropped: Vec<String>,
 }
 
@@ -49,7 +49,7 @@ table! {
     }
 }
 
-/// Keys that are taken over.
+/// The keys of a flat file that are converted.
 const KEYS: [&str; 14] = [
     "id",
     "private_key",
@@ -67,7 +67,7 @@ const KEYS: [&str; 14] = [
     "allocation_strategy",
 ];
 
-/// Whether a text is a flat file; one that cannot be read is none.
+/// Returns whether `text` is a flat 0.0.x configuration file. Invalid JSON gives false.
 pub fn is_flat(text: &str) -> bool {
     parse_json(text, None).is_ok_and(|json| !has_cluster(&json) && flat_key(&json).is_some())
 }
@@ -77,7 +77,7 @@ fn has_cluster(json: &Json<'_>) -> bool {
     entries.iter().any(|(name, _)| name.eq_ignore_ascii_case("cluster"))
 }
 
-/// Carries a flat file over to a configuration of `consensus` and `engine` in `folder`. Errors name the key.
+/// Converts a flat 0.0.x file to a configuration for `consensus` and `engine` in `folder`. Errors name the invalid key.
 pub fn convert(
     text: &str,
     (consensus, engine): (Consensus, Engine),
@@ -153,7 +153,7 @@ fn at(key: &str) -> impl Fn(String) -> Error {
     move |reason| Error::Value(format!("{key}: {reason}"))
 }
 
-/// An address; nothing where the text is empty.
+/// Parses the multiaddress of `key`. An empty string gives `None`.
 fn addr(key: &str, text: &str) -> Result<Option<Multiaddr>, Error> {
     if text.is_empty() {
         return Ok(None);
@@ -161,7 +161,7 @@ fn addr(key: &str, text: &str) -> Result<Option<Multiaddr>, Error> {
     parse_multiaddr(text).map(Some).map_err(at(key))
 }
 
-/// A period; nothing where it is zero, which meant the default.
+/// Converts the interval of `key` from seconds. Zero meant the default and gives `None`.
 fn seconds(key: &str, seconds: i64) -> Result<Option<Duration>, Error> {
     match seconds {
         0 => Ok(None),
@@ -170,7 +170,7 @@ fn seconds(key: &str, seconds: i64) -> Result<Option<Duration>, Error> {
     }
 }
 
-/// Keys that are not among ours and hold something.
+/// Returns the keys of a flat file that have a value but are not converted.
 fn dropped(json: &Json<'_>) -> Vec<String> {
     let Kind::Object(entries) = &json.kind else { return Vec::new() };
     let is_known = |name: &str| KEYS.iter().any(|key| key.eq_ignore_ascii_case(name));

@@ -1,5 +1,4 @@
-//! `ipfs_connector.embedded.public_gateways` and `dnslinks`: what the gateway of the embedded node serves under which
-//! names.
+//! `ipfs_connector.embedded.public_gateways` and `dnslinks`: per-host settings of the embedded node's HTTP gateway.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,21 +8,23 @@ use super::section::{Env, Key};
 use super::value::{Value, mismatch};
 use crate::types::parse_cid;
 
-/// What paths of content begin with.
+/// The default prefixes of content paths.
 const PATHS: [&str; 2] = ["/ipfs", "/ipns"];
 
-/// What the gateway serves under one name. (Kubo: `Gateway.PublicGateways`)
+/// Gateway settings for one host name. (Kubo: `Gateway.PublicGateways`)
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublicGateway {
-    /// Paths that begin with one of these are content. Default `/ipfs` and `/ipns`.
+    /// Path prefixes that are served as content paths. Default `/ipfs` and `/ipns`.
     pub paths: Vec<String>,
-    /// All content has an origin of its own, `CID.ipfs.NAME`, and paths lead there. Default false.
+    /// Whether content paths redirect to a subdomain, `CID.ipfs.HOST`, so each site has its own origin. Default false.
     pub use_subdomains: bool,
-    /// Other paths are not looked for in the website that the name leads to by DNSLink. Default false.
+    /// Whether DNSLink is disabled for this host, so that only `paths` are served. Default false.
     pub no_dnslink: bool,
-    /// Domains become one label, `en-example-org.ipns.NAME`, also without TLS. Default false.
+    /// Whether DNSLink names are inlined into one label, as in `en-example-org.ipns.HOST`, even without TLS. Default
+    /// false.
     pub inline_dnslink: bool,
-    /// Serve files and pages; without them, blocks, CARs and records that clients verify. Default true.
+    /// Whether files and directories are served. If false, only verifiable blocks, CARs and IPNS records are. Default
+    /// true.
     pub deserialized_responses: bool,
 }
 
@@ -40,7 +41,7 @@ impl Default for PublicGateway {
 }
 
 impl PublicGateway {
-    /// The key that `name` is, written as here or as Kubo does.
+    /// Returns the field for the key `name`, which may be in snake case or in Kubo's camel case.
     fn key(&mut self, name: &str) -> Option<&mut dyn Value> {
         Some(match name.replace('_', "").to_ascii_lowercase().as_str() {
             "paths" => &mut self.paths,
@@ -70,10 +71,10 @@ impl PublicGateway {
     }
 }
 
-/// The gateways by their names; `None` takes away one that is there by default.
+/// Gateway settings by host name. A value of `None` removes a built-in entry.
 pub type PublicGateways = BTreeMap<String, Option<PublicGateway>>;
 
-/// [`PublicGateways`] in the file, or as JSON in a variable.
+/// The raw value of `public_gateways`: a JSON object, both in the file and in an environment variable.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Gateways(pub(super) PublicGateways);
 
@@ -136,7 +137,7 @@ impl Value for Gateways {
     }
 }
 
-/// Those that are there by default, with the configuration's changes and additions.
+/// Merges the configured gateways with the built-in entry for `localhost`.
 pub(super) fn known(configured: &PublicGateways) -> BTreeMap<String, PublicGateway> {
     let local = PublicGateway { use_subdomains: true, ..PublicGateway::default() };
     let mut known = BTreeMap::from([("localhost".to_owned(), local)]);
@@ -150,7 +151,7 @@ pub(super) fn known(configured: &PublicGateways) -> BTreeMap<String, PublicGatew
     known
 }
 
-/// Refuses names that no request can have.
+/// Validates the host names and path prefixes of `public_gateways`.
 pub(super) fn check(gateways: &PublicGateways) -> Result<(), String> {
     for (host, gateway) in gateways {
         let wrong = |why: &str| Err(format!("embedded.public_gateways: {host:?} {why}"));
@@ -169,7 +170,7 @@ pub(super) fn check(gateways: &PublicGateways) -> Result<(), String> {
     Ok(())
 }
 
-/// Refuses domains that lead to no content.
+/// Validates that every entry of `dnslinks` points to an `/ipfs/` or `/ipns/` path.
 pub(super) fn check_links(links: &BTreeMap<String, String>) -> Result<(), String> {
     for (domain, path) in links {
         let wrong = |why: &str| Err(format!("embedded.dnslinks: {domain:?} leads to {path:?}, {why}"));

@@ -1,4 +1,4 @@
-//! `identity.json`: who this peer is.
+//! `identity.json`: the peer's ID and private key.
 
 use std::path::Path;
 
@@ -11,14 +11,14 @@ use super::section::{Env, read_env_table, read_table, table, write_table};
 use super::{Error, write_private};
 use crate::types::{PeerId, parse_peer_id};
 
-/// A peer's id and its key.
+/// A peer's ID and key pair.
 #[derive(Debug, Clone)]
 pub struct Identity {
-    /// The peer id of the key.
+    /// The peer ID, derived from the public key.
     pub id: PeerId,
-    /// The key: Ed25519 where we made it; RSA, Secp256k1 and ECDSA load too.
+    /// The key pair. Generated keys are Ed25519, but RSA, Secp256k1 and ECDSA keys can be loaded too.
     pub keypair: Keypair,
-    /// The key as the file has it: not every type can be encoded again.
+    /// The private key as encoded in the file. It is kept because RSA keys cannot be re-encoded.
     private_key: String,
 }
 
@@ -30,23 +30,23 @@ table! {
 }
 
 impl Identity {
-    /// A new random identity.
+    /// Generates a new identity with a random Ed25519 key.
     pub fn generate() -> Result<Self, Error> {
         Self::new(Keypair::generate_ed25519())
     }
 
-    /// The identity of a key that can be encoded: any but RSA.
+    /// Creates an identity from a key pair. Fails for RSA keys, which cannot be encoded.
     pub fn new(keypair: Keypair) -> Result<Self, Error> {
         let bytes = keypair.to_protobuf_encoding().map_err(|reason| Error::Value(reason.to_string()))?;
         Ok(Self { id: keypair.public().to_peer_id(), keypair, private_key: STANDARD.encode(bytes) })
     }
 
-    /// Parses the text of an identity file. Errors are the reference's texts.
+    /// Parses the content of `identity.json`. Errors are the Go implementation's messages.
     pub fn parse(text: &str) -> Result<Self, String> {
         Self::from_json(&parse(text).map_err(|cause| cause.to_string())?)
     }
 
-    /// Takes `id` and `private_key` from an object; other keys do not matter.
+    /// Reads `id` and `private_key` from a JSON object and ignores its other keys.
     pub(super) fn from_json(json: &Json<'_>) -> Result<Self, String> {
         let mut table = IdentityTable::default();
         read_table(&mut table, json, "")?;
@@ -69,30 +69,30 @@ impl Identity {
         IdentityTable { id: self.id.to_base58(), private_key: self.private_key.clone() }
     }
 
-    /// The identity with `CLUSTER_ID` and `CLUSTER_PRIVATEKEY` over it.
+    /// Applies the environment variables `CLUSTER_ID` and `CLUSTER_PRIVATEKEY`. Fails if the ID does not match the key.
     pub fn with_env(self, env: &Env) -> Result<Self, Error> {
         let mut table = self.to_table();
         read_env_table(&mut table, "CLUSTER", env).map_err(Error::Value)?;
         Self::from_table(&table).map_err(Error::Value)
     }
 
-    /// The text of the file: four spaces, no final line end.
+    /// Returns the content of `identity.json`, indented by four spaces and without a final line feed.
     pub fn to_json(&self) -> String {
         let mut out = Writer::new("    ");
         write_table(&mut self.to_table(), &mut out, false);
         out.finish()
     }
 
-    /// Writes the file, readable by its owner only.
+    /// Writes the identity to `path`, readable only by its owner.
     pub fn save(&self, path: &Path) -> Result<(), Error> {
         tracing::info!(target: "config", "Saving identity");
         write_private(path, &self.to_json()).map_err(Error::Value)
     }
 
-    /// Loads `identity.json`, or the identity that versions before 0.11 kept in the `cluster` section of
-    /// `service.json`, which is then saved as `identity.json`; then applies the variables.
+    /// Loads the identity from `path` and applies the environment variables. If that file is missing, the identity is
+    /// taken from the `cluster` section of `service_json`, where versions before 0.11 stored it, and saved to `path`.
     ///
-    /// The second value is whether the identity was taken from `service.json`.
+    /// The returned flag is true if the identity was taken from `service_json`.
     pub fn load(path: &Path, service_json: &Path, env: &Env) -> Result<(Self, bool), Error> {
         let is_missing = std::fs::metadata(path).is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound);
         let identity = if is_missing {
@@ -111,7 +111,7 @@ impl Identity {
         Ok((identity, is_missing))
     }
 
-    /// The identity in the `cluster` section of a configuration file.
+    /// Reads the identity from the `cluster` section of an old `service.json`.
     fn extract(service_json: &Path) -> Result<Self, String> {
         let text = super::read_text(service_json)?;
         let json = parse(&text).map_err(|cause| cause.in_file(&service_json.display().to_string()))?;
@@ -122,7 +122,7 @@ impl Identity {
     }
 }
 
-/// Decodes standard base64 with padding; line ends are skipped. The error is Go's.
+/// Decodes padded standard base64, ignoring line breaks. Errors are Go's messages.
 pub(super) fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
     let compact: String = text.chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
     STANDARD.decode(&compact).map_err(|reason| {

@@ -6,30 +6,30 @@ use super::declare::{At, Form, Kept, OrZero, Plain, section};
 use super::section::{Component, require};
 use crate::go::time::Duration;
 
-/// How long metrics of informers live, and half of how often they are sent.
+/// Default time to live of an informer's metrics.
 const METRIC_TTL: Duration = Duration::from_secs(30);
 
 section! {
-    /// Reports how full the daemon's disk is.
+    /// Configuration of the disk informer, which reports the IPFS daemon's disk usage.
     Disk, DiskTable = "disk.jsonConfig" {
-        /// Life of a metric. Default 30 s, above zero, required in the file.
+        /// Time to live of the disk metric. Default 30 s. Must be positive, and is required if the section is present.
         pub metric_ttl: Duration = METRIC_TTL => "MetricTTL" OrZero;
-        /// Which figure. Default `freespace`, required in the file.
+        /// Which disk metric to report. Default `freespace`. Required if the section is present.
         pub metric_type: DiskMetric = DiskMetric::Freespace => "MetricType" Name;
     }
 }
 
-/// The figure that the disk informer reports.
+/// The metric that the disk informer reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskMetric {
-    /// Bytes that are free in the daemon's repository.
+    /// Free bytes in the IPFS daemon's repository.
     Freespace,
-    /// Bytes the daemon's repository uses.
+    /// Used bytes in the IPFS daemon's repository.
     Reposize,
 }
 
 impl DiskMetric {
-    /// The metric's name.
+    /// Returns the metric's name: `freespace` or `reposize`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Freespace => "freespace",
@@ -38,7 +38,7 @@ impl DiskMetric {
     }
 }
 
-/// The name of a metric.
+/// The codec of `metric_type`, which the file holds as the metric's name.
 pub(super) struct Name;
 
 impl Form<DiskMetric> for Name {
@@ -59,22 +59,23 @@ impl Form<DiskMetric> for Name {
 }
 
 section! {
-    /// Reports this peer's tags.
+    /// Configuration of the tags informer, which publishes this peer's tags as metrics.
     Tags, TagsTable = "tags.jsonConfig" {
-        /// Life of a metric. Default 30 s, above zero.
+        /// Time to live of the tag metrics. Default 30 s. Must be positive.
         pub metric_ttl: Duration = METRIC_TTL => "MetricTTL" Kept;
-        /// One metric `tag:<name>` each. Default `group`: `default`; missing none.
+        /// Tags, each published as the metric `tag:<name>`. Default `group`: `default`, but empty if the section omits
+        /// the key.
         pub tags: BTreeMap<String, String> = BTreeMap::from([("group".to_owned(), "default".to_owned())])
             => "Tags" Plain;
     }
 }
 
 section! {
-    /// Reports how many pins wait here.
+    /// Configuration of the pin queue informer, which reports how many pins are queued on this peer.
     PinQueue, PinQueueTable = "pinqueue.jsonConfig" {
-        /// Life of a metric. Default 30 s, above zero, required in the file.
+        /// Time to live of the queue metric. Default 30 s. Must be positive, and is required if the section is present.
         pub metric_ttl: Duration = METRIC_TTL => "MetricTTL" OrZero;
-        /// The queue's length is divided by this for the weight; 0: not divided. Default 100000.
+        /// Divisor that turns the queue length into the metric's weight. Zero disables the division. Default 100000.
         pub weight_bucket_size: i64 = 100_000 => "WeightBucketSize" Plain;
     }
 }

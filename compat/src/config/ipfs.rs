@@ -13,44 +13,46 @@ use crate::go::time::Duration;
 use crate::types::Multiaddr;
 
 section! {
-    /// The client of the daemon's RPC.
+    /// Configuration of the client for the IPFS daemon's RPC API.
     IpfsHttp, IpfsHttpTable = "ipfshttp.jsonConfig" {
-        /// The daemon's RPC. Default `/ip4/127.0.0.1/tcp/5001`, required in the file.
+        /// Address of the IPFS daemon's RPC API. Default `/ip4/127.0.0.1/tcp/5001`. Required if the section is present.
         pub node_multiaddress: Multiaddr = default_addr("/ip4/127.0.0.1/tcp/5001")
             => "NodeMultiaddress" Addrs("error parsing ipfs_node_multiaddress");
-        /// Pause before daemons are connected with each other. Default 30 s.
+        /// Delay before the peer connects its IPFS daemon to those of the other peers. Default 30 s.
         pub connect_swarms_delay: Duration = Duration::from_secs(30) => "ConnectSwarmsDelay" Kept;
-        /// Longest request. Default 5 min.
+        /// Timeout for requests to the IPFS daemon that have no timeout of their own. Default 5 min.
         pub ipfs_request_timeout: Duration = Duration::from_mins(5) => "IPFSRequestTimeout" Kept;
-        /// Longest pause in the progress of a pin. Default 2 min.
+        /// How long a pin may make no progress before it fails. Default 2 min.
         pub pin_timeout: Duration = Duration::from_mins(2) => "PinTimeout" Kept;
-        /// Longest unpin. Default 3 h.
+        /// Timeout for an unpin request. Default 3 h.
         pub unpin_timeout: Duration = Duration::from_hours(3) => "UnpinTimeout" Kept;
-        /// Longest garbage collection. Default 24 h.
+        /// Timeout for the IPFS daemon's garbage collection. Default 24 h.
         pub repogc_timeout: Duration = Duration::from_hours(24) => "RepoGCTimeout" Kept;
-        /// Send the metrics after this many pins and blocks; 0: not. Default 0.
+        /// Number of pins and added blocks after which metrics are published early. Default 0, which disables this.
         pub informer_trigger_interval: i64 = 0 => "InformerTriggerInterval" Plain;
-        /// Refuse to unpin. Default false.
+        /// Whether the client refuses to unpin content on the IPFS daemon. Default false.
         pub unpin_disable: bool = false => "UnpinDisable" Plain omit_empty;
-        /// The secret for a daemon with `API.Authorizations`, written as there. Default none.
+        /// Secret for an IPFS daemon that uses `API.Authorizations`, in the format of its `AuthSecret`. Default none.
         pub api_auth: ApiAuth = ApiAuth::default() => "APIAuth" Secret omit_empty hidden;
-        /// A file with the same, so that this one can be shown; read when the client starts. Default none.
+        /// File that holds the `api_auth` secret, to keep it out of `service.json`. Read when the client starts.
+        /// Default none.
         pub api_auth_file: PathBuf = PathBuf::new() => "APIAuthFile" BelowFolder omit_empty;
     }
 }
 
-/// The secret of one of the daemon's `API.Authorizations`: `bearer:TOKEN`, `basic:USER:PASSWORD`, `basic:BASE64`, or a
-/// token alone. It is never printed.
+/// A secret in the format of Kubo's `API.Authorizations`: `bearer:TOKEN`, `basic:USER:PASSWORD`, `basic:BASE64` or a
+/// bare token. `Debug` output hides it.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ApiAuth(pub(super) String);
 
 impl ApiAuth {
-    /// A secret as it stands in a file or a variable; empty is none.
+    /// Wraps a secret as written in the configuration. An empty string means no secret.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The `Authorization` of requests, as Kubo's own client sends it. (Go: Kubo `config/api.go`)
+    /// Returns the `Authorization` header value that Kubo's own client would send, or `None` if the secret is empty.
+    /// (Go: Kubo `config/api.go`)
     pub fn header(&self) -> Option<String> {
         let text = self.0.trim();
         let value = match text.split_once(':') {
@@ -71,7 +73,7 @@ impl fmt::Debug for ApiAuth {
     }
 }
 
-/// A secret as it was written.
+/// The codec of `api_auth`, which keeps the secret exactly as written.
 pub(super) struct Secret;
 
 impl Form<ApiAuth> for Secret {
@@ -87,7 +89,7 @@ impl Form<ApiAuth> for Secret {
     }
 }
 
-/// A file, relative to the configuration folder.
+/// A codec for a file path that resolves it against the configuration directory.
 pub(super) struct BelowFolder;
 
 impl Form<PathBuf> for BelowFolder {
@@ -104,7 +106,7 @@ impl Form<PathBuf> for BelowFolder {
 }
 
 impl IpfsHttp {
-    /// The defaults with the variables over them: for who has no file.
+    /// Returns the defaults with the environment variables in `env` applied, for use without a configuration file.
     pub fn from_env(env: &Env) -> Result<Self, Error> {
         let mut connector = Self::default();
         section::apply_env(&mut connector, env, Path::new("")).map_err(Error::Value)?;
@@ -117,7 +119,7 @@ impl Component for IpfsHttp {
         "ipfshttp"
     }
 
-    /// With several errors the last one is reported, as in the reference.
+    /// Checks the keys in reverse order, because the Go implementation reports the last of several errors.
     fn validate(&self) -> Result<(), String> {
         require(self.informer_trigger_interval >= 0, "ipfshttp.informer_trigger_interval")?;
         require(self.repogc_timeout >= Duration::ZERO, "ipfshttp.repogc_timeout invalid")?;

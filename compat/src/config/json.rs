@@ -1,37 +1,38 @@
-//! JSON as the configuration files hold it: written with two or four spaces of indentation.
+//! A writer for the indented JSON of configuration files.
 
 use crate::go::json::to_string;
 pub(crate) use crate::go::syntax::{Json, Kind, parse, parse_first};
 
-/// Writes indented JSON: the caller opens and closes, the writer places commas, line ends and spaces.
+/// A writer for indented JSON. The caller opens and closes objects and arrays, and the writer adds commas and
+/// whitespace.
 #[derive(Debug)]
 pub(super) struct Writer {
     text: String,
     indent: &'static str,
     depth: usize,
-    /// Whether the innermost open object or list holds something already.
+    /// Whether the innermost open object or array already has an item.
     has_items: bool,
 }
 
 impl Writer {
-    /// A writer that indents each level by `indent`.
+    /// Creates a writer that indents each level by `indent`.
     pub(super) fn new(indent: &'static str) -> Self {
         Self { text: String::new(), indent, depth: 0, has_items: false }
     }
 
-    /// The text written.
+    /// Returns the JSON written so far.
     pub(super) fn finish(self) -> String {
         self.text
     }
 
-    /// Opens an object or a list.
+    /// Opens an object or an array.
     pub(super) fn open(&mut self, bracket: char) {
         self.text.push(bracket);
         self.depth += 1;
         self.has_items = false;
     }
 
-    /// Closes what was opened last; empty ones stay on one line.
+    /// Closes the innermost object or array. An empty one stays on one line.
     pub(super) fn close(&mut self, bracket: char) {
         self.depth = self.depth.saturating_sub(1);
         if self.has_items {
@@ -41,7 +42,7 @@ impl Writer {
         self.has_items = true;
     }
 
-    /// Starts the next item of a list.
+    /// Starts the next item of an array.
     pub(super) fn item(&mut self) {
         if self.has_items {
             self.text.push(',');
@@ -57,17 +58,17 @@ impl Writer {
         self.text.push_str(": ");
     }
 
-    /// A string.
+    /// Writes a quoted and escaped string.
     pub(super) fn string(&mut self, text: &str) {
         self.text.push_str(&to_string(text));
     }
 
-    /// Anything whose text is JSON already: numbers, booleans, null.
+    /// Writes text that is already valid JSON, such as a number, a boolean or `null`.
     pub(super) fn plain(&mut self, text: &str) {
         self.text.push_str(text);
     }
 
-    /// A value kept from a file: indented anew, its numbers and strings as they were.
+    /// Writes a parsed value with new indentation. Numbers keep their exact spelling.
     pub(super) fn kept(&mut self, json: &Json<'_>) {
         match &json.kind {
             Kind::Array(items) => {

@@ -1,7 +1,8 @@
-//! `docs/configuration.md` lists every key with its default and its variable, as this code has them.
+//! Tests that `docs/configuration.md` lists every key with its current default and environment variable.
 //!
-//! The page has a heading with the path of each component, and a table of its keys below. Default and variable come from
-//! the code, the last cell is written by hand. `BLESS=1` writes the tables anew, and keeps what was written by hand.
+//! The page has a heading with each component's path, followed by a table of its keys. The default and the variable
+//! come from the code, and the last column is maintained in the page. `BLESS=1` regenerates the tables and keeps the
+//! last column.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,23 +13,23 @@ use super::section::{Component, Key, Table as _};
 use super::value::Value;
 use super::{Config, section};
 
-/// The head of a table whose keys have effect, and of one whose keys have none.
+/// The header rows of the two kinds of tables: for keys that have an effect, and for keys that have none.
 const HEADS: [&str; 2] = ["| key | default | variable | meaning |", "| key | default | variable |"];
 
-/// Longest default that is shown; the levels of a datastore have more.
+/// Maximum length of a default that the manual shows. Pebble's `levels` exceeds it.
 const MAX_DEFAULT: usize = 200;
 
-/// A key as the manual has it.
+/// One row of a table in the configuration manual.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Listed {
-    /// Below its component: `batching.max_batch_size`.
+    /// The key's path within its component, such as `batching.max_batch_size`.
     name: String,
-    /// As the file has it, without quotes; empty where there is none.
+    /// The default as written in the file, without quotes. Empty if there is none.
     default: String,
     variable: String,
 }
 
-/// The keys of a component at its present values, in the order of the file.
+/// Returns a component's keys with their current values, in file order.
 pub(super) fn list<C: Component>(component: &C) -> Vec<Listed> {
     let mut keys = Vec::new();
     list_table(component.to_table(true).keys(), "", &component.env_prefix(), &mut keys);
@@ -49,7 +50,7 @@ fn list_table(table: Vec<(Key, &mut dyn Value)>, above: &str, prefix: &str, keys
     }
 }
 
-/// A value on one line: lists without brackets, texts without quotes.
+/// Formats a value on one line: lists of strings without brackets, and strings without quotes.
 fn shown(value: &mut dyn Value) -> String {
     let mut out = Writer::new("");
     value.write(&mut out, false);
@@ -65,7 +66,7 @@ fn shown(value: &mut dyn Value) -> String {
     }
 }
 
-/// Defaults that are no values: what the program takes where the key is empty.
+/// Returns the documented defaults of the keys whose effective value is computed at run time.
 fn unwritten(config: &Config) -> BTreeMap<&'static str, String> {
     let folder = Path::new("");
     BTreeMap::from([
@@ -75,7 +76,7 @@ fn unwritten(config: &Config) -> BTreeMap<&'static str, String> {
     ])
 }
 
-/// Every component by its path in the file, with its keys.
+/// Returns the keys of every component, indexed by the component's path in the file.
 fn components() -> BTreeMap<String, Vec<Listed>> {
     let mut config = Config::absent(Path::new(""));
     let unwritten = unwritten(&config);
@@ -96,7 +97,7 @@ fn components() -> BTreeMap<String, Vec<Listed>> {
     found
 }
 
-/// The page with the tables that the code gives, and what is missing in it.
+/// Returns the page with regenerated tables, and a list of the headings and descriptions that it lacks.
 fn rewritten(page: &str) -> (String, Vec<String>) {
     let mut components = components();
     let (mut lines, mut missing) = (Vec::new(), Vec::new());
@@ -164,7 +165,7 @@ fn a_variable_with_the_default_that_is_listed_changes_nothing() {
     for (component, keys) in components() {
         for Listed { name, default, variable } in keys {
             let path = format!("{component}.{name}");
-            // objects are written otherwise in a variable
+            // Defaults that are JSON objects or arrays are skipped, because environment variables use another syntax.
             if default.is_empty() || default.starts_with(['{', '[']) || unwritten.contains_key(path.as_str())
             {
                 continue;

@@ -7,14 +7,14 @@
 //!                                   environment ─ table
 //! ```
 //!
-//! A configuration is loaded in this order: the file, or what its `source` points to; each component over its
-//! defaults; validation; the environment over every component, present or not; validation again. Every error is
-//! the reference's text, which names the key.
+//! Loading has these steps: read the file, or fetch the URL in its `source`; apply each component's keys to its
+//! defaults; validate; apply the environment variables to every component, even absent ones; validate again. Errors use
+//! the Go implementation's messages, which name the invalid key.
 //!
-//! - Loading writes nothing. Only [`Config::save`] writes `service.json`, and only `init` calls it.
-//! - A section that is absent has its defaults and is marked as absent ([`Section::present`]); a variable never makes it
-//!   present.
-//! - Relative paths are relative to the configuration folder, except `raft.data_folder`.
+//! - [`Config::load`] writes nothing. Only [`Config::save`] writes `service.json`, and only `init` calls it.
+//! - An absent section has its defaults and is marked as absent ([`Section::present`]). During loading, environment
+//!   variables never make a section present.
+//! - Relative paths start at the configuration directory, except `raft.data_folder`.
 
 mod allocator;
 mod api;
@@ -82,41 +82,41 @@ use self::json::{Json, Writer};
 use self::section::Part;
 use self::unknown::Shape;
 
-/// Why a configuration or an identity was refused. The texts are the reference's.
+/// A failure to load or save a configuration or an identity. Messages match the Go implementation's.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file cannot be read or written: `open <path>: no such file or directory`.
     #[error("{0}")]
     File(String),
-    /// A file is no JSON, or not of the outer shape of a configuration.
+    /// A file is not valid JSON, or does not have the outer structure of a configuration.
     #[error("{0}")]
     Json(String),
-    /// A value is refused; the text names its key.
+    /// A value is invalid. The message names its key.
     #[error("{0}")]
     Value(String),
-    /// A component cannot work with its values, whichever of them it is.
+    /// A component failed validation.
     #[error("{component} failed to validate: {reason}")]
     Invalid {
         /// `cluster section`, or the component's name.
         component: String,
-        /// The component's text, which names the key.
+        /// The validation error, which names the key.
         reason: String,
     },
-    /// A file of a version 0.0.x; the key that shows it.
+    /// The file has the flat layout of versions 0.0.x. Holds the key that identifies the layout.
     #[error(
         "cluster section is missing, and \"{0}\" belongs to the flat layout of versions 0.0.x: carry its values \
          over with `init --convert`"
     )]
     FlatLayout(&'static str),
-    /// A `source` cannot be reached: the URL.
+    /// The `source` URL, which the variant holds, could not be fetched.
     #[error("could not fetch configuration from source: {0}")]
     Fetch(String),
-    /// A `source` answered with an error.
+    /// The `source` URL responded with an error status.
     #[error("unsuccessful request ({status}): {body}")]
     FetchStatus {
         /// The HTTP status.
         status: u16,
-        /// What came with it.
+        /// The response body.
         body: String,
     },
     /// A `source` points to a configuration that has a `source`.
@@ -124,16 +124,16 @@ pub enum Error {
     NestedSource,
 }
 
-/// Which consensus a new configuration is for.
+/// The consensus mode of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consensus {
-    /// A conflict-free replicated set.
+    /// CRDT consensus: the pinset is an eventually consistent replicated set.
     Crdt,
-    /// A replicated log.
+    /// Raft consensus: changes to the pinset go through a replicated log.
     Raft,
 }
 
-/// Which datastore section a new configuration has. Data is kept in LMDB in any case.
+/// The datastore section to write into a new configuration. Data is stored in LMDB regardless of this choice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Engine {
     /// Badger 1.
@@ -148,7 +148,7 @@ pub enum Engine {
     Pebble,
 }
 
-/// A component of a section that we do not know, kept as it was.
+/// A component that ipfs-cluster-rs does not recognise. It is preserved so that saving does not drop it.
 #[derive(Debug, Clone, PartialEq)]
 struct Kept {
     section: usize,
@@ -156,54 +156,55 @@ struct Kept {
     json: String,
 }
 
-/// The whole configuration of a peer.
+/// The complete configuration of a peer, as in `service.json`.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// The folder of `service.json`; relative paths begin here.
+    /// The configuration directory, which contains `service.json`. Relative paths start here.
     pub folder: PathBuf,
     /// The URL the configuration was loaded from, if the file names one.
     pub source: Option<String>,
-    /// The peer itself.
+    /// Settings of the peer itself (`cluster`).
     pub cluster: Cluster,
-    /// CRDT consensus.
+    /// Settings of CRDT consensus (`consensus.crdt`).
     pub crdt: Section<Crdt>,
-    /// Raft consensus.
+    /// Settings of Raft consensus (`consensus.raft`).
     pub raft: Section<Raft>,
-    /// The REST API.
+    /// Settings of the REST API (`api.restapi`).
     pub restapi: Section<HttpApi>,
-    /// The pinning service API.
+    /// Settings of the pinning service API (`api.pinsvcapi`).
     pub pinsvcapi: Section<HttpApi>,
-    /// The IPFS proxy.
+    /// Settings of the IPFS proxy (`api.ipfsproxy`).
     pub ipfsproxy: Section<Proxy>,
-    /// The IPFS node in this process.
+    /// Settings of the embedded IPFS node (`ipfs_connector.embedded`).
     pub embedded: Section<Embedded>,
-    /// The client of the IPFS daemon.
+    /// Settings of the client for an external IPFS daemon (`ipfs_connector.ipfshttp`).
     pub ipfshttp: Section<IpfsHttp>,
-    /// The pin tracker.
+    /// Settings of the pin tracker (`pin_tracker.stateless`).
     pub stateless: Section<Stateless>,
-    /// Its check of what the IPFS daemon holds.
+    /// Settings of the periodic verification of pinned blocks (`pin_tracker.verify`).
     pub verify: Section<Verify>,
-    /// The monitor.
+    /// Settings of the peer monitor (`monitor.pubsubmon`).
     pub pubsubmon: Section<Pubsubmon>,
-    /// The allocator.
+    /// Settings of the allocator (`allocator.balanced`).
     pub balanced: Section<Balanced>,
-    /// The disk informer.
+    /// Settings of the disk informer (`informer.disk`).
     pub disk: Section<Disk>,
-    /// The tags informer.
+    /// Settings of the tags informer (`informer.tags`).
     pub tags: Section<Tags>,
-    /// The pin queue informer.
+    /// Settings of the pin queue informer (`informer.pinqueue`).
     pub pinqueue: Section<PinQueue>,
-    /// Metrics.
+    /// Settings of the Prometheus endpoint (`observations.metrics`).
     pub metrics: Section<Metrics>,
-    /// Traces.
+    /// Settings of tracing (`observations.tracing`).
     pub tracing: Section<Tracing>,
-    /// The datastores.
+    /// Settings of the datastores (`datastore`).
     pub datastore: Datastore,
     kept: Vec<Kept>,
 }
 
 impl Config {
-    /// Loads a file, or what its `source` points to, with the environment over it. Keys that nothing reads are logged.
+    /// Loads a configuration from `path`, or from the URL in that file's `source`, and applies the environment
+    /// variables. Unknown keys are logged as warnings.
     pub async fn load(path: &Path, env: &Env) -> Result<Self, Error> {
         let folder = path.parent().unwrap_or(Path::new("."));
         let (text, name) = Self::read_file(path)?;
@@ -215,7 +216,7 @@ impl Config {
         Self::sourced(&sourced, &source, folder, env).await
     }
 
-    /// The text of a file, and its name for errors.
+    /// Returns the content of a file and its name for error messages.
     fn read_file(path: &Path) -> Result<(String, String), Error> {
         let text = read_text(path).map_err(|reason| {
             tracing::error!(target: "config", "error reading the configuration file: {reason}");
@@ -224,7 +225,7 @@ impl Config {
         Ok((text, path.display().to_string()))
     }
 
-    /// Reads what `source` gave.
+    /// Parses a configuration that was fetched from the URL `source`.
     async fn sourced(text: &str, source: &str, folder: &Path, env: &Env) -> Result<Self, Error> {
         let nested = source_of(text, source)?;
         if !nested.is_empty() {
@@ -236,13 +237,13 @@ impl Config {
         Ok(config)
     }
 
-    /// Reads the text of a configuration, without looking at its `source`, with the environment over it.
-    /// Relative paths begin at `folder`.
+    /// Parses a configuration and applies the environment variables. The `source` key is ignored. Relative paths start
+    /// at `folder`.
     pub fn parse(text: &str, folder: &Path, env: &Env) -> Result<Self, Error> {
         Self::parse_named(text, None, folder, env)
     }
 
-    /// `name` is where the text is from, for errors; what has none gives no warnings either.
+    /// Parses a configuration. `name` identifies it in messages. Without a name, unknown keys are not logged.
     fn parse_named(text: &str, name: Option<&str>, folder: &Path, env: &Env) -> Result<Self, Error> {
         let json = parse_json(text, name)?;
         let document = Document::new(&json).map_err(not_a_config)?;
@@ -288,15 +289,15 @@ impl Config {
         Ok(config)
     }
 
-    /// The configuration `init` writes: defaults with a new secret and the variables over them. Only the chosen
-    /// consensus and, with CRDT, the chosen datastore are present.
+    /// Returns the configuration that `init` writes: [`Self::defaults`] with the environment variables applied.
     pub fn init(consensus: Consensus, engine: Engine, folder: &Path, env: &Env) -> Result<Self, Error> {
         let mut config = Self::defaults(consensus, engine, folder);
         config.apply_env(env, true)?;
         Ok(config)
     }
 
-    /// The defaults with a new secret. Only the chosen consensus and, with CRDT, the chosen datastore are present.
+    /// Returns the default configuration with a new random secret. Of the consensus and datastore sections, only the
+    /// chosen consensus and, for CRDT, the chosen datastore are present.
     pub fn defaults(consensus: Consensus, engine: Engine, folder: &Path) -> Self {
         let mut config = Self::absent(folder);
         config.cluster = Cluster::with_new_secret();
@@ -321,7 +322,7 @@ impl Config {
         config
     }
 
-    /// Puts the variables over the components, or over those only that are present, and checks them.
+    /// Applies the environment variables to the components and validates them. `only_present` skips absent components.
     pub fn apply_env(&mut self, env: &Env, only_present: bool) -> Result<(), Error> {
         let folder = self.folder.clone();
         for (_, part) in self.parts() {
@@ -330,14 +331,14 @@ impl Config {
             }
         }
         if only_present && !self.datastore.lmdb.present {
-            // its values count beside those of any other datastore
+            // The `lmdb` settings apply with any datastore section, so non-default ones must be written to the file.
             self.datastore.lmdb.apply_env(env, &folder).map_err(Error::Value)?;
             self.datastore.lmdb.present = self.datastore.lmdb.value != Lmdb::default();
         }
         section::apply_env(&mut self.cluster, env, &folder).map_err(Error::Value)
     }
 
-    /// Checks every component.
+    /// Validates every component, including absent ones.
     pub fn validate(&mut self) -> Result<(), Error> {
         let invalid = |component: &str| {
             let component = component.to_owned();
@@ -350,7 +351,7 @@ impl Config {
         Ok(())
     }
 
-    /// The one consensus whose section is present; `None` if none or both are.
+    /// Returns the consensus whose section is present, or `None` if neither or both are.
     pub fn consensus(&self) -> Option<Consensus> {
         match (self.crdt.present, self.raft.present) {
             (true, false) => Some(Consensus::Crdt),
@@ -359,8 +360,8 @@ impl Config {
         }
     }
 
-    /// The text of the file: what the reference writes, without a final line end. Components that are absent are
-    /// left out; unknown ones follow in the order of their names.
+    /// Returns the content of `service.json` as the Go implementation writes it, without a final line feed. Absent
+    /// components are omitted, and unrecognised ones are preserved. If `source` is set, only that key is written.
     pub fn to_json(&self) -> String {
         let mut out = Writer::new("  ");
         match &self.source {
@@ -375,7 +376,7 @@ impl Config {
         out.finish()
     }
 
-    /// The configuration for logs: every key, secrets hidden.
+    /// Returns the configuration as JSON for logging, with all components included and secrets hidden.
     pub fn to_display_json(&self) -> String {
         let mut out = Writer::new("  ");
         self.clone().write(&mut out, true);
@@ -407,7 +408,7 @@ impl Config {
                     continue;
                 }
                 let text = kept.iter().rev().find(|kept| kept.section == at && kept.name == name);
-                // What was kept was parsed before.
+                // This JSON was parsed when it was loaded, so parsing it again cannot fail.
                 if let Some(json) = text.and_then(|kept| json::parse(&kept.json).ok()) {
                     out.kept(&json);
                 }
@@ -417,7 +418,8 @@ impl Config {
         out.close('}');
     }
 
-    /// Writes `service.json`, readable by its owner only; makes its folder if it is missing.
+    /// Validates the configuration and writes it to `path`, readable only by its owner. Creates the configuration
+    /// directory if it is missing.
     pub fn save(&self, path: &Path) -> Result<(), Error> {
         tracing::info!(target: "config", "Saving configuration");
         self.clone().validate()?;
@@ -425,12 +427,12 @@ impl Config {
         write_private(path, &self.to_json()).map_err(Error::File)
     }
 
-    /// Where the peerstore file lies.
+    /// Returns the path of the peerstore file.
     pub fn peerstore_path(&self) -> PathBuf {
         self.cluster.peerstore_path(&self.folder)
     }
 
-    /// Everything at its defaults, nothing present, no secret.
+    /// Returns a configuration with default values, no secret, and every section marked as absent.
     fn absent(folder: &Path) -> Self {
         Self {
             folder: folder.to_owned(),
@@ -457,7 +459,7 @@ impl Config {
         }
     }
 
-    /// Every key there is.
+    /// Returns the tree of all valid keys, for detecting unknown ones.
     fn shape(&mut self) -> Shape {
         let mut sections: Vec<(&'static str, Vec<(&'static str, Shape)>)> =
             SECTIONS.map(|name| (name, Vec::new())).into();
@@ -472,7 +474,7 @@ impl Config {
         Shape::Keys([("source", Shape::Any), ("cluster", cluster)].into_iter().chain(sections).collect())
     }
 
-    /// Every component with the position of its section in [`SECTIONS`].
+    /// Returns every component with the index of its section in [`SECTIONS`].
     fn parts(&mut self) -> Vec<(usize, &mut dyn Part)> {
         let datastore = &mut self.datastore;
         vec![
@@ -501,7 +503,7 @@ impl Config {
     }
 }
 
-/// Parses the text of the file `name`, which errors name where it has one.
+/// Parses JSON. If `name` is given, errors include it as the file name.
 fn parse_json<'a>(text: &'a str, name: Option<&str>) -> Result<Json<'a>, Error> {
     json::parse(text)
         .map_err(|cause| not_a_config(name.map_or(cause.to_string(), |name| cause.in_file(name))))

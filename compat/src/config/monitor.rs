@@ -5,9 +5,10 @@ use super::section::{Component, require};
 use crate::go::time::Duration;
 
 section! {
-    /// The monitor of metrics.
+    /// Configuration of the peer monitor, which collects the metrics of all peers.
     Pubsubmon, PubsubmonTable = "pubsubmon.jsonConfig" {
-        /// Period of looking for expired metrics. Default 15 s, above zero, required in the file.
+        /// Interval between checks for expired metrics. Default 15 s. Must be positive, and is required if the section
+        /// is present.
         pub check_interval: Duration = Duration::from_secs(15) => "CheckInterval" OrZero;
     }
 }

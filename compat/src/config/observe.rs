@@ -6,30 +6,31 @@ use crate::go::time::Duration;
 use crate::types::Multiaddr;
 
 section! {
-    /// Metrics for Prometheus.
+    /// Configuration of the Prometheus endpoint.
     Metrics, MetricsTable = "observations.jsonMetricsConfig" {
-        /// Default false.
+        /// Whether Prometheus metrics are served. Default false.
         pub enable_stats: bool = false => "EnableStats" Plain;
-        /// Where they are served. Default `/ip4/127.0.0.1/tcp/8888`, required in the file.
+        /// Listen address of the Prometheus endpoint. Default `/ip4/127.0.0.1/tcp/8888`. Required if the section is
+        /// present.
         pub prometheus_endpoint: Multiaddr = default_addr("/ip4/127.0.0.1/tcp/8888")
             => "PrometheusEndpoint" Addrs("loadMetricsOptions: PrometheusEndpoint multiaddr");
-        /// Default 30 s.
+        /// Reporting interval of Go peers. It has no effect here: metrics are read on each scrape. Default 30 s.
         pub reporting_interval: Duration = Duration::from_secs(30)
             => "ReportingInterval" KeptAs("metrics.metrics.reporting_interval");
     }
 }
 
 section! {
-    /// Traces for Jaeger.
+    /// Configuration of distributed tracing.
     Tracing, TracingTable = "observations.jsonTracingConfig" {
-        /// Default false.
+        /// Whether tracing is enabled. Default false.
         pub enable_tracing: bool = false => "EnableTracing" Plain;
-        /// The agent. Default `/ip4/0.0.0.0/udp/6831`, required in the file.
+        /// Address of the Jaeger agent. Default `/ip4/0.0.0.0/udp/6831`. Required if the section is present.
         pub jaeger_agent_endpoint: Multiaddr = default_addr("/ip4/0.0.0.0/udp/6831")
             => "JaegerAgentEndpoint" Addrs("loadTracingOptions: JaegerAgentEndpoint multiaddr");
-        /// Default 0.3.
+        /// Probability that a trace is sampled. Default 0.3.
         pub sampling_prob: f64 = 0.3 => "SamplingProb" Plain;
-        /// Default `cluster-daemon`.
+        /// Service name under which traces are reported. Default `cluster-daemon`.
         pub service_name: String = "cluster-daemon".to_owned() => "ServiceName" Plain;
     }
 }

@@ -1,14 +1,13 @@
-//! The peerstore file: addresses of known peers, one per line, the first to be dialled first.
+//! The peerstore file: multiaddresses of known peers, one per line, in the order in which they are dialled.
 
 use std::path::Path;
 
 use crate::types::{Multiaddr, parse_multiaddr};
 
-/// Largest file that is read; a line is about a hundred bytes.
+/// Maximum number of bytes read from the peerstore file. A line takes about 100 bytes.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// Reads the file. A missing one has no addresses; lines that do not start with `/` are comments; lines that
-/// are no addresses are logged and skipped.
+/// Reads and parses (see [`parse`]) a peerstore file. A missing file gives an empty list. Performs blocking I/O.
 pub fn read(path: &Path) -> std::io::Result<Vec<Multiaddr>> {
     use std::io::Read as _;
     let file = match std::fs::File::open(path) {
@@ -21,7 +20,8 @@ pub fn read(path: &Path) -> std::io::Result<Vec<Multiaddr>> {
     Ok(parse(&crate::text::decode(bytes, &path.display().to_string())))
 }
 
-/// The addresses of a peerstore's text.
+/// Parses the content of a peerstore file. Lines that do not start with `/` are comments. Invalid addresses are logged
+/// and skipped.
 pub fn parse(text: &str) -> Vec<Multiaddr> {
     let lines = text.split(['\n', '\r']).map(str::trim).filter(|line| line.starts_with('/'));
     lines
@@ -35,7 +35,7 @@ pub fn parse(text: &str) -> Vec<Multiaddr> {
         .collect()
 }
 
-/// Replaces the file in one durable step, with one line for each address. Performs blocking I/O.
+/// Replaces the peerstore file atomically and durably, with one line per address. Performs blocking I/O.
 pub fn write(path: &Path, lines: &[String]) -> std::io::Result<()> {
     use std::io::Write as _;
     let mut file = crate::file::AtomicFile::create(path)?;

@@ -3,20 +3,21 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Kubo's `Provide.Strategy`: words joined by `+`. (Go: kubo `config/provide.go`)
+/// Which content the embedded node announces to the DHTs. It is parsed from the syntax of Kubo's `Provide.Strategy`:
+/// words joined by `+`. (Go: kubo `config/provide.go`)
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProvideStrategy {
-    /// Every block.
+    /// Whether every stored block is announced (`all`).
     pub has_all: bool,
-    /// The blocks of everything that is pinned.
+    /// Whether all blocks of pinned content are announced (`pinned`).
     pub has_pinned: bool,
-    /// What is pinned itself.
+    /// Whether the root blocks of pins are announced (`roots`).
     pub has_roots: bool,
-    /// The blocks of the mutable files.
+    /// Whether the blocks of the mutable file system are announced (`mfs`).
     pub has_files: bool,
-    /// Files and directories without the blocks that they are made of.
+    /// Whether only the roots of files and directories are announced, not their chunks (`entities`).
     pub is_by_entity: bool,
-    /// `+unique` was requested: each block once, which is so in any case.
+    /// Whether `unique` was given. It has no effect, because blocks are always deduplicated.
     pub is_unique: bool,
 }
 
@@ -31,7 +32,7 @@ impl ProvideStrategy {
     };
 }
 
-/// Kubo's: every block.
+/// The default strategy is `all`, as in Kubo.
 impl Default for ProvideStrategy {
     fn default() -> Self {
         Self { has_all: true, ..Self::NOTHING }
@@ -51,7 +52,7 @@ impl FromStr for ProvideStrategy {
                 "mfs" => strategy.has_files = true,
                 "unique" => strategy.is_unique = true,
                 "entities" => strategy.is_by_entity = true,
-                // the default, as in Kubo
+                // An empty string selects the default strategy, as in Kubo.
                 "" if text.is_empty() => strategy.has_all = true,
                 other => return Err(format!("unknown provide strategy token: {other:?} in {text:?}")),
             }

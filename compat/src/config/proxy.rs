@@ -13,39 +13,41 @@ use crate::types::Multiaddr;
 const MIN_MAX_HEADER_BYTES: i64 = 4096;
 
 section! {
-    /// The IPFS proxy.
+    /// Configuration of the IPFS proxy.
     Proxy, ProxyTable = "ipfsproxy.jsonConfig" {
-        /// Where it listens (TCP or Unix); never empty.
+        /// TCP or Unix socket addresses to listen on. Never empty.
         pub listen_multiaddress: Vec<Multiaddr> = vec![default_addr("/ip4/127.0.0.1/tcp/9095")]
             => "ListenMultiaddress" KeptAddrs("error parsing proxy listen_multiaddress");
-        /// The daemon's RPC.
+        /// Address of the IPFS daemon's RPC API. Default `/ip4/127.0.0.1/tcp/5001`.
         pub node_multiaddress: Multiaddr = default_addr("/ip4/127.0.0.1/tcp/5001")
             => "NodeMultiaddress" KeptAddrs("error parsing ipfs node_multiaddress");
-        /// Speak HTTPS to the daemon. Default false.
+        /// Whether the proxy connects to the IPFS daemon over HTTPS. Default false.
         pub node_https: bool = false => "NodeHTTPS" Kept omit_empty;
-        /// Access log. Empty: the log facility. Relative to the configuration folder.
+        /// Access log file, relative to the configuration directory. If empty, requests are logged to the process's
+        /// log.
         pub log_file: String = String::new() => "LogFile" Kept;
-        /// Zero: none. Default 0.
+        /// Timeout for reading a whole request. Default 0, which means no timeout.
         pub read_timeout: Duration = Duration::ZERO => "ReadTimeout" Kept;
-        /// Zero: none. Default 5 s.
+        /// Timeout for reading request headers. Default 5 s. Zero selects `read_timeout`.
         pub read_header_timeout: Duration = Duration::from_secs(5) => "ReadHeaderTimeout" Kept;
-        /// Zero: none. Default 0.
+        /// Timeout for writing a response. Default 0, which means no timeout.
         pub write_timeout: Duration = Duration::ZERO => "WriteTimeout" Kept;
-        /// Zero: none. Default 1 min.
+        /// Timeout for an idle keep-alive connection. Default 1 min. Zero selects `read_timeout`.
         pub idle_timeout: Duration = Duration::from_mins(1) => "IdleTimeout" Kept;
-        /// At least 4096, the default.
+        /// Maximum size of request headers in bytes. The default and minimum is 4096.
         pub max_header_bytes: i64 = MIN_MAX_HEADER_BYTES => "MaxHeaderBytes" ZeroIs(MIN_MAX_HEADER_BYTES);
-        /// More headers of the daemon to repeat on intercepted paths.
+        /// Additional response headers to copy from the IPFS daemon into responses to intercepted requests.
         pub extract_headers_extra: Vec<String> = Vec::new() => "ExtractHeadersExtra" Kept omit_empty;
-        /// The daemon's path that is queried for headers. Default `/api/v0/version`.
+        /// Path on the IPFS daemon that is requested to learn its response headers. Default `/api/v0/version`.
         pub extract_headers_path: String = "/api/v0/version".to_owned()
             => "ExtractHeadersPath" Kept unless_default;
-        /// How long extracted headers are remembered. Default 5 min; zero: requested each time.
+        /// How long the IPFS daemon's response headers are cached. Default 5 min. Zero disables the cache.
         pub extract_headers_ttl: Duration = Duration::from_mins(5)
             => "ExtractHeadersTTL" KeptAs("ipfsproxy.extract_header_ttl") unless_default;
-        /// Certificate chain for HTTPS; both files or none. Relative to the configuration directory.
+        /// PEM certificate chain for HTTPS, relative to the configuration directory. Must be set together with
+        /// `ssl_key_file`.
         pub ssl_cert_file: String = String::new() => "SSLCertFile" Plain omit_empty;
-        /// Private key for HTTPS.
+        /// PEM private key for HTTPS, relative to the configuration directory.
         pub ssl_key_file: String = String::new() => "SSLKeyFile" Plain omit_empty;
         /// Users and passwords that may call every command. Default none.
         pub basic_auth_credentials: BTreeMap<String, String> = BTreeMap::new()
@@ -54,20 +56,22 @@ section! {
         pub authorizations: Authorizations = Authorizations::default() => "Authorizations" Plain omit_empty hidden;
         /// Whether anonymous callers are refused even without other credentials. Default false.
         pub require_token: bool = false => "RequireToken" Plain omit_empty;
-        /// Origins of the web pages that may call. Default none, which leaves the decision to the daemon.
+        /// Origins of the web pages that may call the proxy. Default empty, which leaves the decision to the IPFS
+        /// daemon.
         pub cors_allowed_origins: Vec<String> = Vec::new() => "CORSAllowedOrigins" Plain omit_empty;
-        /// Host names that requests may use, beside IP addresses and `localhost`. Default none, which allows every name.
+        /// Host names that requests may use, besides IP addresses and `localhost`. Default empty, which allows every
+        /// name.
         pub allowed_hosts: Vec<String> = Vec::new() => "AllowedHosts" Plain omit_empty;
     }
 }
 
 impl Proxy {
-    /// Certificate and key files, if HTTPS is configured.
+    /// Returns the paths of the certificate and the private key, if HTTPS is configured.
     pub fn tls_paths(&self, folder: &Path) -> Option<(PathBuf, PathBuf)> {
         super::api::tls_paths(folder, &self.ssl_cert_file, &self.ssl_key_file)
     }
 
-    /// The file of the access log, if there is one.
+    /// Returns the path of the access log, if one is configured. `folder` is the configuration directory.
     pub fn log_path(&self, folder: &Path) -> Option<PathBuf> {
         (!self.log_file.is_empty()).then(|| folder.join(&self.log_file))
     }
@@ -78,7 +82,7 @@ impl Component for Proxy {
         "ipfsproxy"
     }
 
-    /// With several errors the last one is reported, as in the reference.
+    /// Checks the keys in reverse order, because the Go implementation reports the last of several errors.
     fn validate(&self) -> Result<(), String> {
         check_allowed_hosts(self.key(), &self.allowed_hosts)?;
         self.authorizations.check()?;

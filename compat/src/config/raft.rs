@@ -9,46 +9,48 @@ use crate::go::time::Duration;
 use crate::types::{PeerId, parse_peer_id};
 
 section! {
-    /// The replicated log.
+    /// Configuration of Raft consensus.
     Raft, RaftTable = "raft.jsonConfig" {
-        /// Folder of the log and the snapshots, used as it is. Empty: `raft` below the configuration folder.
+        /// Directory of Raft's data. A relative path starts at the working directory. If empty, the directory is `raft`
+        /// in the configuration directory.
         pub data_folder: String = String::new() => "DataFolder" Kept omit_empty;
-        /// First members of a new cluster.
+        /// Initial members of a new Raft cluster.
         pub init_peerset: Vec<PeerId> = Vec::new() => "InitPeerset" Peers;
-        /// Longest wait for a leader. Default 15 s, above zero.
+        /// Timeout for waiting for a Raft leader. Default 15 s. Must be positive.
         pub wait_for_leader_timeout: Duration = Duration::from_secs(15) => "WaitForLeaderTimeout" OrWarn;
-        /// Default 10 s, above zero.
+        /// Timeout for Raft's network operations. Default 10 s. Must be positive.
         pub network_timeout: Duration = Duration::from_secs(10) => "NetworkTimeout" OrWarn;
-        /// Default 1, missing 0.
+        /// Number of retries after a failed commit. Default 1, but 0 if the section omits the key.
         pub commit_retries: i64 = 1 => "CommitRetries" Plain;
-        /// Default 200 ms, above zero.
+        /// Delay between retries of a commit. Default 200 ms. Must be positive.
         pub commit_retry_delay: Duration = Duration::from_millis(200) => "CommitRetryDelay" OrWarn;
-        /// How many old data folders are kept. Default 6, above zero.
+        /// Number of backups of old Raft data to keep. Default 6. Must be positive.
         pub backups_rotate: i64 = 6 => "BackupsRotate" Kept;
-        /// Prefix of the keys. Default `/r`.
+        /// Prefix of Raft's datastore keys. Default `/r`.
         pub datastore_namespace: String = "/r".to_owned() => "DatastoreNamespace" Kept unless_default;
-        /// Default 1 s, at least 5 ms.
+        /// Time without contact to the leader after which a follower starts an election. Default 1 s. At least 5 ms.
         pub heartbeat_timeout: Duration = Duration::from_secs(1) => "HeartbeatTimeout" OrWarn omit_empty;
-        /// Default 1 s, at least `heartbeat_timeout`.
+        /// Time after which a candidate starts a new election. Default 1 s. At least `heartbeat_timeout`.
         pub election_timeout: Duration = Duration::from_secs(1) => "ElectionTimeout" OrWarn omit_empty;
-        /// Default 50 ms, at least 1 ms.
+        /// Raft's commit timeout, which only Go peers use. Default 50 ms. At least 1 ms.
         pub commit_timeout: Duration = Duration::from_millis(50) => "CommitTimeout" OrWarn omit_empty;
-        /// Default 64, 1 to 1024.
+        /// Maximum number of log entries in one AppendEntries request. Default 64. Must be between 1 and 1024.
         pub max_append_entries: i64 = 64 => "MaxAppendEntries" Kept omit_empty;
-        /// Default 10240.
+        /// Number of log entries that are kept after a snapshot. Default 10240.
         pub trailing_logs: u64 = 10_240 => "TrailingLogs" Kept omit_empty;
-        /// Default 2 min, at least 5 ms.
+        /// Interval between checks whether a snapshot is due. Default 2 min. At least 5 ms.
         pub snapshot_interval: Duration = Duration::from_mins(2) => "SnapshotInterval" OrWarn omit_empty;
-        /// Default 8192.
+        /// Number of new log entries after which a snapshot is due. Default 8192.
         pub snapshot_threshold: u64 = 8192 => "SnapshotThreshold" Kept omit_empty;
-        /// Default 500 ms, at least 5 ms, at most `heartbeat_timeout`.
+        /// `LeaderLeaseTimeout` of hashicorp/raft: how long a leader stays in office without contact to a quorum.
+        /// Default 500 ms. Must be between 5 ms and `heartbeat_timeout`.
         pub leader_lease_timeout: Duration = Duration::from_millis(500)
             => "LeaderLeaseTimeout" OrWarn omit_empty;
     }
 }
 
 impl Raft {
-    /// The data folder, given the configuration folder.
+    /// Returns Raft's data directory. `folder` is the configuration directory.
     pub fn data_path(&self, folder: &Path) -> PathBuf {
         match self.data_folder.as_str() {
             "" => folder.join("raft"),
@@ -57,7 +59,7 @@ impl Raft {
     }
 }
 
-/// What is no duration, or zero, is warned of and changes nothing.
+/// A duration codec that logs a warning and keeps the current value if the text is invalid or zero.
 pub(super) struct OrWarn;
 
 impl Span for OrWarn {
@@ -72,7 +74,7 @@ impl Span for OrWarn {
     }
 }
 
-/// Peer ids; what is none is left out.
+/// A codec for a list of peer IDs that skips invalid ones.
 pub(super) struct Peers;
 
 impl Form<Vec<PeerId>> for Peers {

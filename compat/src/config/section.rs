@@ -1,9 +1,9 @@
-//! The machinery the sections share: a table of keys per component, read from JSON and from variables.
+//! Code shared by all configuration sections, for reading keys from JSON and from environment variables.
 //!
-//! A component has two forms. Its *table* ([`Table`]) holds the values of the file and the environment, as plain
-//! texts and numbers, in the order of the file. Its *section* (`Cluster`, `Crdt`, …) holds what that means.
-//! Loading goes table → section over the defaults; the environment goes section → table → section again, so a
-//! variable is checked by the same code as the file.
+//! A component has two representations. Its *table* ([`Table`]) holds raw strings and numbers, in file order. Its
+//! *section* (`Cluster`, `Crdt`, …) holds the typed values. Loading a file applies a table to the section's defaults.
+//! Applying the environment converts the section to a table, overrides its values and converts it back, so environment
+//! variables are validated by the same code as the file.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -16,19 +16,19 @@ use super::value::{Value, mismatch};
 use crate::go::time::Duration;
 use crate::types::{Multiaddr, parse_multiaddr};
 
-/// The environment variables a configuration is loaded with.
+/// A set of environment variables that override configuration keys.
 #[derive(Debug, Clone, Default)]
 pub struct Env(BTreeMap<String, String>);
 
 impl Env {
-    /// The variables of this process; bytes that are no UTF-8 are replaced.
+    /// Returns the environment variables of this process. Invalid UTF-8 is replaced by U+FFFD.
     pub fn process() -> Self {
         std::env::vars_os()
             .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()))
             .collect()
     }
 
-    /// The variable's value; an empty value is a value.
+    /// Returns the value of a variable, or `None` if it is unset. A variable that is set but empty gives `Some("")`.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
@@ -40,14 +40,15 @@ impl FromIterator<(String, String)> for Env {
     }
 }
 
-/// A component of the configuration, and whether the file holds it.
+/// The settings of one component, and whether the configuration file contains them.
 ///
-/// APIs, informers, consensus and datastores count only where present; the others apply anyway.
+/// APIs, informers, consensus and datastores are enabled only if present. Other components use their settings either
+/// way.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Section<T> {
-    /// Whether the file holds this section (as an object; `null` counts as absent).
+    /// Whether the file contains this section. A `null` value counts as absent.
     pub present: bool,
-    /// Its values: those of the file over the defaults, then those of the environment.
+    /// The settings: the defaults, overridden by the file and then by the environment.
     pub value: T,
 }
 
@@ -65,31 +66,31 @@ impl<T> std::ops::DerefMut for Section<T> {
     }
 }
 
-/// How a component is read, checked and written. Errors are the reference's texts.
+/// A named, validated configuration section. Errors are the Go implementation's messages.
 pub(super) trait Component: Keys {
-    /// The name in the file.
+    /// Returns the component's name in the file.
     fn key(&self) -> &'static str;
 
-    /// The prefix of its variables, without the final `_`.
+    /// Returns the prefix of the component's environment variables, without the final `_`.
     fn env_prefix(&self) -> String {
         format!("CLUSTER_{}", self.key().to_ascii_uppercase())
     }
 
-    /// Whether the values can be worked with.
+    /// Checks that the component's values are valid.
     fn validate(&self) -> Result<(), String>;
 
-    /// The table the file is read into: the values of missing keys.
+    /// Returns the table that the file is parsed into. It supplies the values of missing keys.
     fn blank_table(&self) -> Self::Table {
         Self::Table::default()
     }
 
-    /// The error for a section whose JSON has values of the wrong kind.
+    /// Maps the error for a JSON value of the wrong type to the component's own message.
     fn mismatch(&self, text: String) -> String {
         text
     }
 }
 
-/// The calls of [`Component`] the whole configuration makes, without its types.
+/// An object-safe interface to a [`Section`] of any [`Component`], so that `Config` can iterate over its sections.
 pub(super) trait Part {
     fn key(&self) -> &'static str;
     fn is_present(&self) -> bool;
@@ -100,7 +101,7 @@ pub(super) trait Part {
     fn write(&self, out: &mut Writer, display: bool);
     fn shape(&self) -> Shape;
 
-    /// Its keys at their present values, as the manual lists them.
+    /// Returns the component's keys with their current values, for the manual.
     #[cfg(test)]
     fn listed(&self) -> Vec<super::manual::Listed>;
 }
@@ -144,14 +145,14 @@ impl<T: Component> Part for Section<T> {
     }
 }
 
-/// Reads the JSON of a component over its defaults and checks the outcome.
+/// Applies a component's JSON to its defaults and validates the result.
 pub(super) fn load<C: Component>(component: &mut C, json: &Json<'_>, folder: &Path) -> Result<(), String> {
     let mut table = component.blank_table();
     read_table(&mut table, json, "").map_err(|text| component.mismatch(text))?;
     put(component, table, folder)
 }
 
-/// Puts the variables of a component over its values and checks the outcome.
+/// Applies a component's environment variables to its values and validates the result.
 pub(super) fn apply_env<C: Component>(component: &mut C, env: &Env, folder: &Path) -> Result<(), String> {
     let mut table = component.to_table(false);
     read_env_table(&mut table, &component.env_prefix(), env)?;
@@ -163,18 +164,18 @@ fn put<C: Component>(component: &mut C, table: C::Table, folder: &Path) -> Resul
     component.validate()
 }
 
-/// One key of a table.
+/// The description of one configuration key.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Key {
-    /// The name in the file.
+    /// The key's name in the file.
     pub(super) name: &'static str,
-    /// The reference's internal name: in capitals it ends the variable's name, and errors show it.
+    /// The Go field name. It appears in errors and, in upper case, is the suffix of the environment variable.
     pub(super) go: &'static str,
-    /// Left out of the file when empty, zero or false.
+    /// Whether the key is omitted from the file if its value is empty, zero or false.
     pub(super) omit_empty: bool,
-    /// Never shown in logs.
+    /// Whether the value is a secret that must be hidden in logs.
     pub(super) hidden: bool,
-    /// Left out of the file at its default.
+    /// Whether the key is omitted from the file if it has its default value.
     pub(super) unless_default: bool,
 }
 
@@ -196,12 +197,12 @@ impl Key {
     }
 }
 
-/// The values of a component's JSON object, key by key.
+/// The raw values of a component's JSON object.
 pub(super) trait Table {
-    /// The reference's name of the type, with its package, as errors show it.
+    /// The Go type name, including its package, as it appears in errors.
     const GO_TYPE: &'static str;
 
-    /// The keys in the order of the file, with their values.
+    /// Returns the keys and their values, in file order.
     fn keys(&mut self) -> Vec<(Key, &mut dyn Value)>;
 }
 
@@ -240,7 +241,8 @@ macro_rules! table {
 }
 pub(super) use table;
 
-/// Reads an object into a table. Keys match in any case, the exact spelling first; the last one counts.
+/// Reads a JSON object into a table. Keys are case-insensitive, but an exact match is preferred. The last duplicate
+/// wins.
 pub(super) fn read_table<T: Table>(table: &mut T, json: &Json<'_>, path: &str) -> Result<(), String> {
     let entries = match &json.kind {
         Kind::Object(entries) => entries,
@@ -266,7 +268,7 @@ pub(super) fn read_table<T: Table>(table: &mut T, json: &Json<'_>, path: &str) -
     Ok(())
 }
 
-/// Reads the variables of a table: `prefix` + `_` + the internal name of each key.
+/// Reads environment variables into a table. Each is named `prefix`, `_` and the key's Go field name in upper case.
 pub(super) fn read_env_table<T: Table>(table: &mut T, prefix: &str, env: &Env) -> Result<(), String> {
     for (key, value) in table.keys() {
         let name = format!("{prefix}_{}", key.go.to_ascii_uppercase());
@@ -275,12 +277,12 @@ pub(super) fn read_env_table<T: Table>(table: &mut T, prefix: &str, env: &Env) -
     Ok(())
 }
 
-/// The keys of a table, and what is inside them.
+/// Returns the tree of a table's keys, including nested ones.
 pub(super) fn shape_of<T: Table>(table: &mut T) -> Shape {
     Shape::Keys(table.keys().into_iter().map(|(key, value)| (key.name, value.shape())).collect())
 }
 
-/// Writes a table as an object.
+/// Writes a table as a JSON object. With `display`, secrets are hidden and no key is omitted.
 pub(super) fn write_table<T: Table>(table: &mut T, out: &mut Writer, display: bool) {
     out.open('{');
     for (key, value) in table.keys() {
@@ -297,14 +299,14 @@ pub(super) fn write_table<T: Table>(table: &mut T, out: &mut Writer, display: bo
     out.close('}');
 }
 
-/// `text` where there is one, else nothing changes.
+/// Stores `text` in `slot` unless it is empty.
 pub(super) fn set_text(text: String, slot: &mut String) {
     if !text.is_empty() {
         *slot = text;
     }
 }
 
-/// `value` unless it is zero.
+/// Stores `value` in `slot` unless it is zero.
 pub(super) fn set_number<T: Default + PartialEq>(value: T, slot: &mut T) {
     if value != T::default() {
         *slot = value;
@@ -320,27 +322,27 @@ pub(super) fn set_duration(key: &dyn Display, text: &str, slot: &mut Duration) -
     Ok(())
 }
 
-/// Parses addresses; errors begin with `doing`.
+/// Parses a list of multiaddresses. Errors start with `doing`.
 pub(super) fn parse_addrs(doing: &str, texts: &[String]) -> Result<Vec<Multiaddr>, String> {
     texts.iter().map(|text| parse_addr(doing, text)).collect()
 }
 
-/// Parses an address; errors begin with `doing`.
+/// Parses a multiaddress. Errors start with `doing`.
 pub(super) fn parse_addr(doing: &str, text: &str) -> Result<Multiaddr, String> {
     parse_multiaddr(text).map_err(|reason| format!("{doing}: {reason}"))
 }
 
-/// The texts of addresses.
+/// Formats multiaddresses as strings.
 pub(super) fn addr_texts(addrs: &[Multiaddr]) -> Vec<String> {
     addrs.iter().map(Multiaddr::to_string).collect()
 }
 
-/// An address of the defaults. A test reads every one of them, so the empty address never shows.
+/// Parses a built-in default address. Tests cover every default, so the fallback to an empty address is never used.
 pub(super) fn default_addr(text: &str) -> Multiaddr {
     text.parse().unwrap_or_else(|_| Multiaddr::empty())
 }
 
-/// Refuses with `text` unless `valid`.
+/// Returns `text` as an error unless `valid` is true.
 pub(super) fn require(valid: bool, text: &str) -> Result<(), String> {
     if valid { Ok(()) } else { Err(text.to_owned()) }
 }

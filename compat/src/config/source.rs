@@ -1,4 +1,4 @@
-//! Configurations behind a URL.
+//! Fetching of a remote configuration from the URL in `source`.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::Error;
 use crate::text::MAX_FILE_BYTES;
 
-/// Longest time for a configuration to arrive. The reference waits forever; a peer that hangs without a word at
-/// its start is worse than one that fails and is started again.
+/// Timeout for fetching a remote configuration. The Go implementation has none, but a peer that fails and is restarted
+/// is better than one that hangs silently at startup.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Fetches the text of a configuration, following redirects.
@@ -34,7 +34,7 @@ pub(super) async fn fetch(url: &str) -> Result<String, Error> {
     Ok(body)
 }
 
-/// A URL without a scheme is one of HTTP: a follower's gateway is `127.0.0.1:8080` by default.
+/// Prepends `http://` to a URL without a scheme, such as one on a follower's default gateway, `127.0.0.1:8080`.
 fn with_scheme(url: &str) -> Cow<'_, str> {
     let begins_with_a_host = url.starts_with(|c: char| c.is_alphanumeric() || c == '[');
     if begins_with_a_host && !url.contains("://") { format!("http://{url}").into() } else { url.into() }

@@ -1,4 +1,4 @@
-//! The last configuration that a `source` gave: a peer starts with it while the source cannot be had.
+//! A cache of the last configuration fetched from `source`, so that a peer can start while that URL is unavailable.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::{Config, Env, Error, Lmdb, disk, source};
 use crate::go::time::Time;
 
-/// The copy, in the folder of the database: tools know what lies beside `service.json`.
+/// Name of the cache file. It is in the database directory, because other tools expect a fixed set of files next to
+/// `service.json`.
 const FILE: &str = "template.json";
 
-/// How long a source may take where there is a copy.
+/// Timeout for fetching the remote configuration if a cached copy exists.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 #[derive(Serialize, Deserialize)]
@@ -26,7 +27,7 @@ impl Copy {
         Lmdb::default().path(folder).join(FILE)
     }
 
-    /// The copy of what `source` gave, if there is one that can be read.
+    /// Reads the cached configuration, if it is valid and was fetched from `source`.
     fn read(folder: &Path, source: &str) -> Option<Self> {
         let text = std::fs::read_to_string(Self::path(folder)).ok()?;
         let copy: Self = serde_json::from_str(&text).ok()?;
@@ -50,8 +51,8 @@ impl Copy {
 }
 
 impl Config {
-    /// As [`Config::load`], for a peer that starts: it keeps a copy of what a `source` gives, and goes on with the last one
-    /// where the source gives nothing that can be used.
+    /// Like [`Config::load`], for a peer that is starting. A configuration fetched from `source` is cached on disk, and
+    /// the cached copy is used if the URL is unreachable or returns an invalid configuration.
     pub async fn load_to_run(path: &Path, env: &Env) -> Result<Self, Error> {
         let folder = path.parent().unwrap_or(Path::new("."));
         let (text, name) = Self::read_file(path)?;

@@ -1,4 +1,4 @@
-//! Configurations as the reference reads them, replayed.
+//! Tests of loading and saving configurations, mostly against recordings of the Go implementation.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -63,13 +63,13 @@ fn consensus(name: &str) -> Consensus {
     if name == "raft" { Consensus::Raft } else { Consensus::Crdt }
 }
 
-/// `text` with what differs between machines filled in from `config`.
+/// Replaces the placeholders for the secret and the host name in a fixture.
 fn fill(text: &str, config: &Config) -> String {
     let secret = config.cluster.secret.map(hex::encode).unwrap_or_default();
     text.replace("<secret>", &secret).replace("{hostname}", &gethostname::gethostname().to_string_lossy())
 }
 
-/// The smallest configuration with `sections` beside `cluster`.
+/// Returns a minimal configuration file that has `sections` in addition to `cluster`.
 fn with_sections(sections: &str) -> String {
     format!(r#"{{"cluster":{{"listen_multiaddress":"/ip4/127.0.0.1/tcp/1"}}{sections}}}"#)
 }
@@ -78,13 +78,13 @@ fn parse(text: &str) -> Result<Config, String> {
     Config::parse(text, Path::new("/nowhere"), &Env::default()).map_err(|reason| reason.to_string())
 }
 
-/// Errors that begin as the reference's do and go on with our own text, as they quote Go's libraries.
+/// Returns whether two errors share a prefix after which they may differ, because Go's message comes from a library.
 fn is_own_wording(ours: &str, theirs: &str) -> bool {
     let prefixes = ["MemTableSize ("];
     prefixes.iter().any(|prefix| ours.starts_with(prefix) && theirs.starts_with(prefix))
 }
 
-/// An error without the place in the file, which the reference does not give.
+/// Removes the line and column from an error, because the Go implementation does not report them.
 fn without_place(text: &str) -> &str {
     text.rsplit_once(" (").filter(|(_, place)| place.contains("line ")).map_or(text, |(reason, _)| reason)
 }
@@ -96,7 +96,7 @@ async fn what_the_reference_refuses_is_refused_with_its_message() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("service.json");
     let mut wrong = Vec::new();
-    // a byte-order mark is no fault here
+    // Unlike Go, this implementation accepts a byte order mark, so those cases are skipped.
     for case in cases.into_iter().filter(|case| !case.file.starts_with('\u{feff}')) {
         std::fs::write(&path, &case.file).unwrap();
         let theirs = case.error.replace("{folder}", &folder.path().to_string_lossy());
@@ -207,7 +207,7 @@ fn the_data_is_where_the_user_means_it() {
     let home = std::env::home_dir().unwrap();
     assert_eq!(path("~/b"), home.join("b"));
     assert_eq!(path("~b"), temp.path().join("~b"));
-    // what was stored before `~` had a meaning stays where it is
+    // An existing directory named `~` is still used, so that data stored there is not lost.
     std::fs::create_dir(temp.path().join("~")).unwrap();
     assert_eq!(path("~/b"), temp.path().join("~/b"));
 }
@@ -222,7 +222,7 @@ async fn a_mistake_in_a_file_is_named_with_its_place() {
     assert!(reason.starts_with("invalid character ',' looking for beginning of") && reason.ends_with(&place));
 }
 
-/// A text as editors save it: with a mark, with the line ends of Windows and of old Macs, in UTF-16.
+/// Encodes a text as various editors save it: with a byte order mark, in UTF-16, and with CRLF or CR line endings.
 fn as_saved(text: &str) -> Vec<Vec<u8>> {
     let marked = format!("\u{feff}{text}");
     let units = |to_bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(to_bytes).collect();
@@ -296,7 +296,7 @@ fn every_variable_is_written_by_init() {
             &variables,
         );
         let config = init.unwrap_or_else(|reason| panic!("{reason}: {shown}"));
-        // The reference forgets raft's namespace; here it counts.
+        // The Go implementation ignores the variable for Raft's namespace, but this implementation applies it.
         let forgotten = "\"backups_rotate\": 5,\n";
         let remembered = "\"backups_rotate\": 5,\n      \"datastore_namespace\": \"/q\",\n";
         let expected = fill(&case.file, &config).replace(forgotten, remembered);
@@ -419,7 +419,7 @@ fn identities_load_or_are_refused_as_by_the_reference() {
     for case in cases {
         let shown = &case.file[..case.file.len().min(120)];
         match (Identity::parse(&case.file), case.error) {
-            // Read, put variables over it, written again: the same text, whatever the type of the key.
+            // An identity of any key type survives a round trip through `with_env` unchanged.
             (Ok(identity), None) => {
                 let again = identity.clone().with_env(&Env::default()).unwrap().to_json();
                 assert_eq!(again, identity.to_json());
@@ -428,7 +428,7 @@ fn identities_load_or_are_refused_as_by_the_reference() {
             }
             (Ok(_), Some(error)) => panic!("{shown} loads, not: {error}"),
             (Err(reason), None) => panic!("{shown}: {reason}"),
-            // Texts of the protobuf library are our own.
+            // Errors from the protobuf library differ from Go's, so only their prefix is compared.
             (Err(ours), Some(theirs)) if theirs.contains("ID: proto: ") => {
                 assert!(ours.starts_with("error parsing private_key ID: "), "{ours}");
             }
@@ -509,7 +509,7 @@ fn a_text_that_cannot_be_written_leaves_the_old_one() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("service.json");
     write_private(&path, "old").unwrap();
-    // what is written beside it ends on a device without room
+    // The temporary file is a symlink to `/dev/full`, which simulates a full disk.
     std::os::unix::fs::symlink("/dev/full", folder.path().join("service.json.new")).unwrap();
     let reason = write_private(&path, "new").unwrap_err();
     assert_eq!(reason, format!("open {}: no space left on device", path.display()));

@@ -5,15 +5,15 @@ use super::section::{Component, require};
 use crate::go::time::Duration;
 
 section! {
-    /// The pin tracker.
+    /// Configuration of the pin tracker, which applies the pinset to the local IPFS daemon.
     Stateless, StatelessTable = "stateless.jsonConfig" {
-        /// More waiting operations than this are refused. Default 1000000, above zero.
+        /// Maximum number of queued operations, beyond which new ones are refused. Default 1000000. Must be positive.
         pub max_pin_queue_size: i64 = 1_000_000 => "MaxPinQueueSize" Kept unless_default;
-        /// Pins at a time. Default 10, above zero.
+        /// Maximum number of concurrent pin operations. Default 10. Must be positive.
         pub concurrent_pins: i64 = 10 => "ConcurrentPins" Kept;
-        /// Pins older than this lose their priority. Default 24 h, above zero.
+        /// Age after which a pin loses its priority in the queue. Default 24 h. Must be positive.
         pub priority_pin_max_age: Duration = Duration::from_hours(24) => "PriorityPinMaxAge" Kept;
-        /// Pins that failed this often lose their priority. Default 5, above zero.
+        /// Number of failed attempts after which a pin loses its priority in the queue. Default 5. Must be positive.
         pub priority_pin_max_retries: i64 = 5 => "PriorityPinMaxRetries" Kept;
     }
 }

@@ -1,12 +1,13 @@
-//! Keys of a configuration that nothing reads. The reference ignores them, and so a typing error; here the log names
-//! each with the key that was probably meant.
+//! Warnings about unknown configuration keys. The Go implementation ignores them, which hides typos. This module logs
+//! each one and suggests the key that was probably meant.
 
 use super::json::{Json, Kind};
 
-/// Most keys that are named; a file of another program has no end of them.
+/// Maximum number of unknown keys that are logged individually. An unrelated JSON file could have thousands.
 const MAX_NAMED: usize = 20;
 
-/// Keys that versions of the reference since 0.2 wrote, or that 1.1.6 knows and does not use; with what is inside them.
+/// Keys that cause no warning, nor do their children: those that Go versions since 0.2 wrote, or that 1.1.6 accepts but
+/// ignores.
 const FORMER: [&str; 26] = [
     "sharder",
     "cluster.id",
@@ -36,18 +37,18 @@ const FORMER: [&str; 26] = [
     "datastore.pebble.pebble_options.max_concurrent_compactions",
 ];
 
-/// What may be inside a value.
+/// The keys that are valid inside a configuration value.
 #[derive(Debug, Clone)]
 pub(super) enum Shape {
-    /// No keys, or the user's own.
+    /// The value is not checked: it is a scalar, or a map with user-defined keys.
     Any,
-    /// These keys, in any letter case.
+    /// An object with these keys, matched case-insensitively.
     Keys(Vec<(&'static str, Shape)>),
-    /// The components of a section, in the letter case they have.
+    /// A top-level section with these components, matched case-sensitively.
     Components(Vec<(&'static str, Shape)>),
 }
 
-/// Logs the keys of a file that nothing reads.
+/// Logs a warning for each unknown key of a configuration file.
 pub(super) fn warn(json: &Json<'_>, shape: &Shape, file: &str) {
     let found = find(json, shape);
     for line in found.iter().take(MAX_NAMED) {
@@ -58,7 +59,7 @@ pub(super) fn warn(json: &Json<'_>, shape: &Shape, file: &str) {
     }
 }
 
-/// A line for each key that is not in `shape`.
+/// Returns a warning message for each key of `json` that is not in `shape`.
 fn find(json: &Json<'_>, shape: &Shape) -> Vec<String> {
     let mut known = Vec::new();
     list(shape, "", &mut known);
@@ -67,7 +68,7 @@ fn find(json: &Json<'_>, shape: &Shape) -> Vec<String> {
     lines
 }
 
-/// The paths of all keys.
+/// Collects the dotted paths of all keys in `shape`.
 fn list(shape: &Shape, above: &str, paths: &mut Vec<String>) {
     if let Shape::Keys(keys) | Shape::Components(keys) = shape {
         for (name, inner) in keys {
@@ -94,7 +95,7 @@ fn look(json: &Json<'_>, shape: &Shape, above: &str, known: &[String], lines: &m
         let is_it = |key: &str| if any_case { key.eq_ignore_ascii_case(name) } else { key == name };
         match keys.iter().find(|(key, _)| is_it(key)) {
             Some((key, inner)) => look(value, inner, &format!("{above}{key}."), known, lines),
-            // what begins otherwise is a note of the user's: "_comment", "//", "$schema"
+            // Keys that do not start with a letter or digit are treated as comments: "_comment", "//", "$schema".
             None if !name.starts_with(char::is_alphanumeric) => {}
             None if FORMER.iter().any(|former| former.eq_ignore_ascii_case(&path)) => {}
             None => lines.push(match meant(name, above, known) {
@@ -105,8 +106,8 @@ fn look(json: &Json<'_>, shape: &Shape, above: &str, known: &[String], lines: &m
     }
 }
 
-/// The key that was probably meant by `name` in the object at `above`: one beside it that is spelt nearly so or begins
-/// so, or one of this name elsewhere.
+/// Suggests a valid key for the unknown key `name` in the object at `above`. The candidates are, in order: a sibling
+/// with similar spelling, a sibling that starts with `name`, and a key of the same name elsewhere.
 fn meant<'a>(name: &str, above: &str, known: &'a [String]) -> Option<&'a String> {
     let name = name.to_ascii_lowercase().replace('-', "_");
     let beside = || {

@@ -1,4 +1,4 @@
-//! The values keys hold: how each is read from JSON and from a variable, and written.
+//! The raw value types of configuration keys, and how each is read from JSON, read from the environment and written.
 
 use std::collections::BTreeMap;
 
@@ -10,38 +10,39 @@ use crate::go::number::parse_integer;
 use crate::go::quote::quote;
 use crate::go::size::{exact_bytes, parse_bytes};
 
-/// A value a key may hold.
+/// The raw value of a configuration key.
 pub(super) trait Value {
-    /// Reads the JSON value of the key at `path` in a struct of type `table`; `null` changes nothing.
+    /// Reads the value from JSON. `table` and `path` name the Go struct and field in errors. As in Go, `null` leaves
+    /// scalars unchanged and clears most collections.
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String>;
 
-    /// Reads the variable `name`, or the variables that begin with it.
+    /// Reads the environment variable `name`, or for a nested table the variables with that prefix.
     fn read_env(&mut self, name: &str, key: &Key, env: &Env) -> Result<(), String>;
 
-    /// Writes the value; `display` hides secrets and leaves nothing out.
+    /// Writes the value as JSON. With `display`, secrets are hidden and no key is omitted.
     fn write(&mut self, out: &mut Writer, display: bool);
 
-    /// Whether `omitempty` leaves it out.
+    /// Returns whether a key with the `omit_empty` flag is omitted for this value.
     fn is_empty(&self) -> bool;
 
-    /// Which keys there are inside.
+    /// Returns the keys that are valid inside this value.
     fn shape(&self) -> Shape {
         Shape::Any
     }
 
-    /// The keys inside, for the manual.
+    /// Returns the nested keys and their values, for the manual.
     #[cfg(test)]
     fn inner(&mut self) -> Vec<(Key, &mut dyn Value)> {
         Vec::new()
     }
 }
 
-/// Go's text for a value of the wrong kind. `path` is `Struct.key.key`.
+/// Returns Go's error for a JSON value of the wrong type. `path` has the form `Struct.key.key`.
 pub(super) fn mismatch(kind: &Kind<'_>, path: &str, go_type: &str) -> String {
     format!("json: cannot unmarshal {} into Go struct field {path} of type {go_type}", kind.word())
 }
 
-/// Go's text for a variable that cannot be read.
+/// Returns Go's error for an environment variable that cannot be parsed.
 fn env_error(name: &str, key: &Key, value: &str, go_type: &str, details: &str) -> String {
     format!(
         "envconfig.Process: assigning {name} to {}: converting '{value}' to type {go_type}. details: {details}",
@@ -75,7 +76,7 @@ impl Value for String {
     }
 }
 
-/// A switch that is on unless it is turned off; left out where it is on.
+/// A boolean that defaults to true and is omitted from the file when true.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Switch(pub(super) bool);
 
@@ -135,7 +136,7 @@ impl Value for bool {
     }
 }
 
-/// An integer of Go's: its type's name and the bounds of its Rust twin.
+/// Implements `Value` for an integer type, given the Go type and `strconv` function that errors name.
 macro_rules! integer {
     ($type:ty, $go:literal, $signed:literal, $parser:literal) => {
         impl Value for $type {
@@ -179,11 +180,11 @@ integer!(i64, "int", true, "ParseInt");
 integer!(u64, "uint64", false, "ParseUint");
 integer!(u32, "uint32", false, "ParseUint");
 
-/// Bytes, as a number or a text with a unit: `512MB`.
+/// A size in bytes, written as a number or as a string with a unit, such as `512MB`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Size(pub(super) u64);
 
-/// What a size that cannot be read should have been.
+/// The hint in the error message for an invalid size.
 const SIZES: &str = "a size is a number of bytes, or one with a unit: 512MB, 2GiB";
 
 impl Value for Size {
@@ -249,7 +250,7 @@ impl Value for f64 {
     }
 }
 
-/// Items of a variable: split at `,` without trimming; a blank one has none.
+/// Splits an environment variable at commas without trimming the items. A blank value has no items.
 fn env_items(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').filter(move |_| !value.trim().is_empty())
 }
@@ -328,15 +329,15 @@ impl Value for Texts {
     }
 }
 
-/// An object whose keys are the user's. `None` is written as `null`.
+/// A JSON object with user-defined keys. `None` is written as `null`.
 pub(super) type Map<T> = Option<BTreeMap<String, T>>;
 
-/// What differs between maps of texts and maps of lists of texts.
+/// The value type of a `Map`: a string or a list of strings.
 pub(super) trait MapItem: Value + Default {
-    /// The map's type as errors show it.
+    /// The Go type of the map, as it appears in errors.
     const GO_MAP: &'static str;
 
-    /// The item a variable's `key:item` gives.
+    /// Parses the value part of a `key:value` pair in an environment variable.
     fn from_env(text: &str) -> Self;
 }
 
@@ -410,7 +411,7 @@ impl<T: MapItem> Value for Map<T> {
     }
 }
 
-/// A table inside a table.
+/// Reads and writes a nested table as a JSON object.
 impl<T: Table + Default> Value for Nested<T> {
     fn read(&mut self, json: &Json<'_>, _table: &str, path: &str) -> Result<(), String> {
         read_table(&mut self.0, json, path)
@@ -438,11 +439,11 @@ impl<T: Table + Default> Value for Nested<T> {
     }
 }
 
-/// A table inside a table, always there.
+/// A table that is nested in another table and is always written.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Nested<T>(pub(super) T);
 
-/// A table inside a table that the file may leave out as a whole.
+/// A nested table that the file may omit entirely.
 impl<T: Table + Default> Value for Option<Nested<T>> {
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match json.kind {

@@ -1,17 +1,17 @@
-//! The `pin_tracker.verify` section: the check of what the IPFS daemon holds.
+//! The `pin_tracker.verify` section: periodic verification that the IPFS daemon has the blocks of its pins.
 
 use super::declare::{Kept, section};
 use super::section::{Component, require};
 use crate::go::time::Duration;
 
 section! {
-    /// How often the blocks of all pins are read on the daemon, and how much of a day that may take.
+    /// Configuration of the periodic verification that reads the blocks of all pins on the IPFS daemon.
     #[non_exhaustive]
     Verify, VerifyTable = "verify.jsonConfig" {
-        /// From the start of one round through the pinset to the start of the next, at least. Default a day; zero turns
-        /// the check off.
+        /// Minimum time between the starts of two passes over the pinset. Default 24 h. Zero disables verification.
         pub interval: Duration = Duration::from_hours(24) => "Interval" Kept;
-        /// How long the daemon may be busy with it in a day. Default one hour, at most a day; zero turns the check off.
+        /// Time per day that the IPFS daemon may spend on verification. Default 1 h, at most 24 h. Zero disables
+        /// verification.
         pub daily_budget: Duration = Duration::from_hours(1) => "DailyBudget" Kept;
     }
 }

@@ -4,14 +4,14 @@ use std::fmt;
 
 use super::quote::quote_bytes;
 
-/// A span in nanoseconds, signed: Go's `time.Duration`.
+/// A signed duration in nanoseconds, like Go's `time.Duration`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Duration(
-    /// Nanoseconds.
+    /// The duration in nanoseconds.
     pub i64,
 );
 
-/// The units Go knows, with their length in nanoseconds. Both code points that look like µ are accepted.
+/// The units that Go accepts, with their length in nanoseconds. Both the micro sign and the Greek mu are accepted.
 const UNITS: [(&str, u64); 8] = [
     ("ns", 1),
     ("us", 1_000),
@@ -23,40 +23,40 @@ const UNITS: [(&str, u64); 8] = [
     ("h", 3_600_000_000_000),
 ];
 
-/// The largest magnitude while parsing: that of `i64::MIN`.
+/// The largest magnitude that the parser accepts, which is that of `i64::MIN`.
 const MAX_MAGNITUDE: u64 = 1 << 63;
 
 impl Duration {
-    /// No time at all.
+    /// The zero duration.
     pub const ZERO: Self = Self(0);
 
-    /// Whole seconds.
+    /// Creates a duration from whole seconds.
     pub const fn from_secs(secs: i64) -> Self {
         Self(secs * 1_000_000_000)
     }
 
-    /// Whole milliseconds.
+    /// Creates a duration from whole milliseconds.
     pub const fn from_millis(millis: i64) -> Self {
         Self(millis * 1_000_000)
     }
 
-    /// Whole minutes.
+    /// Creates a duration from whole minutes.
     pub const fn from_mins(mins: i64) -> Self {
         Self::from_secs(mins * 60)
     }
 
-    /// Whole hours.
+    /// Creates a duration from whole hours.
     pub const fn from_hours(hours: i64) -> Self {
         Self::from_mins(hours * 60)
     }
 
-    /// As a standard duration; negative spans are zero.
+    /// Converts to a [`std::time::Duration`]. A negative duration becomes zero.
     pub fn to_std(self) -> std::time::Duration {
         std::time::Duration::from_nanos(u64::try_from(self.0).unwrap_or(0))
     }
 
-    /// Parses `1h30m`, `1.5s`, `-2ms`, `0`: an optional sign, then numbers each with a unit.
-    /// The error is the text of Go's `time.ParseDuration`.
+    /// Parses a duration such as `1h30m`, `1.5s`, `-2ms` or `0`, like Go's `time.ParseDuration`. Errors are Go's
+    /// messages.
     pub fn parse(text: &str) -> Result<Self, String> {
         let invalid = || format!("time: invalid duration {}", quote_bytes(text));
         let (negative, mut rest) = match text.as_bytes().first() {
@@ -115,7 +115,7 @@ impl Duration {
 }
 
 impl fmt::Display for Duration {
-    /// Go's canonical form: `1h0m0s`, `1m30s`, `1.5s`, `500ms`, `0s`.
+    /// Formats the duration in Go's canonical form: `1h0m0s`, `1m30s`, `1.5s`, `500ms`, `0s`.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nanos = self.0.unsigned_abs();
         if nanos == 0 {
@@ -144,7 +144,7 @@ impl fmt::Display for Duration {
     }
 }
 
-/// Writes `nanos / unit` with as many decimals as it has, then the unit's name.
+/// Writes `nanos / unit` as a decimal without trailing zeros, followed by the unit's name.
 fn write_decimal(out: &mut fmt::Formatter<'_>, nanos: u64, unit: u64, name: &str) -> fmt::Result {
     write!(out, "{}", nanos / unit)?;
     if !nanos.is_multiple_of(unit) {
@@ -155,7 +155,7 @@ fn write_decimal(out: &mut fmt::Formatter<'_>, nanos: u64, unit: u64, name: &str
     out.write_str(name)
 }
 
-/// The integer `text` starts with, how many digits it has, and what follows; `None` beyond Go's range.
+/// Parses the leading digits of `text`. Returns their value, their count and the remaining text, or `None` on overflow.
 fn leading_int(text: &str) -> Option<(u64, usize, &str)> {
     let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let mut value: u64 = 0;
@@ -168,7 +168,7 @@ fn leading_int(text: &str) -> Option<(u64, usize, &str)> {
     Some((value, end, &text[end..]))
 }
 
-/// Decimals as a numerator and its power of ten; digits beyond the range are dropped, as Go does.
+/// Parses fractional digits as a numerator and a power of ten. As in Go, digits that would overflow are ignored.
 fn leading_fraction(digits: &str) -> (u64, f64) {
     let mut value: u64 = 0;
     let mut scale = 1.0;

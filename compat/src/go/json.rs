@@ -1,34 +1,34 @@
-//! `encoding/json`, byte for byte.
+//! JSON serialisation that matches Go's `encoding/json` byte for byte.
 //!
-//! Compact documents with Go's HTML escapes (`\u003c`, `\u003e`, `\u0026`, `\u2028`, `\u2029`) and Go's
-//! floats. No document ends in a line feed here; HTTP APIs add it.
+//! The output has Go's HTML escapes (`\u003c`, `\u003e`, `\u0026`, `\u2028`, `\u2029`) and Go's float format. It has no
+//! final line feed, which the HTTP APIs add themselves.
 
 use std::io::{self, Write};
 
 use serde::Serialize;
 use serde_json::ser::{Formatter, PrettyFormatter, Serializer};
 
-/// The document of a value.
+/// Serialises a value as compact JSON bytes.
 pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     let mut out = Vec::with_capacity(256);
     write_into(&mut out, value);
     out
 }
 
-/// The document of a value as text.
+/// Serialises a value as a compact JSON string.
 pub fn to_string<T: Serialize + ?Sized>(value: &T) -> String {
     String::from_utf8(to_vec(value)).unwrap_or_default()
 }
 
-/// Appends the document of a value; for long listings that reuse one buffer.
+/// Appends a value as compact JSON to `out`, so that a long listing can reuse one buffer.
 pub fn write_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) {
     written(value.serialize(&mut Serializer::with_formatter(out, Compact)));
 }
 
-/// Appends a string; what needs no escape, and nearly nothing does, is copied as it is.
+/// Appends `text` as a JSON string to `out`, with a fast path for text that needs no escaping.
 pub fn write_str(out: &mut Vec<u8>, text: &str) {
     let is_plain = |byte: u8| byte >= b' ' && !matches!(byte, b'"' | b'\\' | b'<' | b'>' | b'&' | 0xe2);
-    // without a way out in the middle, so that several bytes are looked at in one step
+    // `fold` has no early exit, unlike `all`, so the compiler can vectorise the loop.
     if text.bytes().fold(true, |all, byte| all & is_plain(byte)) {
         out.reserve(text.len() + 2);
         out.push(b'"');
@@ -39,7 +39,7 @@ pub fn write_str(out: &mut Vec<u8>, text: &str) {
     }
 }
 
-/// The document of a value over several lines, as Go's `MarshalIndent` without prefix prints it.
+/// Serialises a value as indented JSON, like Go's `json.MarshalIndent` with an empty prefix.
 pub fn to_vec_indent<T: Serialize + ?Sized>(value: &T, indent: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(1024);
     let formatter = Indented(PrettyFormatter::with_indent(indent.as_bytes()));
@@ -52,19 +52,19 @@ fn written(result: serde_json::Result<()>) {
     result.expect("a value whose map keys are strings can be written to memory");
 }
 
-/// Whether a byte may be there that Go escapes, or that begins what it escapes. Nearly all strings have none, so
-/// eight bytes are tested at a time.
+/// Returns whether `bytes` may contain a character that Go escapes for HTML. False positives are possible. Eight bytes
+/// are tested at a time, because nearly all strings contain none.
 fn may_need_escapes(bytes: &[u8]) -> bool {
     let (words, rest) = bytes.as_chunks::<8>();
     let last = match bytes.last_chunk::<8>() {
-        // some bytes are tested twice, which does no harm
+        // The last eight bytes may overlap the final word, which is harmless.
         Some(last) => u64::from_le_bytes(*last),
         None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),
     };
     words.iter().any(|word| has_special(u64::from_le_bytes(*word))) || has_special(last)
 }
 
-/// Whether one of eight bytes is `<`, `>`, `&` (or `$`, which shares its bits) or the first of U+2028.
+/// Returns whether any byte of `word` is `<`, `>`, `&`, `$` (a harmless false positive) or the lead byte of U+2028.
 const fn has_special(word: u64) -> bool {
     const ONES: u64 = 0x0101_0101_0101_0101;
     const HIGH: u64 = 0x8080_8080_8080_8080;
@@ -72,7 +72,7 @@ const fn has_special(word: u64) -> bool {
         let differs = word ^ (ONES * byte as u64);
         differs.wrapping_sub(ONES) & !differs & HIGH
     }
-    // `<` and `>` differ in this bit alone
+    // `<` and `>` differ only in bit 1, so setting that bit lets one comparison find both.
     let merged = word | (ONES * 2);
     has(merged, b'>') | has(merged, b'&') | has(word, 0xe2) != 0
 }
@@ -105,7 +105,7 @@ fn write_fragment<W: ?Sized + Write>(writer: &mut W, fragment: &str) -> io::Resu
     writer.write_all(&bytes[start..])
 }
 
-/// Go's floats: shortest digits, an exponent only below 1e-6 and from 1e21 on.
+/// Writes a float as Go does: with the shortest digits, and with an exponent only below 1e-6 or from 1e21.
 fn write_float<W: ?Sized + Write>(writer: &mut W, value: f64) -> io::Result<()> {
     let size = value.abs();
     if value != 0.0 && !(1e-6..1e21).contains(&size) {

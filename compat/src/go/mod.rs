@@ -1,6 +1,7 @@
-//! The habits of Go's standard library that clients of ipfs-cluster can see.
+//! Reimplementations of the Go library behaviour that is visible to clients of ipfs-cluster.
 //!
-//! Everything here is pure: text in, text out. Error texts are Go's, because they reach users.
+//! These modules parse and format JSON, times, query strings and sizes. Error messages match Go's, because users see
+//! them.
 
 pub mod duration;
 pub mod json;

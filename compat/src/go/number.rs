@@ -1,17 +1,18 @@
-//! Integers as people write them, read as Go's `strconv` reads them with base 0.
+//! Integer parsing that matches Go's `strconv.ParseInt` with base 0.
 
-/// Why a text is no integer of the wanted size.
+/// A failure to parse an integer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NumberError {
-    /// It is no integer.
+    /// The text is not an integer.
     #[error("invalid syntax")]
     Syntax,
-    /// It is one, but too large or too small.
+    /// The integer is outside the range of the target type.
     #[error("value out of range")]
     Range,
 }
 
-/// An integer with or without a prefix (`0x`, `0o`, `0b`, `0`), and `_` between digits. Only a signed type takes a sign.
+/// Parses an integer with an optional base prefix (`0x`, `0o`, `0b` or `0`) and optional underscores between digits. A
+/// sign is accepted only if `is_signed` is true.
 pub fn parse_integer<T: TryFrom<i128>>(text: &str, is_signed: bool) -> Result<T, NumberError> {
     let (is_negative, digits) = match text.as_bytes().first() {
         Some(b'-') if is_signed => (true, &text[1..]),
@@ -26,7 +27,7 @@ pub fn parse_integer<T: TryFrom<i128>>(text: &str, is_signed: bool) -> Result<T,
         [b'0', _, ..] => (8, &lower[1..]),
         _ => (10, &lower[..]),
     };
-    // an underscore stands between digits, or between the prefix and a digit
+    // An underscore is only valid between two digits, or between the base prefix and a digit.
     let is_misplaced = body.ends_with('_') || body.contains("__") || (base == 10 && body.starts_with('_'));
     let body = body.replace('_', "");
     if is_misplaced || body.is_empty() || !body.chars().all(|c| c.is_digit(base)) {

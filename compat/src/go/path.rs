@@ -1,22 +1,23 @@
-//! Content paths, as boxo's `path.NewPath` reads them.
+//! IPFS content paths, parsed like boxo's `path.NewPath`.
 
 use std::fmt;
 
 use super::quote::quote;
 use crate::types::{MAX_ID_BYTES, check_id_length, excerpt};
 
-/// `/ipfs/CID/a/b`, cleaned; a final slash is kept.
+/// A cleaned content path such as `/ipfs/CID/a/b`, whose root has type `R`. A trailing slash is preserved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentPath<'a, R> {
-    /// The namespace, the root and the rest: two at least.
+    /// The path's segments: the namespace, the root, and any further components.
     pub segments: Vec<&'a str>,
-    /// What the root was read as; `None` below `/ipns`, which may change.
+    /// The parsed root. `None` for an `/ipns` path, whose root is a mutable name.
     pub root: Option<R>,
     has_slash: bool,
 }
 
 impl<'a, R> ContentPath<'a, R> {
-    /// Reads a path whose root `read` understands. The error is boxo's text without `invalid path`.
+    /// Parses a content path, using `read` to parse its root. Errors are boxo's messages without the prefix `invalid
+    /// path`.
     pub fn parse(text: &'a str, read: impl FnOnce(&str) -> Result<R, String>) -> Result<Self, String> {
         let invalid = |why: &str| format!("{}: {why}", quote(&excerpt(text)));
         let mut segments: Vec<&str> = Vec::new();
@@ -50,14 +51,15 @@ impl<R> fmt::Display for ContentPath<'_, R> {
     }
 }
 
-/// Reads `text` as a path, or as one below `/ipfs/`. `is_first` names the attempt that the error is of.
+/// Parses `text` as a content path or, failing that, as `/ipfs/` followed by `text`, and returns the cleaned path. If
+/// both fail, `is_first` selects the error of the first attempt.
 pub fn parse_below_ipfs<R>(
     text: &str,
     is_first: bool,
     read: impl Fn(&str) -> Result<R, String>,
 ) -> Result<String, String> {
     let path = |text: &str| ContentPath::parse(text, &read).map(|path| path.to_string());
-    // The second attempt would hide that the root of a path is too long.
+    // For long input the first error is reported, because the second would hide that the path's root is too long.
     let is_first = is_first || text.len() > MAX_ID_BYTES;
     let found = path(text).or_else(|first| {
         path(&format!("/ipfs/{text}")).map_err(|second| if is_first { first } else { second })

@@ -1,16 +1,16 @@
-//! `url.Values`: how a query string is read and written.
+//! Query string parsing and URL escaping that match Go's `net/url`.
 
-/// A parsed query string. Pairs keep their order; the first value of a key counts.
+/// A parsed query string, like Go's `url.Values`. Pairs keep their order, and a key may have several values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Query {
     pairs: Vec<(String, String)>,
-    /// Keys of pairs that were no UTF-8, themselves or in their value.
+    /// Keys of the pairs whose key or value was not valid UTF-8.
     altered: Vec<String>,
 }
 
 impl Query {
-    /// Reads a raw query string (without `?`). Pairs with a raw `;` or a bad `%` escape are dropped; bytes that
-    /// are not UTF-8 become U+FFFD.
+    /// Parses a raw query string, without its `?`. Pairs with an unescaped `;` or an invalid `%` escape are dropped.
+    /// Invalid UTF-8 bytes become U+FFFD.
     pub fn parse(raw: &str) -> Self {
         let mut query = Self::default();
         for pair in raw.split('&').filter(|pair| !pair.is_empty() && !pair.contains(';')) {
@@ -33,27 +33,27 @@ impl Query {
         query
     }
 
-    /// Whether a pair whose key is `wanted` was no UTF-8, so that its text is not what was sent.
+    /// Returns whether parsing replaced invalid UTF-8 in any pair whose key satisfies `wanted`.
     pub fn is_altered(&self, wanted: impl Fn(&str) -> bool) -> bool {
         self.altered.iter().any(|key| wanted(key))
     }
 
-    /// The first value of a key; `""` when absent.
+    /// Returns the first value of a key, or the empty string if the key is absent.
     pub fn get(&self, key: &str) -> &str {
         self.pairs.iter().find(|(k, _)| k == key).map_or("", |(_, value)| value)
     }
 
-    /// All values of a key, in order.
+    /// Returns all values of a key, in order.
     pub fn get_all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
         self.pairs.iter().filter(move |(k, _)| k == key).map(|(_, value)| value.as_str())
     }
 
-    /// Whether a key is present, with any value.
+    /// Returns whether a key is present, even with an empty value.
     pub fn contains(&self, key: &str) -> bool {
         self.pairs.iter().any(|(k, _)| k == key)
     }
 
-    /// Every pair, in order.
+    /// Returns all key-value pairs, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.pairs.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
@@ -76,7 +76,7 @@ impl Query {
         self.altered.retain(|k| k != key);
     }
 
-    /// The query string with keys sorted, values of one key in their order.
+    /// Encodes the query string with its keys sorted. The values of one key keep their order.
     pub fn encode(&self) -> String {
         let mut pairs: Vec<_> = self.pairs.iter().collect();
         pairs.sort_by(|a, b| a.0.cmp(&b.0));
@@ -93,7 +93,7 @@ impl Query {
     }
 }
 
-/// A switch as `go-ipfs-cmds` reads it: `strconv.ParseBool` in any letter case; without a value it is on.
+/// Parses a boolean option as `go-ipfs-cmds` does: like `strconv.ParseBool` but case-insensitive, and empty means true.
 pub fn parse_switch(text: &str) -> Option<bool> {
     match text.to_lowercase().as_str() {
         "" | "1" | "t" | "true" => Some(true),
@@ -102,22 +102,22 @@ pub fn parse_switch(text: &str) -> Option<bool> {
     }
 }
 
-/// `url.QueryEscape`: space becomes `+`, everything but letters, digits and `-_.~` becomes `%XX`.
+/// Escapes like Go's `url.QueryEscape`: a space becomes `+`, and all else but letters, digits and `-_.~` becomes `%XX`.
 pub fn escape(text: &str) -> String {
     escape_bytes(text.as_bytes(), true)
 }
 
-/// [`escape`] of bytes that need not be UTF-8: names of files.
+/// Like [`escape`], for bytes that may not be UTF-8, such as file names.
 pub fn escape_raw(bytes: &[u8]) -> String {
     escape_bytes(bytes, true)
 }
 
-/// `url.PathEscape`: as for one segment of a path.
+/// Escapes one path segment, like Go's `url.PathEscape`.
 pub fn path_escape(text: &str) -> String {
     escape_bytes(text.as_bytes(), false)
 }
 
-/// A decoded path as `url.URL` writes it.
+/// Escapes a whole path as Go's `url.URL` prints it. Slashes are kept.
 pub fn escape_path(path: &[u8]) -> String {
     let mut text = String::with_capacity(path.len());
     for byte in path {
@@ -148,7 +148,7 @@ fn escape_bytes(bytes: &[u8], query: bool) -> String {
     out
 }
 
-/// `url.QueryUnescape`; `None` for a bad `%` escape. Bytes that are not UTF-8 become U+FFFD.
+/// Unescapes like Go's `url.QueryUnescape`. Returns `None` for an invalid `%` escape. Invalid UTF-8 becomes U+FFFD.
 pub fn unescape(text: &str) -> Option<String> {
     Some(match String::from_utf8(unescape_bytes(text.as_bytes())?) {
         Ok(text) => text,
@@ -156,12 +156,12 @@ pub fn unescape(text: &str) -> Option<String> {
     })
 }
 
-/// `url.QueryUnescape` on bytes; `None` for a bad `%` escape.
+/// Like [`unescape`], but takes and returns bytes, which need not be UTF-8.
 pub fn unescape_bytes(bytes: &[u8]) -> Option<Vec<u8>> {
     try_unescape(bytes).ok()
 }
 
-/// The same; the error is Go's text.
+/// Like [`unescape_bytes`], but returns Go's error message for an invalid `%` escape.
 pub fn try_unescape(bytes: &[u8]) -> Result<Vec<u8>, String> {
     let mut out = Vec::with_capacity(bytes.len());
     let mut rest = bytes;
@@ -190,7 +190,7 @@ fn hex_byte(digits: &[u8]) -> Option<u8> {
     Some((digit(high)? * 16 + digit(low)?) as u8)
 }
 
-/// Text of bytes, each invalid byte becoming one U+FFFD, as Go's JSON does it.
+/// Decodes UTF-8, replacing each invalid byte by one U+FFFD, as Go's JSON encoder does.
 pub fn lossy(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {

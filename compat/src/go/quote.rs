@@ -1,8 +1,8 @@
-//! `%q` of fmt and of the time package.
+//! String quoting that matches Go's `%q` verb and the error messages of its `time` package.
 
 use std::fmt::Write;
 
-/// `strconv.Quote`: double quotes, Go's escapes.
+/// Returns `text` in double quotes with Go's escapes, like `strconv.Quote`.
 pub fn quote(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
@@ -13,7 +13,7 @@ pub fn quote(text: &str) -> String {
     out
 }
 
-/// Quotes as the time package does: every byte that is not printable ASCII as `\xNN`.
+/// Quotes `text` as Go's `time` package does, with control bytes and non-ASCII bytes written as `\xNN`.
 pub(crate) fn quote_bytes(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
@@ -21,7 +21,7 @@ pub(crate) fn quote_bytes(text: &str) -> String {
         match byte {
             b'"' | b'\\' => out.extend(['\\', char::from(byte)]),
             b' '..=0x7f => out.push(char::from(byte)),
-            // writing to a string does not fail
+            // Writing to a `String` cannot fail.
             _ => drop(write!(out, "\\x{byte:02x}")),
         }
     }
@@ -29,7 +29,7 @@ pub(crate) fn quote_bytes(text: &str) -> String {
     out
 }
 
-/// `%q` of one rune: `'0'`, `'\''`.
+/// Returns a character in single quotes with Go's escapes, like `strconv.QuoteRune`: `'0'`, `'\''`.
 pub fn quote_char(c: char) -> String {
     let mut out = String::from("'");
     push_escaped(&mut out, c, '\'');
@@ -54,7 +54,7 @@ fn push_escaped(out: &mut String, c: char, mark: char) {
         _ if is_printable(c) => out.push(c),
         _ => {
             let code = u32::from(c);
-            // writing to a string does not fail
+            // Writing to a `String` cannot fail.
             let _ = match code {
                 ..0x80 => write!(out, "\\x{code:02x}"),
                 0x80..0x1_0000 => write!(out, "\\u{code:04x}"),
@@ -64,7 +64,7 @@ fn push_escaped(out: &mut String, c: char, mark: char) {
     }
 }
 
-/// Close to `strconv.IsPrint`: no controls, no separators but the space, no format characters.
+/// Approximates Go's `strconv.IsPrint`: false for control characters, format characters and any whitespace but a space.
 fn is_printable(c: char) -> bool {
     !(c.is_control()
         || (c.is_whitespace() && c != ' ')

@@ -1,16 +1,16 @@
-//! Humanised byte sizes, as go-humanize prints them.
+//! Human-readable byte sizes, formatted and parsed like the Go library go-humanize.
 
-/// Decimal: `82 B`, `1.5 kB`, `83 MB`.
+/// Formats a size with decimal (SI) units: `82 B`, `1.5 kB`, `83 MB`.
 pub fn bytes(size: u64) -> String {
     humanise(size, 1000.0, &["B", "kB", "MB", "GB", "TB", "PB", "EB"])
 }
 
-/// Binary: `82 B`, `1.5 KiB`, `79 MiB`.
+/// Formats a size with binary (IEC) units: `82 B`, `1.5 KiB`, `79 MiB`.
 pub fn ibytes(size: u64) -> String {
     humanise(size, 1024.0, &["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"])
 }
 
-/// Reads a size as go-humanize does: `512MB`, `1.5 GiB`, `536870912`; without its rounding of whole numbers.
+/// Parses a size such as `512MB`, `1.5 GiB` or `536870912`. Unlike in go-humanize, whole numbers are never rounded.
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let text = text.trim();
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
@@ -35,7 +35,7 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
     (size < u64::MAX as f64).then_some(size as u64)
 }
 
-/// The shortest text that [`parse_bytes`] reads as this size.
+/// Formats a size without rounding, in the largest unit up to GiB that divides it. [`parse_bytes`] is the inverse.
 pub fn exact_bytes(size: u64) -> String {
     const UNITS: [(u64, &str); 6] = [
         (1 << 30, "GiB"),

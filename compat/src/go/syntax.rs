@@ -1,20 +1,20 @@
-//! JSON read as `encoding/json` reads it: the order of keys is kept, and errors have Go's texts.
+//! A JSON parser that preserves key order and reports the same errors as Go's `encoding/json`.
 
 use std::fmt;
 
-/// Deepest nesting of a file; ours has five levels, deeper ones are mistakes.
+/// Maximum nesting depth of a JSON document. A configuration file needs only about five levels.
 const MAX_DEPTH: usize = 256;
 
-/// A parsed value, and the text it was parsed from.
+/// A parsed JSON value together with its source text.
 #[derive(Debug, Clone)]
 pub(crate) struct Json<'a> {
-    /// The text of the value, without white space around it.
+    /// The source text of the value, without surrounding whitespace.
     pub(crate) raw: &'a str,
-    /// Its value.
+    /// The parsed value.
     pub(crate) kind: Kind<'a>,
 }
 
-/// The content of a JSON value. Objects keep the order and the duplicates of their keys, as later ones win.
+/// The content of a JSON value. Objects keep the order of their keys and any duplicates, so that the last one can win.
 #[derive(Debug, Clone)]
 pub(crate) enum Kind<'a> {
     Null,
@@ -26,7 +26,7 @@ pub(crate) enum Kind<'a> {
 }
 
 impl Kind<'_> {
-    /// Go's word for the kind, in "cannot unmarshal {} into …".
+    /// Returns Go's name for this JSON type, as used in "cannot unmarshal {} into …".
     pub(crate) fn word(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -39,19 +39,19 @@ impl Kind<'_> {
     }
 }
 
-/// Where a text is no JSON, and why.
+/// A JSON syntax error and its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SyntaxError {
-    /// The text of Go's `encoding/json`.
+    /// The error message of Go's `encoding/json`.
     pub(crate) reason: String,
-    /// From 1.
+    /// Line number of the error, starting at 1.
     line: usize,
-    /// From 1, in characters.
+    /// Column of the error in characters, starting at 1.
     column: usize,
 }
 
 impl SyntaxError {
-    /// The error with the name of the file.
+    /// Formats the error with a file name, line and column.
     pub(crate) fn in_file(&self, file: &str) -> String {
         format!("{} ({file}, line {}, column {})", self.reason, self.line, self.column)
     }
@@ -63,7 +63,7 @@ impl fmt::Display for SyntaxError {
     }
 }
 
-/// Parses a whole document.
+/// Parses a JSON document that must contain exactly one value.
 pub(crate) fn parse(text: &str) -> Result<Json<'_>, SyntaxError> {
     let mut parser = Parser { text, at: 0 };
     let value = parser.value(0).and_then(|value| {
@@ -81,7 +81,7 @@ pub(crate) fn parse(text: &str) -> Result<Json<'_>, SyntaxError> {
     })
 }
 
-/// Parses the first value of a text, whatever follows it, as a decoder of Go's does.
+/// Parses the first JSON value of `text` and ignores the rest, like Go's `json.Decoder`.
 pub(crate) fn parse_first(text: &str) -> Result<Json<'_>, String> {
     let mut parser = Parser { text, at: 0 };
     parser.value(0).map_err(|error| match parser.at < text.len() {
@@ -91,8 +91,8 @@ pub(crate) fn parse_first(text: &str) -> Result<Json<'_>, String> {
     })
 }
 
-/// The error of Go's `encoding/json` for a text that is no JSON: all of it where it has to stand alone, or else its
-/// first value. `None` where it finds nothing wrong.
+/// Returns the syntax error that Go's `encoding/json` reports for `text`, or `None` if it is valid. With `is_alone`,
+/// the text must be exactly one value. Otherwise anything after the first value is ignored.
 pub fn error_of(text: &[u8], is_alone: bool) -> Option<String> {
     let text = String::from_utf8_lossy(text);
     match is_alone {
@@ -117,7 +117,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The next byte that is no white space, not yet consumed.
+    /// Skips whitespace and returns the next byte without consuming it.
     fn next_token(&mut self) -> Result<u8, String> {
         self.skip_space();
         self.peek().ok_or_else(end_of_input)
@@ -193,7 +193,7 @@ impl<'a> Parser<'a> {
 
     fn literal(&mut self, word: &str, kind: Kind<'a>) -> Result<Kind<'a>, String> {
         for expected in word.bytes() {
-            // Go ends an unfinished literal or number with a space of its own.
+            // At the end of input, Go's scanner feeds itself a space, which then appears in the error message.
             let byte = self.peek().unwrap_or(b' ');
             if byte != expected {
                 let context = format!("in literal {word} (expecting {})", quote_byte(expected));
@@ -227,7 +227,7 @@ impl<'a> Parser<'a> {
         Ok(Kind::Number(&self.text[start..self.at]))
     }
 
-    /// One digit or more.
+    /// Consumes one or more digits.
     fn digits(&mut self, context: &str) -> Result<(), String> {
         match self.peek().unwrap_or(b' ') {
             b'0'..=b'9' => {}
@@ -313,7 +313,7 @@ fn unexpected(byte: u8, context: &str) -> String {
     format!("invalid character {} {context}", quote_byte(byte))
 }
 
-/// A byte as Go's scanner shows it: a byte above 0x7f is taken for the Latin-1 character of that number.
+/// Quotes a byte as Go's JSON scanner does. A byte above 0x7f is shown as the Latin-1 character with that code.
 fn quote_byte(byte: u8) -> String {
     match byte {
         b'\'' => r"'\''".to_owned(),

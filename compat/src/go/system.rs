@@ -7,8 +7,8 @@ use std::path::Path;
 #[doc(hidden)]
 pub use self::error_text as words;
 
-/// What the system reports, without the number of the error: the first letter is small, unless it begins an
-/// abbreviation.
+/// Returns an I/O error's message as Go words it: without the error number, and with a lower-case first letter unless
+/// the message starts with an abbreviation.
 pub fn error_text(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();
@@ -21,7 +21,7 @@ pub fn error_text(error: &io::Error) -> String {
     }
 }
 
-/// An error of the operating system as Go prints it: `open <path>: no such file or directory`.
+/// Formats a file system error like Go's `os.PathError`: `open <path>: no such file or directory`.
 pub fn go_error(operation: &str, path: &Path, reason: &io::Error) -> String {
     format!("{operation} {}: {}", path.display(), error_text(reason))
 }

@@ -1,8 +1,7 @@
 //! Times and durations as Go prints, parses and adds them.
 //!
-//! The local zone is read once per process, as Go does it. Each thread remembers the span of time around its
-//! last lookup in which the offset does not change, so printing a million stored times asks the zone about
-//! as often as the clock was changed between them.
+//! As in Go, the local time zone is read once per process. Each thread caches the interval around its last lookup in
+//! which the UTC offset is constant, so formatting many timestamps rarely needs a time zone lookup.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -20,8 +19,8 @@ use super::quote::quote_bytes;
 /// Seconds from 0001-01-01T00:00:00Z to 1970-01-01T00:00:00Z.
 const ZERO_SECS: i64 = -62_135_596_800;
 
-/// An instant with the offset it is printed in: Go's `time.Time` as JSON shows it. The default is Go's
-/// zero time, 0001-01-01T00:00:00Z. Times compare as instants, whatever their offset.
+/// An instant together with the UTC offset in which it is formatted, like Go's `time.Time` in JSON. The default is Go's
+/// zero time, 0001-01-01T00:00:00Z. Comparisons ignore the offset.
 #[derive(Debug, Clone, Copy)]
 pub struct Time {
     secs: i64,
@@ -30,61 +29,61 @@ pub struct Time {
 }
 
 impl Time {
-    /// Go's zero time: "not set".
+    /// Go's zero time, 0001-01-01T00:00:00Z, which means "not set".
     pub const ZERO: Self = Self { secs: ZERO_SECS, nanos: 0, offset_secs: 0 };
 
-    /// The present, printed in the process's local time zone.
+    /// Returns the current time, with the offset of the local time zone.
     pub fn now() -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self::from_unix(since.as_secs() as i64, since.subsec_nanos()).local()
     }
 
-    /// Seconds and nanoseconds since 1970, printed in UTC. `nanos` is below 1,000,000,000.
+    /// Creates a UTC time from seconds and nanoseconds since the Unix epoch. `nanos` must be below 1,000,000,000.
     pub const fn from_unix(secs: i64, nanos: u32) -> Self {
         Self { secs, nanos, offset_secs: 0 }
     }
 
-    /// Nanoseconds since 1970, printed in UTC.
+    /// Creates a UTC time from nanoseconds since the Unix epoch.
     pub const fn from_unix_nanos(nanos: i64) -> Self {
         Self::from_unix(nanos.div_euclid(1_000_000_000), nanos.rem_euclid(1_000_000_000) as u32)
     }
 
-    /// Seconds since 1970, rounded down.
+    /// Returns the seconds since the Unix epoch, rounded down.
     pub const fn unix(self) -> i64 {
         self.secs
     }
 
-    /// Nanoseconds since 1970, saturating.
+    /// Returns the nanoseconds since the Unix epoch, saturating on overflow.
     pub fn unix_nanos(self) -> i64 {
         self.secs.saturating_mul(1_000_000_000).saturating_add(i64::from(self.nanos))
     }
 
-    /// Nanoseconds within the second.
+    /// Returns the fractional part of the second, in nanoseconds.
     pub const fn subsec_nanos(self) -> u32 {
         self.nanos
     }
 
-    /// Whether this is [`Time::ZERO`].
+    /// Returns whether this is [`Time::ZERO`].
     pub const fn is_zero(self) -> bool {
         self.secs == ZERO_SECS && self.nanos == 0
     }
 
-    /// The same instant, printed with another offset (seconds east of UTC).
+    /// Returns the same instant with another offset, in seconds east of UTC.
     pub const fn with_offset(self, offset_secs: i32) -> Self {
         Self { offset_secs, ..self }
     }
 
-    /// The offset it is printed with, in seconds east of UTC.
+    /// Returns the offset in which the time is formatted, in seconds east of UTC.
     pub const fn offset_secs(self) -> i32 {
         self.offset_secs
     }
 
-    /// The same instant without its fraction of a second.
+    /// Returns the time rounded down to a whole second.
     pub const fn truncate_to_secs(self) -> Self {
         Self { nanos: 0, ..self }
     }
 
-    /// The instant `span` later (earlier if negative), printed with the same offset; saturates.
+    /// Adds a duration, which may be negative. The offset is kept, and the result saturates on overflow.
     #[allow(clippy::should_implement_trait, reason = "an operator would hide that it saturates")]
     pub fn add(self, span: Duration) -> Self {
         let total = i128::from(self.secs) * 1_000_000_000 + i128::from(self.nanos) + i128::from(span.0);
@@ -93,25 +92,25 @@ impl Time {
         Self { secs, nanos: total.rem_euclid(1_000_000_000) as u32, offset_secs: self.offset_secs }
     }
 
-    /// The same instant, printed in the process's local time zone.
+    /// Returns the same instant with the offset of the local time zone.
     pub fn local(self) -> Self {
         self.with_offset(local_offset(self.secs))
     }
 
-    /// Reads RFC 3339 with the tolerance of Go's `time.Parse`: one-digit hours and a comma before the fraction.
-    /// The error is Go's text.
+    /// Parses an RFC 3339 time. Like Go's `time.Parse`, it accepts a one-digit hour and a comma before the fraction.
+    /// Errors are Go's messages.
     pub fn parse_rfc3339(text: &str) -> Result<Self, String> {
         Parser { whole: text, rest: text }.parse()
     }
 
-    /// Appends the text of the time.
+    /// Appends the time in RFC 3339 format to `out`.
     pub(crate) fn write_to(self, out: &mut Vec<u8>) {
         out.extend_from_slice(self.text().as_str().as_bytes());
     }
 
-    /// The text of the time without allocation: RFC 3339 with nanoseconds.
+    /// Formats the time as RFC 3339 with nanoseconds, without allocating.
     fn text(self) -> TimeText {
-        // years beyond what seconds can count are as far away as those at the end
+        // Adding the offset saturates, so that extreme times do not overflow.
         let local = self.secs.saturating_add(i64::from(self.offset_secs));
         let days = local.div_euclid(86_400);
         let second = local.rem_euclid(86_400) as u32;
@@ -120,7 +119,7 @@ impl Time {
         if (0..10_000).contains(&year) {
             out.digits(year as u32, 4);
         } else {
-            // writing to the fixed buffer cannot fail: the longest year has 16 characters
+            // Writing to the fixed buffer cannot fail, because the longest year has 16 characters.
             let _ = write!(out, "{year:04}");
         }
         out.push(b'-');
@@ -142,10 +141,10 @@ impl Time {
             out.push(b'.');
             out.digits(fraction, width);
         }
-        // Go prints whole minutes
+        // Go truncates the offset to whole minutes.
         let minutes = self.offset_secs / 60;
         if minutes == 0 {
-            // an offset below a minute still is not UTC
+            // A non-zero offset below one minute is written as `+00:00`, not as `Z`.
             out.extend(if self.offset_secs == 0 { b"Z" } else { b"+00:00" });
         } else {
             out.push(if minutes < 0 { b'-' } else { b'+' });
@@ -157,7 +156,7 @@ impl Time {
     }
 }
 
-/// RFC 3339 with nanoseconds, trailing zeros of the fraction left out.
+/// Formats the time as RFC 3339 with nanoseconds, omitting trailing zeros of the fraction.
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.text().as_str())
@@ -177,7 +176,7 @@ impl<'de> Deserialize<'de> for Time {
     }
 }
 
-/// A printed time; the longest is an impossible year with nanoseconds and an offset.
+/// A fixed-size buffer for a formatted time. It fits the largest year with nanoseconds and an offset.
 struct TimeText {
     bytes: [u8; 64],
     len: usize,
@@ -216,9 +215,9 @@ impl fmt::Write for TimeText {
     }
 }
 
-/// Year, month and day of a day number counted from 1970-01-01.
+/// Converts days since 1970-01-01 to a year, month and day.
 fn civil_from_days(days: i64) -> (i64, u32, u32) {
-    // eras of 400 years that begin on 1 March, so that the leap day is the last of its year
+    // The calculation uses 400-year eras whose years start on 1 March, so that a leap day is the last day of its year.
     let days = days + 719_468;
     let era = days.div_euclid(146_097);
     let day_of_era = days.rem_euclid(146_097) as u32;
@@ -251,7 +250,7 @@ fn days_in(month: u32, year: i64) -> u32 {
     }
 }
 
-/// A span of seconds since 1970 with one offset.
+/// An interval of Unix seconds during which a time zone's UTC offset is constant.
 #[derive(Clone, Copy)]
 struct ZoneSpan {
     from: i64,
@@ -259,7 +258,7 @@ struct ZoneSpan {
     offset_secs: i32,
 }
 
-/// The offset of the process's zone at an instant.
+/// Returns the UTC offset of the local time zone at a Unix time.
 fn local_offset(secs: i64) -> i32 {
     static ZONE: OnceLock<TimeZone> = OnceLock::new();
     thread_local! {
@@ -274,21 +273,21 @@ fn local_offset(secs: i64) -> i32 {
     span.offset_secs
 }
 
-/// The offset at an instant and how far around it the same offset holds.
+/// Returns a zone's UTC offset at a Unix time, with the interval in which that offset applies.
 fn zone_span(zone: &TimeZone, secs: i64) -> ZoneSpan {
     let Ok(instant) = Timestamp::new(secs, 0) else {
-        // years beyond 9999 print in UTC; no zone knows them
+        // Times outside the range of jiff, such as years after 9999, are formatted in UTC.
         return ZoneSpan { from: secs, until: secs, offset_secs: 0 };
     };
     let offset_secs = zone.to_offset(instant).seconds();
-    // `preceding` looks strictly before its argument, so a change at this very second is found from the next one
+    // `preceding` excludes its argument, so the search starts one second later to include a transition at `secs`.
     let next = Timestamp::new(secs.saturating_add(1), 0).unwrap_or(instant);
     let from = zone.preceding(next).next().map_or(Timestamp::MIN, |change| change.timestamp());
     let until = zone.following(instant).next().map_or(Timestamp::MAX, |change| change.timestamp());
     ZoneSpan { from: from.as_second(), until: until.as_second(), offset_secs }
 }
 
-/// Reads a time the way Go's layout `2006-01-02T15:04:05Z07:00` does, to fail where and how it fails.
+/// A time parser that follows Go's layout `2006-01-02T15:04:05Z07:00` step by step, to produce the same errors.
 struct Parser<'a> {
     whole: &'a str,
     rest: &'a str,
@@ -360,7 +359,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// A number of two digits, or of one where `fixed` does not forbid it.
+    /// Parses a two-digit number. Unless `fixed` is true, one digit is accepted too.
     fn number(&mut self, layout: &str, fixed: bool) -> Result<u32, String> {
         match (self.digit(0), self.digit(1)) {
             (Some(tens), Some(ones)) => {
@@ -375,7 +374,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Nanoseconds after a point or comma; digits beyond the ninth are ignored.
+    /// Parses an optional fraction after a point or comma, as nanoseconds. Digits after the ninth are ignored.
     fn fraction(&mut self) -> u32 {
         if !self.rest.starts_with(['.', ',']) || self.digit(1).is_none() {
             return 0;
@@ -535,7 +534,7 @@ mod tests {
     #[test]
     fn the_offset_changes_at_the_transitions_of_the_zone() -> Result<(), jiff::Error> {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3")?;
-        // 2026-03-29T01:00:00Z
+        // The zone switches to summer time at 2026-03-29T01:00:00Z.
         let change = 1_774_746_000;
         let winter = zone_span(&zone, change - 1);
         let summer = zone_span(&zone, change);

@@ -1,4 +1,4 @@
-//! Heads without measure, and bytes that are no text.
+//! Tests with oversized request headers and with invalid UTF-8.
 
 use crate::support::*;
 
@@ -16,7 +16,7 @@ async fn heads_without_measure_are_refused() {
             let answer = ask(addr, &request).await;
             assert!(answer.starts_with("HTTP/1.1 431 "), "{name}, {what}: {answer}");
         }
-        // empty lines before a request are none of it, and are not waited for in their thousands
+        // A flood of empty lines before a request must end the connection instead of being skipped.
         let answer = ask(addr, &"\r\n".repeat(50_000)).await;
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 400 "), "{name}: {answer}");
     }
@@ -49,7 +49,7 @@ async fn bytes_that_are_no_text_are_refused_or_carried_and_crash_no_server() {
                 let reply = exchange(addr, &request.concat()).await;
                 let shown = String::from_utf8_lossy(&reply);
                 let status = shown.get(9..12).unwrap_or_default();
-                // Kubo, and so the proxy, answers unreadable requests with 500
+                // Kubo responds to malformed requests with 500, so the proxy does too.
                 let is_refused = !status.is_empty() && (status != "500" || name == "proxy");
                 assert!(is_refused, "{name} {method} {}: {shown}", target.escape_ascii());
             }

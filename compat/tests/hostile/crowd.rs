@@ -1,4 +1,4 @@
-//! Many connections at once.
+//! Tests with many concurrent connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::support::*;
 
-/// Silent connections do not hold up others, on any API, before and after their first request.
+/// Asserts that `n_idle` idle connections, half of which have sent a request, do not block other clients of any API.
 async fn crowd(n_idle: usize) {
     let apis = apis().await;
     for (name, addr, line) in apis.all() {
@@ -57,7 +57,7 @@ async fn where_all_places_are_taken_the_longest_idle_connection_gives_up_its_own
         served.expect("a place for the next").unwrap();
         clients.push(client);
     }
-    // the first to come was the first to go, and went between two requests
+    // The oldest idle connection was evicted, and only after its response was complete.
     let mut rest = Vec::new();
     let ended = tokio::time::timeout(LIMIT, clients[0].read_to_end(&mut rest)).await;
     ended.expect("the first connection is closed").unwrap();
@@ -90,7 +90,7 @@ async fn subscribers_and_clients_that_never_read_give_up_their_slots() {
     }
 }
 
-/// `CROWD=8000` makes it a crowd indeed, where so many files may be open twice.
+/// Set `CROWD=8000` for a larger test. The limit on open files must be at least twice that number.
 #[tokio::test]
 async fn idle_connections_block_no_client() {
     crowd(std::env::var("CROWD").ok().and_then(|n| n.parse().ok()).unwrap_or(300)).await;

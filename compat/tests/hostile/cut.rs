@@ -1,4 +1,4 @@
-//! Connections cut at every stage, from either side.
+//! Tests in which the client or the IPFS daemon closes its connection at every stage of a request.
 
 use cluster_compat::testing::kubo::{Part, Rule};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -27,15 +27,15 @@ async fn a_request_cut_anywhere_leaves_nothing_behind() {
             format!("POST /pins HTTP/1.1\r\nHost: x\r\nContent-Length: 58\r\n\r\n{{\"cid\":\"{CID}\"}}"),
         ),
     ] {
-        // a route that takes no body looks at the head alone; a form is whole with its last boundary, and the fake pins
-        // a file when it has ended
+        // The request is cut only at points where it is still incomplete. A route without a body needs only its
+        // headers, and the fake cluster pins an uploaded file as soon as the boundary after it arrives.
         let end = ["\r\n\r\nhello", "\r\n--b--"].iter().find_map(|end| request.find(end));
         let end = end.unwrap_or(request.len() - 1);
         for at in (0..end).step_by(7).chain([end]) {
             let mut client = TcpStream::connect(addr).await.unwrap();
             client.write_all(&request.as_bytes()[..at]).await.unwrap();
             if at % 2 == 0 {
-                // the sender is gone without a word
+                // A linger time of zero makes the client reset the connection.
                 client.set_zero_linger().unwrap();
                 drop(client);
             } else {

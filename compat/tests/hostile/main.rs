@@ -1,5 +1,6 @@
-//! Bad input for the three HTTP APIs: what is no HTTP, what hides a second request, senders and readers that dawdle,
-//! connections cut at every stage, and crowds. Other clients go on, memory is bounded, nothing half-done stays.
+//! Tests of the three HTTP APIs with hostile input: malformed requests, request smuggling, slow clients, truncated
+//! connections and many idle connections. Other clients must still be served, memory must stay bounded, and no partial
+//! operation may take effect.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 

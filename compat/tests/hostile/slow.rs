@@ -1,4 +1,4 @@
-//! Senders that dawdle, and readers that do not read.
+//! Tests with clients that send slowly (Slowloris) or never read their response.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,10 +16,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::support::*;
 
-/// A time limit under test.
+/// The timeout that the tests configure and expect to expire.
 const SHORT: Duration = Duration::from_millis(400);
 
-/// Writes a byte now and then until the server has enough of it; how long that took.
+/// Sends `start`, then `piece` at short intervals until the server closes the connection. Returns the elapsed time.
 async fn dribble(addr: std::net::SocketAddr, start: &str, piece: &[u8]) -> Duration {
     let mut client = TcpStream::connect(addr).await.unwrap();
     client.write_all(start.as_bytes()).await.unwrap();
@@ -46,7 +46,7 @@ async fn a_head_that_dribbles_in_has_its_time_and_no_more() {
             let took = dribble(addr, &start, b"a").await;
             assert!(took >= SHORT / 2 && took < LIMIT / 2, "{name}, {start}: {took:?}");
         }
-        // the time of the second head counts from its first byte
+        // The header timeout of a second request on a connection counts from that request's first byte.
         let first = format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n{line} HTTP/1.1\r\nX: ");
         dribble(addr, &first, b"a").await;
     }
@@ -78,7 +78,7 @@ async fn a_body_that_dribbles_in_ends_with_the_requests_time_and_pins_nothing() 
 #[tokio::test]
 async fn listings_that_no_client_reads_are_not_made_and_block_no_client() {
     const N_CLIENTS: usize = 100;
-    /// Rows of a kilobyte that may be under way to one client: hyper's buffer and those of the system.
+    /// Upper bound on the 1 KB rows that hyper's and the kernel's buffers can hold for one client.
     const MAX_ROWS: usize = 16 << 10;
     let (made, alive) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     struct Alive(Arc<AtomicUsize>);
@@ -117,7 +117,7 @@ async fn listings_that_no_client_reads_are_not_made_and_block_no_client() {
         client.write_all(b"GET /endless HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
         clients.push(client);
     }
-    // until no more is made
+    // Wait until backpressure has stopped the production of rows.
     let settled = async {
         let mut before = usize::MAX;
         loop {

@@ -1,11 +1,11 @@
-//! Requests that could be read in two ways, with a second one where one of the readings ends.
+//! Request smuggling tests: requests with ambiguous framing, followed by a hidden second request.
 
 use crate::support::*;
 
-/// What stands behind an ambiguous request. It must be no request, or one that every server reads as such.
+/// The request that follows each ambiguous one. No server may execute it.
 const HIDDEN: &str = "POST /api/v0/hidden HTTP/1.1\r\nHost: x\r\n\r\n";
 
-/// Heads that disagree with themselves about their body, or with others about where they end.
+/// Headers whose body framing is contradictory, or that different HTTP parsers could interpret differently.
 const HEADS: [&str; 34] = [
     "Content-Length: 6\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
     "Transfer-Encoding: chunked\r\nContent-Length: 6\r\n\r\n0\r\n\r\n",
@@ -43,7 +43,7 @@ const HEADS: [&str; 34] = [
     ": no name\r\nContent-Length: 0\r\n\r\n",
 ];
 
-/// Chunked bodies with an end that only some would see.
+/// Malformed chunked bodies whose end different HTTP parsers could locate differently.
 const BODIES: [&str; 16] = [
     "+0\r\n\r\n",
     "-0\r\n\r\n",
@@ -63,7 +63,7 @@ const BODIES: [&str; 16] = [
     "0\r\n Content-Length: 5\r\n\r\n",
 ];
 
-/// Sends it to the proxy and to the REST API; a second request reaches no server.
+/// Sends `request` to the proxy and to the REST API, and asserts that neither executes the hidden request.
 async fn hides_nothing(apis: &Apis, request: &str) {
     let what = request.escape_debug();
     let answer = ask(apis.proxy, request).await;

@@ -1,4 +1,4 @@
-//! The three APIs over one fake cluster, and requests to them.
+//! Test helpers that serve the three HTTP APIs over one fake cluster and send raw requests to them.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -20,11 +20,11 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// How long one exchange may take before the test fails and names it.
+/// Timeout for one request and its response, after which the test fails.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 pub(crate) const CID: &str = "QmXw2sSTXLXyJjrAv6rnWL1oZ1HA8eqvkrngCm7dpxjtFM";
 
-/// All APIs, their cluster and the daemon behind the proxy; they stop when this is dropped.
+/// The three running APIs, with their fake cluster and fake IPFS daemon. Dropping this value stops them.
 pub(crate) struct Apis {
     pub(crate) rest: SocketAddr,
     pub(crate) proxy: SocketAddr,
@@ -34,7 +34,7 @@ pub(crate) struct Apis {
     _serving: JoinSet<()>,
 }
 
-/// Limits of the connections under test; zero is none.
+/// Connection timeouts for the APIs under test. Zero disables a timeout.
 #[derive(Default, Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) head: Duration,
@@ -78,7 +78,7 @@ pub(crate) async fn apis_with(limits: Limits) -> Apis {
 }
 
 impl Apis {
-    /// Each API by name, with a request that it answers with 200 or 404 and nothing else.
+    /// Returns each API's name and address, and a request line to which it responds with 200 or 404.
     pub(crate) fn all(&self) -> [(&'static str, SocketAddr, String); 3] {
         [
             ("rest", self.rest, format!("GET /allocations/{CID}")),
@@ -87,7 +87,7 @@ impl Apis {
         ]
     }
 
-    /// Every API still answers.
+    /// Asserts that every API still responds. `after` describes the preceding test step.
     pub(crate) async fn are_well(&self, after: &str) {
         for (name, addr, line) in self.all() {
             let answer = ask(addr, &format!("{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")).await;
@@ -99,12 +99,12 @@ impl Apis {
     }
 }
 
-/// Sends bytes, ends the client's side and reads to the end.
+/// Sends raw bytes, half-closes the connection and returns the server's output.
 pub(crate) async fn exchange(addr: SocketAddr, request: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(addr).await.unwrap();
     let mut reply = Vec::new();
     let exchange = async {
-        // a server may refuse before it has read everything
+        // Write errors are ignored, because a server may refuse a request before it has read all of it.
         let _ = stream.write_all(request).await;
         let _ = stream.shutdown().await;
         let _ = stream.read_to_end(&mut reply).await;
@@ -115,7 +115,7 @@ pub(crate) async fn exchange(addr: SocketAddr, request: &[u8]) -> Vec<u8> {
     reply
 }
 
-/// The same in text.
+/// Like `exchange`, but takes and returns text.
 pub(crate) async fn ask(addr: SocketAddr, request: &str) -> String {
     String::from_utf8_lossy(&exchange(addr, request.as_bytes()).await).into_owned()
 }
