@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subcommand_does_not_inherit_the_scope_of_its_parent() {
+    fn subcommand_does_not_inherit_parent_scope() {
         assert_eq!(needed("/api/v0/version"), Permission::Needs(Scope::Read));
         assert_eq!(needed("/api/v0/pin%2Frm"), Permission::Needs(Scope::Write));
         assert_eq!(needed("/api/v0/pin/add/QmArgument"), Permission::Needs(Scope::Add));

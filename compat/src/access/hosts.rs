@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_match_nothing_are_named() {
+    fn invalid_allowed_hosts_are_named_in_the_error() {
         for host in ["https://a.example", "*", "", "a.*.example", "a.example/"] {
             let refusal = check_allowed_hosts("restapi", &[host.to_owned()]).unwrap_err();
             assert!(refusal.contains(&quote(host)), "{refusal}");

@@ -1,6 +1,6 @@
 //! The `allocator.balanced` section.
 
-use super::declare::{Kept, section};
+use super::declare::{NonEmpty, section};
 use super::section::{Component, require};
 
 section! {
@@ -9,7 +9,7 @@ section! {
         /// Names of the metrics by which peers are partitioned and ranked, in order. Default `tag:group`, `freespace`.
         /// Must not be empty.
         pub allocate_by: Vec<String> = vec!["tag:group".to_owned(), "freespace".to_owned()]
-            => "AllocateBy" Kept;
+            => "AllocateBy" NonEmpty;
     }
 }
 

@@ -8,12 +8,12 @@ use base64::engine::general_purpose::STANDARD;
 use libp2p_identity::Keypair;
 
 use super::Error;
-use super::declare::Keys;
+use super::declare::TableMapping;
 use super::identity::{decode_base64, decode_key};
 use super::section::{
     self, Component, Env, addr_texts, default_addr, parse_addrs, require, set_duration, table,
 };
-use super::value::{Map, Switch, Texts};
+use super::value::{DefaultTrue, Map, StringOrList};
 use crate::access::check_allowed_hosts;
 use crate::go::time::Duration;
 use crate::http::tls;
@@ -123,20 +123,20 @@ impl HttpApi {
         }
     }
 
-    /// Applies the environment variables in `env` and validates the result. `folder` is the configuration directory.
-    pub fn with_env(mut self, env: &Env, folder: &Path) -> Result<Self, Error> {
-        section::apply_env(&mut self, env, folder).map_err(Error::Value)?;
+    /// Applies the environment variables in `env` and validates the result. `config_dir` is the configuration directory.
+    pub fn with_env(mut self, env: &Env, config_dir: &Path) -> Result<Self, Error> {
+        section::apply_env(&mut self, env, config_dir).map_err(Error::Value)?;
         Ok(self)
     }
 
-    /// Returns the path of the access log, if one is configured. `folder` is the configuration directory.
-    pub fn http_log_path(&self, folder: &Path) -> Option<PathBuf> {
-        (!self.http_log_file.is_empty()).then(|| folder.join(&self.http_log_file))
+    /// Returns the path of the access log, if one is configured. `config_dir` is the configuration directory.
+    pub fn http_log_path(&self, config_dir: &Path) -> Option<PathBuf> {
+        (!self.http_log_file.is_empty()).then(|| config_dir.join(&self.http_log_file))
     }
 
     /// Returns the paths of the certificate and the private key, if HTTPS is configured.
-    pub fn tls_paths(&self, folder: &Path) -> Option<(PathBuf, PathBuf)> {
-        tls_paths(folder, &self.ssl_cert_file, &self.ssl_key_file)
+    pub fn tls_paths(&self, config_dir: &Path) -> Option<(PathBuf, PathBuf)> {
+        tls_paths(config_dir, &self.ssl_cert_file, &self.ssl_key_file)
     }
 
     fn check_libp2p(&self) -> Result<(), String> {
@@ -152,25 +152,26 @@ impl HttpApi {
     }
 }
 
-/// Returns the paths of a certificate and its private key below `folder`, if either name is set.
-pub(super) fn tls_paths(folder: &Path, certificate: &str, key: &str) -> Option<(PathBuf, PathBuf)> {
-    (!certificate.is_empty() || !key.is_empty()).then(|| (join(folder, certificate), join(folder, key)))
+/// Returns the paths of a certificate and its private key below `config_dir`, if either name is set.
+pub(super) fn tls_paths(config_dir: &Path, certificate: &str, key: &str) -> Option<(PathBuf, PathBuf)> {
+    (!certificate.is_empty() || !key.is_empty())
+        .then(|| (join(config_dir, certificate), join(config_dir, key)))
 }
 
-/// Joins paths as Go does: an empty `name` gives `folder` without a trailing slash.
-fn join(folder: &Path, name: &str) -> PathBuf {
-    if name.is_empty() { folder.to_owned() } else { folder.join(name) }
+/// Joins paths as Go does: an empty `name` gives `config_dir` without a trailing slash.
+fn join(config_dir: &Path, name: &str) -> PathBuf {
+    if name.is_empty() { config_dir.to_owned() } else { config_dir.join(name) }
 }
 
 /// Checks that a certificate and its private key can be loaded.
 fn check_keys(certificate: &Path, key: &Path) -> Result<(), String> {
     let pair = read_file(certificate).and_then(|certificate| tls::key_pair(&certificate, &read_file(key)?));
-    pair.map(|_| ()).map_err(|reason| tls::Error::Keys(reason).to_string())
+    pair.map(|_| ()).map_err(|reason| tls::Error::TableMapping(reason).to_string())
 }
 
 table! {
     HttpApiTable = "common.jsonConfig" {
-        http_listen_multiaddress: Texts = "HTTPListenMultiaddress",
+        http_listen_multiaddress: StringOrList = "HTTPListenMultiaddress",
         ssl_cert_file: String = "SSLCertFile" omit_empty,
         ssl_key_file: String = "SSLKeyFile" omit_empty,
         read_timeout: String = "ReadTimeout",
@@ -178,7 +179,7 @@ table! {
         write_timeout: String = "WriteTimeout",
         idle_timeout: String = "IdleTimeout",
         max_header_bytes: i64 = "MaxHeaderBytes",
-        libp2p_listen_multiaddress: Texts = "Libp2pListenMultiaddress" omit_empty,
+        libp2p_listen_multiaddress: StringOrList = "Libp2pListenMultiaddress" omit_empty,
         id: String = "ID" omit_empty,
         private_key: String = "PrivateKey" omit_empty hidden,
         basic_auth_credentials: Map<String> = "BasicAuthCredentials" hidden,
@@ -190,19 +191,19 @@ table! {
         cors_exposed_headers: Vec<String> = "CORSExposedHeaders",
         cors_allow_credentials: bool = "CORSAllowCredentials",
         cors_max_age: String = "CORSMaxAge",
-        ui: Switch = "UI" omit_empty,
+        ui: DefaultTrue = "UI" omit_empty,
         require_token: bool = "RequireToken" omit_empty,
         allowed_hosts: Vec<String> = "AllowedHosts" omit_empty,
     }
 }
 
-impl Keys for HttpApi {
+impl TableMapping for HttpApi {
     type Table = HttpApiTable;
 
-    fn to_table(&self, _is_whole: bool) -> HttpApiTable {
+    fn to_table(&self, _include_defaults: bool) -> HttpApiTable {
         let private_key = self.private_key.as_ref().and_then(|key| key.to_protobuf_encoding().ok());
         HttpApiTable {
-            http_listen_multiaddress: Texts(addr_texts(&self.http_listen_multiaddress)),
+            http_listen_multiaddress: StringOrList(addr_texts(&self.http_listen_multiaddress)),
             ssl_cert_file: self.ssl_cert_file.clone(),
             ssl_key_file: self.ssl_key_file.clone(),
             read_timeout: self.read_timeout.to_string(),
@@ -210,7 +211,7 @@ impl Keys for HttpApi {
             write_timeout: self.write_timeout.to_string(),
             idle_timeout: self.idle_timeout.to_string(),
             max_header_bytes: self.max_header_bytes,
-            libp2p_listen_multiaddress: Texts(addr_texts(&self.libp2p_listen_multiaddress)),
+            libp2p_listen_multiaddress: StringOrList(addr_texts(&self.libp2p_listen_multiaddress)),
             id: self.id.map(|id| id.to_base58()).unwrap_or_default(),
             private_key: private_key.map(|bytes| STANDARD.encode(bytes)).unwrap_or_default(),
             basic_auth_credentials: self.basic_auth_credentials.clone(),
@@ -222,23 +223,23 @@ impl Keys for HttpApi {
             cors_exposed_headers: self.cors_exposed_headers.clone(),
             cors_allow_credentials: self.cors_allow_credentials,
             cors_max_age: self.cors_max_age.to_string(),
-            ui: Switch(self.ui),
+            ui: DefaultTrue(self.ui),
             require_token: self.require_token,
             allowed_hosts: self.allowed_hosts.clone(),
         }
     }
 
-    fn take(&mut self, table: HttpApiTable, _path: &str, folder: &Path) -> Result<(), String> {
+    fn apply(&mut self, table: HttpApiTable, _path: &str, config_dir: &Path) -> Result<(), String> {
         let key = self.key;
         if !table.http_listen_multiaddress.0.is_empty() {
-            let doing = format!("error parsing {key}.http_listen_multiaddress");
-            self.http_listen_multiaddress = parse_addrs(&doing, &table.http_listen_multiaddress.0)?;
+            let context = format!("error parsing {key}.http_listen_multiaddress");
+            self.http_listen_multiaddress = parse_addrs(&context, &table.http_listen_multiaddress.0)?;
         }
         if !table.ssl_cert_file.is_empty() || !table.ssl_key_file.is_empty() {
             self.ssl_cert_file = table.ssl_cert_file;
             self.ssl_key_file = table.ssl_key_file;
         }
-        if let Some((certificate, private_key)) = self.tls_paths(folder) {
+        if let Some((certificate, private_key)) = self.tls_paths(config_dir) {
             check_keys(&certificate, &private_key)?;
         }
         self.max_header_bytes = match table.max_header_bytes {
@@ -261,8 +262,8 @@ impl Keys for HttpApi {
             set_duration(&format_args!("{key}.{name}"), text, slot)?;
         }
         if !table.libp2p_listen_multiaddress.0.is_empty() {
-            let doing = format!("error parsing {key}.libp2p_listen_multiaddress");
-            self.libp2p_listen_multiaddress = parse_addrs(&doing, &table.libp2p_listen_multiaddress.0)?;
+            let context = format!("error parsing {key}.libp2p_listen_multiaddress");
+            self.libp2p_listen_multiaddress = parse_addrs(&context, &table.libp2p_listen_multiaddress.0)?;
         }
         if !table.private_key.is_empty() {
             let bytes = decode_base64(&table.private_key)

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::declare::{AddrList, Addrs, At, Bytes, Form, Inner, Kept, Plain, section};
+use super::declare::{AddrList, Addrs, Bytes, Codec, KeyLocation, NonEmpty, Plain, Subsection, section};
 use super::section::{Component, default_addr, require};
 use crate::go::quote::quote_char;
 use crate::go::size::exact_bytes;
@@ -20,7 +20,7 @@ section! {
     Cluster, ClusterTable = "ipfscluster.configJSON" {
         - id = "ID" omit_empty;
         /// Display name of the peer. Default: the machine's host name.
-        pub peername: String = gethostname::gethostname().to_string_lossy().into_owned() => "Peername" Kept;
+        pub peername: String = gethostname::gethostname().to_string_lossy().into_owned() => "Peername" NonEmpty;
         - private_key = "PrivateKey" omit_empty hidden;
         /// Pre-shared key of the cluster's private network. With `None`, the network is unprotected.
         pub secret: Option<[u8; 32]> = None => "Secret" Secret hidden;
@@ -40,27 +40,27 @@ section! {
         /// Whether the peer acts as a libp2p relay for others. Default true, but false if the file omits the key.
         pub enable_relay_hop: bool = true => "EnableRelayHop" Plain;
         /// Thresholds for closing excess libp2p connections.
-        pub connection_manager: ConnectionManager = ConnectionManager::default() => "ConnectionManager" Inner;
+        pub connection_manager: ConnectionManager = ConnectionManager::default() => "ConnectionManager" Subsection;
         /// Limits on the memory and file descriptors that libp2p connections may use.
-        pub resource_manager: ResourceManager = ResourceManager::default() => "ResourceManager" Inner;
+        pub resource_manager: ResourceManager = ResourceManager::default() => "ResourceManager" Subsection;
         /// Gossipsub parameters.
-        pub pubsub: Pubsub = Pubsub::default() => "PubSub" Inner;
+        pub pubsub: Pubsub = Pubsub::default() => "PubSub" Subsection;
         /// Timeout for dialling a peer. Default 3 s. Must be positive.
-        pub dial_peer_timeout: Duration = Duration::from_secs(3) => "DialPeerTimeout" Kept;
+        pub dial_peer_timeout: Duration = Duration::from_secs(3) => "DialPeerTimeout" NonEmpty;
         /// Interval between searches for expired pins. Default 5 min. Must be positive.
-        pub state_sync_interval: Duration = Duration::from_mins(5) => "StateSyncInterval" Kept;
+        pub state_sync_interval: Duration = Duration::from_mins(5) => "StateSyncInterval" NonEmpty;
         /// Interval between attempts to recover failed pins. Default 12 min. Must be positive.
-        pub pin_recover_interval: Duration = Duration::from_mins(12) => "PinRecoverInterval" Kept;
+        pub pin_recover_interval: Duration = Duration::from_mins(12) => "PinRecoverInterval" NonEmpty;
         /// Default minimum number of replicas of a pin. -1, the default, pins on every peer. Must not be 0.
-        pub replication_factor_min: i64 = -1 => "ReplicationFactorMin" Kept;
+        pub replication_factor_min: i64 = -1 => "ReplicationFactorMin" NonEmpty;
         /// Default maximum number of replicas of a pin. -1, the default, pins on every peer. Must not be 0.
-        pub replication_factor_max: i64 = -1 => "ReplicationFactorMax" Kept;
+        pub replication_factor_max: i64 = -1 => "ReplicationFactorMax" NonEmpty;
         /// Interval between ping metrics, each of which is valid for two intervals. Default 15 s. Must be positive.
-        pub monitor_ping_interval: Duration = Duration::from_secs(15) => "MonitorPingInterval" Kept;
+        pub monitor_ping_interval: Duration = Duration::from_secs(15) => "MonitorPingInterval" NonEmpty;
         /// Interval between checks of the peerset for changes. Default 5 s. Must be positive.
-        pub peer_watch_interval: Duration = Duration::from_secs(5) => "PeerWatchInterval" Kept;
+        pub peer_watch_interval: Duration = Duration::from_secs(5) => "PeerWatchInterval" NonEmpty;
         /// Switch for mDNS discovery: zero disables it, and any other duration enables it. Default 10 s.
-        pub mdns_interval: Duration = Duration::from_secs(10) => "MDNSInterval" Kept;
+        pub mdns_interval: Duration = Duration::from_secs(10) => "MDNSInterval" NonEmpty;
         /// Whether pins are allocated only to trusted peers. Default false.
         pub pin_only_on_trusted_peers: bool = false => "PinOnlyOnTrustedPeers" Plain;
         /// Whether pins are allocated only to untrusted peers. Default false.
@@ -68,14 +68,14 @@ section! {
         /// Whether to skip re-allocating the pins of offline peers. Default true, but false if the file omits the key.
         pub disable_repinning: bool = true => "DisableRepinning" Plain;
         /// Settings for re-allocating the pins of offline peers. Omitted from the file if all are at their defaults.
-        pub repair: Repair = Repair::default() => "Repair" Inner unless_default;
+        pub repair: Repair = Repair::default() => "Repair" Subsection unless_default;
         /// Memory budget in bytes shared by uploads, listings and queued pins. Work that does not fit waits. Default 0,
         /// which means no limit. Any other value must be at least 64 MiB.
         pub memory_limit: u64 = 0 => "MemoryLimit" Bytes unless_default;
         /// Whether this peer refuses requests that change the pinset. Default false.
         pub follower_mode: bool = false => "FollowerMode" Plain omit_empty;
         /// Name of the peerstore file in the configuration directory. If empty, the name is `peerstore`.
-        pub peerstore_file: String = String::new() => "PeerstoreFile" Kept omit_empty;
+        pub peerstore_file: String = String::new() => "PeerstoreFile" NonEmpty omit_empty;
         /// Addresses of peers to dial first at startup.
         pub peer_addresses: Vec<Multiaddr> = Vec::new()
             => "PeerAddresses" AddrList("error parsing peer_addresses");
@@ -100,9 +100,9 @@ section! {
     Repair, RepairTable = "ipfscluster.repairConfigJSON" {
         /// How long a peer may be offline before its pins with too few replicas are re-allocated. Its other pins follow
         /// after twice this time. Default 0, which means four times `monitor_ping_interval`.
-        pub grace_period: Duration = Duration::ZERO => "GracePeriod" Kept unless_default;
+        pub grace_period: Duration = Duration::ZERO => "GracePeriod" NonEmpty unless_default;
         /// Maximum number of pins re-allocated per second. Default 100. Must be positive.
-        pub max_pins_per_second: u64 = 100 => "MaxPinsPerSecond" Kept omit_empty;
+        pub max_pins_per_second: u64 = 100 => "MaxPinsPerSecond" NonEmpty omit_empty;
         /// Maximum bytes of content re-allocated per second. Default 0, which means no limit.
         pub max_bytes_per_second: u64 = 0 => "MaxBytesPerSecond" Plain omit_empty;
         /// Whether repair only logs what it would re-allocate. Default false.
@@ -128,9 +128,9 @@ section! {
     /// Gossipsub parameters.
     Pubsub, PubsubTable = "ipfscluster.pubSubConfigJSON" {
         /// How long a message is remembered in order to drop duplicates. Default 30 min. Must be positive.
-        pub seen_messages_ttl: Duration = Duration::from_mins(30) => "SeenMessagesTTL" Kept;
+        pub seen_messages_ttl: Duration = Duration::from_mins(30) => "SeenMessagesTTL" NonEmpty;
         /// Interval between gossipsub heartbeats. Default 10 s. Must be positive.
-        pub heartbeat_interval: Duration = Duration::from_secs(10) => "HeartbeatInterval" Kept;
+        pub heartbeat_interval: Duration = Duration::from_secs(10) => "HeartbeatInterval" NonEmpty;
         /// Multiplier for the mesh degrees (D 6, Dlo 5, Dhi 12, Dscore 4, Dout 2, Dlazy 6). Default 4. Must be
         /// positive.
         pub d_factor: i64 = 4 => "DFactor" Plain;
@@ -154,11 +154,11 @@ impl Cluster {
         Self { listen_multiaddress: Vec::new(), ..Self::default() }
     }
 
-    /// Returns the path of the peerstore file. `folder` is the configuration directory.
-    pub fn peerstore_path(&self, folder: &Path) -> PathBuf {
+    /// Returns the path of the peerstore file. `config_dir` is the configuration directory.
+    pub fn peerstore_path(&self, config_dir: &Path) -> PathBuf {
         let name = if self.peerstore_file.is_empty() { "peerstore" } else { &self.peerstore_file };
         // Go's `filepath.Join` puts even an absolute name below the directory.
-        folder.join(name.trim_start_matches('/'))
+        config_dir.join(name.trim_start_matches('/'))
     }
 }
 
@@ -189,14 +189,19 @@ fn bad_hex(text: &str) -> String {
 /// The codec of the cluster secret: 64 hexadecimal digits, or an empty string for none.
 pub(super) struct Secret;
 
-impl Form<Option<[u8; 32]>> for Secret {
+impl Codec<Option<[u8; 32]>> for Secret {
     type Stored = String;
 
-    fn store(&self, value: &Option<[u8; 32]>, _is_whole: bool) -> String {
+    fn store(&self, value: &Option<[u8; 32]>, _include_defaults: bool) -> String {
         value.map(hex::encode).unwrap_or_default()
     }
 
-    fn take(&self, stored: String, value: &mut Option<[u8; 32]>, _at: At<'_>) -> Result<(), String> {
+    fn apply(
+        &self,
+        stored: String,
+        value: &mut Option<[u8; 32]>,
+        _at: KeyLocation<'_>,
+    ) -> Result<(), String> {
         let secret = parse_secret(&stored);
         *value = secret.map_err(|reason| format!("error loading cluster secret from config: {reason}"))?;
         Ok(())
@@ -235,9 +240,9 @@ impl Component for Cluster {
         ] {
             require(span > Duration::ZERO, &format!("cluster.{name} is invalid"))?;
         }
-        let has_room = self.memory_limit == 0 || self.memory_limit >= MIN_MEMORY_LIMIT;
+        let is_limit_valid = self.memory_limit == 0 || self.memory_limit >= MIN_MEMORY_LIMIT;
         let least = exact_bytes(MIN_MEMORY_LIMIT);
-        require(has_room, &format!("cluster.memory_limit is invalid: it is 0 or at least {least}"))?;
+        require(is_limit_valid, &format!("cluster.memory_limit is invalid: it is 0 or at least {least}"))?;
         require(self.repair.grace_period >= Duration::ZERO, "cluster.repair.grace_period is invalid")?;
         require(
             !(self.pin_only_on_trusted_peers && self.pin_only_on_untrusted_peers),

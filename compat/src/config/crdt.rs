@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::declare::{At, Form, Inner, Kept, Keys, section};
+use super::declare::{Codec, KeyLocation, NonEmpty, Subsection, TableMapping, section};
 use super::section::{Component, require, set_duration, set_number, set_text, table};
 use super::value::Nested;
 use crate::go::time::Duration;
@@ -41,14 +41,14 @@ section! {
     /// Settings that decide when the CRDT history is compacted.
     Compaction, CompactionTable = "crdt.compactionConfigJSON" {
         /// Interval between compaction rounds. Default 30 s. Must be positive.
-        pub check_interval: Duration = Duration::from_secs(30) => "CheckInterval" Kept unless_default;
+        pub check_interval: Duration = Duration::from_secs(30) => "CheckInterval" NonEmpty unless_default;
         /// How long all members must have been Rust peers before compaction starts. Default 5 min. Must not be
         /// negative.
-        pub delay: Duration = Duration::from_mins(5) => "Delay" Kept unless_default;
+        pub delay: Duration = Duration::from_mins(5) => "Delay" NonEmpty unless_default;
         /// Size in bytes below which the history is not compacted. Default 64 MiB.
-        pub min_history_bytes: u64 = 64 << 20 => "MinHistoryBytes" Kept unless_default;
+        pub min_history_bytes: u64 = 64 << 20 => "MinHistoryBytes" NonEmpty unless_default;
         /// The history is compacted only if it exceeds this multiple of the pinset's size. Default 4.
-        pub history_ratio: u64 = 4 => "HistoryRatio" Kept unless_default;
+        pub history_ratio: u64 = 4 => "HistoryRatio" NonEmpty unless_default;
     }
 }
 
@@ -111,20 +111,20 @@ table! {
     }
 }
 
-impl Keys for Crdt {
+impl TableMapping for Crdt {
     type Table = CrdtTable;
 
-    fn to_table(&self, is_whole: bool) -> CrdtTable {
+    fn to_table(&self, include_defaults: bool) -> CrdtTable {
         let trusted_peers = if self.trust_all {
             vec!["*".to_owned()]
         } else {
             self.trusted_peers.iter().map(|peer| peer.to_base58()).collect()
         };
         let unless = |text: String, default: &str| {
-            if text == default && !is_whole { String::new() } else { text }
+            if text == default && !include_defaults { String::new() } else { text }
         };
         let max_queue_size = self.batching.max_queue_size;
-        let is_queue_left_out = max_queue_size == MAX_QUEUE_SIZE && !is_whole;
+        let is_queue_left_out = max_queue_size == MAX_QUEUE_SIZE && !include_defaults;
         CrdtTable {
             cluster_name: self.cluster_name.clone(),
             trusted_peers,
@@ -140,13 +140,17 @@ impl Keys for Crdt {
             ),
             peerset_metric: unless(self.peerset_metric.clone(), PEERSET_METRIC),
             datastore_namespace: unless(self.datastore_namespace.clone(), NAMESPACE),
-            compaction: (is_whole || self.compaction != Compaction::default())
-                .then(|| Nested(self.compaction.to_table(is_whole))),
+            compaction: (include_defaults || self.compaction != Compaction::default())
+                .then(|| Nested(self.compaction.to_table(include_defaults))),
         }
     }
 
-    fn take(&mut self, table: CrdtTable, path: &str, folder: &Path) -> Result<(), String> {
-        Inner.take(table.compaction, &mut self.compaction, At { path, key: "compaction", folder })?;
+    fn apply(&mut self, table: CrdtTable, path: &str, config_dir: &Path) -> Result<(), String> {
+        Subsection.apply(
+            table.compaction,
+            &mut self.compaction,
+            KeyLocation { path, key: "compaction", config_dir },
+        )?;
         set_text(table.cluster_name, &mut self.cluster_name);
         self.trust_all = false;
         self.trusted_peers.clear();

@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::declare::{Kept, KeptAs, Options, section};
+use super::declare::{NonEmpty, NonEmptyNamed, Options, section};
 use super::engines::{Badger3Options, BadgerOptions, LeveldbOptions, PebbleOptions};
 use super::section::{Component, Section, require};
 use crate::go::time::Duration;
@@ -54,16 +54,16 @@ impl Datastore {
         }
     }
 
-    /// Returns the name and data directory of each Go engine. `folder` is the configuration directory.
+    /// Returns the name and data directory of each Go engine. `config_dir` is the configuration directory.
     ///
     /// A directory that contains the configuration or the LMDB database is omitted, because its files need not come
     /// from a Go peer.
-    pub fn reference_folders(&self, folder: &Path) -> Vec<(&'static str, PathBuf)> {
-        let ours = self.lmdb.path(folder);
+    pub fn reference_folders(&self, config_dir: &Path) -> Vec<(&'static str, PathBuf)> {
+        let lmdb_path = self.lmdb.path(config_dir);
         let folders = self.folders().into_iter().filter(|(name, _, _)| *name != "lmdb");
         folders
-            .map(|(name, _, own)| (name, folder.join(own)))
-            .filter(|(_, place)| !folder.starts_with(place) && !ours.starts_with(place))
+            .map(|(name, _, own)| (name, config_dir.join(own)))
+            .filter(|(_, path)| !config_dir.starts_with(path) && !lmdb_path.starts_with(path))
             .collect()
     }
 
@@ -82,25 +82,25 @@ section! {
     /// Configuration of the LMDB database in which ipfs-cluster-rs stores its data.
     Lmdb, LmdbTable = "lmdb.jsonConfig" {
         /// Database directory, relative to the configuration directory. `~/` means the home directory. Default `lmdb`.
-        pub folder: String = "lmdb".to_owned() => "Folder" Kept unless_default;
+        pub folder: String = "lmdb".to_owned() => "Folder" NonEmpty unless_default;
         /// Address space reserved for the database, in bytes. Default 1 TiB. Must be at least 16 MiB.
-        pub map_size_bytes: u64 = 1_099_511_627_776 => "MapSizeBytes" Kept unless_default;
+        pub map_size_bytes: u64 = 1_099_511_627_776 => "MapSizeBytes" NonEmpty unless_default;
     }
 }
 
 impl Lmdb {
-    /// Returns the database directory. `folder` is the configuration directory.
-    pub fn path(&self, folder: &Path) -> PathBuf {
-        place(folder, Path::new(&self.folder))
+    /// Returns the database directory. `config_dir` is the configuration directory.
+    pub fn path(&self, config_dir: &Path) -> PathBuf {
+        resolve_data_path(config_dir, Path::new(&self.folder))
     }
 }
 
-/// Resolves a configured data path against `folder`. A leading `~` expands to the home directory, unless `folder`
+/// Resolves a configured data path against `config_dir`. A leading `~` expands to the home directory, unless `config_dir`
 /// contains an entry named `~`.
-pub(super) fn place(folder: &Path, path: &Path) -> PathBuf {
-    let literal = folder.join(path);
+pub(super) fn resolve_data_path(config_dir: &Path, path: &Path) -> PathBuf {
+    let literal = config_dir.join(path);
     match (path.strip_prefix("~"), std::env::home_dir()) {
-        (Ok(rest), Some(home)) if !folder.join("~").exists() => home.join(rest),
+        (Ok(rest), Some(home)) if !config_dir.join("~").exists() => home.join(rest),
         _ => literal,
     }
 }
@@ -122,10 +122,10 @@ macro_rules! badger {
             $(#[$meta])*
             $name, $table = $go {
                 /// Data directory of the Go implementation, relative to the configuration directory.
-                pub folder: String = $key.to_owned() => "Folder" Kept unless_default;
-                gc_discard_ratio: f64 = 0.2 => "GCDiscardRatio" Kept;
-                gc_interval: Duration = Duration::from_mins(15) => "GCInterval" KeptAs("badger.gc_interval");
-                gc_sleep: Duration = Duration::from_secs(10) => "GCSleep" KeptAs("badger.gc_sleep");
+                pub folder: String = $key.to_owned() => "Folder" NonEmpty unless_default;
+                gc_discard_ratio: f64 = 0.2 => "GCDiscardRatio" NonEmpty;
+                gc_interval: Duration = Duration::from_mins(15) => "GCInterval" NonEmptyNamed("badger.gc_interval");
+                gc_sleep: Duration = Duration::from_secs(10) => "GCSleep" NonEmptyNamed("badger.gc_sleep");
                 badger_options: $options = $options::default() => "BadgerOptions" Options;
             }
         }
@@ -156,7 +156,7 @@ section! {
     /// Configuration of the Go implementation's LevelDB engine.
     Leveldb, LeveldbTable = "leveldb.jsonConfig" {
         /// Data directory of the Go implementation, relative to the configuration directory.
-        pub folder: String = "leveldb".to_owned() => "Folder" Kept unless_default;
+        pub folder: String = "leveldb".to_owned() => "Folder" NonEmpty unless_default;
         leveldb_options: LeveldbOptions = LeveldbOptions::default() => "LevelDBOptions" Options;
     }
 }
@@ -175,7 +175,7 @@ section! {
     /// Configuration of Pebble, the Go implementation's default engine.
     Pebble, PebbleTable = "pebble.jsonConfig" {
         /// Data directory of the Go implementation, relative to the configuration directory.
-        pub folder: String = "pebble".to_owned() => "Folder" Kept unless_default;
+        pub folder: String = "pebble".to_owned() => "Folder" NonEmpty unless_default;
         pebble_options: PebbleOptions = PebbleOptions::default() => "PebbleOptions" Options;
     }
 }

@@ -1,4 +1,4 @@
-//! The `section!` macro, which declares each configuration key once: its type, default, Go field name and [`Form`] (the
+//! The `section!` macro, which declares each configuration key once: its type, default, Go field name and [`Codec`] (the
 //! codec between the typed value and the file).
 //!
 //! ```text
@@ -20,78 +20,78 @@ use std::path::{Path, PathBuf};
 
 use super::authorizations::Authorizations;
 use super::section::{Table, addr_texts, parse_addr, parse_addrs, set_duration};
-use super::value::{Map, Nested, Size, Texts, Value};
+use super::value::{Map, Nested, Size, StringOrList, Value};
 use crate::go::time::Duration;
 use crate::types::Multiaddr;
 
 /// Conversion between a typed section (or a nested part of one) and its table of raw values.
-pub(super) trait Keys {
+pub(super) trait TableMapping {
     /// The section's raw values, as the file and the environment hold them.
     type Table: Table + Default + Clone + fmt::Debug + PartialEq;
 
-    /// Returns the current values as a table. Values that the file omits at their default are empty, unless `is_whole`.
-    fn to_table(&self, is_whole: bool) -> Self::Table;
+    /// Returns the current values as a table. Values that the file omits at their default are empty, unless `include_defaults`.
+    fn to_table(&self, include_defaults: bool) -> Self::Table;
 
-    /// Applies the values of `table` to this section. `path` names the section in errors, and `folder` is the
+    /// Applies the values of `table` to this section. `path` names the section in errors, and `config_dir` is the
     /// configuration directory.
-    fn take(&mut self, table: Self::Table, path: &str, folder: &Path) -> Result<(), String>;
+    fn apply(&mut self, table: Self::Table, path: &str, config_dir: &Path) -> Result<(), String>;
 }
 
 /// The location of a configuration key, for error messages and for resolving relative paths.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct At<'a> {
+pub(super) struct KeyLocation<'a> {
     pub(super) path: &'a str,
     pub(super) key: &'static str,
-    pub(super) folder: &'a Path,
+    pub(super) config_dir: &'a Path,
 }
 
 /// Formats the key's full name, such as `cluster.pubsub.d_factor`.
-impl fmt::Display for At<'_> {
+impl fmt::Display for KeyLocation<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.path, self.key)
     }
 }
 
 /// A codec between a typed configuration value and its representation in the file.
-pub(super) trait Form<T> {
+pub(super) trait Codec<T> {
     /// The value's representation in the file.
     type Stored: Value + Default + Clone + fmt::Debug + PartialEq;
 
-    fn store(&self, value: &T, is_whole: bool) -> Self::Stored;
+    fn store(&self, value: &T, include_defaults: bool) -> Self::Stored;
 
-    fn take(&self, stored: Self::Stored, value: &mut T, at: At<'_>) -> Result<(), String>;
+    fn apply(&self, stored: Self::Stored, value: &mut T, at: KeyLocation<'_>) -> Result<(), String>;
 }
 
 /// A codec that always uses the file's value, so a missing key gives an empty, zero or false value.
 pub(super) struct Plain;
 
 /// A codec that uses the file's value unless it is empty, zero or false, in which case the current value stays.
-pub(super) struct Kept;
+pub(super) struct NonEmpty;
 
-macro_rules! stored_as_they_are {
+macro_rules! identity_codecs {
     ($($type:ty),*) => {
         $(
-            impl Form<$type> for Plain {
+            impl Codec<$type> for Plain {
                 type Stored = $type;
 
-                fn store(&self, value: &$type, _is_whole: bool) -> $type {
+                fn store(&self, value: &$type, _include_defaults: bool) -> $type {
                     value.clone()
                 }
 
-                fn take(&self, stored: $type, value: &mut $type, _at: At<'_>) -> Result<(), String> {
+                fn apply(&self, stored: $type, value: &mut $type, _at: KeyLocation<'_>) -> Result<(), String> {
                     *value = stored;
                     Ok(())
                 }
             }
 
-            impl Form<$type> for Kept {
+            impl Codec<$type> for NonEmpty {
                 type Stored = $type;
 
-                fn store(&self, value: &$type, _is_whole: bool) -> $type {
+                fn store(&self, value: &$type, _include_defaults: bool) -> $type {
                     value.clone()
                 }
 
-                fn take(&self, stored: $type, value: &mut $type, _at: At<'_>) -> Result<(), String> {
+                fn apply(&self, stored: $type, value: &mut $type, _at: KeyLocation<'_>) -> Result<(), String> {
                     if !Value::is_empty(&stored) {
                         *value = stored;
                     }
@@ -102,34 +102,34 @@ macro_rules! stored_as_they_are {
     };
 }
 
-stored_as_they_are!(String, i64, u64, f64, bool, Vec<String>, Authorizations);
+identity_codecs!(String, i64, u64, f64, bool, Vec<String>, Authorizations);
 
-impl Form<BTreeMap<String, String>> for Plain {
+impl Codec<BTreeMap<String, String>> for Plain {
     type Stored = Map<String>;
 
-    fn store(&self, value: &BTreeMap<String, String>, _is_whole: bool) -> Map<String> {
+    fn store(&self, value: &BTreeMap<String, String>, _include_defaults: bool) -> Map<String> {
         Some(value.clone())
     }
 
-    fn take(
+    fn apply(
         &self,
         stored: Map<String>,
         value: &mut BTreeMap<String, String>,
-        _at: At<'_>,
+        _at: KeyLocation<'_>,
     ) -> Result<(), String> {
         *value = stored.unwrap_or_default();
         Ok(())
     }
 }
 
-impl Form<PathBuf> for Kept {
+impl Codec<PathBuf> for NonEmpty {
     type Stored = String;
 
-    fn store(&self, value: &PathBuf, _is_whole: bool) -> String {
+    fn store(&self, value: &PathBuf, _include_defaults: bool) -> String {
         value.to_string_lossy().into_owned()
     }
 
-    fn take(&self, stored: String, value: &mut PathBuf, _at: At<'_>) -> Result<(), String> {
+    fn apply(&self, stored: String, value: &mut PathBuf, _at: KeyLocation<'_>) -> Result<(), String> {
         if !stored.is_empty() {
             *value = stored.into();
         }
@@ -138,40 +138,40 @@ impl Form<PathBuf> for Kept {
 }
 
 /// A codec for durations, which the file holds as strings.
-pub(super) trait Span {
-    fn set(&self, text: &str, value: &mut Duration, at: At<'_>) -> Result<(), String>;
+pub(super) trait DurationCodec {
+    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String>;
 }
 
-impl<S: Span> Form<Duration> for S {
+impl<S: DurationCodec> Codec<Duration> for S {
     type Stored = String;
 
-    fn store(&self, value: &Duration, _is_whole: bool) -> String {
+    fn store(&self, value: &Duration, _include_defaults: bool) -> String {
         value.to_string()
     }
 
-    fn take(&self, stored: String, value: &mut Duration, at: At<'_>) -> Result<(), String> {
+    fn apply(&self, stored: String, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String> {
         self.set(&stored, value, at)
     }
 }
 
-impl Span for Kept {
-    fn set(&self, text: &str, value: &mut Duration, at: At<'_>) -> Result<(), String> {
+impl DurationCodec for NonEmpty {
+    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String> {
         set_duration(&at, text, value)
     }
 }
 
-impl Span for Plain {
-    fn set(&self, text: &str, value: &mut Duration, at: At<'_>) -> Result<(), String> {
+impl DurationCodec for Plain {
+    fn set(&self, text: &str, value: &mut Duration, at: KeyLocation<'_>) -> Result<(), String> {
         *value = Duration::ZERO;
         set_duration(&at, text, value)
     }
 }
 
-/// Like [`Kept`] for durations, but errors use the given key name, to match the Go implementation.
-pub(super) struct KeptAs(pub(super) &'static str);
+/// Like [`NonEmpty`] for durations, but errors use the given key name, to match the Go implementation.
+pub(super) struct NonEmptyNamed(pub(super) &'static str);
 
-impl Span for KeptAs {
-    fn set(&self, text: &str, value: &mut Duration, _at: At<'_>) -> Result<(), String> {
+impl DurationCodec for NonEmptyNamed {
+    fn set(&self, text: &str, value: &mut Duration, _at: KeyLocation<'_>) -> Result<(), String> {
         set_duration(&self.0, text, value)
     }
 }
@@ -179,8 +179,8 @@ impl Span for KeptAs {
 /// A duration codec that, like the Go implementation, turns invalid text into zero, which validation then rejects.
 pub(super) struct OrZero;
 
-impl Span for OrZero {
-    fn set(&self, text: &str, value: &mut Duration, _at: At<'_>) -> Result<(), String> {
+impl DurationCodec for OrZero {
+    fn set(&self, text: &str, value: &mut Duration, _at: KeyLocation<'_>) -> Result<(), String> {
         *value = Duration::parse(text).unwrap_or_default();
         Ok(())
     }
@@ -189,14 +189,14 @@ impl Span for OrZero {
 /// A codec for sizes in bytes, which the file holds with or without a unit.
 pub(super) struct Bytes;
 
-impl Form<u64> for Bytes {
+impl Codec<u64> for Bytes {
     type Stored = Size;
 
-    fn store(&self, value: &u64, _is_whole: bool) -> Size {
+    fn store(&self, value: &u64, _include_defaults: bool) -> Size {
         Size(*value)
     }
 
-    fn take(&self, stored: Size, value: &mut u64, _at: At<'_>) -> Result<(), String> {
+    fn apply(&self, stored: Size, value: &mut u64, _at: KeyLocation<'_>) -> Result<(), String> {
         *value = stored.0;
         Ok(())
     }
@@ -205,14 +205,14 @@ impl Form<u64> for Bytes {
 /// A codec for an integer that replaces zero by the given value.
 pub(super) struct ZeroIs(pub(super) i64);
 
-impl Form<i64> for ZeroIs {
+impl Codec<i64> for ZeroIs {
     type Stored = i64;
 
-    fn store(&self, value: &i64, _is_whole: bool) -> i64 {
+    fn store(&self, value: &i64, _include_defaults: bool) -> i64 {
         *value
     }
 
-    fn take(&self, stored: i64, value: &mut i64, _at: At<'_>) -> Result<(), String> {
+    fn apply(&self, stored: i64, value: &mut i64, _at: KeyLocation<'_>) -> Result<(), String> {
         *value = if stored == 0 { self.0 } else { stored };
         Ok(())
     }
@@ -222,102 +222,117 @@ impl Form<i64> for ZeroIs {
 pub(super) struct Addrs(pub(super) &'static str);
 
 /// Like [`Addrs`], but a missing or empty key keeps the current value.
-pub(super) struct KeptAddrs(pub(super) &'static str);
+pub(super) struct NonEmptyAddrs(pub(super) &'static str);
 
 /// Like [`Addrs`], but even a single address is written as a list.
 pub(super) struct AddrList(pub(super) &'static str);
 
-impl Form<Vec<Multiaddr>> for Addrs {
-    type Stored = Texts;
+impl Codec<Vec<Multiaddr>> for Addrs {
+    type Stored = StringOrList;
 
-    fn store(&self, value: &Vec<Multiaddr>, _is_whole: bool) -> Texts {
-        Texts(addr_texts(value))
+    fn store(&self, value: &Vec<Multiaddr>, _include_defaults: bool) -> StringOrList {
+        StringOrList(addr_texts(value))
     }
 
-    fn take(&self, stored: Texts, value: &mut Vec<Multiaddr>, _at: At<'_>) -> Result<(), String> {
+    fn apply(
+        &self,
+        stored: StringOrList,
+        value: &mut Vec<Multiaddr>,
+        _at: KeyLocation<'_>,
+    ) -> Result<(), String> {
         *value = parse_addrs(self.0, &stored.0)?;
         Ok(())
     }
 }
 
-impl Form<Vec<Multiaddr>> for KeptAddrs {
-    type Stored = Texts;
+impl Codec<Vec<Multiaddr>> for NonEmptyAddrs {
+    type Stored = StringOrList;
 
-    fn store(&self, value: &Vec<Multiaddr>, _is_whole: bool) -> Texts {
-        Texts(addr_texts(value))
+    fn store(&self, value: &Vec<Multiaddr>, _include_defaults: bool) -> StringOrList {
+        StringOrList(addr_texts(value))
     }
 
-    fn take(&self, stored: Texts, value: &mut Vec<Multiaddr>, at: At<'_>) -> Result<(), String> {
-        if stored.0.is_empty() { Ok(()) } else { Addrs(self.0).take(stored, value, at) }
+    fn apply(
+        &self,
+        stored: StringOrList,
+        value: &mut Vec<Multiaddr>,
+        at: KeyLocation<'_>,
+    ) -> Result<(), String> {
+        if stored.0.is_empty() { Ok(()) } else { Addrs(self.0).apply(stored, value, at) }
     }
 }
 
-impl Form<Vec<Multiaddr>> for AddrList {
+impl Codec<Vec<Multiaddr>> for AddrList {
     type Stored = Vec<String>;
 
-    fn store(&self, value: &Vec<Multiaddr>, _is_whole: bool) -> Vec<String> {
+    fn store(&self, value: &Vec<Multiaddr>, _include_defaults: bool) -> Vec<String> {
         addr_texts(value)
     }
 
-    fn take(&self, stored: Vec<String>, value: &mut Vec<Multiaddr>, at: At<'_>) -> Result<(), String> {
-        Addrs(self.0).take(Texts(stored), value, at)
+    fn apply(
+        &self,
+        stored: Vec<String>,
+        value: &mut Vec<Multiaddr>,
+        at: KeyLocation<'_>,
+    ) -> Result<(), String> {
+        Addrs(self.0).apply(StringOrList(stored), value, at)
     }
 }
 
-impl Form<Multiaddr> for Addrs {
+impl Codec<Multiaddr> for Addrs {
     type Stored = String;
 
-    fn store(&self, value: &Multiaddr, _is_whole: bool) -> String {
+    fn store(&self, value: &Multiaddr, _include_defaults: bool) -> String {
         value.to_string()
     }
 
-    fn take(&self, stored: String, value: &mut Multiaddr, _at: At<'_>) -> Result<(), String> {
+    fn apply(&self, stored: String, value: &mut Multiaddr, _at: KeyLocation<'_>) -> Result<(), String> {
         *value = parse_addr(self.0, &stored)?;
         Ok(())
     }
 }
 
-impl Form<Multiaddr> for KeptAddrs {
+impl Codec<Multiaddr> for NonEmptyAddrs {
     type Stored = String;
 
-    fn store(&self, value: &Multiaddr, _is_whole: bool) -> String {
+    fn store(&self, value: &Multiaddr, _include_defaults: bool) -> String {
         value.to_string()
     }
 
-    fn take(&self, stored: String, value: &mut Multiaddr, at: At<'_>) -> Result<(), String> {
-        if stored.is_empty() { Ok(()) } else { Addrs(self.0).take(stored, value, at) }
+    fn apply(&self, stored: String, value: &mut Multiaddr, at: KeyLocation<'_>) -> Result<(), String> {
+        if stored.is_empty() { Ok(()) } else { Addrs(self.0).apply(stored, value, at) }
     }
 }
 
 /// A codec for a nested table of raw options, which is always written back.
 pub(super) struct Options;
 
-impl<T: Table + Default + Clone + fmt::Debug + PartialEq> Form<T> for Options {
+impl<T: Table + Default + Clone + fmt::Debug + PartialEq> Codec<T> for Options {
     type Stored = Nested<T>;
 
-    fn store(&self, value: &T, _is_whole: bool) -> Nested<T> {
+    fn store(&self, value: &T, _include_defaults: bool) -> Nested<T> {
         Nested(value.clone())
     }
 
-    fn take(&self, stored: Nested<T>, value: &mut T, _at: At<'_>) -> Result<(), String> {
+    fn apply(&self, stored: Nested<T>, value: &mut T, _at: KeyLocation<'_>) -> Result<(), String> {
         *value = stored.0;
         Ok(())
     }
 }
 
 /// A codec for a nested section, which keeps its current values if the file omits the whole object.
-pub(super) struct Inner;
+pub(super) struct Subsection;
 
-impl<T: Keys> Form<T> for Inner {
+impl<T: TableMapping> Codec<T> for Subsection {
     type Stored = Option<Nested<T::Table>>;
 
-    fn store(&self, value: &T, is_whole: bool) -> Self::Stored {
-        Some(Nested(value.to_table(is_whole)))
+    fn store(&self, value: &T, include_defaults: bool) -> Self::Stored {
+        Some(Nested(value.to_table(include_defaults)))
     }
 
-    fn take(&self, stored: Self::Stored, value: &mut T, at: At<'_>) -> Result<(), String> {
+    fn apply(&self, stored: Self::Stored, value: &mut T, at: KeyLocation<'_>) -> Result<(), String> {
         match stored {
-            Some(Nested(table)) => value.take(table, &at.to_string(), at.folder),
+            Some(Nested(table)) => value.apply(table, &at.to_string(), at.config_dir),
             None => Ok(()),
         }
     }
@@ -348,37 +363,37 @@ macro_rules! section {
             $table = $go_type {
                 $(
                     $($old: String = $old_go $($old_flag)*,)*
-                    $key: <$form as $crate::config::declare::Form<$type>>::Stored = $go $($flag)*,
+                    $key: <$form as $crate::config::declare::Codec<$type>>::Stored = $go $($flag)*,
                 )*
             }
         }
 
-        impl $crate::config::declare::Keys for $name {
+        impl $crate::config::declare::TableMapping for $name {
             type Table = $table;
 
             #[allow(clippy::needless_update, reason = "some sections have keys without effect")]
-            fn to_table(&self, is_whole: bool) -> $table {
-                use $crate::config::declare::Form;
+            fn to_table(&self, include_defaults: bool) -> $table {
+                use $crate::config::declare::Codec;
                 use $crate::config::section::Key;
                 $table {
                     $($key: {
                         const KEY: Key = Key::new("", "")$(.$flag())*;
                         let default = || -> $type { $default };
-                        if KEY.unless_default && !is_whole && self.$key == default() {
+                        if KEY.unless_default && !include_defaults && self.$key == default() {
                             Default::default()
                         } else {
-                            Form::<$type>::store(&$form$(($argument))?, &self.$key, is_whole)
+                            Codec::<$type>::store(&$form$(($argument))?, &self.$key, include_defaults)
                         }
                     },)*
                     ..$table::default()
                 }
             }
 
-            fn take(&mut self, table: $table, path: &str, folder: &std::path::Path) -> Result<(), String> {
-                use $crate::config::declare::{At, Form};
+            fn apply(&mut self, table: $table, path: &str, config_dir: &std::path::Path) -> Result<(), String> {
+                use $crate::config::declare::{KeyLocation, Codec};
                 $(
-                    let at = At { path, key: stringify!($key), folder };
-                    Form::<$type>::take(&$form$(($argument))?, table.$key, &mut self.$key, at)?;
+                    let at = KeyLocation { path, key: stringify!($key), config_dir };
+                    Codec::<$type>::apply(&$form$(($argument))?, table.$key, &mut self.$key, at)?;
                 )*
                 Ok(())
             }

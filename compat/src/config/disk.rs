@@ -12,20 +12,20 @@ pub fn read_text(path: &Path) -> Result<String, String> {
 }
 
 /// Creates a directory and its missing parents with mode 0700. The error names the directory that could not be created.
-pub fn make_folder(folder: &Path) -> Result<(), String> {
+pub fn make_folder(config_dir: &Path) -> Result<(), String> {
     use std::os::unix::fs::DirBuilderExt as _;
-    match std::fs::metadata(folder) {
+    match std::fs::metadata(config_dir) {
         Ok(found) if found.is_dir() => return Ok(()),
-        Ok(_) => return Err(format!("mkdir {}: a file is in the way", folder.display())),
+        Ok(_) => return Err(format!("mkdir {}: a file is in the way", config_dir.display())),
         Err(_) => {}
     }
-    if let Some(parent) = folder.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+    if let Some(parent) = config_dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         make_folder(parent)?;
     }
-    match std::fs::DirBuilder::new().mode(0o700).create(folder) {
+    match std::fs::DirBuilder::new().mode(0o700).create(config_dir) {
         // Another process has created the directory in the meantime.
-        Err(reason) if reason.kind() == ErrorKind::AlreadyExists && folder.is_dir() => Ok(()),
-        made => made.map_err(|reason| go_error("mkdir", folder, &reason)),
+        Err(reason) if reason.kind() == ErrorKind::AlreadyExists && config_dir.is_dir() => Ok(()),
+        made => made.map_err(|reason| go_error("mkdir", config_dir, &reason)),
     }
 }
 
@@ -37,18 +37,18 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
     use std::io::Write as _;
     use std::os::unix::fs::OpenOptionsExt as _;
     let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let mut beside = target.clone().into_os_string();
-    beside.push(".new");
+    let mut temp_path = target.clone().into_os_string();
+    temp_path.push(".new");
     let write = |path: &Path| {
         let mut options = std::fs::OpenOptions::new();
         let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(path)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()
     };
-    let replaced = write(Path::new(&beside)).and_then(|()| std::fs::rename(&beside, &target));
+    let replaced = write(Path::new(&temp_path)).and_then(|()| std::fs::rename(&temp_path, &target));
     let Err(reason) = replaced else { return Ok(()) };
     // Removing the temporary file is best effort, because it may never have been created.
-    let _ = std::fs::remove_file(&beside);
+    let _ = std::fs::remove_file(&temp_path);
     let written = match reason.kind() {
         // On a full disk, overwriting in place would destroy the old content.
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Err(reason),

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::datastore::place;
-use super::declare::{AddrList, Addrs, At, Form, Kept, Keys as _, Plain, section};
+use super::datastore::resolve_data_path;
+use super::declare::{AddrList, Addrs, Codec, KeyLocation, NonEmpty, Plain, TableMapping as _, section};
 use super::gateways::{self, Gateways, PublicGateway, PublicGateways};
 use super::provide::ProvideStrategy;
 use super::section::{Component, default_addr, require};
@@ -30,9 +30,9 @@ section! {
     /// Configuration of the embedded IPFS node.
     Embedded, EmbeddedTable = "embedded.jsonConfig" {
         /// The IPFS node's data directory, relative to the configuration directory. Default `ipfs`.
-        pub folder: PathBuf = PathBuf::from("ipfs") => "Folder" Kept;
+        pub folder: PathBuf = PathBuf::from("ipfs") => "Folder" NonEmpty;
         /// Maximum total size of stored blocks, in bytes. Default 10 GB.
-        pub storage_max_bytes: u64 = 10_000_000_000 => "StorageMaxBytes" Kept;
+        pub storage_max_bytes: u64 = 10_000_000_000 => "StorageMaxBytes" NonEmpty;
         /// Listen addresses for connections from other IPFS nodes. Default port 4001, over TCP and QUIC.
         pub swarm_listen_multiaddress: Vec<Multiaddr> = SWARM.map(default_addr).to_vec()
             => "SwarmListenMultiaddress" Addrs("error parsing embedded.swarm_listen_multiaddress");
@@ -64,9 +64,9 @@ section! {
 }
 
 impl Embedded {
-    /// Returns the IPFS node's data directory. `folder` is the configuration directory.
-    pub fn path(&self, folder: &Path) -> PathBuf {
-        place(folder, &self.folder)
+    /// Returns the IPFS node's data directory. `config_dir` is the configuration directory.
+    pub fn path(&self, config_dir: &Path) -> PathBuf {
+        resolve_data_path(config_dir, &self.folder)
     }
 
     /// Returns the effective gateway settings per host name. `localhost` is a subdomain gateway unless configured
@@ -79,14 +79,14 @@ impl Embedded {
 /// The codec of `provide_strategy`: words joined by `+`.
 pub(super) struct Strategy;
 
-impl Form<ProvideStrategy> for Strategy {
+impl Codec<ProvideStrategy> for Strategy {
     type Stored = String;
 
-    fn store(&self, value: &ProvideStrategy, _is_whole: bool) -> String {
+    fn store(&self, value: &ProvideStrategy, _include_defaults: bool) -> String {
         value.to_string()
     }
 
-    fn take(&self, stored: String, value: &mut ProvideStrategy, at: At<'_>) -> Result<(), String> {
+    fn apply(&self, stored: String, value: &mut ProvideStrategy, at: KeyLocation<'_>) -> Result<(), String> {
         *value = stored.parse::<ProvideStrategy>().map_err(|cause| format!("{at}: {cause}"))?;
         Ok(())
     }
@@ -95,14 +95,19 @@ impl Form<ProvideStrategy> for Strategy {
 /// The codec of `public_gateways`: a JSON object keyed by host name.
 pub(super) struct Hosts;
 
-impl Form<PublicGateways> for Hosts {
+impl Codec<PublicGateways> for Hosts {
     type Stored = Gateways;
 
-    fn store(&self, value: &PublicGateways, _is_whole: bool) -> Gateways {
+    fn store(&self, value: &PublicGateways, _include_defaults: bool) -> Gateways {
         Gateways(value.clone())
     }
 
-    fn take(&self, stored: Gateways, value: &mut PublicGateways, _at: At<'_>) -> Result<(), String> {
+    fn apply(
+        &self,
+        stored: Gateways,
+        value: &mut PublicGateways,
+        _at: KeyLocation<'_>,
+    ) -> Result<(), String> {
         *value = stored.0;
         Ok(())
     }
@@ -140,17 +145,17 @@ mod tests {
     use super::*;
 
     fn parse(section: &str, env: &[(&str, &str)]) -> Result<Embedded, String> {
-        let folder = Path::new("/x");
-        let text = Config::defaults(Consensus::Crdt, Engine::Lmdb, folder).to_json();
+        let config_dir = Path::new("/x");
+        let text = Config::defaults(Consensus::Crdt, Engine::Lmdb, config_dir).to_json();
         let text = text.replacen("\"ipfshttp\": {", &format!("\"embedded\": {section}, \"ipfshttp\": {{"), 1);
         let env: Env = env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        let config = Config::parse(&text, folder, &env).map_err(|error| error.to_string())?;
+        let config = Config::parse(&text, config_dir, &env).map_err(|error| error.to_string())?;
         assert!(config.embedded.present);
         Ok(config.embedded.value)
     }
 
     #[test]
-    fn every_key_has_a_default_and_an_empty_list_is_none() {
+    fn missing_keys_get_defaults_and_empty_lists_stay_empty() {
         assert_eq!(parse("{}", &[]).unwrap(), Embedded::default());
         assert_eq!(Embedded::default().bootstrap.len(), BOOTSTRAP.len());
         assert!(!Embedded::default().bootstrap.iter().any(Multiaddr::is_empty));
@@ -161,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_put_over_the_file() {
+    fn env_overrides_embedded_section() {
         let own = parse(
             "{}",
             &[
@@ -177,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn an_api_that_others_can_reach_needs_a_token() {
+    fn remotely_reachable_rpc_requires_token() {
         let refused = parse(r#"{"api_listen_multiaddress": "/ip4/0.0.0.0/tcp/5001"}"#, &[]).unwrap_err();
         assert!(refused.contains("it needs embedded.api_token"), "{refused}");
         let open = r#"{"api_listen_multiaddress": "/ip4/0.0.0.0/tcp/5001", "api_token": "x"}"#;
@@ -191,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn gateways_and_domains_are_read_under_our_keys_and_under_kubos() {
+    fn gateway_settings_accept_snake_case_and_kubo_keys() {
         assert!(Embedded::default().known_gateways()["localhost"].use_subdomains);
         let section = r#"{"no_fetch": true, "dnslinks": {"docs.example.org": "/ipfs/bafkqaaa/x"}, "public_gateways": {
             "example.com": {"use_subdomains": true, "paths": ["/ipfs"]},
@@ -232,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn init_writes_it_only_when_asked() {
+    fn embedded_section_is_written_only_if_present() {
         let mut config = Config::defaults(Consensus::Crdt, Engine::Lmdb, Path::new("/x"));
         assert!(!config.to_json().contains("\"embedded\""));
         config.embedded.present = true;

@@ -210,9 +210,9 @@ impl Value for Option<Vec<f64>> {
             }
             Kind::Null => *self = None,
             other => {
-                let word = other.word();
+                let go_type_name = other.go_type_name();
                 return Err(format!(
-                    "json: cannot unmarshal {word} into Go struct field {path} of type []float64"
+                    "json: cannot unmarshal {go_type_name} into Go struct field {path} of type []float64"
                 ));
             }
         }
@@ -263,9 +263,9 @@ impl Value for Vec<Nested<LevelOptions>> {
             }
             Kind::Null => {}
             other => {
-                let word = other.word();
+                let go_type_name = other.go_type_name();
                 return Err(format!(
-                    "json: cannot unmarshal {word} into Go struct field {path} of type []pebble.levelOptions"
+                    "json: cannot unmarshal {go_type_name} into Go struct field {path} of type []pebble.levelOptions"
                 ));
             }
         }

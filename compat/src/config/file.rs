@@ -37,7 +37,7 @@ impl<'a> Document<'a> {
             other => {
                 return Err(format!(
                     "json: cannot unmarshal {} into Go value of type config.jsonConfig",
-                    other.word()
+                    other.go_type_name()
                 ));
             }
         };
@@ -90,7 +90,7 @@ pub(super) fn flat_key(json: &Json<'_>) -> Option<&'static str> {
 fn mismatch(kind: &Kind<'_>, section: &str, go_type: &str) -> String {
     format!(
         "json: cannot unmarshal {} into Go struct field jsonConfig.{section} of type {go_type}",
-        kind.word()
+        kind.go_type_name()
     )
 }
 

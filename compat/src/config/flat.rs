@@ -9,7 +9,7 @@ use super::file::flat_key;
 use super::informer::DiskMetric;
 use super::json::{Json, Kind};
 use super::section::{read_table, table};
-use super::value::Texts;
+use super::value::StringOrList;
 use super::{Config, Consensus, Engine, Error, Identity, parse_json, parse_secret};
 use crate::go::time::Duration;
 use crate::types::{Multiaddr, multiaddr_peer, parse_multiaddr};
@@ -35,8 +35,8 @@ table! {
         id: String = "ID",
         private_key: String = "PrivateKey",
         cluster_secret: String = "ClusterSecret",
-        cluster_peers: Texts = "ClusterPeers",
-        bootstrap: Texts = "Bootstrap",
+        cluster_peers: StringOrList = "ClusterPeers",
+        bootstrap: StringOrList = "Bootstrap",
         leave_on_shutdown: bool = "LeaveOnShutdown",
         cluster_multiaddress: String = "ClusterListenMultiaddress",
         api_listen_multiaddress: String = "APIListenMultiaddress",
@@ -77,16 +77,16 @@ fn has_cluster(json: &Json<'_>) -> bool {
     entries.iter().any(|(name, _)| name.eq_ignore_ascii_case("cluster"))
 }
 
-/// Converts a flat 0.0.x file to a configuration for `consensus` and `engine` in `folder`. Errors name the invalid key.
+/// Converts a flat 0.0.x file to a configuration for `consensus` and `engine` in `config_dir`. Errors name the invalid key.
 pub fn convert(
     text: &str,
     (consensus, engine): (Consensus, Engine),
-    folder: &Path,
+    config_dir: &Path,
 ) -> Result<Converted, Error> {
     let json = parse_json(text, None)?;
     let mut table = FlatTable::default();
     read_table(&mut table, &json, "").map_err(Error::Json)?;
-    let mut config = Config::defaults(consensus, engine, folder);
+    let mut config = Config::defaults(consensus, engine, config_dir);
     let cluster = &mut config.cluster;
     cluster.secret = parse_secret(&table.cluster_secret).map_err(at("cluster_secret"))?;
     cluster.leave_on_shutdown = table.leave_on_shutdown;
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flat_file_is_carried_over() {
+    fn flat_file_is_converted() {
         assert!(is_flat(FLAT) && !is_flat("{}") && !is_flat("{\"cluster\":{}}") && !is_flat("nonsense"));
         let Converted { mut config, identity, peers, dropped } = converted(FLAT, Consensus::Raft).unwrap();
         config.validate().unwrap();
@@ -231,12 +231,12 @@ mod tests {
             assert!(text.contains(part), "{part} is not in {text}");
         }
         assert_eq!(identity.unwrap().id.to_base58(), "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt");
-        assert_eq!(peers.len(), 1, "the peer itself is none of the others");
+        assert_eq!(peers.len(), 1, "the peer's own address is left out");
         assert_eq!(dropped, ["consensus_data_folder"]);
     }
 
     #[test]
-    fn values_that_cannot_be_carried_over_are_named() {
+    fn conversion_errors_name_the_key() {
         for (key, value, expected) in [
             ("cluster_multiaddress", "\"x\"", "cluster_multiaddress: failed to parse multiaddr \"x\""),
             ("cluster_secret", "\"ab\"", "cluster_secret: input secret is 1 bytes"),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flat_file_is_not_loaded() {
+    fn loading_rejects_flat_file() {
         let error = Config::parse(FLAT, Path::new("/nowhere"), &Env::default()).unwrap_err().to_string();
         assert!(error.contains("\"cluster_peers\" belongs to the flat layout"), "{error}");
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::declare::{At, Form, Kept, OrZero, Plain, section};
+use super::declare::{Codec, KeyLocation, NonEmpty, OrZero, Plain, section};
 use super::section::{Component, require};
 use crate::go::time::Duration;
 
@@ -41,14 +41,14 @@ impl DiskMetric {
 /// The codec of `metric_type`, which the file holds as the metric's name.
 pub(super) struct Name;
 
-impl Form<DiskMetric> for Name {
+impl Codec<DiskMetric> for Name {
     type Stored = String;
 
-    fn store(&self, value: &DiskMetric, _is_whole: bool) -> String {
+    fn store(&self, value: &DiskMetric, _include_defaults: bool) -> String {
         value.name().to_owned()
     }
 
-    fn take(&self, stored: String, value: &mut DiskMetric, _at: At<'_>) -> Result<(), String> {
+    fn apply(&self, stored: String, value: &mut DiskMetric, _at: KeyLocation<'_>) -> Result<(), String> {
         *value = match stored.as_str() {
             "freespace" => DiskMetric::Freespace,
             "reposize" => DiskMetric::Reposize,
@@ -62,7 +62,7 @@ section! {
     /// Configuration of the tags informer, which publishes this peer's tags as metrics.
     Tags, TagsTable = "tags.jsonConfig" {
         /// Time to live of the tag metrics. Default 30 s. Must be positive.
-        pub metric_ttl: Duration = METRIC_TTL => "MetricTTL" Kept;
+        pub metric_ttl: Duration = METRIC_TTL => "MetricTTL" NonEmpty;
         /// Tags, each published as the metric `tag:<name>`. Default `group`: `default`, but empty if the section omits
         /// the key.
         pub tags: BTreeMap<String, String> = BTreeMap::from([("group".to_owned(), "default".to_owned())])

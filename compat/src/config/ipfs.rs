@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::Error;
-use super::declare::{Addrs, At, Form, Kept, Plain, section};
+use super::declare::{Addrs, Codec, KeyLocation, NonEmpty, Plain, section};
 use super::section::{self, Component, Env, default_addr, require};
 use crate::go::time::Duration;
 use crate::types::Multiaddr;
@@ -19,15 +19,15 @@ section! {
         pub node_multiaddress: Multiaddr = default_addr("/ip4/127.0.0.1/tcp/5001")
             => "NodeMultiaddress" Addrs("error parsing ipfs_node_multiaddress");
         /// Delay before the peer connects its IPFS daemon to those of the other peers. Default 30 s.
-        pub connect_swarms_delay: Duration = Duration::from_secs(30) => "ConnectSwarmsDelay" Kept;
+        pub connect_swarms_delay: Duration = Duration::from_secs(30) => "ConnectSwarmsDelay" NonEmpty;
         /// Timeout for requests to the IPFS daemon that have no timeout of their own. Default 5 min.
-        pub ipfs_request_timeout: Duration = Duration::from_mins(5) => "IPFSRequestTimeout" Kept;
+        pub ipfs_request_timeout: Duration = Duration::from_mins(5) => "IPFSRequestTimeout" NonEmpty;
         /// How long a pin may make no progress before it fails. Default 2 min.
-        pub pin_timeout: Duration = Duration::from_mins(2) => "PinTimeout" Kept;
+        pub pin_timeout: Duration = Duration::from_mins(2) => "PinTimeout" NonEmpty;
         /// Timeout for an unpin request. Default 3 h.
-        pub unpin_timeout: Duration = Duration::from_hours(3) => "UnpinTimeout" Kept;
+        pub unpin_timeout: Duration = Duration::from_hours(3) => "UnpinTimeout" NonEmpty;
         /// Timeout for the IPFS daemon's garbage collection. Default 24 h.
-        pub repogc_timeout: Duration = Duration::from_hours(24) => "RepoGCTimeout" Kept;
+        pub repogc_timeout: Duration = Duration::from_hours(24) => "RepoGCTimeout" NonEmpty;
         /// Number of pins and added blocks after which metrics are published early. Default 0, which disables this.
         pub informer_trigger_interval: i64 = 0 => "InformerTriggerInterval" Plain;
         /// Whether the client refuses to unpin content on the IPFS daemon. Default false.
@@ -36,7 +36,7 @@ section! {
         pub api_auth: ApiAuth = ApiAuth::default() => "APIAuth" Secret omit_empty hidden;
         /// File that holds the `api_auth` secret, to keep it out of `service.json`. Read when the client starts.
         /// Default none.
-        pub api_auth_file: PathBuf = PathBuf::new() => "APIAuthFile" BelowFolder omit_empty;
+        pub api_auth_file: PathBuf = PathBuf::new() => "APIAuthFile" RelativePath omit_empty;
     }
 }
 
@@ -76,31 +76,31 @@ impl fmt::Debug for ApiAuth {
 /// The codec of `api_auth`, which keeps the secret exactly as written.
 pub(super) struct Secret;
 
-impl Form<ApiAuth> for Secret {
+impl Codec<ApiAuth> for Secret {
     type Stored = String;
 
-    fn store(&self, value: &ApiAuth, _is_whole: bool) -> String {
+    fn store(&self, value: &ApiAuth, _include_defaults: bool) -> String {
         value.0.clone()
     }
 
-    fn take(&self, stored: String, value: &mut ApiAuth, _at: At<'_>) -> Result<(), String> {
+    fn apply(&self, stored: String, value: &mut ApiAuth, _at: KeyLocation<'_>) -> Result<(), String> {
         *value = ApiAuth(stored);
         Ok(())
     }
 }
 
 /// A codec for a file path that resolves it against the configuration directory.
-pub(super) struct BelowFolder;
+pub(super) struct RelativePath;
 
-impl Form<PathBuf> for BelowFolder {
+impl Codec<PathBuf> for RelativePath {
     type Stored = String;
 
-    fn store(&self, value: &PathBuf, _is_whole: bool) -> String {
+    fn store(&self, value: &PathBuf, _include_defaults: bool) -> String {
         value.to_string_lossy().into_owned()
     }
 
-    fn take(&self, stored: String, value: &mut PathBuf, at: At<'_>) -> Result<(), String> {
-        *value = if stored.is_empty() { PathBuf::new() } else { at.folder.join(stored) };
+    fn apply(&self, stored: String, value: &mut PathBuf, at: KeyLocation<'_>) -> Result<(), String> {
+        *value = if stored.is_empty() { PathBuf::new() } else { at.config_dir.join(stored) };
         Ok(())
     }
 }
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_sent_as_kubos_client_sends_it_and_not_shown() {
+    fn api_auth_header_matches_kubo_and_is_hidden_in_debug() {
         for (text, expected) in [
             ("", None),
             ("token\n", Some("Bearer token")),

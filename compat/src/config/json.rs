@@ -69,13 +69,13 @@ impl Writer {
     }
 
     /// Writes a parsed value with new indentation. Numbers keep their exact spelling.
-    pub(super) fn kept(&mut self, json: &Json<'_>) {
+    pub(super) fn reindent(&mut self, json: &Json<'_>) {
         match &json.kind {
             Kind::Array(items) => {
                 self.open('[');
                 for item in items {
                     self.item();
-                    self.kept(item);
+                    self.reindent(item);
                 }
                 self.close(']');
             }
@@ -83,7 +83,7 @@ impl Writer {
                 self.open('{');
                 for (key, value) in entries {
                     self.key(key);
-                    self.kept(value);
+                    self.reindent(value);
                 }
                 self.close('}');
             }

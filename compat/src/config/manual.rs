@@ -14,14 +14,14 @@ use super::value::Value;
 use super::{Config, section};
 
 /// The header rows of the two kinds of tables: for keys that have an effect, and for keys that have none.
-const HEADS: [&str; 2] = ["| key | default | variable | meaning |", "| key | default | variable |"];
+const TABLE_HEADERS: [&str; 2] = ["| key | default | variable | meaning |", "| key | default | variable |"];
 
 /// Maximum length of a default that the manual shows. Pebble's `levels` exceeds it.
 const MAX_DEFAULT: usize = 200;
 
 /// One row of a table in the configuration manual.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Listed {
+pub(super) struct ManualRow {
     /// The key's path within its component, such as `batching.max_batch_size`.
     name: String,
     /// The default as written in the file, without quotes. Empty if there is none.
@@ -30,20 +30,20 @@ pub(super) struct Listed {
 }
 
 /// Returns a component's keys with their current values, in file order.
-pub(super) fn list<C: Component>(component: &C) -> Vec<Listed> {
+pub(super) fn list<C: Component>(component: &C) -> Vec<ManualRow> {
     let mut keys = Vec::new();
     list_table(component.to_table(true).keys(), "", &component.env_prefix(), &mut keys);
     keys
 }
 
-fn list_table(table: Vec<(Key, &mut dyn Value)>, above: &str, prefix: &str, keys: &mut Vec<Listed>) {
+fn list_table(table: Vec<(Key, &mut dyn Value)>, above: &str, prefix: &str, keys: &mut Vec<ManualRow>) {
     for (key, value) in table {
         let name = format!("{above}{}", key.name);
         let variable = format!("{prefix}_{}", key.go.to_ascii_uppercase());
         let default = shown(value);
         let inner = value.inner();
         if inner.is_empty() {
-            keys.push(Listed { name, default, variable });
+            keys.push(ManualRow { name, default, variable });
         } else {
             list_table(inner, &format!("{name}."), &variable, keys);
         }
@@ -67,33 +67,36 @@ fn shown(value: &mut dyn Value) -> String {
 }
 
 /// Returns the documented defaults of the keys whose effective value is computed at run time.
-fn unwritten(config: &Config) -> BTreeMap<&'static str, String> {
-    let folder = Path::new("");
+fn computed_defaults(config: &Config) -> BTreeMap<&'static str, String> {
+    let config_dir = Path::new("");
     BTreeMap::from([
         ("cluster.peername", "the machine's name".to_owned()),
-        ("cluster.peerstore_file", config.cluster.peerstore_path(folder).display().to_string()),
-        ("consensus.raft.data_folder", config.raft.data_path(folder).display().to_string()),
+        ("cluster.peerstore_file", config.cluster.peerstore_path(config_dir).display().to_string()),
+        ("consensus.raft.data_folder", config.raft.data_path(config_dir).display().to_string()),
     ])
 }
 
 /// Returns the keys of every component, indexed by the component's path in the file.
-fn components() -> BTreeMap<String, Vec<Listed>> {
+fn components() -> BTreeMap<String, Vec<ManualRow>> {
     let mut config = Config::absent(Path::new(""));
-    let unwritten = unwritten(&config);
+    let computed_defaults = computed_defaults(&config);
     let mut found = BTreeMap::from([("cluster".to_owned(), list(&config.cluster))]);
     found.extend(
-        config.parts().iter().map(|(at, part)| (format!("{}.{}", SECTIONS[*at], part.key()), part.listed())),
+        config
+            .components_mut()
+            .iter()
+            .map(|(at, part)| (format!("{}.{}", SECTIONS[*at], part.key()), part.manual_rows())),
     );
-    let mut n_unwritten = 0;
+    let mut n_computed = 0;
     for (component, keys) in &mut found {
         for key in keys {
-            if let Some(default) = unwritten.get(format!("{component}.{}", key.name).as_str()) {
+            if let Some(default) = computed_defaults.get(format!("{component}.{}", key.name).as_str()) {
                 key.default.clone_from(default);
-                n_unwritten += 1;
+                n_computed += 1;
             }
         }
     }
-    assert_eq!(n_unwritten, unwritten.len(), "a default is given for a key that there is not");
+    assert_eq!(n_computed, computed_defaults.len(), "a default is given for an unknown key");
     found
 }
 
@@ -108,8 +111,8 @@ fn rewritten(page: &str) -> (String, Vec<String>) {
         if line.starts_with('#') {
             component = line.split('`').nth(1);
         }
-        let Some(head) = HEADS.iter().position(|head| *head == line) else { continue };
-        let name = component.take().expect("a heading that names the component stands before each table");
+        let Some(head) = TABLE_HEADERS.iter().position(|head| *head == line) else { continue };
+        let name = component.take().expect("a heading that names the component must precede each table");
         let keys = components.remove(name).unwrap_or_else(|| panic!("{name} is no component"));
         let mut meanings = BTreeMap::new();
         while let Some(row) = rest.next_if(|row| row.starts_with('|')) {
@@ -117,7 +120,7 @@ fn rewritten(page: &str) -> (String, Vec<String>) {
             meanings.insert(cells[0].trim_matches('`'), cells.get(3).copied().unwrap_or_default());
         }
         lines.push("| --- ".repeat(head_cells(head)) + "|");
-        for Listed { name: key, default, variable } in keys {
+        for ManualRow { name: key, default, variable } in keys {
             let default = match default.as_str() {
                 "" => "none".to_owned(),
                 long if long.len() > MAX_DEFAULT => "as `init` writes them".to_owned(),
@@ -140,11 +143,11 @@ fn rewritten(page: &str) -> (String, Vec<String>) {
 }
 
 fn head_cells(head: usize) -> usize {
-    HEADS[head].matches(" |").count()
+    TABLE_HEADERS[head].matches(" |").count()
 }
 
 #[test]
-fn the_manual_lists_every_key_with_its_default_and_its_variable() {
+fn manual_lists_every_key_with_default_and_env_variable() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/configuration.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let (expected, missing) = rewritten(&page);
@@ -157,16 +160,18 @@ fn the_manual_lists_every_key_with_its_default_and_its_variable() {
 }
 
 #[test]
-fn a_variable_with_the_default_that_is_listed_changes_nothing() {
+fn setting_env_to_documented_default_changes_nothing() {
     let mut config = Config::absent(Path::new(""));
     let expected = config.to_display_json();
-    let unwritten = unwritten(&config);
+    let computed_defaults = computed_defaults(&config);
     let mut n_keys = 0;
     for (component, keys) in components() {
-        for Listed { name, default, variable } in keys {
+        for ManualRow { name, default, variable } in keys {
             let path = format!("{component}.{name}");
             // Defaults that are JSON objects or arrays are skipped, because environment variables use another syntax.
-            if default.is_empty() || default.starts_with(['{', '[']) || unwritten.contains_key(path.as_str())
+            if default.is_empty()
+                || default.starts_with(['{', '['])
+                || computed_defaults.contains_key(path.as_str())
             {
                 continue;
             }

@@ -41,7 +41,7 @@ mod proxy;
 mod raft;
 mod section;
 mod source;
-mod template;
+mod source_cache;
 mod tracker;
 mod unknown;
 mod value;
@@ -60,27 +60,26 @@ pub use self::authorizations::Authorizations;
 pub use self::cluster::{Cluster, ConnectionManager, Pubsub, Repair, ResourceManager, parse_secret};
 pub use self::crdt::{Batching, Compaction, Crdt};
 pub use self::datastore::{Badger, Badger3, Datastore, Leveldb, Lmdb, Pebble};
+use self::declare::TableMapping as _;
 pub use self::disk::{make_folder, read_text, write_private};
 pub use self::embedded::Embedded;
+use self::file::{Document, SECTIONS};
 pub use self::gateways::{PublicGateway, PublicGateways};
 pub use self::identity::Identity;
 pub use self::informer::{Disk, DiskMetric, PinQueue, Tags};
 pub use self::ipfs::{ApiAuth, IpfsHttp};
+use self::json::{Json, Writer};
 pub use self::monitor::Pubsubmon;
 pub use self::observe::{Metrics, Tracing};
 pub use self::provide::ProvideStrategy;
 pub use self::proxy::Proxy;
 pub use self::raft::Raft;
+use self::section::DynComponent;
 pub use self::section::{Env, Section};
 pub use self::tracker::Stateless;
+use self::unknown::Shape;
 pub use self::verify::Verify;
 pub use crate::go::system::go_error;
-
-use self::declare::Keys as _;
-use self::file::{Document, SECTIONS};
-use self::json::{Json, Writer};
-use self::section::Part;
-use self::unknown::Shape;
 
 /// A failure to load or save a configuration or an identity. Messages match the Go implementation's.
 #[derive(Debug, thiserror::Error)]
@@ -150,7 +149,7 @@ pub enum Engine {
 
 /// A component that ipfs-cluster-rs does not recognise. It is preserved so that saving does not drop it.
 #[derive(Debug, Clone, PartialEq)]
-struct Kept {
+struct UnknownComponent {
     section: usize,
     name: String,
     json: String,
@@ -199,21 +198,21 @@ pub struct Config {
     pub tracing: Section<Tracing>,
     /// Settings of the datastores (`datastore`).
     pub datastore: Datastore,
-    kept: Vec<Kept>,
+    unknown_components: Vec<UnknownComponent>,
 }
 
 impl Config {
     /// Loads a configuration from `path`, or from the URL in that file's `source`, and applies the environment
     /// variables. Unknown keys are logged as warnings.
     pub async fn load(path: &Path, env: &Env) -> Result<Self, Error> {
-        let folder = path.parent().unwrap_or(Path::new("."));
+        let config_dir = path.parent().unwrap_or(Path::new("."));
         let (text, name) = Self::read_file(path)?;
         let source = source_of(&text, &name)?;
         if source.is_empty() {
-            return Self::parse_named(&text, Some(&name), folder, env);
+            return Self::parse_named(&text, Some(&name), config_dir, env);
         }
-        let sourced = source::fetch(&source).await?;
-        Self::sourced(&sourced, &source, folder, env).await
+        let parse_remote = source::fetch(&source).await?;
+        Self::parse_remote(&parse_remote, &source, config_dir, env).await
     }
 
     /// Returns the content of a file and its name for error messages.
@@ -226,30 +225,30 @@ impl Config {
     }
 
     /// Parses a configuration that was fetched from the URL `source`.
-    async fn sourced(text: &str, source: &str, folder: &Path, env: &Env) -> Result<Self, Error> {
+    async fn parse_remote(text: &str, source: &str, config_dir: &Path, env: &Env) -> Result<Self, Error> {
         let nested = source_of(text, source)?;
         if !nested.is_empty() {
             source::fetch(&nested).await?;
             return Err(Error::NestedSource);
         }
-        let mut config = Self::parse_named(text, Some(source), folder, env)?;
+        let mut config = Self::parse_named(text, Some(source), config_dir, env)?;
         config.source = Some(source.to_owned());
         Ok(config)
     }
 
     /// Parses a configuration and applies the environment variables. The `source` key is ignored. Relative paths start
-    /// at `folder`.
-    pub fn parse(text: &str, folder: &Path, env: &Env) -> Result<Self, Error> {
-        Self::parse_named(text, None, folder, env)
+    /// at `config_dir`.
+    pub fn parse(text: &str, config_dir: &Path, env: &Env) -> Result<Self, Error> {
+        Self::parse_named(text, None, config_dir, env)
     }
 
     /// Parses a configuration. `name` identifies it in messages. Without a name, unknown keys are not logged.
-    fn parse_named(text: &str, name: Option<&str>, folder: &Path, env: &Env) -> Result<Self, Error> {
+    fn parse_named(text: &str, name: Option<&str>, config_dir: &Path, env: &Env) -> Result<Self, Error> {
         let json = parse_json(text, name)?;
         let document = Document::new(&json).map_err(not_a_config)?;
-        let mut config = Self::absent(folder);
+        let mut config = Self::absent(config_dir);
         match document.cluster {
-            Some(json) => section::load(&mut config.cluster, json, folder).map_err(Error::Value)?,
+            Some(json) => section::load(&mut config.cluster, json, config_dir).map_err(Error::Value)?,
             None => {
                 if let Some(key) = file::flat_key(&json) {
                     return Err(Error::FlatLayout(key));
@@ -260,14 +259,14 @@ impl Config {
         if let Some(name) = name {
             unknown::warn(&json, &config.shape(), name);
         }
-        let folder = folder.to_owned();
+        let config_dir = config_dir.to_owned();
         let mut known: Vec<(usize, &'static str)> = Vec::new();
-        for (section, part) in config.parts() {
-            known.push((section, part.key()));
-            let json = document.component(section, part.key());
-            part.set_present(json.is_some());
+        for (section, component) in config.components_mut() {
+            known.push((section, component.key()));
+            let json = document.component(section, component.key());
+            component.set_present(json.is_some());
             if let Some(json) = json {
-                part.load(json, &folder).map_err(|reason| {
+                component.load(json, &config_dir).map_err(|reason| {
                     tracing::error!(target: "config", "{reason}");
                     Error::Value(reason)
                 })?;
@@ -276,8 +275,9 @@ impl Config {
         for section in 0..SECTIONS.len() {
             for (name, json) in document.components(section) {
                 if !known.contains(&(section, *name)) {
-                    let kept = Kept { section, name: (*name).to_owned(), json: json.raw.to_owned() };
-                    config.kept.push(kept);
+                    let unknown =
+                        UnknownComponent { section, name: (*name).to_owned(), json: json.raw.to_owned() };
+                    config.unknown_components.push(unknown);
                 }
             }
         }
@@ -290,19 +290,19 @@ impl Config {
     }
 
     /// Returns the configuration that `init` writes: [`Self::defaults`] with the environment variables applied.
-    pub fn init(consensus: Consensus, engine: Engine, folder: &Path, env: &Env) -> Result<Self, Error> {
-        let mut config = Self::defaults(consensus, engine, folder);
+    pub fn init(consensus: Consensus, engine: Engine, config_dir: &Path, env: &Env) -> Result<Self, Error> {
+        let mut config = Self::defaults(consensus, engine, config_dir);
         config.apply_env(env, true)?;
         Ok(config)
     }
 
     /// Returns the default configuration with a new random secret. Of the consensus and datastore sections, only the
     /// chosen consensus and, for CRDT, the chosen datastore are present.
-    pub fn defaults(consensus: Consensus, engine: Engine, folder: &Path) -> Self {
-        let mut config = Self::absent(folder);
+    pub fn defaults(consensus: Consensus, engine: Engine, config_dir: &Path) -> Self {
+        let mut config = Self::absent(config_dir);
         config.cluster = Cluster::with_new_secret();
-        for (_, part) in config.parts() {
-            part.set_present(true);
+        for (_, component) in config.components_mut() {
+            component.set_present(true);
         }
         config.embedded.present = false;
         config.verify.present = false;
@@ -324,18 +324,18 @@ impl Config {
 
     /// Applies the environment variables to the components and validates them. `only_present` skips absent components.
     pub fn apply_env(&mut self, env: &Env, only_present: bool) -> Result<(), Error> {
-        let folder = self.folder.clone();
-        for (_, part) in self.parts() {
-            if !only_present || part.is_present() {
-                part.apply_env(env, &folder).map_err(Error::Value)?;
+        let config_dir = self.folder.clone();
+        for (_, component) in self.components_mut() {
+            if !only_present || component.is_present() {
+                component.apply_env(env, &config_dir).map_err(Error::Value)?;
             }
         }
         if only_present && !self.datastore.lmdb.present {
             // The `lmdb` settings apply with any datastore section, so non-default ones must be written to the file.
-            self.datastore.lmdb.apply_env(env, &folder).map_err(Error::Value)?;
+            self.datastore.lmdb.apply_env(env, &config_dir).map_err(Error::Value)?;
             self.datastore.lmdb.present = self.datastore.lmdb.value != Lmdb::default();
         }
-        section::apply_env(&mut self.cluster, env, &folder).map_err(Error::Value)
+        section::apply_env(&mut self.cluster, env, &config_dir).map_err(Error::Value)
     }
 
     /// Validates every component, including absent ones.
@@ -345,8 +345,8 @@ impl Config {
             |reason| Error::Invalid { component, reason }
         };
         section::Component::validate(&self.cluster).map_err(invalid("cluster section"))?;
-        for (_, part) in self.parts() {
-            part.validate().map_err(invalid(part.key()))?;
+        for (_, component) in self.components_mut() {
+            component.validate().map_err(invalid(component.key()))?;
         }
         Ok(())
     }
@@ -384,16 +384,21 @@ impl Config {
     }
 
     fn write(&mut self, out: &mut Writer, display: bool) {
-        let kept = std::mem::take(&mut self.kept);
+        let unknown_components = std::mem::take(&mut self.unknown_components);
         out.open('{');
         out.key("cluster");
         section::write_table(&mut self.cluster.to_table(false), out, display);
-        let mut parts = self.parts();
-        parts.retain(|(_, part)| display || part.is_present());
+        let mut components = self.components_mut();
+        components.retain(|(_, component)| display || component.is_present());
         for (at, section) in SECTIONS.iter().enumerate() {
             let mut names: Vec<&str> =
-                parts.iter().filter(|(of, _)| *of == at).map(|(_, part)| part.key()).collect();
-            names.extend(kept.iter().filter(|kept| kept.section == at).map(|kept| kept.name.as_str()));
+                components.iter().filter(|(of, _)| *of == at).map(|(_, component)| component.key()).collect();
+            names.extend(
+                unknown_components
+                    .iter()
+                    .filter(|unknown| unknown.section == at)
+                    .map(|unknown| unknown.name.as_str()),
+            );
             names.sort_unstable();
             names.dedup();
             if names.is_empty() {
@@ -403,14 +408,19 @@ impl Config {
             out.open('{');
             for name in names {
                 out.key(name);
-                if let Some((_, part)) = parts.iter().find(|(of, part)| *of == at && part.key() == name) {
-                    part.write(out, display);
+                if let Some((_, component)) =
+                    components.iter().find(|(of, component)| *of == at && component.key() == name)
+                {
+                    component.write(out, display);
                     continue;
                 }
-                let text = kept.iter().rev().find(|kept| kept.section == at && kept.name == name);
+                let text = unknown_components
+                    .iter()
+                    .rev()
+                    .find(|unknown| unknown.section == at && unknown.name == name);
                 // This JSON was parsed when it was loaded, so parsing it again cannot fail.
-                if let Some(json) = text.and_then(|kept| json::parse(&kept.json).ok()) {
-                    out.kept(&json);
+                if let Some(json) = text.and_then(|unknown| json::parse(&unknown.json).ok()) {
+                    out.reindent(&json);
                 }
             }
             out.close('}');
@@ -433,9 +443,9 @@ impl Config {
     }
 
     /// Returns a configuration with default values, no secret, and every section marked as absent.
-    fn absent(folder: &Path) -> Self {
+    fn absent(config_dir: &Path) -> Self {
         Self {
-            folder: folder.to_owned(),
+            folder: config_dir.to_owned(),
             source: None,
             cluster: Cluster::default(),
             crdt: Section::default(),
@@ -455,7 +465,7 @@ impl Config {
             metrics: Section::default(),
             tracing: Section::default(),
             datastore: Datastore::default(),
-            kept: Vec::new(),
+            unknown_components: Vec::new(),
         }
     }
 
@@ -463,19 +473,19 @@ impl Config {
     fn shape(&mut self) -> Shape {
         let mut sections: Vec<(&'static str, Vec<(&'static str, Shape)>)> =
             SECTIONS.map(|name| (name, Vec::new())).into();
-        for (section, part) in self.parts() {
-            sections[section].1.push((part.key(), part.shape()));
+        for (section, component) in self.components_mut() {
+            sections[section].1.push((component.key(), component.shape()));
         }
-        let sections = sections.into_iter().map(|(name, parts)| match parts.is_empty() {
+        let sections = sections.into_iter().map(|(name, components)| match components.is_empty() {
             true => (name, Shape::Any),
-            false => (name, Shape::Components(parts)),
+            false => (name, Shape::Components(components)),
         });
         let cluster = section::shape_of(&mut self.cluster.to_table(false));
         Shape::Keys([("source", Shape::Any), ("cluster", cluster)].into_iter().chain(sections).collect())
     }
 
     /// Returns every component with the index of its section in [`SECTIONS`].
-    fn parts(&mut self) -> Vec<(usize, &mut dyn Part)> {
+    fn components_mut(&mut self) -> Vec<(usize, &mut dyn DynComponent)> {
         let datastore = &mut self.datastore;
         vec![
             (0, &mut self.crdt),

@@ -1,6 +1,6 @@
 //! The `observations.metrics` and `observations.tracing` sections.
 
-use super::declare::{Addrs, KeptAs, Plain, section};
+use super::declare::{Addrs, NonEmptyNamed, Plain, section};
 use super::section::{Component, default_addr, require};
 use crate::go::time::Duration;
 use crate::types::Multiaddr;
@@ -16,7 +16,7 @@ section! {
             => "PrometheusEndpoint" Addrs("loadMetricsOptions: PrometheusEndpoint multiaddr");
         /// Reporting interval of Go peers. It has no effect here: metrics are read on each scrape. Default 30 s.
         pub reporting_interval: Duration = Duration::from_secs(30)
-            => "ReportingInterval" KeptAs("metrics.metrics.reporting_interval");
+            => "ReportingInterval" NonEmptyNamed("metrics.metrics.reporting_interval");
     }
 }
 

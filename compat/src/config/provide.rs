@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_strategy_is_read_as_kubo_reads_it() {
+    fn provide_strategy_parses_like_kubo() {
         for text in ["all", "pinned", "roots", "mfs", "pinned+mfs", "pinned+mfs+unique+entities"] {
             assert_eq!(text.parse::<ProvideStrategy>().unwrap().to_string(), text);
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::authorizations::Authorizations;
-use super::declare::{Kept, KeptAddrs, KeptAs, Plain, ZeroIs, section};
+use super::declare::{NonEmpty, NonEmptyAddrs, NonEmptyNamed, Plain, ZeroIs, section};
 use super::section::{Component, default_addr, require};
 use crate::access::check_allowed_hosts;
 use crate::go::time::Duration;
@@ -17,33 +17,33 @@ section! {
     Proxy, ProxyTable = "ipfsproxy.jsonConfig" {
         /// TCP or Unix socket addresses to listen on. Never empty.
         pub listen_multiaddress: Vec<Multiaddr> = vec![default_addr("/ip4/127.0.0.1/tcp/9095")]
-            => "ListenMultiaddress" KeptAddrs("error parsing proxy listen_multiaddress");
+            => "ListenMultiaddress" NonEmptyAddrs("error parsing proxy listen_multiaddress");
         /// Address of the IPFS daemon's RPC API. Default `/ip4/127.0.0.1/tcp/5001`.
         pub node_multiaddress: Multiaddr = default_addr("/ip4/127.0.0.1/tcp/5001")
-            => "NodeMultiaddress" KeptAddrs("error parsing ipfs node_multiaddress");
+            => "NodeMultiaddress" NonEmptyAddrs("error parsing ipfs node_multiaddress");
         /// Whether the proxy connects to the IPFS daemon over HTTPS. Default false.
-        pub node_https: bool = false => "NodeHTTPS" Kept omit_empty;
+        pub node_https: bool = false => "NodeHTTPS" NonEmpty omit_empty;
         /// Access log file, relative to the configuration directory. If empty, requests are logged to the process's
         /// log.
-        pub log_file: String = String::new() => "LogFile" Kept;
+        pub log_file: String = String::new() => "LogFile" NonEmpty;
         /// Timeout for reading a whole request. Default 0, which means no timeout.
-        pub read_timeout: Duration = Duration::ZERO => "ReadTimeout" Kept;
+        pub read_timeout: Duration = Duration::ZERO => "ReadTimeout" NonEmpty;
         /// Timeout for reading request headers. Default 5 s. Zero selects `read_timeout`.
-        pub read_header_timeout: Duration = Duration::from_secs(5) => "ReadHeaderTimeout" Kept;
+        pub read_header_timeout: Duration = Duration::from_secs(5) => "ReadHeaderTimeout" NonEmpty;
         /// Timeout for writing a response. Default 0, which means no timeout.
-        pub write_timeout: Duration = Duration::ZERO => "WriteTimeout" Kept;
+        pub write_timeout: Duration = Duration::ZERO => "WriteTimeout" NonEmpty;
         /// Timeout for an idle keep-alive connection. Default 1 min. Zero selects `read_timeout`.
-        pub idle_timeout: Duration = Duration::from_mins(1) => "IdleTimeout" Kept;
+        pub idle_timeout: Duration = Duration::from_mins(1) => "IdleTimeout" NonEmpty;
         /// Maximum size of request headers in bytes. The default and minimum is 4096.
         pub max_header_bytes: i64 = MIN_MAX_HEADER_BYTES => "MaxHeaderBytes" ZeroIs(MIN_MAX_HEADER_BYTES);
         /// Additional response headers to copy from the IPFS daemon into responses to intercepted requests.
-        pub extract_headers_extra: Vec<String> = Vec::new() => "ExtractHeadersExtra" Kept omit_empty;
+        pub extract_headers_extra: Vec<String> = Vec::new() => "ExtractHeadersExtra" NonEmpty omit_empty;
         /// Path on the IPFS daemon that is requested to learn its response headers. Default `/api/v0/version`.
         pub extract_headers_path: String = "/api/v0/version".to_owned()
-            => "ExtractHeadersPath" Kept unless_default;
+            => "ExtractHeadersPath" NonEmpty unless_default;
         /// How long the IPFS daemon's response headers are cached. Default 5 min. Zero disables the cache.
         pub extract_headers_ttl: Duration = Duration::from_mins(5)
-            => "ExtractHeadersTTL" KeptAs("ipfsproxy.extract_header_ttl") unless_default;
+            => "ExtractHeadersTTL" NonEmptyNamed("ipfsproxy.extract_header_ttl") unless_default;
         /// PEM certificate chain for HTTPS, relative to the configuration directory. Must be set together with
         /// `ssl_key_file`.
         pub ssl_cert_file: String = String::new() => "SSLCertFile" Plain omit_empty;
@@ -67,13 +67,13 @@ section! {
 
 impl Proxy {
     /// Returns the paths of the certificate and the private key, if HTTPS is configured.
-    pub fn tls_paths(&self, folder: &Path) -> Option<(PathBuf, PathBuf)> {
-        super::api::tls_paths(folder, &self.ssl_cert_file, &self.ssl_key_file)
+    pub fn tls_paths(&self, config_dir: &Path) -> Option<(PathBuf, PathBuf)> {
+        super::api::tls_paths(config_dir, &self.ssl_cert_file, &self.ssl_key_file)
     }
 
-    /// Returns the path of the access log, if one is configured. `folder` is the configuration directory.
-    pub fn log_path(&self, folder: &Path) -> Option<PathBuf> {
-        (!self.log_file.is_empty()).then(|| folder.join(&self.log_file))
+    /// Returns the path of the access log, if one is configured. `config_dir` is the configuration directory.
+    pub fn log_path(&self, config_dir: &Path) -> Option<PathBuf> {
+        (!self.log_file.is_empty()).then(|| config_dir.join(&self.log_file))
     }
 }
 

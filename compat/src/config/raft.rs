@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use super::datastore::place;
-use super::declare::{At, Form, Kept, Plain, Span, section};
+use super::datastore::resolve_data_path;
+use super::declare::{Codec, DurationCodec, KeyLocation, NonEmpty, Plain, section};
 use super::section::{Component, require};
 use crate::go::time::Duration;
 use crate::types::{PeerId, parse_peer_id};
@@ -13,7 +13,7 @@ section! {
     Raft, RaftTable = "raft.jsonConfig" {
         /// Directory of Raft's data. A relative path starts at the working directory. If empty, the directory is `raft`
         /// in the configuration directory.
-        pub data_folder: String = String::new() => "DataFolder" Kept omit_empty;
+        pub data_folder: String = String::new() => "DataFolder" NonEmpty omit_empty;
         /// Initial members of a new Raft cluster.
         pub init_peerset: Vec<PeerId> = Vec::new() => "InitPeerset" Peers;
         /// Timeout for waiting for a Raft leader. Default 15 s. Must be positive.
@@ -25,9 +25,9 @@ section! {
         /// Delay between retries of a commit. Default 200 ms. Must be positive.
         pub commit_retry_delay: Duration = Duration::from_millis(200) => "CommitRetryDelay" OrWarn;
         /// Number of backups of old Raft data to keep. Default 6. Must be positive.
-        pub backups_rotate: i64 = 6 => "BackupsRotate" Kept;
+        pub backups_rotate: i64 = 6 => "BackupsRotate" NonEmpty;
         /// Prefix of Raft's datastore keys. Default `/r`.
-        pub datastore_namespace: String = "/r".to_owned() => "DatastoreNamespace" Kept unless_default;
+        pub datastore_namespace: String = "/r".to_owned() => "DatastoreNamespace" NonEmpty unless_default;
         /// Time without contact to the leader after which a follower starts an election. Default 1 s. At least 5 ms.
         pub heartbeat_timeout: Duration = Duration::from_secs(1) => "HeartbeatTimeout" OrWarn omit_empty;
         /// Time after which a candidate starts a new election. Default 1 s. At least `heartbeat_timeout`.
@@ -35,13 +35,13 @@ section! {
         /// Raft's commit timeout, which only Go peers use. Default 50 ms. At least 1 ms.
         pub commit_timeout: Duration = Duration::from_millis(50) => "CommitTimeout" OrWarn omit_empty;
         /// Maximum number of log entries in one AppendEntries request. Default 64. Must be between 1 and 1024.
-        pub max_append_entries: i64 = 64 => "MaxAppendEntries" Kept omit_empty;
+        pub max_append_entries: i64 = 64 => "MaxAppendEntries" NonEmpty omit_empty;
         /// Number of log entries that are kept after a snapshot. Default 10240.
-        pub trailing_logs: u64 = 10_240 => "TrailingLogs" Kept omit_empty;
+        pub trailing_logs: u64 = 10_240 => "TrailingLogs" NonEmpty omit_empty;
         /// Interval between checks whether a snapshot is due. Default 2 min. At least 5 ms.
         pub snapshot_interval: Duration = Duration::from_mins(2) => "SnapshotInterval" OrWarn omit_empty;
         /// Number of new log entries after which a snapshot is due. Default 8192.
-        pub snapshot_threshold: u64 = 8192 => "SnapshotThreshold" Kept omit_empty;
+        pub snapshot_threshold: u64 = 8192 => "SnapshotThreshold" NonEmpty omit_empty;
         /// `LeaderLeaseTimeout` of hashicorp/raft: how long a leader stays in office without contact to a quorum.
         /// Default 500 ms. Must be between 5 ms and `heartbeat_timeout`.
         pub leader_lease_timeout: Duration = Duration::from_millis(500)
@@ -50,11 +50,11 @@ section! {
 }
 
 impl Raft {
-    /// Returns Raft's data directory. `folder` is the configuration directory.
-    pub fn data_path(&self, folder: &Path) -> PathBuf {
+    /// Returns Raft's data directory. `config_dir` is the configuration directory.
+    pub fn data_path(&self, config_dir: &Path) -> PathBuf {
         match self.data_folder.as_str() {
-            "" => folder.join("raft"),
-            own => place(Path::new(""), Path::new(own)),
+            "" => config_dir.join("raft"),
+            own => resolve_data_path(Path::new(""), Path::new(own)),
         }
     }
 }
@@ -62,8 +62,8 @@ impl Raft {
 /// A duration codec that logs a warning and keeps the current value if the text is invalid or zero.
 pub(super) struct OrWarn;
 
-impl Span for OrWarn {
-    fn set(&self, text: &str, value: &mut Duration, _at: At<'_>) -> Result<(), String> {
+impl DurationCodec for OrWarn {
+    fn set(&self, text: &str, value: &mut Duration, _at: KeyLocation<'_>) -> Result<(), String> {
         let span = Duration::parse(text).unwrap_or_default();
         if span != Duration::ZERO {
             *value = span;
@@ -77,14 +77,19 @@ impl Span for OrWarn {
 /// A codec for a list of peer IDs that skips invalid ones.
 pub(super) struct Peers;
 
-impl Form<Vec<PeerId>> for Peers {
+impl Codec<Vec<PeerId>> for Peers {
     type Stored = Vec<String>;
 
-    fn store(&self, value: &Vec<PeerId>, _is_whole: bool) -> Vec<String> {
+    fn store(&self, value: &Vec<PeerId>, _include_defaults: bool) -> Vec<String> {
         value.iter().map(|peer| peer.to_base58()).collect()
     }
 
-    fn take(&self, stored: Vec<String>, value: &mut Vec<PeerId>, _at: At<'_>) -> Result<(), String> {
+    fn apply(
+        &self,
+        stored: Vec<String>,
+        value: &mut Vec<PeerId>,
+        _at: KeyLocation<'_>,
+    ) -> Result<(), String> {
         value.clear();
         for text in &stored {
             match parse_peer_id(text) {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::Path;
 
-use super::declare::Keys;
+use super::declare::TableMapping;
 use super::json::{Json, Kind, Writer};
 use super::unknown::Shape;
 use super::value::{Value, mismatch};
@@ -67,7 +67,7 @@ impl<T> std::ops::DerefMut for Section<T> {
 }
 
 /// A named, validated configuration section. Errors are the Go implementation's messages.
-pub(super) trait Component: Keys {
+pub(super) trait Component: TableMapping {
     /// Returns the component's name in the file.
     fn key(&self) -> &'static str;
 
@@ -91,22 +91,22 @@ pub(super) trait Component: Keys {
 }
 
 /// An object-safe interface to a [`Section`] of any [`Component`], so that `Config` can iterate over its sections.
-pub(super) trait Part {
+pub(super) trait DynComponent {
     fn key(&self) -> &'static str;
     fn is_present(&self) -> bool;
     fn set_present(&mut self, present: bool);
-    fn load(&mut self, json: &Json<'_>, folder: &Path) -> Result<(), String>;
-    fn apply_env(&mut self, env: &Env, folder: &Path) -> Result<(), String>;
+    fn load(&mut self, json: &Json<'_>, config_dir: &Path) -> Result<(), String>;
+    fn apply_env(&mut self, env: &Env, config_dir: &Path) -> Result<(), String>;
     fn validate(&self) -> Result<(), String>;
     fn write(&self, out: &mut Writer, display: bool);
     fn shape(&self) -> Shape;
 
     /// Returns the component's keys with their current values, for the manual.
     #[cfg(test)]
-    fn listed(&self) -> Vec<super::manual::Listed>;
+    fn manual_rows(&self) -> Vec<super::manual::ManualRow>;
 }
 
-impl<T: Component> Part for Section<T> {
+impl<T: Component> DynComponent for Section<T> {
     fn key(&self) -> &'static str {
         self.value.key()
     }
@@ -119,12 +119,12 @@ impl<T: Component> Part for Section<T> {
         self.present = present;
     }
 
-    fn load(&mut self, json: &Json<'_>, folder: &Path) -> Result<(), String> {
-        load(&mut self.value, json, folder)
+    fn load(&mut self, json: &Json<'_>, config_dir: &Path) -> Result<(), String> {
+        load(&mut self.value, json, config_dir)
     }
 
-    fn apply_env(&mut self, env: &Env, folder: &Path) -> Result<(), String> {
-        apply_env(&mut self.value, env, folder)
+    fn apply_env(&mut self, env: &Env, config_dir: &Path) -> Result<(), String> {
+        apply_env(&mut self.value, env, config_dir)
     }
 
     fn validate(&self) -> Result<(), String> {
@@ -140,27 +140,31 @@ impl<T: Component> Part for Section<T> {
     }
 
     #[cfg(test)]
-    fn listed(&self) -> Vec<super::manual::Listed> {
+    fn manual_rows(&self) -> Vec<super::manual::ManualRow> {
         super::manual::list(&self.value)
     }
 }
 
 /// Applies a component's JSON to its defaults and validates the result.
-pub(super) fn load<C: Component>(component: &mut C, json: &Json<'_>, folder: &Path) -> Result<(), String> {
+pub(super) fn load<C: Component>(
+    component: &mut C,
+    json: &Json<'_>,
+    config_dir: &Path,
+) -> Result<(), String> {
     let mut table = component.blank_table();
     read_table(&mut table, json, "").map_err(|text| component.mismatch(text))?;
-    put(component, table, folder)
+    apply_table(component, table, config_dir)
 }
 
 /// Applies a component's environment variables to its values and validates the result.
-pub(super) fn apply_env<C: Component>(component: &mut C, env: &Env, folder: &Path) -> Result<(), String> {
+pub(super) fn apply_env<C: Component>(component: &mut C, env: &Env, config_dir: &Path) -> Result<(), String> {
     let mut table = component.to_table(false);
     read_env_table(&mut table, &component.env_prefix(), env)?;
-    put(component, table, folder)
+    apply_table(component, table, config_dir)
 }
 
-fn put<C: Component>(component: &mut C, table: C::Table, folder: &Path) -> Result<(), String> {
-    component.take(table, component.key(), folder)?;
+fn apply_table<C: Component>(component: &mut C, table: C::Table, config_dir: &Path) -> Result<(), String> {
+    component.apply(table, component.key(), config_dir)?;
     component.validate()
 }
 
@@ -249,7 +253,11 @@ pub(super) fn read_table<T: Table>(table: &mut T, json: &Json<'_>, path: &str) -
         Kind::Null => return Ok(()),
         other => {
             return Err(if path.is_empty() {
-                format!("json: cannot unmarshal {} into Go value of type {}", other.word(), T::GO_TYPE)
+                format!(
+                    "json: cannot unmarshal {} into Go value of type {}",
+                    other.go_type_name(),
+                    T::GO_TYPE
+                )
             } else {
                 mismatch(other, path, T::GO_TYPE)
             });
@@ -322,14 +330,14 @@ pub(super) fn set_duration(key: &dyn Display, text: &str, slot: &mut Duration) -
     Ok(())
 }
 
-/// Parses a list of multiaddresses. Errors start with `doing`.
-pub(super) fn parse_addrs(doing: &str, texts: &[String]) -> Result<Vec<Multiaddr>, String> {
-    texts.iter().map(|text| parse_addr(doing, text)).collect()
+/// Parses a list of multiaddresses. Errors start with `context`.
+pub(super) fn parse_addrs(context: &str, texts: &[String]) -> Result<Vec<Multiaddr>, String> {
+    texts.iter().map(|text| parse_addr(context, text)).collect()
 }
 
-/// Parses a multiaddress. Errors start with `doing`.
-pub(super) fn parse_addr(doing: &str, text: &str) -> Result<Multiaddr, String> {
-    parse_multiaddr(text).map_err(|reason| format!("{doing}: {reason}"))
+/// Parses a multiaddress. Errors start with `context`.
+pub(super) fn parse_addr(context: &str, text: &str) -> Result<Multiaddr, String> {
+    parse_multiaddr(text).map_err(|reason| format!("{context}: {reason}"))
 }
 
 /// Formats multiaddresses as strings.

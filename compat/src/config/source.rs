@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gateway_without_a_scheme_is_asked_over_http() {
+    fn url_without_scheme_defaults_to_http() {
         for (url, expected) in [
             ("127.0.0.1:8080/ipns/example.org", "http://127.0.0.1:8080/ipns/example.org"),
             ("localhost:8080/ipns/x", "http://localhost:8080/ipns/x"),

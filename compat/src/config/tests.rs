@@ -79,34 +79,34 @@ fn parse(text: &str) -> Result<Config, String> {
 }
 
 /// Returns whether two errors share a prefix after which they may differ, because Go's message comes from a library.
-fn is_own_wording(ours: &str, theirs: &str) -> bool {
+fn may_differ(actual: &str, expected: &str) -> bool {
     let prefixes = ["MemTableSize ("];
-    prefixes.iter().any(|prefix| ours.starts_with(prefix) && theirs.starts_with(prefix))
+    prefixes.iter().any(|prefix| actual.starts_with(prefix) && expected.starts_with(prefix))
 }
 
 /// Removes the line and column from an error, because the Go implementation does not report them.
-fn without_place(text: &str) -> &str {
-    text.rsplit_once(" (").filter(|(_, place)| place.contains("line ")).map_or(text, |(reason, _)| reason)
+fn without_position(text: &str) -> &str {
+    text.rsplit_once(" (").filter(|(_, path_of)| path_of.contains("line ")).map_or(text, |(reason, _)| reason)
 }
 
 #[tokio::test]
-async fn what_the_reference_refuses_is_refused_with_its_message() {
+async fn invalid_configs_fail_with_go_messages() {
     let cases: Vec<Refused> = fixture("refused.json");
     assert!(cases.len() > 150);
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("service.json");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("service.json");
     let mut wrong = Vec::new();
     // Unlike Go, this implementation accepts a byte order mark, so those cases are skipped.
     for case in cases.into_iter().filter(|case| !case.file.starts_with('\u{feff}')) {
         std::fs::write(&path, &case.file).unwrap();
-        let theirs = case.error.replace("{folder}", &folder.path().to_string_lossy());
+        let expected = case.error.replace("{folder}", &dir.path().to_string_lossy());
         match Config::load(&path, &Env::default()).await {
-            Ok(_) => wrong.push(format!("loads: {}\n   not: {theirs}", case.file)),
-            Err(ours)
-                if without_place(ours.to_string().trim_end()) != theirs
-                    && !is_own_wording(&ours.to_string(), &theirs) =>
+            Ok(_) => wrong.push(format!("loads: {}\n   not: {expected}", case.file)),
+            Err(actual)
+                if without_position(actual.to_string().trim_end()) != expected
+                    && !may_differ(&actual.to_string(), &expected) =>
             {
-                wrong.push(format!("{}\n  ours: {ours}\ntheirs: {theirs}", case.file));
+                wrong.push(format!("{}\n  actual: {actual}\nexpected: {expected}", case.file));
             }
             Err(_) => {}
         }
@@ -116,7 +116,7 @@ async fn what_the_reference_refuses_is_refused_with_its_message() {
 }
 
 #[test]
-fn what_the_reference_loads_loads() {
+fn configs_accepted_by_go_load() {
     let cases: Vec<String> = fixture("accepted.json");
     for case in cases {
         if let Err(reason) = parse(&case) {
@@ -126,7 +126,7 @@ fn what_the_reference_loads_loads() {
 }
 
 #[test]
-fn variables_the_reference_refuses_are_refused_with_its_message() {
+fn invalid_env_variables_fail_with_go_messages() {
     let cases: Vec<RefusedVariables> = fixture("refused-variables.json");
     for case in cases {
         let shown = format!("{:?}", case.env);
@@ -140,7 +140,7 @@ fn variables_the_reference_refuses_are_refused_with_its_message() {
 }
 
 #[test]
-fn new_files_are_those_of_the_reference_byte_for_byte() {
+fn init_output_matches_go_byte_for_byte() {
     for name in ["pebble", "badger", "badger3", "leveldb", "raft"] {
         let engine = if name == "raft" { Engine::Leveldb } else { engine(name) };
         let config = Config::init(consensus(name), engine, Path::new("/nowhere"), &Env::default()).unwrap();
@@ -152,7 +152,7 @@ fn new_files_are_those_of_the_reference_byte_for_byte() {
 }
 
 #[test]
-fn our_datastore_section_is_empty_at_its_defaults() {
+fn default_lmdb_section_is_written_empty() {
     let config = Config::init(Consensus::Crdt, Engine::Lmdb, Path::new("/nowhere"), &Env::default()).unwrap();
     let pebble = fill(&fixture_text("init-pebble.json"), &config);
     let (before, _) = pebble.split_once("  \"datastore\"").unwrap();
@@ -166,7 +166,7 @@ fn our_datastore_section_is_empty_at_its_defaults() {
 }
 
 #[test]
-fn our_database_has_its_place_beside_any_datastore() {
+fn lmdb_section_may_accompany_any_datastore() {
     let chosen = |datastore: &str| {
         parse(&with_sections(&format!(r#","datastore":{{{datastore}}}"#))).unwrap().datastore.chosen()
     };
@@ -185,7 +185,7 @@ fn our_database_has_its_place_beside_any_datastore() {
 }
 
 #[test]
-fn variables_of_our_database_are_written_beside_the_datastore_that_init_writes() {
+fn init_writes_lmdb_env_settings_with_any_datastore() {
     let variables = env(&[("CLUSTER_LMDB_FOLDER", "/data/db")]);
     for consensus in [Consensus::Crdt, Consensus::Raft] {
         let config = Config::init(consensus, Engine::Pebble, Path::new("/nowhere"), &variables).unwrap();
@@ -199,9 +199,9 @@ fn variables_of_our_database_are_written_beside_the_datastore_that_init_writes()
 }
 
 #[test]
-fn the_data_is_where_the_user_means_it() {
+fn data_path_resolves_relative_and_home_paths() {
     let temp = tempfile::tempdir().unwrap();
-    let path = |folder: &str| Lmdb { folder: folder.to_owned(), ..Lmdb::default() }.path(temp.path());
+    let path = |dir: &str| Lmdb { folder: dir.to_owned(), ..Lmdb::default() }.path(temp.path());
     assert_eq!(path("a/b"), temp.path().join("a/b"));
     assert_eq!(path("/a/b"), Path::new("/a/b"));
     let home = std::env::home_dir().unwrap();
@@ -213,13 +213,15 @@ fn the_data_is_where_the_user_means_it() {
 }
 
 #[tokio::test]
-async fn a_mistake_in_a_file_is_named_with_its_place() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("service.json");
+async fn syntax_error_reports_line_and_column() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("service.json");
     std::fs::write(&path, "{\r\n  \"cluster\": {\r\n    \"peername\": \"ü\",,\r\n  }\r\n}").unwrap();
     let reason = Config::load(&path, &Env::default()).await.unwrap_err().to_string();
-    let place = format!("({}, line 3, column 21)", path.display());
-    assert!(reason.starts_with("invalid character ',' looking for beginning of") && reason.ends_with(&place));
+    let path_of = format!("({}, line 3, column 21)", path.display());
+    assert!(
+        reason.starts_with("invalid character ',' looking for beginning of") && reason.ends_with(&path_of)
+    );
 }
 
 /// Encodes a text as various editors save it: with a byte order mark, in UTF-16, and with CRLF or CR line endings.
@@ -235,29 +237,29 @@ fn as_saved(text: &str) -> Vec<Vec<u8>> {
 
 #[tokio::test]
 async fn files_are_read_as_editors_save_them() {
-    let folder = tempfile::tempdir().unwrap();
-    let place = |name: &str| folder.path().join(name);
-    let config = Config::defaults(Consensus::Crdt, Engine::Pebble, folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let path_of = |name: &str| dir.path().join(name);
+    let config = Config::defaults(Consensus::Crdt, Engine::Pebble, dir.path());
     let identity = Identity::generate().unwrap();
     let peers = format!("# peers\n/ip4/10.0.0.1/tcp/9096/p2p/{0}\n  /dns4/b/tcp/1/p2p/{0}\n", identity.id);
     for bytes in as_saved(&config.to_json()) {
-        std::fs::write(place("service.json"), bytes).unwrap();
-        let loaded = Config::load(&place("service.json"), &Env::default()).await.unwrap();
+        std::fs::write(path_of("service.json"), bytes).unwrap();
+        let loaded = Config::load(&path_of("service.json"), &Env::default()).await.unwrap();
         assert_eq!(loaded.to_json(), config.to_json());
     }
     for bytes in as_saved(&identity.to_json()) {
-        std::fs::write(place("identity.json"), bytes).unwrap();
-        let loaded = Identity::load(&place("identity.json"), &place("none"), &Env::default()).unwrap();
+        std::fs::write(path_of("identity.json"), bytes).unwrap();
+        let loaded = Identity::load(&path_of("identity.json"), &path_of("none"), &Env::default()).unwrap();
         assert_eq!(loaded.0.id, identity.id);
     }
     for bytes in as_saved(&peers) {
-        std::fs::write(place("peerstore"), bytes).unwrap();
-        assert_eq!(peerstore::read(&place("peerstore")).unwrap().len(), 2);
+        std::fs::write(path_of("peerstore"), bytes).unwrap();
+        assert_eq!(peerstore::read(&path_of("peerstore")).unwrap().len(), 2);
     }
     for (certificate, key) in as_saved(&tls("p256.crt")).into_iter().zip(as_saved(&tls("p256.key"))) {
-        std::fs::write(place("c"), certificate).unwrap();
-        std::fs::write(place("k"), key).unwrap();
-        assert!(crate::http::tls::Server::load(&place("c"), &place("k")).is_ok());
+        std::fs::write(path_of("c"), certificate).unwrap();
+        std::fs::write(path_of("k"), key).unwrap();
+        assert!(crate::http::tls::Server::load(&path_of("c"), &path_of("k")).is_ok());
     }
 }
 
@@ -266,7 +268,7 @@ fn tls(name: &str) -> String {
 }
 
 #[test]
-fn a_folder_that_cannot_be_made_is_named_with_what_is_in_the_way() {
+fn mkdir_error_names_the_blocking_file() {
     let temp = tempfile::tempdir().unwrap();
     std::fs::write(temp.path().join("file"), "").unwrap();
     let reason = make_folder(&temp.path().join("file/a/b")).unwrap_err();
@@ -276,7 +278,7 @@ fn a_folder_that_cannot_be_made_is_named_with_what_is_in_the_way() {
 }
 
 #[test]
-fn too_small_a_map_is_refused() {
+fn lmdb_map_size_below_minimum_is_refused() {
     let file = with_sections(r#","datastore":{"lmdb":{"map_size_bytes":16777215}}"#);
     assert_eq!(parse(&file).unwrap_err(), "lmdb.map_size_bytes is invalid");
     let file = with_sections(r#","datastore":{"lmdb":{"map_size_bytes":0}}"#);
@@ -305,7 +307,7 @@ fn every_variable_is_written_by_init() {
 }
 
 #[test]
-fn variables_change_a_loaded_configuration_and_no_presence() {
+fn env_overrides_values_but_not_section_presence() {
     let variables = env(&[
         ("CLUSTER_PEERNAME", "other"),
         ("CLUSTER_SECRET", ""),
@@ -324,7 +326,7 @@ fn variables_change_a_loaded_configuration_and_no_presence() {
 }
 
 #[test]
-fn missing_values_mean_what_they_mean_to_the_reference() {
+fn missing_keys_get_the_same_values_as_in_go() {
     let config = parse(&with_sections(
         r#","consensus":{"crdt":{}},"api":{"restapi":{},"ipfsproxy":null},"consensus":{"raft":{}}"#,
     ))
@@ -344,7 +346,7 @@ fn missing_values_mean_what_they_mean_to_the_reference() {
 }
 
 #[test]
-fn the_page_for_browsers_is_there_unless_it_is_turned_off_and_init_does_not_write_it() {
+fn web_ui_is_on_by_default_and_only_written_when_off() {
     let api = |ui: &str| parse(&with_sections(&format!(r#","api":{{"restapi":{{{ui}}}}}"#))).unwrap();
     assert!(api("").restapi.ui && !api("").to_json().contains("\"ui\""));
     let off = api(r#""ui":false"#);
@@ -355,7 +357,7 @@ fn the_page_for_browsers_is_there_unless_it_is_turned_off_and_init_does_not_writ
 }
 
 #[test]
-fn a_present_zero_or_false_counts_in_a_datastore() {
+fn explicit_false_datastore_options_are_kept() {
     let file =
         with_sections(r#","datastore":{"badger":{"badger_options":{"sync_writes":false,"truncate":false}}}"#);
     let text = parse(&file).unwrap().to_json();
@@ -385,25 +387,25 @@ fn secrets_do_not_show_in_logs() {
 }
 
 #[test]
-fn files_of_the_first_versions_are_recognised() {
+fn flat_layout_is_recognised() {
     let reason =
         parse(r#"{"id":"x","cluster_peers":[],"cluster_multiaddress":"/ip4/0.0.0.0/tcp/9096"}"#).unwrap_err();
     assert!(reason.starts_with("cluster section is missing, and \"cluster_peers\" belongs to"), "{reason}");
 }
 
 #[tokio::test]
-async fn a_missing_file_is_named() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("service.json");
+async fn missing_file_error_names_the_path() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("service.json");
     let reason = Config::load(&path, &Env::default()).await.unwrap_err();
     assert_eq!(reason.to_string(), format!("open {}: no such file or directory", path.display()));
 }
 
 #[test]
-fn saving_makes_a_private_file_that_loads_again() {
+fn save_writes_owner_only_file_and_directory() {
     use std::os::unix::fs::PermissionsExt as _;
-    let folder = tempfile::tempdir().unwrap();
-    let base = folder.path().join("deep/er");
+    let dir = tempfile::tempdir().unwrap();
+    let base = dir.path().join("deep/er");
     let config = Config::init(Consensus::Crdt, Engine::Lmdb, &base, &Env::default()).unwrap();
     let path = base.join("service.json");
     config.save(&path).unwrap();
@@ -413,7 +415,7 @@ fn saving_makes_a_private_file_that_loads_again() {
 }
 
 #[test]
-fn identities_load_or_are_refused_as_by_the_reference() {
+fn identities_load_or_fail_as_in_go() {
     let cases: Vec<IdentityFile> = fixture("identities.json");
     assert!(cases.len() > 12);
     for case in cases {
@@ -429,10 +431,10 @@ fn identities_load_or_are_refused_as_by_the_reference() {
             (Ok(_), Some(error)) => panic!("{shown} loads, not: {error}"),
             (Err(reason), None) => panic!("{shown}: {reason}"),
             // Errors from the protobuf library differ from Go's, so only their prefix is compared.
-            (Err(ours), Some(theirs)) if theirs.contains("ID: proto: ") => {
-                assert!(ours.starts_with("error parsing private_key ID: "), "{ours}");
+            (Err(actual), Some(expected)) if expected.contains("ID: proto: ") => {
+                assert!(actual.starts_with("error parsing private_key ID: "), "{actual}");
             }
-            (Err(ours), Some(theirs)) => assert_eq!(without_place(&ours), theirs, "{shown}"),
+            (Err(actual), Some(expected)) => assert_eq!(without_position(&actual), expected, "{shown}"),
         }
     }
 }
@@ -449,7 +451,7 @@ fn keys_of_every_type_load() {
 }
 
 #[test]
-fn a_new_identity_is_written_as_the_reference_writes_it() {
+fn new_identity_is_written_in_go_format() {
     let identity = Identity::generate().unwrap();
     let text = identity.to_json();
     let start = format!("{{\n    \"id\": \"{}\",\n    \"private_key\": \"CAESQ", identity.id);
@@ -457,9 +459,9 @@ fn a_new_identity_is_written_as_the_reference_writes_it() {
 }
 
 #[test]
-fn an_identity_of_old_configurations_moves_to_its_own_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let (path, service) = (folder.path().join("identity.json"), folder.path().join("service.json"));
+fn identity_in_old_service_json_is_migrated() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, service) = (dir.path().join("identity.json"), dir.path().join("service.json"));
     let old = Identity::generate().unwrap();
     std::fs::write(&service, format!(r#"{{"cluster":{}}}"#, old.to_json())).unwrap();
     let (loaded, extracted) = Identity::load(&path, &service, &Env::default()).unwrap();
@@ -477,7 +479,7 @@ fn an_identity_of_old_configurations_moves_to_its_own_file() {
 }
 
 #[test]
-fn variables_replace_an_identity_together() {
+fn identity_env_override_needs_matching_id_and_key() {
     let (one, two) = (Identity::generate().unwrap(), Identity::generate().unwrap());
     let id = ("CLUSTER_ID".to_owned(), two.id.to_base58());
     let reason = one.clone().with_env(&[id.clone()].into_iter().collect()).unwrap_err();
@@ -489,8 +491,8 @@ fn variables_replace_an_identity_together() {
 
 #[test]
 fn peerstores_skip_comments_and_bad_lines() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("peerstore");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("peerstore");
     assert!(peerstore::read(&path).unwrap().is_empty());
     let id = Identity::generate().unwrap().id;
     let lines = [format!("/ip4/10.0.0.1/tcp/9096/p2p/{id}"), format!("/dns4/host/tcp/9096/p2p/{id}")];
@@ -504,13 +506,13 @@ fn peerstores_skip_comments_and_bad_lines() {
 }
 
 #[test]
-fn a_text_that_cannot_be_written_leaves_the_old_one() {
+fn full_disk_leaves_old_file_intact() {
     use std::os::unix::fs::PermissionsExt as _;
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("service.json");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("service.json");
     write_private(&path, "old").unwrap();
     // The temporary file is a symlink to `/dev/full`, which simulates a full disk.
-    std::os::unix::fs::symlink("/dev/full", folder.path().join("service.json.new")).unwrap();
+    std::os::unix::fs::symlink("/dev/full", dir.path().join("service.json.new")).unwrap();
     let reason = write_private(&path, "new").unwrap_err();
     assert_eq!(reason, format!("open {}: no space left on device", path.display()));
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "old");

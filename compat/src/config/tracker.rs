@@ -1,6 +1,6 @@
 //! The `pin_tracker.stateless` section.
 
-use super::declare::{Kept, section};
+use super::declare::{NonEmpty, section};
 use super::section::{Component, require};
 use crate::go::time::Duration;
 
@@ -8,13 +8,13 @@ section! {
     /// Configuration of the pin tracker, which applies the pinset to the local IPFS daemon.
     Stateless, StatelessTable = "stateless.jsonConfig" {
         /// Maximum number of queued operations, beyond which new ones are refused. Default 1000000. Must be positive.
-        pub max_pin_queue_size: i64 = 1_000_000 => "MaxPinQueueSize" Kept unless_default;
+        pub max_pin_queue_size: i64 = 1_000_000 => "MaxPinQueueSize" NonEmpty unless_default;
         /// Maximum number of concurrent pin operations. Default 10. Must be positive.
-        pub concurrent_pins: i64 = 10 => "ConcurrentPins" Kept;
+        pub concurrent_pins: i64 = 10 => "ConcurrentPins" NonEmpty;
         /// Age after which a pin loses its priority in the queue. Default 24 h. Must be positive.
-        pub priority_pin_max_age: Duration = Duration::from_hours(24) => "PriorityPinMaxAge" Kept;
+        pub priority_pin_max_age: Duration = Duration::from_hours(24) => "PriorityPinMaxAge" NonEmpty;
         /// Number of failed attempts after which a pin loses its priority in the queue. Default 5. Must be positive.
-        pub priority_pin_max_retries: i64 = 5 => "PriorityPinMaxRetries" Kept;
+        pub priority_pin_max_retries: i64 = 5 => "PriorityPinMaxRetries" NonEmpty;
     }
 }
 

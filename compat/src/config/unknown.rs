@@ -4,11 +4,11 @@
 use super::json::{Json, Kind};
 
 /// Maximum number of unknown keys that are logged individually. An unrelated JSON file could have thousands.
-const MAX_NAMED: usize = 20;
+const MAX_LOGGED: usize = 20;
 
 /// Keys that cause no warning, nor do their children: those that Go versions since 0.2 wrote, or that 1.1.6 accepts but
 /// ignores.
-const FORMER: [&str; 26] = [
+const OBSOLETE_KEYS: [&str; 26] = [
     "sharder",
     "cluster.id",
     "cluster.private_key",
@@ -51,11 +51,11 @@ pub(super) enum Shape {
 /// Logs a warning for each unknown key of a configuration file.
 pub(super) fn warn(json: &Json<'_>, shape: &Shape, file: &str) {
     let found = find(json, shape);
-    for line in found.iter().take(MAX_NAMED) {
+    for line in found.iter().take(MAX_LOGGED) {
         tracing::warn!(target: "config", "{file}: {line}");
     }
-    if found.len() > MAX_NAMED {
-        tracing::warn!(target: "config", "{file}: {} more keys are not known", found.len() - MAX_NAMED);
+    if found.len() > MAX_LOGGED {
+        tracing::warn!(target: "config", "{file}: {} more keys are not known", found.len() - MAX_LOGGED);
     }
 }
 
@@ -64,22 +64,22 @@ fn find(json: &Json<'_>, shape: &Shape) -> Vec<String> {
     let mut known = Vec::new();
     list(shape, "", &mut known);
     let mut lines = Vec::new();
-    look(json, shape, "", &known, &mut lines);
+    collect_unknown(json, shape, "", &known, &mut lines);
     lines
 }
 
 /// Collects the dotted paths of all keys in `shape`.
-fn list(shape: &Shape, above: &str, paths: &mut Vec<String>) {
+fn list(shape: &Shape, prefix: &str, paths: &mut Vec<String>) {
     if let Shape::Keys(keys) | Shape::Components(keys) = shape {
         for (name, inner) in keys {
-            let path = format!("{above}{name}");
+            let path = format!("{prefix}{name}");
             list(inner, &format!("{path}."), paths);
             paths.push(path);
         }
     }
 }
 
-fn look(json: &Json<'_>, shape: &Shape, above: &str, known: &[String], lines: &mut Vec<String>) {
+fn collect_unknown(json: &Json<'_>, shape: &Shape, prefix: &str, known: &[String], lines: &mut Vec<String>) {
     let (keys, any_case) = match shape {
         Shape::Any => return,
         Shape::Keys(keys) => (keys, true),
@@ -87,38 +87,43 @@ fn look(json: &Json<'_>, shape: &Shape, above: &str, known: &[String], lines: &m
     };
     let entries = match &json.kind {
         Kind::Object(entries) => entries,
-        Kind::Array(items) => return items.iter().for_each(|item| look(item, shape, above, known, lines)),
+        Kind::Array(items) => {
+            return items.iter().for_each(|item| collect_unknown(item, shape, prefix, known, lines));
+        }
         _ => return,
     };
     for (name, value) in entries {
-        let path = format!("{above}{name}");
+        let path = format!("{prefix}{name}");
         let is_it = |key: &str| if any_case { key.eq_ignore_ascii_case(name) } else { key == name };
         match keys.iter().find(|(key, _)| is_it(key)) {
-            Some((key, inner)) => look(value, inner, &format!("{above}{key}."), known, lines),
+            Some((key, inner)) => collect_unknown(value, inner, &format!("{prefix}{key}."), known, lines),
             // Keys that do not start with a letter or digit are treated as comments: "_comment", "//", "$schema".
             None if !name.starts_with(char::is_alphanumeric) => {}
-            None if FORMER.iter().any(|former| former.eq_ignore_ascii_case(&path)) => {}
-            None => lines.push(match meant(name, above, known) {
-                Some(meant) => format!("{path} is not known and has no effect; did you mean {meant}?"),
+            None if OBSOLETE_KEYS.iter().any(|former| former.eq_ignore_ascii_case(&path)) => {}
+            None => lines.push(match suggestion(name, prefix, known) {
+                Some(suggestion) => {
+                    format!("{path} is not known and has no effect; did you mean {suggestion}?")
+                }
                 None => format!("{path} is not known and has no effect"),
             }),
         }
     }
 }
 
-/// Suggests a valid key for the unknown key `name` in the object at `above`. The candidates are, in order: a sibling
+/// Suggests a valid key for the unknown key `name` in the object at `prefix`. The candidates are, in order: a sibling
 /// with similar spelling, a sibling that starts with `name`, and a key of the same name elsewhere.
-fn meant<'a>(name: &str, above: &str, known: &'a [String]) -> Option<&'a String> {
+fn suggestion<'a>(name: &str, prefix: &str, known: &'a [String]) -> Option<&'a String> {
     let name = name.to_ascii_lowercase().replace('-', "_");
-    let beside = || {
-        let keys = known.iter().filter_map(|path| Some((path.strip_prefix(above)?, path)));
+    let siblings = || {
+        let keys = known.iter().filter_map(|path| Some((path.strip_prefix(prefix)?, path)));
         keys.filter(|(key, _)| !key.contains('.'))
     };
-    let distances = beside().map(|(key, path)| (strsim::damerau_levenshtein(&name, key), path));
+    let distances = siblings().map(|(key, path)| (strsim::damerau_levenshtein(&name, key), path));
     let nearest = distances.min_by_key(|(distance, _)| *distance);
     let is_near = |distance: usize| distance <= 1 + name.len() / 4;
     let near = nearest.filter(|(distance, _)| is_near(*distance)).map(|(_, path)| path);
-    let longer = || beside().find(|(key, _)| name.len() > 3 && key.starts_with(&name)).map(|(_, path)| path);
+    let longer =
+        || siblings().find(|(key, _)| name.len() > 3 && key.starts_with(&name)).map(|(_, path)| path);
     let elsewhere = || known.iter().find(|path| path.rsplit('.').next() == Some(&name));
     near.or_else(longer).or_else(elsewhere)
 }
@@ -135,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_key_is_named_with_the_one_that_was_meant() {
+    fn misspelt_key_gets_a_suggestion() {
         for (text, expected) in [
             (r#"{"clutser":{}}"#, "clutser is not known and has no effect; did you mean cluster?"),
             (r#"{"Cluster":{"peer-name":1}}"#, "cluster.peer-name … cluster.peername?"),
@@ -163,8 +168,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_version_of_the_reference_wrote_and_notes_of_the_user_are_fine() {
-        for path in FORMER {
+    fn obsolete_keys_and_comment_keys_cause_no_warning() {
+        for path in OBSOLETE_KEYS {
             let json =
                 path.rsplit('.').fold("{\"x\":1}".to_owned(), |inner, key| format!("{{\"{key}\":{inner}}}"));
             assert_eq!(found(&json), [""; 0], "{json}");

@@ -39,7 +39,7 @@ pub(super) trait Value {
 
 /// Returns Go's error for a JSON value of the wrong type. `path` has the form `Struct.key.key`.
 pub(super) fn mismatch(kind: &Kind<'_>, path: &str, go_type: &str) -> String {
-    format!("json: cannot unmarshal {} into Go struct field {path} of type {go_type}", kind.word())
+    format!("json: cannot unmarshal {} into Go struct field {path} of type {go_type}", kind.go_type_name())
 }
 
 /// Returns Go's error for an environment variable that cannot be parsed.
@@ -78,15 +78,15 @@ impl Value for String {
 
 /// A boolean that defaults to true and is omitted from the file when true.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Switch(pub(super) bool);
+pub(super) struct DefaultTrue(pub(super) bool);
 
-impl Default for Switch {
+impl Default for DefaultTrue {
     fn default() -> Self {
         Self(true)
     }
 }
 
-impl Value for Switch {
+impl Value for DefaultTrue {
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         self.0.read(json, table, path)
     }
@@ -300,9 +300,9 @@ impl Value for Vec<String> {
 
 /// A string or a list of strings; `""` is the empty list, and a single one is written without brackets.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Texts(pub(super) Vec<String>);
+pub(super) struct StringOrList(pub(super) Vec<String>);
 
-impl Value for Texts {
+impl Value for StringOrList {
     fn read(&mut self, json: &Json<'_>, table: &str, path: &str) -> Result<(), String> {
         match &json.kind {
             Kind::Array(items) => self.0 = read_texts(items, table, path)?,

@@ -1,6 +1,6 @@
 //! The `pin_tracker.verify` section: periodic verification that the IPFS daemon has the blocks of its pins.
 
-use super::declare::{Kept, section};
+use super::declare::{NonEmpty, section};
 use super::section::{Component, require};
 use crate::go::time::Duration;
 
@@ -9,10 +9,10 @@ section! {
     #[non_exhaustive]
     Verify, VerifyTable = "verify.jsonConfig" {
         /// Minimum time between the starts of two passes over the pinset. Default 24 h. Zero disables verification.
-        pub interval: Duration = Duration::from_hours(24) => "Interval" Kept;
+        pub interval: Duration = Duration::from_hours(24) => "Interval" NonEmpty;
         /// Time per day that the IPFS daemon may spend on verification. Default 1 h, at most 24 h. Zero disables
         /// verification.
-        pub daily_budget: Duration = Duration::from_hours(1) => "DailyBudget" Kept;
+        pub daily_budget: Duration = Duration::from_hours(1) => "DailyBudget" NonEmpty;
     }
 }
 
@@ -43,24 +43,24 @@ mod tests {
     use super::*;
 
     fn parse(section: &str, env: &[(&str, &str)]) -> Result<Verify, String> {
-        let folder = Path::new("/x");
-        let text = Config::defaults(Consensus::Crdt, Engine::Lmdb, folder).to_json();
+        let config_dir = Path::new("/x");
+        let text = Config::defaults(Consensus::Crdt, Engine::Lmdb, config_dir).to_json();
         assert!(!text.contains("\"verify\""), "init writes none");
         let text = text.replacen("\"stateless\": {", &format!("\"verify\": {section}, \"stateless\": {{"), 1);
         let env: Env = env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        let config = Config::parse(&text, folder, &env).map_err(|error| error.to_string())?;
+        let config = Config::parse(&text, config_dir, &env).map_err(|error| error.to_string())?;
         Ok(config.verify.value)
     }
 
     #[test]
-    fn a_missing_key_has_its_default_and_a_variable_counts_more() {
+    fn verify_keys_have_defaults_and_env_overrides() {
         assert_eq!(parse("{}", &[]).unwrap(), Verify::default());
         let own = parse(r#"{"interval": "48h"}"#, &[("CLUSTER_VERIFY_DAILYBUDGET", "0s")]).unwrap();
         assert_eq!((own.interval, own.daily_budget), (Duration::from_hours(48), Duration::ZERO));
     }
 
     #[test]
-    fn a_value_that_makes_no_sense_is_named() {
+    fn invalid_verify_value_is_named_in_the_error() {
         for (section, named) in [
             (r#"{"interval": "-1h"}"#, "verify.interval -1h0m0s"),
             (r#"{"daily_budget": "25h"}"#, "verify.daily_budget 25h0m0s"),

@@ -75,7 +75,7 @@ impl Duration {
             if !rest.starts_with(|c: char| c == '.' || c.is_ascii_digit()) {
                 return Err(invalid());
             }
-            let (whole, n_digits, after) = leading_int(rest).ok_or_else(invalid)?;
+            let (integer, n_digits, after) = leading_int(rest).ok_or_else(invalid)?;
             rest = after;
             let mut fraction = (0, 1.0);
             let mut n_decimals = 0;
@@ -101,7 +101,7 @@ impl Duration {
                 ));
             };
             rest = &rest[end..];
-            let mut part = whole.checked_mul(*nanos).filter(|n| *n <= MAX_MAGNITUDE).ok_or_else(invalid)?;
+            let mut part = integer.checked_mul(*nanos).filter(|n| *n <= MAX_MAGNITUDE).ok_or_else(invalid)?;
             if fraction.0 > 0 {
                 part += (fraction.0 as f64 * (*nanos as f64 / fraction.1)) as u64;
             }

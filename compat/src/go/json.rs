@@ -22,7 +22,7 @@ pub fn to_string<T: Serialize + ?Sized>(value: &T) -> String {
 
 /// Appends a value as compact JSON to `out`, so that a long listing can reuse one buffer.
 pub fn write_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) {
-    written(value.serialize(&mut Serializer::with_formatter(out, Compact)));
+    expect_written(value.serialize(&mut Serializer::with_formatter(out, Compact)));
 }
 
 /// Appends `text` as a JSON string to `out`, with a fast path for text that needs no escaping.
@@ -43,12 +43,12 @@ pub fn write_str(out: &mut Vec<u8>, text: &str) {
 pub fn to_vec_indent<T: Serialize + ?Sized>(value: &T, indent: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(1024);
     let formatter = Indented(PrettyFormatter::with_indent(indent.as_bytes()));
-    written(value.serialize(&mut Serializer::with_formatter(&mut out, formatter)));
+    expect_written(value.serialize(&mut Serializer::with_formatter(&mut out, formatter)));
     out
 }
 
-#[allow(clippy::expect_used, reason = "memory does not fail, and only map keys that are no strings would")]
-fn written(result: serde_json::Result<()>) {
+#[allow(clippy::expect_used, reason = "writing to memory only fails for map keys that are not strings")]
+fn expect_written(result: serde_json::Result<()>) {
     result.expect("a value whose map keys are strings can be written to memory");
 }
 

@@ -5,7 +5,7 @@
 pub struct Query {
     pairs: Vec<(String, String)>,
     /// Keys of the pairs whose key or value was not valid UTF-8.
-    altered: Vec<String>,
+    lossy_keys: Vec<String>,
 }
 
 impl Query {
@@ -26,7 +26,7 @@ impl Query {
             };
             let key = text(key);
             if is_altered {
-                query.altered.push(key.clone());
+                query.lossy_keys.push(key.clone());
             }
             query.pairs.push((key, text(value)));
         }
@@ -35,7 +35,7 @@ impl Query {
 
     /// Returns whether parsing replaced invalid UTF-8 in any pair whose key satisfies `wanted`.
     pub fn is_altered(&self, wanted: impl Fn(&str) -> bool) -> bool {
-        self.altered.iter().any(|key| wanted(key))
+        self.lossy_keys.iter().any(|key| wanted(key))
     }
 
     /// Returns the first value of a key, or the empty string if the key is absent.
@@ -73,7 +73,7 @@ impl Query {
     /// Removes all values of a key.
     pub fn remove(&mut self, key: &str) {
         self.pairs.retain(|(k, _)| k != key);
-        self.altered.retain(|k| k != key);
+        self.lossy_keys.retain(|k| k != key);
     }
 
     /// Encodes the query string with its keys sorted. The values of one key keep their order.

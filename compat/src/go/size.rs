@@ -16,20 +16,23 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(end);
     let unit = unit.trim().to_ascii_lowercase();
-    let place = |base: u64, units: [&str; 12]| {
+    let unit_factor = |base: u64, units: [&str; 12]| {
         let at = units.iter().position(|known| *known == unit)?;
         base.checked_pow(u32::try_from(at / 2).ok()? + 1)
     };
     let factor = match unit.as_str() {
         "" | "b" => 1,
-        _ => {
-            place(1000, ["k", "kb", "m", "mb", "g", "gb", "t", "tb", "p", "pb", "e", "eb"]).or_else(|| {
-                place(1024, ["ki", "kib", "mi", "mib", "gi", "gib", "ti", "tib", "pi", "pib", "ei", "eib"])
-            })?
-        }
+        _ => unit_factor(1000, ["k", "kb", "m", "mb", "g", "gb", "t", "tb", "p", "pb", "e", "eb"]).or_else(
+            || {
+                unit_factor(
+                    1024,
+                    ["ki", "kib", "mi", "mib", "gi", "gib", "ti", "tib", "pi", "pib", "ei", "eib"],
+                )
+            },
+        )?,
     };
-    if let Ok(whole) = number.parse::<u64>() {
-        return whole.checked_mul(factor);
+    if let Ok(integer) = number.parse::<u64>() {
+        return integer.checked_mul(factor);
     }
     let size = number.parse::<f64>().ok()? * factor as f64;
     (size < u64::MAX as f64).then_some(size as u64)

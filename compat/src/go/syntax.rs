@@ -27,7 +27,7 @@ pub(crate) enum Kind<'a> {
 
 impl Kind<'_> {
     /// Returns Go's name for this JSON type, as used in "cannot unmarshal {} into …".
-    pub(crate) fn word(&self) -> &'static str {
+    pub(crate) fn go_type_name(&self) -> &'static str {
         match self {
             Self::Null => "null",
             Self::Bool(_) => "bool",

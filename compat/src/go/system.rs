@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_first_letter_becomes_small() {
+    fn only_the_first_letter_is_lowercased() {
         let message = |text: &str| error_text(&io::Error::other(text));
         assert_eq!(message("Connection refused (os error 111)"), "connection refused");
         assert_eq!(message("Remote I/O error (os error 121)"), "remote I/O error");

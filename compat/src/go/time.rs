@@ -100,7 +100,7 @@ impl Time {
     /// Parses an RFC 3339 time. Like Go's `time.Parse`, it accepts a one-digit hour and a comma before the fraction.
     /// Errors are Go's messages.
     pub fn parse_rfc3339(text: &str) -> Result<Self, String> {
-        Parser { whole: text, rest: text }.parse()
+        Parser { input: text, rest: text }.parse()
     }
 
     /// Appends the time in RFC 3339 format to `out`.
@@ -289,7 +289,7 @@ fn zone_span(zone: &TimeZone, secs: i64) -> ZoneSpan {
 
 /// A time parser that follows Go's layout `2006-01-02T15:04:05Z07:00` step by step, to produce the same errors.
 struct Parser<'a> {
-    whole: &'a str,
+    input: &'a str,
     rest: &'a str,
 }
 
@@ -323,7 +323,7 @@ impl<'a> Parser<'a> {
         if !self.rest.is_empty() {
             return Err(format!(
                 "parsing time {}: extra text: {}",
-                quote_bytes(self.whole),
+                quote_bytes(self.input),
                 quote_bytes(self.rest)
             ));
         }
@@ -392,13 +392,13 @@ impl<'a> Parser<'a> {
             self.rest = rest;
             return Ok(0);
         }
-        let hold = self.rest;
+        let zone_text = self.rest;
         let pair = |at: usize| Some(self.digit(at)? * 10 + self.digit(at + 1)?);
-        let bytes = hold.as_bytes();
+        let bytes = zone_text.as_bytes();
         let (Some(hours), Some(b':'), Some(minutes)) = (pair(1), bytes.get(3), pair(4)) else {
-            return Err(self.cannot_parse(hold, LAYOUT));
+            return Err(self.cannot_parse(zone_text, LAYOUT));
         };
-        self.rest = &hold[6..];
+        self.rest = &zone_text[6..];
         if hours > 24 {
             return Err(self.out_of_range("time zone offset hour"));
         }
@@ -409,21 +409,21 @@ impl<'a> Parser<'a> {
         match bytes[0] {
             b'+' => Ok(offset),
             b'-' => Ok(-offset),
-            _ => Err(self.cannot_parse(hold, LAYOUT)),
+            _ => Err(self.cannot_parse(zone_text, LAYOUT)),
         }
     }
 
     fn cannot_parse(&self, rest: &str, layout: &str) -> String {
         format!(
             "parsing time {} as \"2006-01-02T15:04:05Z07:00\": cannot parse {} as {}",
-            quote_bytes(self.whole),
+            quote_bytes(self.input),
             quote_bytes(rest),
             quote_bytes(layout)
         )
     }
 
     fn out_of_range(&self, what: &str) -> String {
-        format!("parsing time {}: {what} out of range", quote_bytes(self.whole))
+        format!("parsing time {}: {what} out of range", quote_bytes(self.input))
     }
 }
 

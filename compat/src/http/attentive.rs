@@ -20,20 +20,20 @@ use crate::go::system::error_text;
 #[derive(Debug)]
 pub struct Attentive<S> {
     stream: S,
-    written: Written,
+    write_state: WriteState,
     has_received: Arc<AtomicBool>,
     /// Socket addresses for error messages, as in `tcp 127.0.0.1:1->127.0.0.1:2`. Empty if they are unknown.
     ends: String,
 }
 
 #[derive(Debug)]
-enum Written {
+enum WriteState {
     /// No write has failed.
     Open,
     /// A write has failed, and no bytes have been received since.
-    Lost(io::Error),
+    Failed(io::Error),
     /// A write has failed, and a later read has consumed the deferred error.
-    Answered,
+    ErrorConsumed,
 }
 
 impl<S> Attentive<S> {
@@ -44,7 +44,7 @@ impl<S> Attentive<S> {
 
     /// Wraps `stream` and includes the socket addresses `ends` in error messages.
     pub(super) fn between(stream: S, ends: String) -> Self {
-        Self { stream, written: Written::Open, has_received: Arc::default(), ends }
+        Self { stream, write_state: WriteState::Open, has_received: Arc::default(), ends }
     }
 
     /// Returns a flag that is set when bytes arrive. The caller clears it before each request.
@@ -52,7 +52,7 @@ impl<S> Attentive<S> {
         Arc::clone(&self.has_received)
     }
 
-    fn name(&self, call: &str, error: io::Error) -> io::Error {
+    fn with_addresses(&self, call: &str, error: io::Error) -> io::Error {
         if error.raw_os_error().is_none() {
             return error;
         }
@@ -69,7 +69,7 @@ impl<S: AsyncWrite + Unpin> Attentive<S> {
         cx: &mut Context<'_>,
         write: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
-        if !matches!(self.written, Written::Open) {
+        if !matches!(self.write_state, WriteState::Open) {
             // No waker is needed here: the pending read wakes the task and ends the connection.
             return Poll::Pending;
         }
@@ -77,11 +77,11 @@ impl<S: AsyncWrite + Unpin> Attentive<S> {
             Poll::Ready(Err(error))
                 if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) =>
             {
-                self.written = Written::Lost(self.name("write", error));
+                self.write_state = WriteState::Failed(self.with_addresses("write", error));
                 cx.waker().wake_by_ref();
                 Poll::Pending
             }
-            written => written.map_err(|error| self.name("write", error)),
+            write_state => write_state.map_err(|error| self.with_addresses("write", error)),
         }
     }
 }
@@ -94,17 +94,18 @@ impl<S: AsyncRead + Unpin> AsyncRead for Attentive<S> {
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let read = std::task::ready!(Pin::new(&mut self.stream).poll_read(cx, buf));
-        let has_come = buf.filled().len() > before;
-        if has_come {
+        let has_data = buf.filled().len() > before;
+        if has_data {
             self.has_received.store(true, Ordering::Relaxed);
         }
-        if matches!(self.written, Written::Lost(_))
-            && let Written::Lost(error) = std::mem::replace(&mut self.written, Written::Answered)
-            && !has_come
+        if matches!(self.write_state, WriteState::Failed(_))
+            && let WriteState::Failed(error) =
+                std::mem::replace(&mut self.write_state, WriteState::ErrorConsumed)
+            && !has_data
         {
             return Poll::Ready(Err(error));
         }
-        Poll::Ready(read.map_err(|error| self.name("read", error)))
+        Poll::Ready(read.map_err(|error| self.with_addresses("read", error)))
     }
 }
 
@@ -126,16 +127,16 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Attentive<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.written {
-            Written::Open => Pin::new(&mut self.stream).poll_flush(cx),
-            Written::Lost(_) | Written::Answered => Poll::Ready(Ok(())),
+        match self.write_state {
+            WriteState::Open => Pin::new(&mut self.stream).poll_flush(cx),
+            WriteState::Failed(_) | WriteState::ErrorConsumed => Poll::Ready(Ok(())),
         }
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.written {
-            Written::Open => Pin::new(&mut self.stream).poll_shutdown(cx),
-            Written::Lost(_) | Written::Answered => Poll::Ready(Ok(())),
+        match self.write_state {
+            WriteState::Open => Pin::new(&mut self.stream).poll_shutdown(cx),
+            WriteState::Failed(_) | WriteState::ErrorConsumed => Poll::Ready(Ok(())),
         }
     }
 }

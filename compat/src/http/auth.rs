@@ -36,7 +36,7 @@ const BAD_TOKEN: HeaderValue =
     HeaderValue::from_static("Bearer realm=\"Restricted IPFS Cluster API\", error=\"invalid_token\"");
 
 /// The header of the JWTs that this module issues.
-const TOKEN_HEAD: &[u8] = br#"{"alg":"HS256","typ":"JWT"}"#;
+const JWT_HEADER: &[u8] = br#"{"alg":"HS256","typ":"JWT"}"#;
 
 /// Base64 settings that ignore non-zero trailing bits, as Go's decoders do.
 const LENIENT: GeneralPurposeConfig = PAD.with_decode_allow_trailing_bits(true);
@@ -76,7 +76,7 @@ impl User {
             "" => b"{}".to_vec(),
             name => json::to_vec(&BTreeMap::from([("iss", name)])),
         };
-        let signed = format!("{}.{}", URL_SAFE_NO_PAD.encode(TOKEN_HEAD), URL_SAFE_NO_PAD.encode(claims));
+        let signed = format!("{}.{}", URL_SAFE_NO_PAD.encode(JWT_HEADER), URL_SAFE_NO_PAD.encode(claims));
         let password = self.credentials.passwords.get(&self.name).map_or("", String::as_str);
         let signature = mac::<Hmac<Sha256>>(password, &signed).finalize().into_bytes();
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
@@ -142,8 +142,8 @@ impl Credentials {
         let is_known = self.digests.iter().fold(Choice::from(0), |is_known, (one_user, one_password)| {
             is_known | (one_user.ct_eq(&user_digest) & one_password.ct_eq(&password_digest))
         });
-        let is_whole = !user.is_empty() && !password.is_empty();
-        (bool::from(is_known) && is_whole).then(|| String::from_utf8_lossy(user).into_owned())
+        let is_non_empty = !user.is_empty() && !password.is_empty();
+        (bool::from(is_known) && is_non_empty).then(|| String::from_utf8_lossy(user).into_owned())
     }
 
     /// Verifies a JWT at the Unix time `now` (in seconds) and returns its issuer.
@@ -154,7 +154,7 @@ impl Credentials {
         };
         let signed = &token[..head.len() + 1 + claims.len()];
         let decode = |part: &[u8]| URL_SAFE.decode(part).map_err(|_| "a segment is not base64");
-        let head: Option<Head> =
+        let head: Option<JwtHeader> =
             serde_json::from_slice(&decode(head)?).map_err(|_| "the head cannot be read")?;
         let claims = String::from_utf8_lossy(&decode(claims)?).into_owned();
         let claims = serde_json::Deserializer::from_str(&claims).into_iter::<Claims>().next();
@@ -240,11 +240,11 @@ fn now() -> i64 {
 
 /// A JWT header. Keys are case-sensitive, and an `alg` that is not a string is treated as missing.
 #[derive(Default)]
-struct Head {
+struct JwtHeader {
     alg: String,
 }
 
-impl<'de> Deserialize<'de> for Head {
+impl<'de> Deserialize<'de> for JwtHeader {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let fields = BTreeMap::<String, serde_json::Value>::deserialize(deserializer)?;
         let alg = fields.get("alg").and_then(serde_json::Value::as_str).unwrap_or_default().to_owned();
@@ -313,8 +313,8 @@ impl<'de> Visitor<'de> for ClaimsVisitor {
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Audience {
-    One(#[allow(dead_code, reason = "only its type counts")] String),
-    Many(#[allow(dead_code, reason = "only its type counts")] Vec<String>),
+    One(#[allow(dead_code, reason = "only the type is validated")] String),
+    Many(#[allow(dead_code, reason = "only the type is validated")] Vec<String>),
 }
 
 /// A JWT timestamp: a number or a numeric string, rounded down. A value that overflows 64 bits becomes `i64::MIN`, as
@@ -332,8 +332,8 @@ impl<'de> Deserialize<'de> for Seconds {
         };
         let seconds = seconds.ok_or_else(|| serde::de::Error::custom("not a number"))?.floor();
         #[allow(clippy::cast_possible_truncation, reason = "within the range of an i64")]
-        let is_held = seconds.abs() < 9.2e18;
-        Ok(Self(if is_held { seconds as i64 } else { i64::MIN }))
+        let fits = seconds.abs() < 9.2e18;
+        Ok(Self(if fits { seconds as i64 } else { i64::MIN }))
     }
 }
 

@@ -9,10 +9,10 @@ use http_body_util::{BodyExt, Empty};
 use tokio_util::task::TaskTracker;
 
 use super::attentive::Attentive;
+pub use super::client_error::Error;
 use super::dial::{self, Endpoint};
-pub use super::failure::Error;
-use super::link::{self, Failure, Pool};
-pub use super::link::{AnyBody, ClientBody, Link, Outgoing, Reply};
+use super::pool::{self, Pool, SendError};
+pub use super::pool::{AnyBody, ClientBody, Link, Outgoing, Reply};
 
 /// Returns an empty request body.
 pub fn no_body() -> ClientBody {
@@ -59,7 +59,7 @@ impl Client {
     ) -> Result<http::Response<Reply>, Error> {
         let stream = Attentive::new(dial::connect(&self.0.endpoint).await?);
         let has_received = stream.has_received();
-        let (mut sender, connection) = link::handshake(stream).await?;
+        let (mut sender, connection) = pool::handshake(stream).await?;
         tasks.spawn(async move {
             // A connection error also reaches the caller that waits for the response, so it is ignored here.
             let _ = connection.with_upgrades().await;
@@ -101,8 +101,8 @@ impl<B: Outgoing> Client<B> {
         while let Some(link) = self.0.pool.take().await {
             match link.try_send(request).await {
                 Ok(response) => return Ok(response),
-                Err(Failure::NotSent(unsent, _)) => request = *unsent,
-                Err(Failure::Lost(cause)) => return Err(cause),
+                Err(SendError::NotSent(unsent, _)) => request = *unsent,
+                Err(SendError::Lost(cause)) => return Err(cause),
             }
         }
         self.connect().await?.send(request).await
@@ -145,9 +145,9 @@ mod tests {
     use crate::http::{respond, tls};
 
     #[tokio::test]
-    async fn a_unix_socket_is_as_good_as_tcp() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("rpc");
+    async fn client_works_over_unix_socket_and_tcp() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("rpc");
         let unix = multiaddr::Protocol::Unix(path.to_str().unwrap().trim_start_matches('/').into());
         for address in [multiaddr::Multiaddr::from(unix), "/ip4/127.0.0.1/tcp/0".parse().unwrap()] {
             let listener = Listener::bind(&address).await.unwrap();
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn causes_are_worded_as_go_does() {
+    async fn dial_error_message_matches_go() {
         let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
         let endpoint = endpoint(&listener.local_addr()).unwrap();
         drop(listener);
@@ -179,11 +179,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_behind_tls_is_reached_where_its_certificate_is_trusted() {
-        let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls");
+    async fn tls_request_needs_trusted_certificate() {
+        let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls");
         let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
         let address = listener.local_addr();
-        let server = tls::Server::load(&folder.join("rsa.crt"), &folder.join("rsa.key")).unwrap();
+        let server = tls::Server::load(&dir.join("rsa.crt"), &dir.join("rsa.key")).unwrap();
         let handler: conn::Handler =
             Arc::new(|_: Request, _| boxed(async { respond::empty(StatusCode::ACCEPTED) }));
         let mut serving = JoinSet::new();
@@ -199,9 +199,9 @@ mod tests {
             let request = http::Request::get(client.uri("/").unwrap()).body(no_body()).unwrap();
             client.send(request).await
         };
-        let pem = std::fs::read(folder.join("rsa.crt")).unwrap();
+        let pem = std::fs::read(dir.join("rsa.crt")).unwrap();
         assert_eq!(ask(tls::Client::trusting_pem(&pem)).await.unwrap().status(), StatusCode::ACCEPTED);
-        let refusal = ask(tls::Client::trusting_pem(&std::fs::read(folder.join("other.crt")).unwrap())).await;
+        let refusal = ask(tls::Client::trusting_pem(&std::fs::read(dir.join("other.crt")).unwrap())).await;
         let refusal = refusal.map(|_| ()).unwrap_err().to_string();
         assert!(refusal.contains("x509: certificate signed by unknown authority"), "{refusal}");
     }

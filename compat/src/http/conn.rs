@@ -25,12 +25,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};
 
-use super::exchange::{Exchange, HIDDEN_TRAILER, KEPT_TRAILER, Rewrite, Shared};
+use super::conn_limit::ConnectionLimiter;
+use super::exchange::{Exchange, HIDDEN_TRAILER, RENAMED_TRAILER, Rewrite, Shared};
 use super::listen::Listener;
 pub use super::options::{ConnOptions, limit_connections};
-use super::respond::{self, Body, Response};
-use super::respond::{Subscription, UnannouncedTrailers};
-use super::slots::Slots;
+use super::respond::{self, Body, Response, Subscription, UnannouncedTrailers};
 pub use super::stream::PeerAddr;
 use super::tls;
 use super::wire::Wire;
@@ -40,7 +39,7 @@ const MAX_DRAIN: usize = 256 << 10;
 /// Timeout for discarding a request body that the handler did not read.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of hyper's buffer in each direction. A large buffer saves system calls on large bodies.
-const BUFFER: usize = 128 << 10;
+const MAX_BUFFER_BYTES: usize = 128 << 10;
 
 /// An HTTP request as passed to a [`Handler`].
 pub type Request = http::Request<RequestBody>;
@@ -68,12 +67,12 @@ pub async fn serve_with_tls(
     options: ConnOptions,
     stop: CancellationToken,
 ) {
-    let mut slots = Slots::new(options.max_connections);
+    let mut limiter = ConnectionLimiter::new(options.max_connections);
     let accept_all = async {
         loop {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
-                () = slots.reap() => continue,
+                () = limiter.reap() => continue,
             };
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
@@ -98,12 +97,12 @@ pub async fn serve_with_tls(
                 })
                 .await;
             };
-            slots.admit(serve).await;
+            limiter.admit(serve).await;
         }
     };
     stop.run_until_cancelled(accept_all).await;
     drop(listener);
-    slots.shut_down().await;
+    limiter.shut_down().await;
 }
 
 /// Like [`serve`], but takes connections from a stream instead of a listener.
@@ -115,14 +114,14 @@ pub(super) async fn serve_streams<S>(
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let mut slots = Slots::new(options.max_connections);
+    let mut limiter = ConnectionLimiter::new(options.max_connections);
     let mut streams = std::pin::pin!(streams.take_until(stop.cancelled()));
     while let Some((stream, peer)) = streams.next().await {
         let serve =
             |shared| serve_shared(stream, peer, Arc::clone(&handler), options, stop.child_token(), shared);
-        stop.run_until_cancelled(slots.admit(serve)).await;
+        stop.run_until_cancelled(limiter.admit(serve)).await;
     }
-    slots.shut_down().await;
+    limiter.shut_down().await;
 }
 
 /// Serves HTTP on one byte stream until the connection ends or `stop` is cancelled.
@@ -151,13 +150,13 @@ async fn serve_shared<S>(
     let wire = Wire::new(stream, Arc::clone(&shared), options);
     let service = service_fn(move |request: http::Request<Incoming>| {
         let exchange = shared.exchange();
-        answer(request, exchange, peer.clone(), Arc::clone(&handler))
+        handle_request(request, exchange, peer.clone(), Arc::clone(&handler))
     });
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(None)
         .title_case_headers(true)
-        .max_buf_size(BUFFER)
+        .max_buf_size(MAX_BUFFER_BYTES)
         .writev(options.large_bodies)
         .serve_connection(TokioIo::new(wire), service)
         .with_upgrades();
@@ -175,28 +174,28 @@ async fn serve_shared<S>(
 }
 
 /// Handles one request, with the processing that Go's server does before and after a handler.
-async fn answer(
+async fn handle_request(
     mut request: http::Request<Incoming>,
     exchange: Exchange,
     peer: PeerAddr,
     handler: Handler,
-) -> Result<http::Response<Sending>, std::convert::Infallible> {
+) -> Result<http::Response<ResponseBody>, std::convert::Infallible> {
     let (is_head, is_connect) = (request.method() == Method::HEAD, request.method() == Method::CONNECT);
     let version = request.version();
     if version == Version::HTTP_11 {
-        take_first_te(request.headers_mut());
+        remove_injected_te(request.headers_mut());
     }
     if let Some(raw) = &exchange.raw_target {
         request.extensions_mut().insert(RawTarget(raw.clone()));
     }
-    let leftover = Leftover::default();
+    let unread = UnreadBody::default();
     let expects = request.headers().get(EXPECT).is_some_and(|value| !value.is_empty());
     let expects_continue = request
         .headers()
         .get(EXPECT)
         .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
     let request =
-        request.map(|body| RequestBody { inner: Inner::Incoming(body), leftover: Some(leftover.clone()) });
+        request.map(|body| RequestBody { inner: Inner::Incoming(body), unread: Some(unread.clone()) });
 
     let mut response = if expects && !expects_continue {
         let mut response = respond::empty(StatusCode::EXPECTATION_FAILED);
@@ -209,23 +208,22 @@ async fn answer(
     };
 
     // If `100 Continue` was never sent, the client may or may not send the body, so the connection cannot be reused.
-    let goes_on = if expects_continue { !leftover.has_body() } else { leftover.drain().await };
-    if leftover.is_broken() || !goes_on {
+    let is_reusable = if expects_continue { !unread.has_body() } else { unread.drain().await };
+    if unread.is_broken() || !is_reusable {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    name_status(&mut response);
+    set_reason_phrase(&mut response);
     let status = response.status();
-    exchange
-        .switches_protocol(status == StatusCode::SWITCHING_PROTOCOLS || (is_connect && status.is_success()));
-    exchange.subscribes(response.extensions().get::<Subscription>().is_some());
+    exchange.set_upgraded(status == StatusCode::SWITCHING_PROTOCOLS || (is_connect && status.is_success()));
+    exchange.set_subscribed(response.extensions().get::<Subscription>().is_some());
     if let Some(rewrite) = order_headers(&mut response, is_head, version) {
-        exchange.rewrites(rewrite);
+        exchange.set_rewrite(rewrite);
     }
-    Ok(response.map(|body| Sending { body, _exchange: exchange }))
+    Ok(response.map(|body| ResponseBody { body, _exchange: exchange }))
 }
 
 /// Sets Go's reason phrase on a response if it differs from hyper's.
-fn name_status(response: &mut Response) {
+fn set_reason_phrase(response: &mut Response) {
     let status = response.status();
     let phrase = match status.as_u16() {
         203 => "Non-Authoritative Information".to_string(),
@@ -240,7 +238,7 @@ fn name_status(response: &mut Response) {
 }
 
 /// Removes the `TE: trailers` header that `wire` added for hyper.
-fn take_first_te(headers: &mut HeaderMap) {
+fn remove_injected_te(headers: &mut HeaderMap) {
     let mut values = headers.get_all(TE).iter();
     let is_alone = values.next().is_some() && values.next().is_none();
     let own: Vec<HeaderValue> = match is_alone {
@@ -262,15 +260,15 @@ fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Op
         && !matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
     let announces = response.headers().contains_key(TRAILER);
     let rewrite = if announces && !has_chunked_body {
-        Some(Rewrite::KeptTrailer)
+        Some(Rewrite::RestoreTrailer)
     } else if !announces && has_chunked_body && response.extensions().get::<UnannouncedTrailers>().is_some() {
         response.headers_mut().insert(TRAILER, HeaderValue::from_static(HIDDEN_TRAILER));
-        Some(Rewrite::HiddenTrailer)
+        Some(Rewrite::RemoveTrailer)
     } else {
         None
     };
     let is_sorted = response.headers().keys().is_sorted_by(|one, next| one.as_str() <= next.as_str());
-    if is_sorted && rewrite != Some(Rewrite::KeptTrailer) {
+    if is_sorted && rewrite != Some(Rewrite::RestoreTrailer) {
         return rewrite;
     }
     let headers = std::mem::take(response.headers_mut());
@@ -287,8 +285,8 @@ fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Op
     lines.sort_by(|(one, _), (other, _)| one.as_str().cmp(other.as_str()));
     let mut sorted = HeaderMap::with_capacity(lines.len());
     for (name, value) in lines {
-        let is_kept = rewrite == Some(Rewrite::KeptTrailer) && name == TRAILER;
-        sorted.append(if is_kept { HeaderName::from_static(KEPT_TRAILER) } else { name }, value);
+        let is_renamed = rewrite == Some(Rewrite::RestoreTrailer) && name == TRAILER;
+        sorted.append(if is_renamed { HeaderName::from_static(RENAMED_TRAILER) } else { name }, value);
     }
     *response.headers_mut() = sorted;
     rewrite
@@ -296,17 +294,17 @@ fn order_headers(response: &mut Response, is_head: bool, version: Version) -> Op
 
 /// Passes a request body that a handler dropped back to the connection, which drains it.
 #[derive(Clone, Default)]
-struct Leftover(Arc<LeftoverState>);
+struct UnreadBody(Arc<UnreadBodyState>);
 
 #[derive(Default)]
-struct LeftoverState {
+struct UnreadBodyState {
     /// The dropped body. The lock is never held across an await.
     body: Mutex<Option<Incoming>>,
     /// Whether reading the body failed or timed out, so that the start of the next request cannot be found.
     is_broken: AtomicBool,
 }
 
-impl Leftover {
+impl UnreadBody {
     fn put(&self, body: Incoming) {
         *self.0.body.lock() = Some(body);
     }
@@ -346,19 +344,19 @@ impl Leftover {
 /// alive.
 pub struct RequestBody {
     inner: Inner,
-    leftover: Option<Leftover>,
+    unread: Option<UnreadBody>,
 }
 
 enum Inner {
     Incoming(Incoming),
-    Whole(Option<Bytes>),
-    Gone,
+    Buffered(Option<Bytes>),
+    Dropped,
 }
 
 impl From<Bytes> for RequestBody {
     fn from(bytes: Bytes) -> Self {
-        let inner = Inner::Whole(if bytes.is_empty() { None } else { Some(bytes) });
-        Self { inner, leftover: None }
+        let inner = Inner::Buffered(if bytes.is_empty() { None } else { Some(bytes) });
+        Self { inner, unread: None }
     }
 }
 
@@ -374,51 +372,51 @@ impl http_body::Body for RequestBody {
         match &mut this.inner {
             Inner::Incoming(body) => {
                 let polled = Pin::new(body).poll_frame(cx);
-                if let (Poll::Ready(Some(Err(_))), Some(leftover)) = (&polled, &this.leftover) {
-                    leftover.0.is_broken.store(true, Ordering::Release);
+                if let (Poll::Ready(Some(Err(_))), Some(unread)) = (&polled, &this.unread) {
+                    unread.0.is_broken.store(true, Ordering::Release);
                 }
                 polled
             }
-            Inner::Whole(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
-            Inner::Gone => Poll::Ready(None),
+            Inner::Buffered(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
+            Inner::Dropped => Poll::Ready(None),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match &self.inner {
             Inner::Incoming(body) => body.is_end_stream(),
-            Inner::Whole(bytes) => bytes.is_none(),
-            Inner::Gone => true,
+            Inner::Buffered(bytes) => bytes.is_none(),
+            Inner::Dropped => true,
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.inner {
             Inner::Incoming(body) => body.size_hint(),
-            Inner::Whole(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, Bytes::len) as u64),
-            Inner::Gone => SizeHint::with_exact(0),
+            Inner::Buffered(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, Bytes::len) as u64),
+            Inner::Dropped => SizeHint::with_exact(0),
         }
     }
 }
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
-        if let Inner::Incoming(body) = std::mem::replace(&mut self.inner, Inner::Gone)
-            && let Some(leftover) = &self.leftover
+        if let Inner::Incoming(body) = std::mem::replace(&mut self.inner, Inner::Dropped)
+            && let Some(unread) = &self.unread
             && !body.is_end_stream()
         {
-            leftover.put(body);
+            unread.put(body);
         }
     }
 }
 
 /// A response body that keeps its [`Exchange`] in flight until the body is dropped.
-struct Sending {
+struct ResponseBody {
     body: Body,
     _exchange: Exchange,
 }
 
-impl http_body::Body for Sending {
+impl http_body::Body for ResponseBody {
     type Data = Bytes;
     type Error = respond::BodyError;
 

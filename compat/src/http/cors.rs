@@ -105,9 +105,9 @@ impl Cors {
             }
             let method = request.method().clone();
             let origin = request.headers().get(ORIGIN).cloned();
-            let (cors, answer) = (Arc::clone(&cors), handler(request, peer));
+            let (cors, pending) = (Arc::clone(&cors), handler(request, peer));
             Box::pin(async move {
-                let mut response = answer.await;
+                let mut response = pending.await;
                 cors.decorate(&method, origin.as_ref(), response.headers_mut());
                 response
             })
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preflight_is_granted_for_allowed_methods_and_sorted_lower_case_headers() {
+    fn preflight_needs_allowed_method_and_sorted_lower_case_headers() {
         let cors = generated();
         assert!(is_granted(&cors, &requested("http://x.y", "GET", Some("accept,content-type"))));
         assert!(is_granted(&cors, &requested("http://x.y", "GET", None)));
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn actual_requests_get_headers_only_where_the_method_is_allowed() {
+    fn cors_headers_are_added_only_for_allowed_methods() {
         let cors = generated();
         let origin = HeaderValue::from_static("http://x.y");
         let mut headers = HeaderMap::new();

@@ -1,10 +1,9 @@
 //! Outgoing connections for all HTTP clients: name resolution and Happy Eyeballs (RFC 8305).
 
-use std::fmt;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
+use std::{fmt, io};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -17,7 +16,7 @@ use super::tls;
 use crate::go::system::error_text;
 
 /// Timeout for a TCP connection, including name resolution and all attempts. (Go: `net/http.DefaultTransport`)
-const LIMIT: Duration = Duration::from_secs(30);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout for connecting to a Unix socket. (Go: ipfs-cluster `ipfshttp.go` and `api/rest/client/transports.go`)
 const UNIX_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,13 +25,13 @@ const UNIX_TIMEOUT: Duration = Duration::from_secs(1);
 const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Delay before the next address is tried in parallel with the current one. (Go: `net.Dialer`, `FallbackDelay`)
-const HEAD_START: Duration = Duration::from_millis(300);
+const FALLBACK_DELAY: Duration = Duration::from_millis(300);
 
 /// TCP keepalive idle time and probe interval. (Go: `net/http.DefaultTransport`)
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
 /// Number of unanswered TCP keepalive probes after which a connection is dropped. (Go: `net.KeepAliveConfig`)
-const MAX_UNANSWERED: u32 = 9;
+const KEEPALIVE_PROBES: u32 = 9;
 
 /// A failure to connect. `Display` gives the same message as Go.
 #[derive(Debug)]
@@ -60,11 +59,11 @@ impl Error {
 
     /// Returns the error message without the `dial NETWORK ADDRESS` prefix.
     pub(crate) fn reason(&self) -> String {
-        let is_late = self.cause.kind() == io::ErrorKind::TimedOut && self.cause.raw_os_error().is_none();
-        let cause = if is_late { "i/o timeout".to_owned() } else { error_text(&self.cause) };
+        let is_timeout = self.cause.kind() == io::ErrorKind::TimedOut && self.cause.raw_os_error().is_none();
+        let cause = if is_timeout { "i/o timeout".to_owned() } else { error_text(&self.cause) };
         match &self.step {
             Step::Lookup(name) => format!("lookup {name}: {cause}"),
-            Step::Connect(..) if is_late => cause,
+            Step::Connect(..) if is_timeout => cause,
             Step::Connect(..) => format!("connect: {cause}"),
             Step::Handshake => self.cause.to_string(),
         }
@@ -173,10 +172,11 @@ pub async fn connect(endpoint: &Endpoint) -> Result<Stream, Error> {
         }
         Endpoint::Tls(inner, tls) => {
             let stream = Box::pin(connect(inner)).await?;
-            let shaken = timeout(TLS_TIMEOUT, tls::dial(tls, &inner.host(), stream)).await;
+            let handshake = timeout(TLS_TIMEOUT, tls::dial(tls, &inner.host(), stream)).await;
             let late = || io::Error::new(io::ErrorKind::TimedOut, "net/http: TLS handshake timeout");
-            let shaken = shaken.map_err(|_| late()).and_then(|shaken| shaken.map_err(io::Error::other));
-            shaken.map_err(|cause| Error { step: Step::Handshake, cause })
+            let handshake =
+                handshake.map_err(|_| late()).and_then(|handshake| handshake.map_err(io::Error::other));
+            handshake.map_err(|cause| Error { step: Step::Handshake, cause })
         }
     }
 }
@@ -190,14 +190,14 @@ pub async fn tcp(host: &str, port: u16, wants_v6: Option<bool>) -> Result<TcpStr
     if let Ok(ip) = host.parse() {
         return any(&[SocketAddr::new(ip, port)]).await;
     }
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + DIAL_TIMEOUT;
     let found = lookup(host, port, wants_v6, deadline).await?;
     race(&found, deadline).await
 }
 
 /// Resolves a host name. The addresses are in the resolver's order, and the list is never empty.
 pub async fn addresses(name: &str, port: u16, wants_v6: Option<bool>) -> Result<Vec<SocketAddr>, Error> {
-    lookup(name, port, wants_v6, Instant::now() + LIMIT).await
+    lookup(name, port, wants_v6, Instant::now() + DIAL_TIMEOUT).await
 }
 
 async fn lookup(
@@ -220,11 +220,11 @@ async fn lookup(
 /// Tries the addresses with staggered starts and returns the first connection. If all fail, returns the first address's
 /// error.
 pub async fn any(addresses: &[SocketAddr]) -> Result<TcpStream, Error> {
-    race(addresses, Instant::now() + LIMIT).await
+    race(addresses, Instant::now() + DIAL_TIMEOUT).await
 }
 
 async fn race(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpStream, Error> {
-    let mut waiting = alternating(addresses).into_iter().enumerate();
+    let mut waiting = interleave_families(addresses).into_iter().enumerate();
     let mut attempts = FuturesUnordered::new();
     let mut failure: Option<(usize, Error)> = None;
     loop {
@@ -239,11 +239,11 @@ async fn race(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpStream, 
         }
         let ended = tokio::select! {
             ended = attempts.next() => ended,
-            () = tokio::time::sleep(HEAD_START), if waiting.len() > 0 => continue,
+            () = tokio::time::sleep(FALLBACK_DELAY), if waiting.len() > 0 => continue,
         };
         match ended {
             Some((_, Ok(stream))) => {
-                prepare(&stream);
+                set_socket_options(&stream);
                 return Ok(stream);
             }
             Some((n, Err(error))) => {
@@ -264,7 +264,7 @@ async fn race(addresses: &[SocketAddr], deadline: Instant) -> Result<TcpStream, 
 }
 
 /// Interleaves IPv4 and IPv6 addresses, starting with the family of the first address.
-fn alternating(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
+fn interleave_families(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
     let is_first = |address: &&SocketAddr| address.is_ipv6() == addresses[0].is_ipv6();
     let (mut first, mut second) =
         (addresses.iter().filter(is_first), addresses.iter().filter(|address| !is_first(address)));
@@ -278,12 +278,12 @@ fn alternating(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
 
 /// Disables Nagle's algorithm, which would only delay requests, and enables TCP keepalive to detect dead servers.
 /// Errors are ignored because the connection works without either option.
-fn prepare(stream: &TcpStream) {
+fn set_socket_options(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let keepalive = socket2::TcpKeepalive::new()
         .with_time(KEEPALIVE)
         .with_interval(KEEPALIVE)
-        .with_retries(MAX_UNANSWERED);
+        .with_retries(KEEPALIVE_PROBES);
     let _ = socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive);
 }
 
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_error_keeps_what_the_system_reported() {
+    async fn dial_error_keeps_io_error_kind() {
         let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let refused = Stream::connect(&Endpoint::Ip(closed.ip(), closed.port())).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
@@ -321,38 +321,45 @@ mod tests {
     }
 
     #[test]
-    fn families_take_turns() {
+    fn address_families_are_interleaved() {
         let parse =
             |list: &[&str]| list.iter().map(|text| text.parse().unwrap()).collect::<Vec<SocketAddr>>();
         let given = parse(&["[::1]:1", "[::2]:1", "[::3]:1", "1.1.1.1:1", "1.1.1.2:1"]);
-        assert_eq!(alternating(&given), parse(&["[::1]:1", "1.1.1.1:1", "[::2]:1", "1.1.1.2:1", "[::3]:1"]));
-        assert_eq!(alternating(&[]), []);
+        assert_eq!(
+            interleave_families(&given),
+            parse(&["[::1]:1", "1.1.1.1:1", "[::2]:1", "1.1.1.2:1", "[::3]:1"])
+        );
+        assert_eq!(interleave_families(&[]), []);
     }
 
     /// Returns a listener with a full backlog, so that new connections are neither accepted nor refused.
-    async fn silent() -> (std::net::TcpListener, Vec<TcpStream>) {
+    async fn unresponsive_listener() -> (std::net::TcpListener, Vec<TcpStream>) {
         let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
         socket.listen(0).unwrap();
         let listener = std::net::TcpListener::from(socket);
         let address = listener.local_addr().unwrap();
-        let mut taken = Vec::new();
+        let mut queued = Vec::new();
         while let Ok(Ok(stream)) =
             tokio::time::timeout(Duration::from_millis(200), TcpStream::connect(address)).await
         {
-            taken.push(stream);
+            queued.push(stream);
         }
-        (listener, taken)
+        (listener, queued)
     }
 
     #[tokio::test]
-    async fn a_dead_address_costs_a_moment() {
-        let (dead, _taken) = silent().await;
+    async fn unresponsive_address_falls_back_after_delay() {
+        let (dead, _queued) = unresponsive_listener().await;
         let alive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let start = Instant::now();
         let stream = any(&[dead.local_addr().unwrap(), alive.local_addr().unwrap()]).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), alive.local_addr().unwrap());
-        assert!(start.elapsed() >= HEAD_START && start.elapsed() < LIMIT / 3, "{:?}", start.elapsed());
+        assert!(
+            start.elapsed() >= FALLBACK_DELAY && start.elapsed() < DIAL_TIMEOUT / 3,
+            "{:?}",
+            start.elapsed()
+        );
         let socket = socket2::SockRef::from(&stream);
         assert!(socket.keepalive().unwrap() && stream.nodelay().unwrap());
         assert_eq!(socket.tcp_keepalive_time().unwrap(), KEEPALIVE);
@@ -368,6 +375,6 @@ mod tests {
         let alive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let start = Instant::now();
         any(&[one, alive.local_addr().unwrap()]).await.unwrap();
-        assert!(start.elapsed() < HEAD_START);
+        assert!(start.elapsed() < FALLBACK_DELAY);
     }
 }

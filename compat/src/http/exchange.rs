@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Temporary name for a `Trailer` header that hyper would drop. `wire` restores the real name.
-pub(super) const KEPT_TRAILER: &str = "x-kept-trailer";
+pub(super) const RENAMED_TRAILER: &str = "x-kept-trailer";
 /// Trailer name that is announced only to hyper, which sends no unannounced trailers. `wire` removes the announcement.
 pub(super) const HIDDEN_TRAILER: &str = "X-Stream-Error";
 
@@ -21,9 +21,9 @@ pub(super) const HIDDEN_TRAILER: &str = "X-Stream-Error";
 #[repr(u8)]
 pub(super) enum Rewrite {
     /// Renames the `X-Kept-Trailer` header back to `Trailer`.
-    KeptTrailer = 1,
+    RestoreTrailer = 1,
     /// Removes the `Trailer` header.
-    HiddenTrailer = 2,
+    RemoveTrailer = 2,
 }
 
 impl Rewrite {
@@ -40,14 +40,14 @@ impl Rewrite {
 /// Connection mode in which input is parsed as HTTP requests.
 pub(super) const MODE_HTTP: u8 = 0;
 /// Connection mode while an upgrade request awaits its response. No further request is parsed.
-pub(super) const MODE_UNDECIDED: u8 = 1;
+pub(super) const MODE_UPGRADE_PENDING: u8 = 1;
 /// Connection mode after a protocol upgrade. Bytes pass through unchanged.
 pub(super) const MODE_RAW: u8 = 2;
 
 /// Per-connection state shared between the I/O layer and the hyper service.
 #[derive(Default)]
 pub(super) struct Shared {
-    /// `MODE_HTTP`, `MODE_UNDECIDED` or `MODE_RAW`.
+    /// `MODE_HTTP`, `MODE_UPGRADE_PENDING` or `MODE_RAW`.
     pub(super) mode: AtomicU8,
     /// Number of requests passed to hyper whose responses are not complete.
     pub(super) in_flight: AtomicUsize,
@@ -82,7 +82,7 @@ pub(super) struct Exchange {
 
 impl Exchange {
     /// Records whether the response about to be sent upgrades the connection to another protocol.
-    pub(super) fn switches_protocol(&self, switches: bool) {
+    pub(super) fn set_upgraded(&self, switches: bool) {
         let mode = if switches { MODE_RAW } else { MODE_HTTP };
         if self.shared.mode.swap(mode, Ordering::AcqRel) != mode {
             self.shared.reader.wake();
@@ -90,12 +90,12 @@ impl Exchange {
     }
 
     /// Notes whether the response about to be sent is a subscription.
-    pub(super) fn subscribes(&self, is_subscribed: bool) {
+    pub(super) fn set_subscribed(&self, is_subscribed: bool) {
         self.shared.is_subscribed.store(is_subscribed, Ordering::Release);
     }
 
     /// Requests an edit of the headers of the response about to be sent.
-    pub(super) fn rewrites(&self, rewrite: Rewrite) {
+    pub(super) fn set_rewrite(&self, rewrite: Rewrite) {
         self.shared.rewrite.store(rewrite as u8, Ordering::Release);
     }
 }

@@ -37,24 +37,25 @@ pub(super) struct Head {
 
 /// The error response to an invalid request head. The body defaults to the status text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct HeadError {
     status: &'static str,
     body: Option<&'static str>,
 }
 
 /// The response to a malformed request head.
-pub(super) const BAD_REQUEST: Refusal = Refusal { status: "400 Bad Request", body: None };
+pub(super) const BAD_REQUEST: HeadError = HeadError { status: "400 Bad Request", body: None };
 /// The response to a request head that exceeds a size limit.
-pub(super) const TOO_LARGE: Refusal = Refusal { status: "431 Request Header Fields Too Large", body: None };
-const NO_HOST: Refusal = Refusal { status: "400 Bad Request: missing required Host header", body: None };
-const BAD_NAME: Refusal = Refusal { status: "400 Bad Request: invalid header name", body: None };
-const BAD_VALUE: Refusal = Refusal { status: "400 Bad Request: invalid header value", body: None };
-const BAD_VERSION: Refusal =
-    Refusal { status: "505 HTTP Version Not Supported: unsupported protocol version", body: None };
-const BAD_ENCODING: Refusal =
-    Refusal { status: "501 Not Implemented", body: Some("Unsupported transfer encoding") };
+pub(super) const TOO_LARGE: HeadError =
+    HeadError { status: "431 Request Header Fields Too Large", body: None };
+const NO_HOST: HeadError = HeadError { status: "400 Bad Request: missing required Host header", body: None };
+const BAD_NAME: HeadError = HeadError { status: "400 Bad Request: invalid header name", body: None };
+const BAD_VALUE: HeadError = HeadError { status: "400 Bad Request: invalid header value", body: None };
+const BAD_VERSION: HeadError =
+    HeadError { status: "505 HTTP Version Not Supported: unsupported protocol version", body: None };
+const BAD_ENCODING: HeadError =
+    HeadError { status: "501 Not Implemented", body: Some("Unsupported transfer encoding") };
 
-impl Refusal {
+impl HeadError {
     /// Serialises the error response. The connection is closed after it is sent.
     pub(super) fn to_bytes(self) -> Bytes {
         let body = self.body.unwrap_or(self.status);
@@ -85,13 +86,13 @@ pub(super) fn end_of_head(input: &[u8], scanned: usize) -> Option<usize> {
 }
 
 /// Rejects an incomplete request head that already has a malformed line. The first `scanned` bytes were checked before.
-pub(super) fn early_refusal(input: &[u8], scanned: usize) -> Option<Refusal> {
+pub(super) fn early_refusal(input: &[u8], scanned: usize) -> Option<HeadError> {
     let last = scanned + input[scanned..].iter().rposition(|byte| *byte == b'\n')?;
     read(&input[..=last]).err().filter(|refusal| *refusal == BAD_REQUEST)
 }
 
 /// Validates a complete request head, including its final empty line.
-pub(super) fn read(head: &[u8]) -> Result<Head, Refusal> {
+pub(super) fn read(head: &[u8]) -> Result<Head, HeadError> {
     let mut lines = head.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
     let request_line = lines.next().unwrap_or_default();
     let (method, rest) = split_at_space(request_line)?;
@@ -174,7 +175,7 @@ pub(super) fn read(head: &[u8]) -> Result<Head, Refusal> {
     Ok(Head { bytes, framing, upgrade, raw_target })
 }
 
-fn split_at_space(text: &[u8]) -> Result<(&[u8], &[u8]), Refusal> {
+fn split_at_space(text: &[u8]) -> Result<(&[u8], &[u8]), HeadError> {
     let space = text.iter().position(|byte| *byte == b' ').ok_or(BAD_REQUEST)?;
     Ok((&text[..space], &text[space + 1..]))
 }
@@ -185,7 +186,7 @@ fn is_token(byte: u8) -> bool {
 }
 
 /// Parses a `Content-Length`: digits only, and at most 2^63 - 1, as in Go.
-fn parse_length(value: &[u8]) -> Result<u64, Refusal> {
+fn parse_length(value: &[u8]) -> Result<u64, HeadError> {
     if value.is_empty() || !value.iter().all(u8::is_ascii_digit) {
         return Err(BAD_REQUEST);
     }
@@ -196,7 +197,7 @@ fn parse_length(value: &[u8]) -> Result<u64, Refusal> {
 
 /// Checks a request target as Go's URL parser does: it must be `*`, a path or an absolute URL, with valid
 /// percent-escapes in the path.
-fn check_target(method: &[u8], target: &[u8]) -> Result<(), Refusal> {
+fn check_target(method: &[u8], target: &[u8]) -> Result<(), HeadError> {
     if target.is_empty() || target.iter().any(|byte| *byte < b' ' || *byte == 0x7f) {
         return Err(BAD_REQUEST);
     }
@@ -245,7 +246,7 @@ fn escape_target(target: &[u8]) -> Option<Vec<u8>> {
 
 /// A state machine that finds the end of a chunked body. hyper does the decoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Chunks {
+pub(super) enum ChunkScanner {
     /// Reading a chunk size. Holds the value of the digits read so far.
     Size(u64),
     /// Between a chunk size and the end of its line. Holds the size.
@@ -258,7 +259,7 @@ pub(super) enum Chunks {
     Done,
 }
 
-impl Chunks {
+impl ChunkScanner {
     /// The state at the start of a chunked body.
     pub(super) const START: Self = Self::Size(0);
 
@@ -316,14 +317,14 @@ mod tests {
     }
 
     #[test]
-    fn a_head_gets_the_te_line_and_keeps_its_own() {
+    fn te_header_is_injected_before_client_headers() {
         let head = read(b"GET /id?a HTTP/1.1\r\nHost: x\r\nTE: gzip\r\n\r\n").unwrap();
         assert_eq!(&head.bytes[..], b"GET /id?a HTTP/1.1\r\nTE: trailers\r\nHost: x\r\nTE: gzip\r\n\r\n");
         assert_eq!((head.framing, head.upgrade, head.raw_target), (Framing::Length(0), false, None));
     }
 
     #[test]
-    fn what_hyper_refuses_in_a_target_is_escaped() {
+    fn target_bytes_rejected_by_hyper_are_escaped() {
         let head = read(b"GET /pins/a<b>#c?x=\"y\" HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
         assert!(head.bytes.starts_with(b"GET /pins/a%3Cb%3E%23c?x=%22y%22 HTTP/1.1\r\n"));
         assert_eq!(head.raw_target.as_deref(), Some(&b"/pins/a<b>#c?x=\"y\""[..]));
@@ -363,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_line_is_refused_before_the_head_is_complete() {
+    fn malformed_line_is_refused_before_head_is_complete() {
         for (input, is_refused) in [
             (&b"hello there\r\n"[..], true),
             (b"GET x HTTP/1.1\r\n", true),
@@ -380,14 +381,14 @@ mod tests {
     }
 
     #[test]
-    fn heads_of_too_many_lines_are_refused() {
+    fn too_many_headers_are_refused() {
         let head = |n: usize| format!("GET / HTTP/1.1\r\nHost: x\r\n{}\r\n", "A: b\r\n".repeat(n - 1));
         assert!(read(head(MAX_LINES).as_bytes()).is_ok());
         assert_eq!(refused(&head(MAX_LINES + 1)), "HTTP/1.1 431 Request Header Fields Too Large");
     }
 
     #[test]
-    fn the_end_of_a_head_is_found_wherever_the_reads_end() {
+    fn end_of_head_is_found_for_any_split() {
         let input = b"GET / HTTP/1.1\r\nHost: x\r\n\r\nrest";
         for scanned in 0..input.len() - 4 {
             assert_eq!(end_of_head(input, scanned.min(26)), Some(27));
@@ -398,15 +399,15 @@ mod tests {
     }
 
     #[test]
-    fn a_chunked_body_ends_where_it_ends_byte_by_byte() {
+    fn end_of_chunked_body_is_found_for_any_split() {
         let body = b"5;x=y\r\nhello\r\nA\r\n0123456789\r\n0\r\nX-A: b\r\n\r\n";
         let mut input = body.to_vec();
         input.extend_from_slice(b"GET / HTTP/1.1");
-        let mut chunks = Chunks::START;
+        let mut chunks = ChunkScanner::START;
         assert_eq!(chunks.advance(&input), body.len());
-        assert_eq!(chunks, Chunks::Done);
-        let mut chunks = Chunks::START;
-        let taken: usize = input.iter().map(|byte| chunks.advance(&[*byte])).sum();
-        assert_eq!(taken, body.len());
+        assert_eq!(chunks, ChunkScanner::Done);
+        let mut chunks = ChunkScanner::START;
+        let consumed: usize = input.iter().map(|byte| chunks.advance(&[*byte])).sum();
+        assert_eq!(consumed, body.len());
     }
 }

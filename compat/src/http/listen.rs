@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_port_of_the_systems_choice_is_in_the_address() {
+    async fn local_addr_has_the_assigned_port() {
         let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
         let text = listener.local_addr().to_string();
         assert!(text.starts_with("/ip4/127.0.0.1/tcp/") && !text.ends_with("/0"), "{text}");
@@ -140,9 +140,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_unix_socket_file_goes_with_its_listener() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("api");
+    async fn unix_socket_file_is_removed_on_drop() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("api");
         let address = Multiaddr::from(Protocol::Unix(path.to_str().unwrap().into()));
         let listener = Listener::bind(&address).await.unwrap();
         assert!(path.exists());

@@ -67,9 +67,9 @@ impl AccessLog {
         Arc::new(move |request, peer| {
             let log = self.clone();
             let (mut line, user_field) = start_of_line(&peer, &request);
-            let answer = handler(request, peer);
+            let pending = handler(request, peer);
             Box::pin(async move {
-                let response = answer.await;
+                let response = pending.await;
                 let status = response.status().as_u16();
                 if let Some(LoggedUser(name)) = response.extensions().get() {
                     let name = name.replace(|c: char| !c.is_ascii_graphic() || c == '"', "_");
@@ -115,7 +115,7 @@ fn start_of_line(host: &PeerAddr, request: &Request) -> (String, Range<usize>) {
     let _ = write!(line, "{host} - {user}");
     let user_field = line.len() - user.len()..line.len();
     line.push_str(" [");
-    with_present(|at| line.push_str(at));
+    with_timestamp(|at| line.push_str(at));
     let _ = write!(line, "] \"{} ", request.method());
     let target_start = line.len();
     let is_origin = request.uri().scheme().is_none() && request.uri().authority().is_none();
@@ -133,13 +133,13 @@ fn start_of_line(host: &PeerAddr, request: &Request) -> (String, Range<usize>) {
 
 thread_local! {
     /// The Unix second of the last log line and its formatted timestamp, cached to format it only once per second.
-    static PRESENT: RefCell<(u64, String)> = const { RefCell::new((0, String::new())) };
+    static TIMESTAMP: RefCell<(u64, String)> = const { RefCell::new((0, String::new())) };
 }
 
 /// Calls `read` with the current time in the access log's format.
-fn with_present(read: impl FnOnce(&str)) {
+fn with_timestamp(read: impl FnOnce(&str)) {
     let second = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    PRESENT.with_borrow_mut(|(known, text)| {
+    TIMESTAMP.with_borrow_mut(|(known, text)| {
         if *known != second {
             *known = second;
             *text = jiff::Zoned::now().strftime("%d/%b/%Y:%H:%M:%S %z").to_string();
@@ -191,8 +191,8 @@ mod tests {
     use crate::http::respond::{self, Body};
 
     async fn logged(request: http::Request<()>, body: fn() -> Body, reads: bool) -> String {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("access.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("access.log");
         let log = AccessLog::open(Some(&path), Facility::Proxy).unwrap();
         let handler = log.layer(Arc::new(move |_, _| {
             boxed(async move { respond::empty(StatusCode::OK).map(|_| body()) })
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_line_is_written_when_the_answer_is_complete() {
+    async fn completed_response_is_logged() {
         let line = logged(request("/version?a=%22"), || Body::whole("12345"), false).await;
         let (start, end) = (line.split_once('[').unwrap().0, line.split_once("] ").unwrap().1);
         assert_eq!((start, end), ("127.0.0.1 - - ", "\"GET /version?a=%22 HTTP/1.1\" 200 5\n"));
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_that_breaks_off_leaves_no_line() {
+    async fn aborted_response_is_not_logged() {
         let cut = || Body::frames(futures::stream::once(async { Err("cut".into()) }));
         assert_eq!(logged(request("/"), cut, true).await, "");
         assert_eq!(logged(request("/"), || Body::frames(futures::stream::pending()), false).await, "");

@@ -123,7 +123,7 @@ fn joined(name: &str, pieces: &Params) -> Option<Vec<u8>> {
     if let Some(value) = pieces.get(&format!("{name}*")) {
         return extended(value);
     }
-    let mut whole = None;
+    let mut value = None;
     for n in 0..pieces.len() {
         let plain = format!("{name}*{n}");
         let piece = match (pieces.get(&plain), pieces.get(&format!("{plain}*"))) {
@@ -132,9 +132,9 @@ fn joined(name: &str, pieces: &Params) -> Option<Vec<u8>> {
             (None, Some(piece)) => unescaped(piece).unwrap_or_default(),
             (None, None) => break,
         };
-        whole.get_or_insert_with(Vec::new).extend(piece);
+        value.get_or_insert_with(Vec::new).extend(piece);
     }
-    whole
+    value
 }
 
 /// Decodes an RFC 2231 `charset'language'percent-encoded` value. The charset must be UTF-8 or ASCII.
@@ -147,10 +147,10 @@ fn extended(value: &[u8]) -> Option<Vec<u8>> {
 
 /// Decodes percent-escapes. Returns `None` if a `%` is not followed by two hexadecimal digits.
 fn unescaped(text: &[u8]) -> Option<Vec<u8>> {
-    let is_whole =
+    let is_valid_escape =
         |at: usize| text.get(at + 1..at + 3).is_some_and(|hex| hex.iter().all(u8::is_ascii_hexdigit));
     let mut escapes = text.iter().enumerate().filter(|(_, byte)| **byte == b'%');
-    escapes.all(|(at, _)| is_whole(at)).then(|| percent_encoding::percent_decode(text).collect())
+    escapes.all(|(at, _)| is_valid_escape(at)).then(|| percent_encoding::percent_decode(text).collect())
 }
 
 fn token(text: &[u8]) -> (&[u8], &[u8]) {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_read_in_all_the_ways_that_clients_write_them() {
+    fn rfc_2231_parameters_are_decoded() {
         for (text, expected) in [
             ("x=a; x*=UTF-8''b%C3%A9", Some("b\u{e9}")),
             ("x*=UTF-8''b; x=a", Some("b")),

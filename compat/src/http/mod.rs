@@ -28,15 +28,15 @@ pub mod respond;
 pub mod server;
 pub mod tls;
 
+mod client_error;
+mod conn_limit;
 mod exchange;
-mod failure;
 mod head;
-mod hello;
-mod link;
 mod media_type;
 mod options;
-mod slots;
+mod pool;
 mod stream;
+mod tls_hello;
 mod upstream;
 mod wire;
 
@@ -63,10 +63,10 @@ pub enum Error {
     #[error("{}", not_listenable(.0))]
     NotListenable(Multiaddr),
     /// The host name has no address of the requested family.
-    #[error("listen {}: the name has no such address", place(.0))]
+    #[error("listen {}: the name has no such address", go_address(.0))]
     NoAddress(Multiaddr),
     /// Resolving or binding the address failed.
-    #[error("listen {}: bind: {}", place(address), error_text(source))]
+    #[error("listen {}: bind: {}", go_address(address), error_text(source))]
     Bind {
         /// The requested listen address.
         address: Multiaddr,
@@ -76,7 +76,7 @@ pub enum Error {
 }
 
 /// Formats an address as Go's `net` package does: `tcp4 127.0.0.1:9094`, `unix /run/api`.
-fn place(address: &Multiaddr) -> String {
+fn go_address(address: &Multiaddr) -> String {
     let mut parts = address.iter();
     let (version, host) = match parts.next() {
         Some(Protocol::Ip4(ip)) => ("4", ip.to_string()),
@@ -95,10 +95,10 @@ fn place(address: &Multiaddr) -> String {
 }
 
 fn not_listenable(address: &Multiaddr) -> String {
-    let place = place(address);
-    match place.split_once(' ') {
+    let go_address = go_address(address);
+    match go_address.split_once(' ') {
         Some((network, socket)) if network.starts_with("udp") => {
-            format!("listen {place}: address {socket}: unexpected address type")
+            format!("listen {go_address}: address {socket}: unexpected address type")
         }
         _ => format!("cannot listen on {address}: neither a TCP nor a unix address"),
     }

@@ -6,7 +6,7 @@
 //! A part without a valid `Content-Disposition`, or a body that ends in the headers of its first part, is a
 //! [`BadRequest`](crate::api::ErrorKind::BadRequest). Other parse errors are internal errors with Go's message.
 
-mod quoted;
+mod quoted_printable;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
@@ -16,7 +16,7 @@ use http_body_util::BodyExt;
 use memchr::memmem::Finder;
 use tokio::sync::oneshot;
 
-use self::quoted::Decoder;
+use self::quoted_printable::Decoder;
 use super::media_type;
 use super::mux::clean_bytes;
 use crate::api::{Entry, EntryKind, Error, Result, Upload};
@@ -34,7 +34,7 @@ pub const NOT_MULTIPART: &str = "request Content-Type isn't multipart/form-data"
 /// The error message for a multipart content type without a boundary. (Go: net/http `ErrMissingBoundary`)
 pub const NO_BOUNDARY: &str = "no multipart boundary param in Content-Type";
 /// The error message for a body that ends before its closing boundary.
-const CUT: &str = "multipart: NextPart: EOF";
+const TRUNCATED: &str = "multipart: NextPart: EOF";
 
 /// A streaming reader of the files in a multipart body. Read it through the [`Upload`] trait.
 pub struct Multipart<B> {
@@ -49,14 +49,14 @@ pub struct Multipart<B> {
     /// The body's line ending: `\r\n`, or `\n` if the first boundary line ends that way.
     line_end: &'static [u8],
     n_parts: u64,
-    place: Place,
+    state: State,
     /// The decoder of the current part, if the part is quoted-printable.
     decoder: Option<Decoder>,
     started: Option<oneshot::Sender<()>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum State {
     /// Between parts, before a boundary line.
     Between,
     /// Inside a part. `is_fresh` is true until its content is first read.
@@ -90,7 +90,7 @@ where
             dash_boundary,
             line_end: b"\r\n",
             n_parts: 0,
-            place: Place::Between,
+            state: State::Between,
             decoder: None,
             started: Some(started),
         };
@@ -148,10 +148,10 @@ where
 
     /// Skips past the next boundary line. Returns false at the closing boundary.
     async fn next_part(&mut self) -> Result<bool> {
-        if let Place::Part { .. } = self.place {
+        if let State::Part { .. } = self.state {
             while self.read_part().await?.is_some() {}
         }
-        if self.place == Place::End {
+        if self.state == State::End {
             return Ok(false);
         }
         let mut expects_part = false;
@@ -159,18 +159,18 @@ where
             let line = self.line(MAX_LINE).await?;
             if !line.ends_with(b"\n") {
                 if self.is_final(&line) {
-                    self.place = Place::End;
+                    self.state = State::End;
                     return Ok(false);
                 }
-                return Err(Error::internal(CUT));
+                return Err(Error::internal(TRUNCATED));
             }
             if self.is_boundary(&line) {
                 self.n_parts += 1;
-                self.place = Place::Part { is_fresh: true };
+                self.state = State::Part { is_fresh: true };
                 return Ok(true);
             }
             if self.is_final(&line) {
-                self.place = Place::End;
+                self.state = State::End;
                 return Ok(false);
             }
             if expects_part {
@@ -208,8 +208,8 @@ where
     }
 
     /// Reads the headers of the current part.
-    async fn part_head(&mut self) -> Result<PartHead> {
-        let mut head = PartHead::default();
+    async fn read_part_headers(&mut self) -> Result<PartHeaders> {
+        let mut head = PartHeaders::default();
         let mut length = 0;
         // The current header field, including its folded continuation lines.
         let mut field = Vec::new();
@@ -222,7 +222,7 @@ where
             if !line.ends_with(b"\n") {
                 return Err(match self.n_parts {
                     1 => Error::bad_request("multipart: the body ends in the head of its first part"),
-                    _ => Error::internal(CUT),
+                    _ => Error::internal(TRUNCATED),
                 });
             }
             let text = line.trim_ascii();
@@ -247,7 +247,7 @@ where
     }
 
     /// Returns the next piece of the current part with quoted-printable encoding removed, or `None` at the part's end.
-    async fn read_plain(&mut self) -> Result<Option<Bytes>> {
+    async fn read_decoded(&mut self) -> Result<Option<Bytes>> {
         loop {
             let piece = self.read_part().await?;
             let Some(decoder) = &mut self.decoder else { return Ok(piece) };
@@ -267,7 +267,7 @@ where
     /// Returns the next undecoded piece of the current part, or `None` at the part's end.
     async fn read_part(&mut self) -> Result<Option<Bytes>> {
         loop {
-            let Place::Part { is_fresh } = self.place else { return Ok(None) };
+            let State::Part { is_fresh } = self.state else { return Ok(None) };
             // In an empty part, the boundary may follow the headers without a preceding line ending.
             if is_fresh {
                 let n = self.dash_boundary.len();
@@ -276,21 +276,21 @@ where
                         break;
                     }
                 }
-                self.place = Place::Part { is_fresh: false };
+                self.state = State::Part { is_fresh: false };
                 if self.buffer.starts_with(&self.dash_boundary) && self.ends_here(n) == Some(true) {
-                    self.place = Place::Between;
+                    self.state = State::Between;
                     return Ok(None);
                 }
             }
             match self.split() {
                 Split::Data(n) => return Ok(Some(self.buffer.split_to(n))),
                 Split::End => {
-                    self.place = Place::Between;
+                    self.state = State::Between;
                     return Ok(None);
                 }
                 Split::More => {
                     if !self.fill().await? && self.buffer.is_empty() {
-                        self.place = Place::Between;
+                        self.state = State::Between;
                         return Ok(None);
                     }
                 }
@@ -360,7 +360,7 @@ fn quoted(line: &[u8]) -> String {
 
 /// The headers of a multipart part that the parser uses.
 #[derive(Default)]
-struct PartHead {
+struct PartHeaders {
     disposition: Option<Vec<u8>>,
     content_type: Option<Vec<u8>>,
     abspath: Option<Vec<u8>>,
@@ -368,7 +368,7 @@ struct PartHead {
     transfer_encoding: Option<Vec<u8>>,
 }
 
-impl PartHead {
+impl PartHeaders {
     fn add(&mut self, line: &[u8]) -> Result<()> {
         let Some(colon) = memchr::memchr(b':', line) else {
             let line = quoted(line);
@@ -442,11 +442,11 @@ where
         if !self.next_part().await? {
             return Ok(None);
         }
-        let head = self.part_head().await?;
+        let head = self.read_part_headers().await?;
         let mut entry = head.entry()?;
         self.decoder = head.is_quoted_printable().then(Decoder::default);
         if let EntryKind::Symlink(target) = &mut entry.kind {
-            while let Some(piece) = self.read_plain().await? {
+            while let Some(piece) = self.read_decoded().await? {
                 target.extend_from_slice(&piece);
                 if target.len() > MAX_TARGET {
                     let path = String::from_utf8_lossy(&entry.path).into_owned();
@@ -462,7 +462,7 @@ where
     }
 
     async fn read(&mut self) -> Result<Option<Bytes>> {
-        self.read_plain().await
+        self.read_decoded().await
     }
 }
 

@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_path_is_forgotten_when_a_later_route_has_the_method() {
+    fn later_route_with_same_method_turns_405_into_404() {
         let mux = table();
         assert_eq!(mux.find(&Method::DELETE, b"/id"), Found::NotFound);
         assert_eq!(mux.find(&Method::DELETE, b"/health"), Found::MethodNotAllowed);
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn additions_change_nothing_but_what_they_match() {
+    fn added_routes_do_not_affect_other_requests() {
         let route = |method, pattern| Route { method, pattern, target: () };
         let mux = Mux::new([route("GET", "/id"), route("DELETE", "/added"), route("PATCH", "/id")]);
         let mux = mux.with_additions_from(1);
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_final_slash_redirects_as_the_reference_does() {
+    fn trailing_slash_redirects_as_in_go() {
         let to = |target: &str| location(slash_redirect(&Method::GET, &target.parse().unwrap()));
         assert_eq!(to("/id/?a=b%20c").as_deref(), Some("/id?a=b%20c"));
         assert_eq!(to("///id///").as_deref(), Some("/id/"));
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unclean_path_moves_for_good() {
+    fn unclean_path_redirects_permanently() {
         let to = |target: &str| location(clean_redirect(&target.parse().unwrap()));
         assert_eq!(to("/pins//a?x=1").as_deref(), Some("/pins/a?x=1"));
         assert_eq!(to("/a/../id").as_deref(), Some("/id"));
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn the_query_of_a_redirect_is_the_one_that_was_sent() {
+    fn redirect_keeps_raw_query() {
         let to = |target: &str, raw: &str| {
             let mut request = http::Request::get(target).body(()).unwrap();
             request.extensions_mut().insert(RawTarget(raw.to_owned().into()));

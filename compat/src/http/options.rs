@@ -34,11 +34,11 @@ pub struct ConnOptions {
 
 impl ConnOptions {
     /// Go's message for a read that has timed out.
-    pub(super) fn late(&self) -> String {
+    pub(super) fn read_timeout_message(&self) -> String {
         match self.ends {
-            Some((ours, theirs)) => {
-                let version = if ours.is_ipv4() { 4 } else { 6 };
-                format!("read tcp{version} {ours}->{theirs}: i/o timeout")
+            Some((local, remote)) => {
+                let version = if local.is_ipv4() { 4 } else { 6 };
+                format!("read tcp{version} {local}->{remote}: i/o timeout")
             }
             None => "i/o timeout".to_owned(),
         }

@@ -14,8 +14,8 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TRAILER};
 use http::{Response as HttpResponse, StatusCode};
 use http_body::{Frame, SizeHint};
 
-pub use super::link::BodyError;
-use super::link::Reply;
+pub use super::pool::BodyError;
+use super::pool::Reply;
 use super::upstream::Upstream;
 use crate::api;
 use crate::types::Document;
@@ -65,7 +65,7 @@ pub struct Body {
 
 enum Inner {
     Empty,
-    Whole(Bytes),
+    Buffered(Bytes),
     Frames(BoxStream<'static, Result<Frame<Bytes>, BodyError>>),
     Upstream(Box<Upstream>),
     Ended,
@@ -81,7 +81,7 @@ impl Body {
     pub fn whole(bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
         let length = bytes.len() as u64;
-        Self::new(if bytes.is_empty() { Inner::Empty } else { Inner::Whole(bytes) }, length)
+        Self::new(if bytes.is_empty() { Inner::Empty } else { Inner::Buffered(bytes) }, length)
     }
 
     /// Returns a streaming body. Each data frame is sent as one chunk, and a trailers frame ends the body.
@@ -98,7 +98,7 @@ impl Body {
 
     /// Like [`Self::upstream`], but first sends `first`, a piece that the caller has already read from `body`.
     pub fn upstream_behind(first: &Bytes, body: Reply) -> Self {
-        Self::new(Inner::Upstream(Box::new(Upstream::behind(first, body))), 0)
+        Self::new(Inner::Upstream(Box::new(Upstream::with_prefix(first, body))), 0)
     }
 
     fn new(inner: Inner, bytes: u64) -> Self {
@@ -136,7 +136,7 @@ impl Drop for Body {
     fn drop(&mut self) {
         // hyper may never poll an empty body or the body of a HEAD response, so completion is detected on drop.
         let is_complete = match &self.inner {
-            Inner::Empty | Inner::Whole(_) | Inner::Ended => true,
+            Inner::Empty | Inner::Buffered(_) | Inner::Ended => true,
             Inner::Upstream(body) => http_body::Body::is_end_stream(&**body),
             Inner::Frames(_) => false,
         };
@@ -162,7 +162,7 @@ impl http_body::Body for Body {
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let polled = match &mut self.inner {
             Inner::Empty | Inner::Ended => return Poll::Ready(None),
-            Inner::Whole(bytes) => {
+            Inner::Buffered(bytes) => {
                 let bytes = std::mem::take(bytes);
                 self.inner = Inner::Ended;
                 return Poll::Ready(Some(Ok(Frame::data(bytes))));
@@ -188,14 +188,14 @@ impl http_body::Body for Body {
         match &self.inner {
             Inner::Empty | Inner::Ended => true,
             Inner::Upstream(body) => http_body::Body::is_end_stream(&**body),
-            Inner::Whole(_) | Inner::Frames(_) => false,
+            Inner::Buffered(_) | Inner::Frames(_) => false,
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.inner {
             Inner::Empty | Inner::Ended => SizeHint::with_exact(0),
-            Inner::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Inner::Buffered(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Inner::Upstream(body) => http_body::Body::size_hint(&**body),
             Inner::Frames(_) => SizeHint::default(),
         }

@@ -142,20 +142,24 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates a server for `site` that does not accept scoped tokens. Relative paths in `config` start at `folder`.
-    pub fn new<E: Copy + Send + Sync>(config: &HttpApi, folder: &Path, site: Site<E>) -> Result<Self, Error> {
+    /// Creates a server for `site` that does not accept scoped tokens. Relative paths in `config` start at `config_dir`.
+    pub fn new<E: Copy + Send + Sync>(
+        config: &HttpApi,
+        config_dir: &Path,
+        site: Site<E>,
+    ) -> Result<Self, Error> {
         let permission = |&(method, pattern, _): &(&'static str, &'static str, E)| match (method, pattern) {
             ("GET", "/health") => (method, pattern, Permission::Public),
             _ => (method, pattern, Permission::Needs(Scope::Admin)),
         };
         let permissions = site.routes.iter().map(permission);
-        Self::with_permissions(config, folder, site, None, permissions)
+        Self::with_permissions(config, config_dir, site, None, permissions)
     }
 
     /// As [`Server::new`], but accepts the scoped tokens of `cluster` for the routes that their scopes permit.
     pub(crate) fn with_permissions<E: Copy + Send + Sync>(
         config: &HttpApi,
-        folder: &Path,
+        config_dir: &Path,
         site: Site<E>,
         cluster: Option<Arc<dyn ClusterApi>>,
         permissions: impl Iterator<Item = (&'static str, &'static str, Permission)>,
@@ -165,8 +169,9 @@ impl Server {
             .with_tokens(cluster, config.require_token);
         let permissions =
             Mux::new(permissions.map(|(method, pattern, target)| Route { method, pattern, target }));
-        let tls = config.tls_paths(folder).map(|(certificate, key)| tls::Server::load(&certificate, &key));
-        let log_path = config.http_log_path(folder);
+        let tls =
+            config.tls_paths(config_dir).map(|(certificate, key)| tls::Server::load(&certificate, &key));
+        let log_path = config.http_log_path(config_dir);
         let log = AccessLog::open(log_path.as_deref(), site.facility)
             .map_err(|source| Error::Log { path: log_path.unwrap_or_default(), source })?;
         let options = ConnOptions {
@@ -302,7 +307,7 @@ fn handler<E: Copy + Send + Sync>(
         _ if request.method() == Method::OPTIONS => Permission::Public,
         _ => Permission::Needs(Scope::Read),
     };
-    let handler = cors.shared_layer(Arc::new(move |request, _| router.answer(request)));
+    let handler = cors.shared_layer(Arc::new(move |request, _| router.route(request)));
     let handler = guard.layer(handler, permission_of, Arc::clone(&reject));
     let handler = match site.front {
         None => handler,
@@ -328,7 +333,7 @@ struct Router<E> {
 }
 
 impl<E: Copy> Router<E> {
-    fn answer(&self, request: Request) -> BoxFuture<'static, Response> {
+    fn route(&self, request: Request) -> BoxFuture<'static, Response> {
         if let Some(redirect) = mux::redirect_of(&request) {
             return async { redirect }.boxed();
         }

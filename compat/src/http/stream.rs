@@ -1,10 +1,9 @@
 //! A byte stream over any supported transport, and the address of a client.
 
-use std::fmt;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
@@ -72,11 +71,11 @@ impl Stream {
     /// Returns the empty string if they are unknown.
     pub(super) fn names(&self) -> String {
         if let Self::Unix(stream) = self {
-            let theirs = stream.peer_addr().ok();
-            let path = theirs.as_ref().and_then(|theirs| theirs.as_pathname());
+            let remote = stream.peer_addr().ok();
+            let path = remote.as_ref().and_then(|remote| remote.as_pathname());
             return path.map(|path| format!("unix @->{}", path.display())).unwrap_or_default();
         }
-        self.ends().map(|(ours, theirs)| format!("tcp {ours}->{theirs}")).unwrap_or_default()
+        self.ends().map(|(local, remote)| format!("tcp {local}->{remote}")).unwrap_or_default()
     }
 
     /// Returns the IP address that a local client should dial to reach `ip`. Unspecified addresses become loopback.

@@ -11,14 +11,14 @@ use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use http_body::{Body, Frame, SizeHint};
 
-use super::link::{BodyError, Reply};
+use super::pool::{BodyError, Reply};
 
 /// Pieces of at least this size are forwarded without copying if nothing is buffered.
 const LARGE: usize = 2048;
 /// Size at which coalesced data is forwarded at once (the buffer size of Go's reverse proxy).
 const MAX_JOINED: usize = 32 << 10;
 /// Maximum number of consecutive times that the task yields to wait for more data.
-const MAX_PAUSES: u8 = 2;
+const MAX_YIELDS: u8 = 2;
 
 type Piece = Option<Result<Frame<Bytes>, BodyError>>;
 
@@ -27,23 +27,23 @@ pub(super) struct Upstream {
     body: Reply,
     joined: BytesMut,
     pause: Option<BoxFuture<'static, ()>>,
-    n_pauses: u8,
+    n_yields: u8,
     /// The trailers, error or end of stream to return after the buffered data.
     next: Option<Piece>,
 }
 
 impl Upstream {
     pub(super) fn new(body: Reply) -> Self {
-        Self { body, joined: BytesMut::new(), pause: None, n_pauses: 0, next: None }
+        Self { body, joined: BytesMut::new(), pause: None, n_yields: 0, next: None }
     }
 
     /// Creates a body that starts with `first`, a piece that was already read from `body`.
-    pub(super) fn behind(first: &Bytes, body: Reply) -> Self {
+    pub(super) fn with_prefix(first: &Bytes, body: Reply) -> Self {
         Self { joined: BytesMut::from(&first[..]), ..Self::new(body) }
     }
 
     fn take(&mut self) -> Poll<Piece> {
-        self.n_pauses = 0;
+        self.n_yields = 0;
         Poll::Ready(Some(Ok(Frame::data(self.joined.split().freeze()))))
     }
 }
@@ -69,7 +69,7 @@ impl Body for Upstream {
                     }
                     Ok(data) => {
                         this.joined.extend_from_slice(&data);
-                        this.n_pauses = 0;
+                        this.n_yields = 0;
                         if this.joined.len() >= MAX_JOINED {
                             return this.take();
                         }
@@ -78,8 +78,8 @@ impl Body for Upstream {
                 },
                 Poll::Ready(end) => this.next = Some(end),
                 Poll::Pending if this.joined.is_empty() => return Poll::Pending,
-                Poll::Pending if this.n_pauses < MAX_PAUSES => {
-                    this.n_pauses += 1;
+                Poll::Pending if this.n_yields < MAX_YIELDS => {
+                    this.n_yields += 1;
                     this.pause = Some(Box::pin(tokio::task::yield_now()));
                 }
                 Poll::Pending => return this.take(),

@@ -22,10 +22,10 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
-use super::exchange::{MODE_RAW, MODE_UNDECIDED, Rewrite, Shared};
-use super::head::{self, Chunks, Framing, Head, Refusal};
-use super::hello;
+use super::exchange::{MODE_RAW, MODE_UPGRADE_PENDING, Rewrite, Shared};
+use super::head::{self, ChunkScanner, Framing, Head, HeadError};
 use super::options::ConnOptions;
+use super::tls_hello;
 
 /// Bytes by which a request head may exceed `max_header_bytes`, as in Go's server.
 const HEAD_SLACK: usize = 4096;
@@ -34,7 +34,7 @@ const HEAD_READ: usize = 8192;
 /// How long a connection that closes with unread input stays half open, so that the last response is not lost.
 const LINGER: Duration = Duration::from_millis(500);
 /// How long to wait for the rest of a TLS ClientHello before responding with 400.
-const HELLO_TIME: Duration = Duration::from_secs(1);
+const TLS_HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// The state of a connection's input, which determines how the next bytes are treated.
 enum Input {
     /// Reading a request head, of which `scanned` bytes have been searched for its end.
@@ -42,11 +42,11 @@ enum Input {
     /// Reading a body of known length. Holds the remaining bytes.
     Sized(u64),
     /// Reading a chunked body.
-    Chunked(Chunks),
+    Chunked(ChunkScanner),
     /// Passing bytes through after a protocol upgrade.
     Raw,
     /// The request head was invalid. The error response is sent once all earlier responses have been written.
-    Refused(Refusal),
+    Refused(HeadError),
     /// Closing: writing the rest of the error response, shutting down the write side, then waiting for the client to
     /// close.
     Ending { left: Bytes, closed: bool },
@@ -56,7 +56,7 @@ enum Input {
 
 /// The timeout that the read timer currently tracks.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Limit {
+enum Timeout {
     Head,
     Hello,
     Idle,
@@ -78,7 +78,7 @@ pub(super) struct Wire<S> {
     /// Set once the client has half-closed: the time of the end of input, or of the latest write after it.
     half_closed: Option<Instant>,
     head_since: Instant,
-    timer: Option<(Limit, Pin<Box<Sleep>>)>,
+    timer: Option<(Timeout, Pin<Box<Sleep>>)>,
     write_timer: Option<Pin<Box<Sleep>>>,
     /// Rewritten response bytes that have not yet been written to the socket.
     output: BytesMut,
@@ -108,7 +108,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     }
 
     /// Polls the timer for `limit`. The deadline `at` is only used if the timer is not already running for `limit`.
-    fn poll_limit(&mut self, cx: &mut Context<'_>, limit: Limit, at: Option<Instant>) -> Poll<()> {
+    fn poll_timeout(&mut self, cx: &mut Context<'_>, limit: Timeout, at: Option<Instant>) -> Poll<()> {
         let Some(at) = at else {
             self.timer = None;
             return Poll::Pending;
@@ -138,7 +138,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
                 self.timer = None;
                 return Poll::Ready(Ok(true));
             }
-            MODE_UNDECIDED => return self.poll_undecided(cx),
+            MODE_UPGRADE_PENDING => return self.poll_upgrade_pending(cx),
             _ => {}
         }
         if let Some(end) = head::end_of_head(&self.buffer, scanned) {
@@ -152,7 +152,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             }
             return Poll::Ready(Ok(true));
         }
-        let hello_left = hello::left(&self.buffer);
+        let hello_left = tls_hello::missing_bytes(&self.buffer);
         let refusal = match hello_left {
             Some(0) => Some(head::BAD_REQUEST),
             Some(_) => None,
@@ -172,11 +172,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             Poll::Ready(Ok(_)) => Poll::Ready(Ok(true)),
             Poll::Ready(Err(e)) => Poll::Ready(Err(e)),
             Poll::Pending if hello_left.is_some() => {
-                ready!(self.poll_limit(cx, Limit::Hello, Some(Instant::now() + HELLO_TIME)));
+                ready!(self.poll_timeout(cx, Timeout::Hello, Some(Instant::now() + TLS_HELLO_TIMEOUT)));
                 self.input = Input::Refused(head::BAD_REQUEST);
                 Poll::Ready(Ok(true))
             }
-            Poll::Pending => self.poll_head_limits(cx),
+            Poll::Pending => self.poll_head_timeouts(cx),
         }
     }
 
@@ -186,7 +186,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         while self.shared.in_flight.load(Ordering::Acquire) > 0 {
             let since = *self.half_closed.get_or_insert_with(Instant::now);
             // A write may have moved the deadline since the timer was set, so the elapsed time is checked again.
-            ready!(self.poll_limit(cx, Limit::HalfClosed, Some(since + grace)));
+            ready!(self.poll_timeout(cx, Timeout::HalfClosed, Some(since + grace)));
             self.timer = None;
             if since.elapsed() >= grace {
                 break;
@@ -200,7 +200,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     }
 
     /// Enforces the idle timeout and the header timeout. Both are suspended while a response is in flight.
-    fn poll_head_limits(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+    fn poll_head_timeouts(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         if self.shared.in_flight.load(Ordering::Acquire) > 0 {
             self.timer = None;
             return Poll::Pending;
@@ -208,15 +208,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         let now = Instant::now();
         if self.buffer.is_empty() && !self.is_first {
             let limit = first_set(&[self.options.idle_timeout, self.options.read_timeout]);
-            ready!(self.poll_limit(cx, Limit::Idle, limit.map(|limit| now + limit)));
+            ready!(self.poll_timeout(cx, Timeout::Idle, limit.map(|limit| now + limit)));
             return Poll::Ready(Ok(false));
         }
-        if !matches!(self.timer, Some((Limit::Head, _))) && !self.is_first {
+        if !matches!(self.timer, Some((Timeout::Head, _))) && !self.is_first {
             self.head_since = now;
         }
         let limit = first_set(&[self.options.read_header_timeout, self.options.read_timeout]);
         let since = self.head_since;
-        ready!(self.poll_limit(cx, Limit::Head, limit.map(|limit| since + limit)));
+        ready!(self.poll_timeout(cx, Timeout::Head, limit.map(|limit| since + limit)));
         if self.buffer.is_empty() || self.buffer.contains(&b'\n') {
             return Poll::Ready(Ok(false));
         }
@@ -225,7 +225,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     }
 
     /// Watches for the end of input, without parsing, while an upgrade request awaits its response.
-    fn poll_undecided(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+    fn poll_upgrade_pending(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         if self.buffer.len() >= self.max_head() {
             return Poll::Pending;
         }
@@ -246,9 +246,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         self.input = match head.framing {
             Framing::Length(0) => Input::Head { scanned: 0 },
             Framing::Length(length) => Input::Sized(length),
-            Framing::Chunked => Input::Chunked(Chunks::START),
+            Framing::Chunked => Input::Chunked(ChunkScanner::START),
         };
-        if self.is_first || !matches!(self.timer, Some((Limit::Head, _))) {
+        if self.is_first || !matches!(self.timer, Some((Timeout::Head, _))) {
             // `read_timeout` counts from the start of the request head, or from the accept for the first request.
             self.head_since = if self.is_first { self.head_since } else { Instant::now() };
         }
@@ -259,7 +259,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         self.shared.targets.lock().push_back(head.raw_target);
         self.shared.in_flight.fetch_add(1, Ordering::AcqRel);
         if head.upgrade {
-            self.shared.mode.store(MODE_UNDECIDED, Ordering::Release);
+            self.shared.mode.store(MODE_UPGRADE_PENDING, Ordering::Release);
         }
     }
 
@@ -270,25 +270,28 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         match polled {
             Poll::Pending => {
                 let at = first_set(&[self.options.read_timeout]).map(|limit| self.head_since + limit);
-                ready!(self.poll_limit(cx, Limit::Body, at));
-                return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, self.options.late())));
+                ready!(self.poll_timeout(cx, Timeout::Body, at));
+                return Poll::Ready(Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    self.options.read_timeout_message(),
+                )));
             }
             Poll::Ready(Err(e)) => return Poll::Ready(Err(e)),
             Poll::Ready(Ok(())) => {}
         }
         let read = &out.filled()[before..];
-        let taken = match &mut self.input {
+        let consumed = match &mut self.input {
             Input::Sized(left) => {
-                let taken = read.len().min(usize::try_from(*left).unwrap_or(usize::MAX));
-                *left -= taken as u64;
-                taken
+                let consumed = read.len().min(usize::try_from(*left).unwrap_or(usize::MAX));
+                *left -= consumed as u64;
+                consumed
             }
             Input::Chunked(chunks) => chunks.advance(read),
             _ => read.len(),
         };
         // Bytes after the end of the body belong to the next request.
-        self.buffer.extend_from_slice(&read[taken..]);
-        out.set_filled(before + taken);
+        self.buffer.extend_from_slice(&read[consumed..]);
+        out.set_filled(before + consumed);
         self.end_of_body();
         Poll::Ready(Ok(()))
     }
@@ -307,7 +310,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     }
 
     fn end_of_body(&mut self) {
-        if matches!(self.input, Input::Sized(0) | Input::Chunked(Chunks::Done)) {
+        if matches!(self.input, Input::Sized(0) | Input::Chunked(ChunkScanner::Done)) {
             self.input = Input::Head { scanned: 0 };
             self.timer = None;
         }
@@ -335,7 +338,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
                 Poll::Ready(_) => break,
                 Poll::Pending => {
                     let at = Instant::now() + LINGER;
-                    ready!(self.poll_limit(cx, Limit::Linger, Some(at)));
+                    ready!(self.poll_timeout(cx, Timeout::Linger, Some(at)));
                     break;
                 }
             }
@@ -344,7 +347,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_write_limit(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+    fn check_write_timeout(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if self.shared.mode.load(Ordering::Acquire) == MODE_RAW {
             return Ok(());
         }
@@ -365,7 +368,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
             self.output.advance(n);
-            self.took();
+            self.extend_half_closed_grace();
         }
         Poll::Ready(Ok(()))
     }
@@ -379,7 +382,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     }
 
     /// Restarts the grace period of a half-closed client after a successful write.
-    fn took(&mut self) {
+    fn extend_half_closed_grace(&mut self) {
         if let Some(since) = &mut self.half_closed {
             *since = Instant::now();
         }
@@ -387,11 +390,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 
     /// Records whether a write was complete. If writes become unblocked, wakes the reader, which may be waiting to send
     /// an error response.
-    fn wrote(&mut self, polled: Poll<io::Result<usize>>, given: usize) -> Poll<io::Result<usize>> {
+    fn record_write(&mut self, polled: Poll<io::Result<usize>>, given: usize) -> Poll<io::Result<usize>> {
         let was_blocked = self.write_blocked;
         self.write_blocked = !matches!(polled, Poll::Ready(Ok(n)) if n >= given);
         if matches!(polled, Poll::Ready(Ok(1..))) {
-            self.took();
+            self.extend_half_closed_grace();
         }
         if was_blocked && !self.write_blocked {
             self.shared.reader.wake();
@@ -438,7 +441,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        this.poll_write_limit(cx)?;
+        this.check_write_timeout(cx)?;
         ready!(this.poll_output(cx))?;
         if let Some((from, to)) = Rewrite::from_bits(this.shared.rewrite.load(Ordering::Acquire)) {
             if let Some(at) = find(bytes, from) {
@@ -456,7 +459,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
             return Poll::Ready(Ok(bytes.len()));
         }
         let polled = Pin::new(&mut this.io).poll_write(cx, bytes);
-        this.wrote(polled, bytes.len())
+        this.record_write(polled, bytes.len())
     }
 
     fn poll_write_vectored(
@@ -469,10 +472,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
             return self.poll_write(cx, first);
         }
         let this = self.get_mut();
-        this.poll_write_limit(cx)?;
+        this.check_write_timeout(cx)?;
         let given = slices.iter().map(|slice| slice.len()).sum();
         let polled = Pin::new(&mut this.io).poll_write_vectored(cx, slices);
-        this.wrote(polled, given)
+        this.record_write(polled, given)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -62,7 +62,9 @@ impl Status {
     /// Parses a comma-separated filter, ignoring spaces and unknown names. Returns `None` if no name is known.
     fn parse_filter(text: &str) -> Option<Self> {
         let text = text.replace(' ', "");
-        let known = text.split(',').filter_map(|word| Self::NAMES.iter().find(|(_, name)| *name == word));
+        let known = text
+            .split(',')
+            .filter_map(|go_type_name| Self::NAMES.iter().find(|(_, name)| *name == go_type_name));
         let union = known.fold(0, |union, (status, _)| union | status.0);
         (union != 0).then_some(Self(union))
     }
@@ -237,7 +239,7 @@ fn parse_uint(text: &str) -> Result<u64, String> {
 /// Parses the `meta` parameter, which is a JSON object of strings or `null`.
 fn read_meta_filter(text: &str) -> Result<BTreeMap<String, String>, String> {
     let mismatch = |kind: &Kind<'_>, wanted| {
-        format!("json: cannot unmarshal {} into Go value of type {wanted}", kind.word())
+        format!("json: cannot unmarshal {} into Go value of type {wanted}", kind.go_type_name())
     };
     let mut meta = BTreeMap::new();
     let mut failure = None;
@@ -283,7 +285,7 @@ impl Pin {
             other => {
                 return Err(format!(
                     "json: cannot unmarshal {} into Go value of type pinsvc.Pin",
-                    other.word()
+                    other.go_type_name()
                 ));
             }
         }
@@ -345,7 +347,10 @@ fn read_origin(value: Json<'_>) -> Result<Multiaddr, FieldError> {
 }
 
 fn mismatch(kind: &Kind<'_>, field: &str, wanted: &str) -> String {
-    format!("json: cannot unmarshal {} into Go struct field Pin.{field} of type {wanted}", kind.word())
+    format!(
+        "json: cannot unmarshal {} into Go struct field Pin.{field} of type {wanted}",
+        kind.go_type_name()
+    )
 }
 
 impl Serialize for Status {

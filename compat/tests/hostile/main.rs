@@ -4,9 +4,9 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
-mod bytes;
-mod crowd;
-mod cut;
+mod disconnects;
+mod malformed;
+mod many_connections;
 mod slow;
 mod smuggling;
 mod support;

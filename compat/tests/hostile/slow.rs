@@ -17,45 +17,45 @@ use tokio_util::sync::CancellationToken;
 use crate::support::*;
 
 /// The timeout that the tests configure and expect to expire.
-const SHORT: Duration = Duration::from_millis(400);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Sends `start`, then `piece` at short intervals until the server closes the connection. Returns the elapsed time.
-async fn dribble(addr: std::net::SocketAddr, start: &str, piece: &[u8]) -> Duration {
+async fn send_slowly(addr: std::net::SocketAddr, start: &str, piece: &[u8]) -> Duration {
     let mut client = TcpStream::connect(addr).await.unwrap();
     client.write_all(start.as_bytes()).await.unwrap();
     let (mut read, mut write) = client.into_split();
     let since = Instant::now();
-    let mut dribbling = JoinSet::new();
+    let mut sending = JoinSet::new();
     let piece = piece.to_vec();
-    dribbling.spawn(async move {
+    sending.spawn(async move {
         while write.write_all(&piece).await.is_ok() {
-            tokio::time::sleep(SHORT / 20).await;
+            tokio::time::sleep(SHORT_TIMEOUT / 20).await;
         }
     });
     let mut reply = Vec::new();
-    let ended = tokio::time::timeout(LIMIT, read.read_to_end(&mut reply)).await;
-    let _ = ended.unwrap_or_else(|_| panic!("{start}: dribbles for ever"));
+    let ended = tokio::time::timeout(TEST_TIMEOUT, read.read_to_end(&mut reply)).await;
+    let _ = ended.unwrap_or_else(|_| panic!("{start}: the server never closed the connection"));
     since.elapsed()
 }
 
 #[tokio::test]
-async fn a_head_that_dribbles_in_has_its_time_and_no_more() {
-    let apis = apis_with(Limits { head: SHORT, idle: SHORT, ..Limits::default() }).await;
+async fn slow_headers_hit_the_header_timeout() {
+    let apis = apis_with(Limits { head: SHORT_TIMEOUT, idle: SHORT_TIMEOUT, ..Limits::default() }).await;
     for (name, addr, line) in apis.all() {
         for start in [String::new(), format!("{line} HTTP/1.1\r\nHost: x\r\nX: ")] {
-            let took = dribble(addr, &start, b"a").await;
-            assert!(took >= SHORT / 2 && took < LIMIT / 2, "{name}, {start}: {took:?}");
+            let took = send_slowly(addr, &start, b"a").await;
+            assert!(took >= SHORT_TIMEOUT / 2 && took < TEST_TIMEOUT / 2, "{name}, {start}: {took:?}");
         }
         // The header timeout of a second request on a connection counts from that request's first byte.
         let first = format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n{line} HTTP/1.1\r\nX: ");
-        dribble(addr, &first, b"a").await;
+        send_slowly(addr, &first, b"a").await;
     }
-    apis.are_well("dribbled heads").await;
+    apis.assert_healthy("slowly sent heads").await;
 }
 
 #[tokio::test]
-async fn a_body_that_dribbles_in_ends_with_the_requests_time_and_pins_nothing() {
-    let apis = apis_with(Limits { head: SHORT, request: SHORT, idle: SHORT }).await;
+async fn slow_body_hits_the_read_timeout_and_pins_nothing() {
+    let apis = apis_with(Limits { head: SHORT_TIMEOUT, request: SHORT_TIMEOUT, idle: SHORT_TIMEOUT }).await;
     let part = "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\n";
     for (addr, path) in [
         (apis.rest, "/add"),
@@ -66,17 +66,17 @@ async fn a_body_that_dribbles_in_ends_with_the_requests_time_and_pins_nothing() 
         let start = format!(
             "POST {path} HTTP/1.1\r\nHost: x\r\nContent-Type: multipart/form-data; boundary=b\r\nContent-Length: 100000\r\n\r\n{part}"
         );
-        dribble(addr, &start, b"a").await;
+        send_slowly(addr, &start, b"a").await;
         let start = start.replace("Content-Length: 100000", "Transfer-Encoding: chunked");
         let start = start.replace(part, &format!("{:x}\r\n{part}\r\n", part.len()));
-        dribble(addr, &start, b"1\r\na\r\n").await;
+        send_slowly(addr, &start, b"1\r\na\r\n").await;
     }
     assert!(apis.cluster.pins().is_empty());
-    apis.are_well("dribbled bodies").await;
+    apis.assert_healthy("slowly sent bodies").await;
 }
 
 #[tokio::test]
-async fn listings_that_no_client_reads_are_not_made_and_block_no_client() {
+async fn unread_listings_apply_backpressure_and_block_no_client() {
     const N_CLIENTS: usize = 100;
     /// Upper bound on the 1 KB rows that hyper's and the kernel's buffers can hold for one client.
     const MAX_ROWS: usize = 16 << 10;
@@ -118,10 +118,10 @@ async fn listings_that_no_client_reads_are_not_made_and_block_no_client() {
         clients.push(client);
     }
     // Wait until backpressure has stopped the production of rows.
-    let settled = async {
+    let stalled = async {
         let mut before = usize::MAX;
         loop {
-            ask(addr, "GET /id HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
+            send_text(addr, "GET /id HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
             let now = made.load(Ordering::Relaxed);
             if now == before && alive.load(Ordering::Relaxed) == N_CLIENTS {
                 return now;
@@ -130,15 +130,18 @@ async fn listings_that_no_client_reads_are_not_made_and_block_no_client() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let n_made = tokio::time::timeout(LIMIT, settled).await.expect("listings that no client reads rest");
+    let n_made =
+        tokio::time::timeout(TEST_TIMEOUT, stalled).await.expect("unread listings stop producing rows");
     assert!(n_made <= N_CLIENTS * MAX_ROWS, "{n_made} rows for {N_CLIENTS} clients that read none");
     for client in clients {
         client.set_zero_linger().unwrap();
     }
-    let gone = async {
+    let all_dropped = async {
         while alive.load(Ordering::Relaxed) > 0 {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(LIMIT, gone).await.expect("their listings end with them");
+    tokio::time::timeout(TEST_TIMEOUT, all_dropped)
+        .await
+        .expect("listings are dropped when their clients disconnect");
 }

@@ -64,42 +64,43 @@ const BODIES: [&str; 16] = [
 ];
 
 /// Sends `request` to the proxy and to the REST API, and asserts that neither executes the hidden request.
-async fn hides_nothing(apis: &Apis, request: &str) {
+async fn assert_no_smuggling(apis: &Apis, request: &str) {
     let what = request.escape_debug();
-    let answer = ask(apis.proxy, request).await;
-    assert!(answer.matches("HTTP/1.1 ").count() <= 1, "{what}: {answer}");
+    let response = send_text(apis.proxy, request).await;
+    assert!(response.matches("HTTP/1.1 ").count() <= 1, "{what}: {response}");
     assert!(apis.kubo.saw("hidden").is_empty(), "{what}: the daemon saw two requests");
     let to_rest = request
         .replace("/api/v0/first", "/pins/recover")
         .replace("POST /api/v0/hidden", &format!("DELETE /pins/{CID}"));
-    let answer = ask(apis.rest, &to_rest).await;
-    assert!(answer.matches("HTTP/1.1 ").count() <= 1, "{what}: {answer}");
+    let response = send_text(apis.rest, &to_rest).await;
+    assert!(response.matches("HTTP/1.1 ").count() <= 1, "{what}: {response}");
     assert!(!apis.cluster.calls().iter().any(|call| call == "unpin"), "{what}: something was unpinned");
 }
 
 #[tokio::test]
-async fn a_head_that_can_be_read_in_two_ways_hides_no_second_request() {
+async fn ambiguous_headers_smuggle_no_request() {
     let apis = apis().await;
     for head in HEADS {
-        hides_nothing(&apis, &format!("POST /api/v0/first HTTP/1.1\r\nHost: x\r\n{head}{HIDDEN}")).await;
+        assert_no_smuggling(&apis, &format!("POST /api/v0/first HTTP/1.1\r\nHost: x\r\n{head}{HIDDEN}"))
+            .await;
     }
     let old = "POST /api/v0/first HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
-    hides_nothing(&apis, &format!("{old}{HIDDEN}")).await;
-    apis.are_well("smuggling").await;
+    assert_no_smuggling(&apis, &format!("{old}{HIDDEN}")).await;
+    apis.assert_healthy("smuggling").await;
 }
 
 #[tokio::test]
-async fn a_chunked_body_that_ends_in_two_ways_hides_no_second_request() {
+async fn ambiguous_chunked_body_smuggles_no_request() {
     let apis = apis().await;
     let head = "POST /api/v0/first HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n";
     for body in BODIES {
-        hides_nothing(&apis, &format!("{head}{body}{HIDDEN}")).await;
+        assert_no_smuggling(&apis, &format!("{head}{body}{HIDDEN}")).await;
     }
-    apis.are_well("smuggling").await;
+    apis.assert_healthy("smuggling").await;
 }
 
 #[tokio::test]
-async fn what_the_daemon_gets_is_framed_once_whatever_the_client_sent() {
+async fn proxied_request_has_exactly_one_framing_header() {
     let apis = apis().await;
     let second = "POST /api/v0/second HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     for (n, (lines, body)) in [
@@ -114,8 +115,8 @@ async fn what_the_daemon_gets_is_framed_once_whatever_the_client_sent() {
     .enumerate()
     {
         let request = format!("POST /api/v0/body/{n} HTTP/1.1\r\nHost: x\r\n{lines}\r\n{body}{second}");
-        let answer = ask(apis.proxy, &request).await;
-        assert_eq!(answer.matches("HTTP/1.1 ").count(), 2, "{request}: {answer}");
+        let response = send_text(apis.proxy, &request).await;
+        assert_eq!(response.matches("HTTP/1.1 ").count(), 2, "{request}: {response}");
         let seen = apis.kubo.requests();
         let first = seen.iter().find(|seen| seen.line.contains(&format!("/body/{n}"))).unwrap();
         assert_eq!(first.body, b"hello", "{request}");

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 /// Timeout for one request and its response, after which the test fails.
-pub(crate) const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const CID: &str = "QmXw2sSTXLXyJjrAv6rnWL1oZ1HA8eqvkrngCm7dpxjtFM";
 
 /// The three running APIs, with their fake cluster and fake IPFS daemon. Dropping this value stops them.
@@ -43,7 +43,7 @@ pub(crate) struct Limits {
 }
 
 pub(crate) async fn apis() -> Apis {
-    apis_with(Limits { head: LIMIT, request: Duration::ZERO, idle: LIMIT }).await
+    apis_with(Limits { head: TEST_TIMEOUT, request: Duration::ZERO, idle: TEST_TIMEOUT }).await
 }
 
 pub(crate) async fn apis_with(limits: Limits) -> Apis {
@@ -88,12 +88,13 @@ impl Apis {
     }
 
     /// Asserts that every API still responds. `after` describes the preceding test step.
-    pub(crate) async fn are_well(&self, after: &str) {
+    pub(crate) async fn assert_healthy(&self, after: &str) {
         for (name, addr, line) in self.all() {
-            let answer = ask(addr, &format!("{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")).await;
+            let response =
+                send_text(addr, &format!("{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")).await;
             assert!(
-                answer.starts_with("HTTP/1.1 200 ") || answer.starts_with("HTTP/1.1 404 "),
-                "{name} after {after}: {answer}"
+                response.starts_with("HTTP/1.1 200 ") || response.starts_with("HTTP/1.1 404 "),
+                "{name} after {after}: {response}"
             );
         }
     }
@@ -109,13 +110,13 @@ pub(crate) async fn exchange(addr: SocketAddr, request: &[u8]) -> Vec<u8> {
         let _ = stream.shutdown().await;
         let _ = stream.read_to_end(&mut reply).await;
     };
-    tokio::time::timeout(LIMIT, exchange)
+    tokio::time::timeout(TEST_TIMEOUT, exchange)
         .await
         .unwrap_or_else(|_| panic!("no end after {}", request.escape_ascii()));
     reply
 }
 
 /// Like `exchange`, but takes and returns text.
-pub(crate) async fn ask(addr: SocketAddr, request: &str) -> String {
+pub(crate) async fn send_text(addr: SocketAddr, request: &str) -> String {
     String::from_utf8_lossy(&exchange(addr, request.as_bytes()).await).into_owned()
 }

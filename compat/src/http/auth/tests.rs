@@ -32,7 +32,7 @@ fn verified(claims: &str) -> Result<String, &'static str> {
 }
 
 #[test]
-fn a_password_counts_whatever_the_case_of_its_scheme() {
+fn basic_auth_scheme_is_case_insensitive() {
     assert_eq!(with_basic("user:secret").as_deref(), Ok("user"));
     assert_eq!(with_basic("other:p:w d").as_deref(), Ok("other"));
     assert_eq!(with_basic("名:ключ").as_deref(), Ok("名"));
@@ -50,7 +50,7 @@ fn wrong_and_empty_passwords_are_refused() {
 }
 
 #[test]
-fn what_cannot_be_read_is_as_good_as_nothing() {
+fn malformed_authorization_counts_as_missing() {
     let huge = [&b"Basic "[..], &b"A".repeat(100_000)].concat();
     let lines: [&[u8]; 12] = [
         b"",
@@ -77,7 +77,7 @@ fn what_cannot_be_read_is_as_good_as_nothing() {
 }
 
 #[test]
-fn a_token_is_the_one_of_the_reference_and_opens_again() {
+fn issued_jwt_matches_go_and_authenticates() {
     let credentials = Arc::new(credentials());
     let token = |name: &str| User { name: name.into(), credentials: Arc::clone(&credentials) }.token();
     assert_eq!(
@@ -91,7 +91,7 @@ fn a_token_is_the_one_of_the_reference_and_opens_again() {
 }
 
 #[test]
-fn tokens_count_by_their_method_issuer_and_signature() {
+fn jwt_needs_valid_algorithm_issuer_and_signature() {
     let claims = r#"{"iss":"user"}"#;
     assert_eq!(verified(claims).as_deref(), Ok("user"));
     let at = |token: &str| credentials().verify(token.as_bytes(), 1_000_000_000);
@@ -117,18 +117,18 @@ fn tokens_count_by_their_method_issuer_and_signature() {
     ] {
         assert!(at(&token(head, claims, "secret")).is_err(), "{head}");
     }
-    let whole = token(HS256, claims, "secret");
-    let (signed, signature) = whole.rsplit_once('.').unwrap();
+    let complete = token(HS256, claims, "secret");
+    let (signed, signature) = complete.rsplit_once('.').unwrap();
     for token in [
         String::new(),
         "..".into(),
         "...".into(),
         signed.into(),
         format!("{signed}."),
-        format!("{whole}."),
-        format!("{whole}="),
-        format!("{whole}.x"),
-        format!(" {whole}"),
+        format!("{complete}."),
+        format!("{complete}="),
+        format!("{complete}.x"),
+        format!(" {complete}"),
         format!("{signed}.{}", &signature[1..]),
         format!("{}.{signature}", signed.to_lowercase()),
         token(HS256, claims, "Secret"),

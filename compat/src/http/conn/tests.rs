@@ -8,9 +8,9 @@ use tokio::task::JoinSet;
 use super::*;
 use crate::api;
 
-const LIMIT: Duration = Duration::from_secs(10);
+const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout that the tests configure and expect to expire.
-const SHORT: Duration = Duration::from_millis(150);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Returns a handler with one path for each kind of response.
 fn handler() -> Handler {
@@ -57,12 +57,12 @@ fn handler() -> Handler {
                     respond::empty(StatusCode::OK)
                 }
                 "/late" => {
-                    tokio::time::sleep(SHORT).await;
+                    tokio::time::sleep(SHORT_TIMEOUT).await;
                     respond::document(StatusCode::OK, "late\n")
                 }
                 "/slow" => {
                     let items = futures::stream::iter(1..=4).then(|n| async move {
-                        tokio::time::sleep(SHORT * 4).await;
+                        tokio::time::sleep(SHORT_TIMEOUT * 4).await;
                         Ok(n)
                     });
                     respond::stream(items.boxed(), document).await
@@ -99,9 +99,12 @@ async fn exchange_by(bytes: &[u8], step: usize, options: ConnOptions) -> String 
         }
         tokio::task::yield_now().await;
     }
-    let mut answer = Vec::new();
-    tokio::time::timeout(LIMIT, client.read_to_end(&mut answer)).await.expect("the server closes").unwrap();
-    let text = String::from_utf8(answer).unwrap();
+    let mut response = Vec::new();
+    tokio::time::timeout(TEST_TIMEOUT, client.read_to_end(&mut response))
+        .await
+        .expect("the server closes")
+        .unwrap();
+    let text = String::from_utf8(response).unwrap();
     let lines = text.split_inclusive("\r\n").filter(|line| !line.starts_with("Date: "));
     lines.collect()
 }
@@ -127,41 +130,41 @@ async fn short_bodies_have_a_length_and_long_ones_are_one_chunk() {
 
 #[tokio::test]
 async fn each_item_is_a_chunk_and_errors_are_unrequested_trailers() {
-    let answer = get("/items").await;
-    assert!(answer.contains("Trailer: X-Stream-Error\r\n"), "{answer}");
-    let body = answer.split_once("\r\n\r\n").unwrap().1;
+    let response = get("/items").await;
+    assert!(response.contains("Trailer: X-Stream-Error\r\n"), "{response}");
+    let body = response.split_once("\r\n\r\n").unwrap().1;
     assert_eq!(body, "2\r\n1\n\r\n2\r\n2\n\r\n0\r\nX-Stream-Error: \r\nX-Stream-Error: mid err\r\n\r\n");
-    let answer = get("/fails").await;
-    assert!(answer.starts_with("HTTP/1.1 500 Internal Server Error\r\n"), "{answer}");
-    assert!(answer.contains("Trailer: X-Stream-Error\r\n"), "{answer}");
-    assert!(answer.ends_with("\r\n\r\n18\r\n{\"message\":\"first err\"}\n\r\n0\r\n\r\n"), "{answer}");
+    let response = get("/fails").await;
+    assert!(response.starts_with("HTTP/1.1 500 Internal Server Error\r\n"), "{response}");
+    assert!(response.contains("Trailer: X-Stream-Error\r\n"), "{response}");
+    assert!(response.ends_with("\r\n\r\n18\r\n{\"message\":\"first err\"}\n\r\n0\r\n\r\n"), "{response}");
 }
 
 #[tokio::test]
-async fn a_204_keeps_its_trailer_line() {
-    let answer = get("/none").await;
+async fn unchunked_response_keeps_trailer_header() {
+    let response = get("/none").await;
     assert_eq!(
-        answer,
+        response,
         "HTTP/1.1 204 No Content\r\nContent-Type: application/json\r\nTrailer: X-Stream-Error\r\nConnection: close\r\n\r\n"
     );
-    let answer = exchange("GET /items HTTP/1.0\r\n\r\n").await;
+    let response = exchange("GET /items HTTP/1.0\r\n\r\n").await;
     assert!(
-        answer.starts_with("HTTP/1.0 200 OK\r\n") && answer.contains("\r\nTrailer: X-Stream-Error\r\n"),
-        "{answer}"
+        response.starts_with("HTTP/1.0 200 OK\r\n") && response.contains("\r\nTrailer: X-Stream-Error\r\n"),
+        "{response}"
     );
-    assert!(answer.ends_with("\r\n\r\n1\n2\n"), "{answer}");
+    assert!(response.ends_with("\r\n\r\n1\n2\n"), "{response}");
 }
 
 #[tokio::test]
-async fn headers_leave_sorted_by_name() {
-    let answer = get("/headers").await;
+async fn response_headers_are_sorted_by_name() {
+    let response = get("/headers").await;
     let names: Vec<&str> =
-        answer.lines().filter_map(|line| line.split_once(": ").map(|(name, _)| name)).collect();
+        response.lines().filter_map(|line| line.split_once(": ").map(|(name, _)| name)).collect();
     assert_eq!(names, ["Content-Type", "Vary", "X-A", "X-B", "Connection", "Content-Length"]);
 }
 
 #[tokio::test]
-async fn requests_on_one_connection_are_answered_in_order_however_they_are_cut() {
+async fn pipelined_requests_are_served_in_order_for_any_split() {
     let requests = b"POST /echo HTTP/1.1\r\nHost: x\r\nTE: gzip\r\nContent-Length: 5\r\n\r\nhello\
         POST /echo HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1\r\nc\r\n0\r\nX-A: b\r\n\r\n\
         POST /nothing HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\nabc\
@@ -169,31 +172,31 @@ async fn requests_on_one_connection_are_answered_in_order_however_they_are_cut()
         GET /none HTTP/1.1\r\nHost: x\r\n\r\n\
         GET /small HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     for step in [1, 3, 7, 64, requests.len()] {
-        let answer = exchange_by(requests, step, ConnOptions::default()).await;
-        let bodies: Vec<&str> = answer.split("HTTP/1.1 ").skip(1).collect();
-        assert_eq!(bodies.len(), 6, "step {step}: {answer}");
-        assert!(bodies[0].ends_with("\r\n\r\n1:hello"), "{answer}");
-        assert!(bodies[1].ends_with("\r\n\r\n0:abc"), "{answer}");
-        assert!(bodies[2].starts_with("404") && !bodies[2].contains("close"), "{answer}");
-        assert!(bodies[3].contains("X-Stream-Error: mid err\r\n"), "{answer}");
+        let response = exchange_by(requests, step, ConnOptions::default()).await;
+        let bodies: Vec<&str> = response.split("HTTP/1.1 ").skip(1).collect();
+        assert_eq!(bodies.len(), 6, "step {step}: {response}");
+        assert!(bodies[0].ends_with("\r\n\r\n1:hello"), "{response}");
+        assert!(bodies[1].ends_with("\r\n\r\n0:abc"), "{response}");
+        assert!(bodies[2].starts_with("404") && !bodies[2].contains("close"), "{response}");
+        assert!(bodies[3].contains("X-Stream-Error: mid err\r\n"), "{response}");
         assert!(
             bodies[4].starts_with("204") && bodies[4].contains("\r\nTrailer: X-Stream-Error\r\n"),
-            "{answer}"
+            "{response}"
         );
-        assert!(bodies[5].ends_with("{\"b\":1}\n"), "{answer}");
+        assert!(bodies[5].ends_with("{\"b\":1}\n"), "{response}");
     }
 }
 
 #[tokio::test]
-async fn a_head_request_has_the_length_of_the_body_it_does_not_get() {
-    let answer = exchange("HEAD /small HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
-    assert!(answer.contains("Content-Length: 8\r\n") && answer.ends_with("\r\n\r\n"), "{answer}");
-    let answer = exchange("HEAD /headers HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
-    assert!(!answer.contains("Content-Length"), "{answer}");
+async fn head_response_has_content_length_but_no_body() {
+    let response = exchange("HEAD /small HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
+    assert!(response.contains("Content-Length: 8\r\n") && response.ends_with("\r\n\r\n"), "{response}");
+    let response = exchange("HEAD /headers HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
+    assert!(!response.contains("Content-Length"), "{response}");
 }
 
 #[tokio::test]
-async fn heads_above_the_limit_are_refused_and_those_at_it_are_served() {
+async fn header_size_limit_is_exact() {
     let head = |length: usize| {
         let start = "GET /small HTTP/1.1\r\nHost: x\r\nConnection: close\r\nX-Pad: ";
         format!("{start}{}\r\n\r\n", "a".repeat(length - start.len() - 4))
@@ -209,10 +212,10 @@ async fn heads_above_the_limit_are_refused_and_those_at_it_are_served() {
 }
 
 #[tokio::test]
-async fn what_is_no_http_is_refused_after_the_answers_before_it() {
-    let answer = exchange("GET /small HTTP/1.1\r\nHost: x\r\n\r\nnonsense\r\n\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
-    assert!(answer.ends_with("\r\nConnection: close\r\n\r\n400 Bad Request"), "{answer}");
+async fn malformed_request_is_refused_after_earlier_responses() {
+    let response = exchange("GET /small HTTP/1.1\r\nHost: x\r\n\r\nnonsense\r\n\r\n").await;
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
+    assert!(response.ends_with("\r\nConnection: close\r\n\r\n400 Bad Request"), "{response}");
     assert!(exchange("GET / HTTP/2.0\r\nHost: x\r\n\r\n").await.starts_with("HTTP/1.1 505 "));
     assert!(
         exchange("POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: br\r\n\r\n")
@@ -222,7 +225,7 @@ async fn what_is_no_http_is_refused_after_the_answers_before_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_speaks_tls_is_refused_at_once() {
+async fn tls_client_on_plain_port_is_refused_immediately() {
     let record = |length: u16| [&[22, 3, 1][..], &length.to_be_bytes(), &vec![7; length.into()]].concat();
     let since = tokio::time::Instant::now();
     let without_limit = ConnOptions { read_header_timeout: Duration::ZERO, ..ConnOptions::default() };
@@ -230,9 +233,9 @@ async fn a_client_that_speaks_tls_is_refused_at_once() {
     // A ClientHello with post-quantum keys is longer than the size limit for request headers.
     for hello in [record(200), record(12_000), old] {
         for step in [1, 3, 100, usize::MAX] {
-            let answer = exchange_by(&hello, step, without_limit).await;
-            assert!(answer.starts_with("HTTP/1.1 400 Bad Request\r\n"), "{step}: {answer}");
-            assert!(answer.ends_with("\r\nConnection: close\r\n\r\n400 Bad Request"), "{step}: {answer}");
+            let response = exchange_by(&hello, step, without_limit).await;
+            assert!(response.starts_with("HTTP/1.1 400 Bad Request\r\n"), "{step}: {response}");
+            assert!(response.ends_with("\r\nConnection: close\r\n\r\n400 Bad Request"), "{step}: {response}");
         }
     }
     assert_eq!(since.elapsed(), Duration::ZERO);
@@ -242,67 +245,74 @@ async fn a_client_that_speaks_tls_is_refused_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bad_line_is_refused_without_waiting_for_the_next() {
+async fn malformed_line_is_refused_immediately() {
     let since = tokio::time::Instant::now();
     for start in ["hello there\r\n", "GET x HTTP/1.1\r\n", "GET / HTTP/1.1\r\nHost: x\r\nno colon\r\n"] {
         for step in [1, 100] {
-            let answer = exchange_by(start.as_bytes(), step, ConnOptions::default()).await;
-            assert!(answer.starts_with("HTTP/1.1 400 Bad Request\r\n"), "{start}: {answer}");
+            let response = exchange_by(start.as_bytes(), step, ConnOptions::default()).await;
+            assert!(response.starts_with("HTTP/1.1 400 Bad Request\r\n"), "{start}: {response}");
         }
     }
     assert_eq!(since.elapsed(), Duration::ZERO);
 }
 
 #[tokio::test]
-async fn odd_requests_of_the_protocol_itself_are_answered() {
-    let answer = exchange("OPTIONS * HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
-    assert_eq!(answer, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
-    let answer = exchange("GET /small HTTP/1.1\r\nHost: x\r\nExpect: pie\r\n\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 417 Expectation Failed\r\n"), "{answer}");
+async fn options_asterisk_and_expect_are_handled() {
+    let response = exchange("OPTIONS * HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
+    assert_eq!(response, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+    let response = exchange("GET /small HTTP/1.1\r\nHost: x\r\nExpect: pie\r\n\r\n").await;
+    assert!(response.starts_with("HTTP/1.1 417 Expectation Failed\r\n"), "{response}");
     let expect = "Expect: 100-continue\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
-    let answer = exchange(&format!("POST /echo HTTP/1.1\r\nHost: x\r\n{expect}")).await;
-    assert!(answer.starts_with("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\n"), "{answer}");
-    let answer = exchange(&format!("POST /nothing HTTP/1.1\r\nHost: x\r\n{expect}")).await;
-    assert!(answer.starts_with("HTTP/1.1 404 Not Found\r\n"), "{answer}");
+    let response = exchange(&format!("POST /echo HTTP/1.1\r\nHost: x\r\n{expect}")).await;
+    assert!(response.starts_with("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\n"), "{response}");
+    let response = exchange(&format!("POST /nothing HTTP/1.1\r\nHost: x\r\n{expect}")).await;
+    assert!(response.starts_with("HTTP/1.1 404 Not Found\r\n"), "{response}");
     let unread = "POST /nothing HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n";
-    let answer = exchange(unread).await;
-    assert!(answer.starts_with("HTTP/1.1 404 ") && answer.contains("\r\nConnection: close\r\n"), "{answer}");
+    let response = exchange(unread).await;
+    assert!(
+        response.starts_with("HTTP/1.1 404 ") && response.contains("\r\nConnection: close\r\n"),
+        "{response}"
+    );
 }
 
 #[tokio::test]
-async fn late_heads_and_idle_connections_are_closed_without_a_word() {
-    let options = ConnOptions { idle_timeout: SHORT, read_header_timeout: SHORT, ..ConnOptions::default() };
+async fn header_and_idle_timeouts_close_the_connection() {
+    let options = ConnOptions {
+        idle_timeout: SHORT_TIMEOUT,
+        read_header_timeout: SHORT_TIMEOUT,
+        ..ConnOptions::default()
+    };
     assert_eq!(exchange_by(b"", 1, options).await, "");
     assert_eq!(exchange_by(b"GET /small HTTP/1.1\r\nHost: x\r\n", 100, options).await, "");
     assert!(exchange_by(b"GET /sma", 100, options).await.starts_with("HTTP/1.1 400 Bad Request\r\n"));
-    let answer = exchange_by(b"GET /small HTTP/1.1\r\nHost: x\r\n\r\n", 100, options).await;
-    assert!(answer.ends_with("{\"b\":1}\n"), "{answer}");
-    let answer =
+    let response = exchange_by(b"GET /small HTTP/1.1\r\nHost: x\r\n\r\n", 100, options).await;
+    assert!(response.ends_with("{\"b\":1}\n"), "{response}");
+    let response =
         exchange_by(b"GET /small HTTP/1.1\r\nHost: x\r\n\r\nGET /small HTTP/1.1\r\n", 100, options).await;
-    assert!(answer.ends_with("{\"b\":1}\n"), "{answer}");
+    assert!(response.ends_with("{\"b\":1}\n"), "{response}");
 }
 
 #[tokio::test]
-async fn a_body_that_does_not_come_in_time_is_an_error_of_its_reader() {
-    let options = ConnOptions { read_timeout: SHORT, ..ConnOptions::default() };
-    let answer =
+async fn body_timeout_is_a_read_error_for_the_handler() {
+    let options = ConnOptions { read_timeout: SHORT_TIMEOUT, ..ConnOptions::default() };
+    let response =
         exchange_by(b"POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nabc", 100, options).await;
-    assert!(answer.starts_with("HTTP/1.1 400 Bad Request\r\n") && answer.ends_with("cut"), "{answer}");
-    assert!(answer.contains("\r\nConnection: close\r\n"), "{answer}");
+    assert!(response.starts_with("HTTP/1.1 400 Bad Request\r\n") && response.ends_with("cut"), "{response}");
+    assert!(response.contains("\r\nConnection: close\r\n"), "{response}");
 }
 
 #[tokio::test]
-async fn a_request_for_another_protocol_may_be_answered_as_any_other() {
-    let answer = exchange(
+async fn declined_upgrade_keeps_connection_usable() {
+    let response = exchange(
         "GET /upgrade HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: other\r\n\r\n\
          GET /small HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
     )
     .await;
-    assert_eq!(answer.matches("HTTP/1.1 200 OK").count(), 2, "{answer}");
+    assert_eq!(response.matches("HTTP/1.1 200 OK").count(), 2, "{response}");
 }
 
 #[tokio::test]
-async fn a_panic_closes_its_connection_and_no_other() {
+async fn handler_panic_closes_only_its_connection() {
     let listener = Listener::bind(&"/ip4/127.0.0.1/tcp/0".parse().unwrap()).await.unwrap();
     let Some(multiaddr::Protocol::Tcp(port)) = listener.local_addr().iter().nth(1) else { panic!("no port") };
     let stop = CancellationToken::new();
@@ -312,12 +322,18 @@ async fn a_panic_closes_its_connection_and_no_other() {
         let mut client = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
         client.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        tokio::time::timeout(LIMIT, client.read_to_string(&mut answer)).await.expect("an end").unwrap();
-        assert!(answer.starts_with(expected) && answer.is_empty() == expected.is_empty(), "{path}: {answer}");
+        let mut response = String::new();
+        tokio::time::timeout(TEST_TIMEOUT, client.read_to_string(&mut response))
+            .await
+            .expect("the server closes the connection")
+            .unwrap();
+        assert!(
+            response.starts_with(expected) && response.is_empty() == expected.is_empty(),
+            "{path}: {response}"
+        );
     }
     stop.cancel();
-    tokio::time::timeout(LIMIT, tasks.join_next()).await.expect("serve ends").unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, tasks.join_next()).await.expect("serve ends").unwrap().unwrap();
 }
 
 /// Sends `text`, half-closes the connection and returns the server's output.
@@ -325,13 +341,16 @@ async fn half_closed(text: &str, options: ConnOptions) -> String {
     let (mut client, _tasks) = connect(options);
     client.write_all(text.as_bytes()).await.unwrap();
     client.shutdown().await.unwrap();
-    let mut answer = String::new();
-    tokio::time::timeout(LIMIT, client.read_to_string(&mut answer)).await.expect("an end").unwrap();
-    answer
+    let mut response = String::new();
+    tokio::time::timeout(TEST_TIMEOUT, client.read_to_string(&mut response))
+        .await
+        .expect("the server closes the connection")
+        .unwrap();
+    response
 }
 
 #[tokio::test]
-async fn a_client_that_has_ended_its_side_gets_its_answers() {
+async fn half_closed_client_gets_its_responses() {
     let close = "HTTP/1.1\r\nHost: x\r\nConnection: close\r\n";
     for (request, end) in [
         (format!("GET /small {close}\r\n"), "{\"b\":1}\n"),
@@ -347,37 +366,45 @@ async fn a_client_that_has_ended_its_side_gets_its_answers() {
         // A truncated body is a read error for the handler.
         (format!("POST /echo {close}Content-Length: 50\r\n\r\nhello"), "cut"),
     ] {
-        let answer = half_closed(&request, ConnOptions::default()).await;
-        assert!(answer.ends_with(end), "{request}{answer}");
-        assert_eq!(answer.matches("HTTP/1.").count(), request.matches(" HTTP/1.").count(), "{answer}");
+        let response = half_closed(&request, ConnOptions::default()).await;
+        assert!(response.ends_with(end), "{request}{response}");
+        assert_eq!(response.matches("HTTP/1.").count(), request.matches(" HTTP/1.").count(), "{response}");
     }
     assert_eq!(half_closed("", ConnOptions::default()).await, "");
 }
 
 #[tokio::test]
-async fn an_answer_goes_on_as_long_as_a_half_closed_client_takes_it() {
+async fn response_continues_while_half_closed_client_reads() {
     // The whole response takes longer than the grace period, but each pause between items is shorter.
-    let options = ConnOptions { half_closed_grace: SHORT * 12, ..ConnOptions::default() };
-    let answer = half_closed("GET /slow HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", options).await;
-    assert!(answer.contains("2\r\n4\n\r\n0\r\n"), "{answer}");
+    let options = ConnOptions { half_closed_grace: SHORT_TIMEOUT * 12, ..ConnOptions::default() };
+    let response = half_closed("GET /slow HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", options).await;
+    assert!(response.contains("2\r\n4\n\r\n0\r\n"), "{response}");
 }
 
 #[tokio::test]
-async fn work_for_a_client_that_is_gone_ends_within_the_grace() {
-    let options = ConnOptions { half_closed_grace: SHORT, ..ConnOptions::default() };
+async fn work_for_disconnected_client_ends_within_grace_period() {
+    let options = ConnOptions { half_closed_grace: SHORT_TIMEOUT, ..ConnOptions::default() };
     let requests = ["", "Upgrade: other\r\nConnection: upgrade\r\n"]
         .map(|lines| format!("GET /never HTTP/1.1\r\nHost: x\r\n{lines}\r\n"));
     for request in &requests {
         let (mut client, mut tasks) = connect(options);
         client.write_all(request.as_bytes()).await.unwrap();
         drop(client);
-        tokio::time::timeout(LIMIT, tasks.join_next()).await.expect("the connection ends").unwrap().unwrap();
+        tokio::time::timeout(TEST_TIMEOUT, tasks.join_next())
+            .await
+            .expect("the connection ends")
+            .unwrap()
+            .unwrap();
         // A half-closed client that only reads cannot keep the request alive either.
         assert_eq!(half_closed(request, options).await, "");
     }
     // A failed write ends the connection before the grace period expires.
-    let (mut client, mut tasks) = connect(ConnOptions { half_closed_grace: LIMIT * 2, ..options });
+    let (mut client, mut tasks) = connect(ConnOptions { half_closed_grace: TEST_TIMEOUT * 2, ..options });
     client.write_all(b"GET /slow HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     drop(client);
-    tokio::time::timeout(LIMIT, tasks.join_next()).await.expect("the connection ends").unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, tasks.join_next())
+        .await
+        .expect("the connection ends")
+        .unwrap()
+        .unwrap();
 }

@@ -62,11 +62,11 @@ async fn bodies_are_read_as_recorded() {
     assert_eq!(read(&format!("--b\r\n{FILE}hello\r\n--b--\r\n")).await, "a=hello");
     assert_eq!(read(&format!("preamble\r\n--b\r\n{FILE}hello\r\n--b--\r\nepilogue")).await, "a=hello");
     assert_eq!(read(&format!("--b\r\n{FILE}hello\r\n--b--\r\n").replace("\r\n", "\n")).await, "a=hello");
-    assert_eq!(read(&format!("--b\r\n{FILE}hello")).await, format!("a=hello !{CUT}"));
-    assert_eq!(read(&format!("--b\r\n{FILE}hello\r\n--b")).await, format!("a=hello !{CUT}"));
+    assert_eq!(read(&format!("--b\r\n{FILE}hello")).await, format!("a=hello !{TRUNCATED}"));
+    assert_eq!(read(&format!("--b\r\n{FILE}hello\r\n--b")).await, format!("a=hello !{TRUNCATED}"));
     assert_eq!(read(&format!("--b\r\n{FILE}hello\r\n--b--")).await, "a=hello");
-    assert_eq!(read("").await, format!("!{CUT}"));
-    assert_eq!(read("garbage without any boundary").await, format!("!{CUT}"));
+    assert_eq!(read("").await, format!("!{TRUNCATED}"));
+    assert_eq!(read("garbage without any boundary").await, format!("!{TRUNCATED}"));
     assert_eq!(read("--b--\r\n").await, "");
     assert_eq!(
         read("--b\r\nno colon\r\n\r\nx\r\n--b--\r\n").await,
@@ -82,7 +82,7 @@ async fn bodies_are_read_as_recorded() {
 }
 
 #[tokio::test]
-async fn what_looks_like_a_boundary_is_content() {
+async fn near_boundary_text_is_content() {
     let tricky = "\r\n--bb\r\n--b-x\r\n\r\n-\r--b--\n--b";
     assert_eq!(
         read(&format!("--b\r\n{FILE}{tricky}\r\n--b\r\n{FILE}\r\n--b--\r\n")).await,
@@ -110,7 +110,7 @@ async fn names_are_unescaped_and_cleaned() {
 }
 
 #[tokio::test]
-async fn parts_are_read_as_all_kinds_of_programs_write_them() {
+async fn folded_headers_and_encodings_are_parsed() {
     for (head, expected) in [
         (
             "Content-Disposition: form-data; name=file; filename=a.txt; filename*=utf-8''b%C3%A9.txt",
@@ -134,7 +134,7 @@ async fn parts_are_read_as_all_kinds_of_programs_write_them() {
 }
 
 #[tokio::test]
-async fn parts_that_are_none_are_the_senders_fault() {
+async fn part_without_valid_disposition_is_a_bad_request() {
     for body in [
         "--b\r\nContent-Disposition: form-data; filename=\"",
         "--b\r\nContent-Type: text/plain\r\n\r\nx\r\n--b--\r\n",
@@ -197,7 +197,7 @@ fn other_content_types_are_refused_with_go_texts() {
 }
 
 #[tokio::test]
-async fn a_line_that_is_too_long_is_so_however_the_body_is_cut() {
+async fn line_length_limit_is_independent_of_split() {
     for (n, expected) in [(MAX_LINE - 1, 0), (MAX_LINE, 1), (MAX_LINE + 1, 1)] {
         let body = format!("{}\r\n--b--\r\n", "x".repeat(n));
         let text = read(&body).await;

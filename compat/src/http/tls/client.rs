@@ -1,9 +1,8 @@
 //! The TLS client, used by ctl to reach a peer and by the IPFS proxy to reach its daemon.
 
-use std::fmt;
-use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
@@ -75,7 +74,7 @@ impl Client {
         provider: Arc<CryptoProvider>,
         trusted: Option<Arc<dyn ServerCertVerifier>>,
     ) -> Result<Self, Error> {
-        let verifier = Look { trusted, algorithms: provider.signature_verification_algorithms };
+        let verifier = CertVerifier { trusted, algorithms: provider.signature_verification_algorithms };
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .dangerous()
@@ -98,7 +97,7 @@ impl Client {
 }
 
 /// Returns whether a handshake failed because the server's data was not a TLS record.
-pub(super) fn is_no_record(error: &io::Error) -> bool {
+pub(super) fn is_not_tls(error: &io::Error) -> bool {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     matches!(cause, Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)))
 }
@@ -132,7 +131,7 @@ fn certificate_error_text(cause: &CertificateError) -> String {
     match cause {
         CertificateError::NotValidForNameContext { expected: ServerName::IpAddress(ip), presented } => {
             let ip = IpAddr::from(*ip);
-            let ips = inner(presented, "IpAddress(");
+            let ips = names_of_kind(presented, "IpAddress(");
             if ips.is_empty() {
                 format!("cannot validate certificate for {ip} because it doesn't contain any IP SANs")
             } else {
@@ -141,7 +140,7 @@ fn certificate_error_text(cause: &CertificateError) -> String {
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             let name = expected.to_str();
-            let names = inner(presented, "DnsName(");
+            let names = names_of_kind(presented, "DnsName(");
             if names.is_empty() {
                 format!("certificate is not valid for any names, but wanted to match {name}")
             } else {
@@ -160,7 +159,7 @@ fn certificate_error_text(cause: &CertificateError) -> String {
 }
 
 /// Extracts the names of one kind from rustls's list of a certificate's names, and joins them with commas.
-fn inner(presented: &[String], kind: &str) -> String {
+fn names_of_kind(presented: &[String], kind: &str) -> String {
     let of_kind = presented.iter().filter_map(|name| name.strip_prefix(kind)?.strip_suffix(')'));
     let plain = of_kind.map(|name| match name.parse::<IpAddr>() {
         Ok(ip) => ip.to_string(),
@@ -171,13 +170,13 @@ fn inner(presented: &[String], kind: &str) -> String {
 
 /// Verifies a server's handshake signature and, unless verification is off, its certificate.
 #[derive(Debug)]
-struct Look {
+struct CertVerifier {
     /// The verifier for certificate chains. `None` accepts any certificate.
     trusted: Option<Arc<dyn ServerCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for Look {
+impl ServerCertVerifier for CertVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::client::{Client, error_text, is_no_record};
+use super::client::{Client, error_text, is_not_tls};
 use crate::http::stream::{Given, Stream, writes_through};
 
 /// The first bytes of every plain HTTP response.
@@ -20,22 +20,22 @@ const NO_TLS: &str = "tls: first record does not look like a TLS handshake";
 /// Performs a TLS handshake with the server `host`. Errors are Go's messages.
 pub(crate) async fn dial(tls: &Client, host: &str, stream: Stream) -> Result<Stream, String> {
     let is_http = Arc::new(AtomicBool::new(false));
-    let noted = Noted { stream, has_read: false, is_http: Arc::clone(&is_http) };
-    match tls.connect(host, Stream::Given(Given(Box::new(noted)))).await {
+    let sniffer = HttpSniffer { stream, has_read: false, is_http: Arc::clone(&is_http) };
+    match tls.connect(host, Stream::Given(Given(Box::new(sniffer)))).await {
         Ok(stream) => Ok(Stream::Tls(Box::new(stream))),
-        Err(error) if is_no_record(&error) && !is_http.load(Ordering::Relaxed) => Err(NO_TLS.to_owned()),
+        Err(error) if is_not_tls(&error) && !is_http.load(Ordering::Relaxed) => Err(NO_TLS.to_owned()),
         Err(error) => Err(error_text(&error)),
     }
 }
 
 /// A stream wrapper that records whether the first bytes it reads look like an HTTP response.
-struct Noted {
+struct HttpSniffer {
     stream: Stream,
     has_read: bool,
     is_http: Arc<AtomicBool>,
 }
 
-impl AsyncRead for Noted {
+impl AsyncRead for HttpSniffer {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -53,7 +53,7 @@ impl AsyncRead for Noted {
     }
 }
 
-writes_through!(Noted, stream);
+writes_through!(HttpSniffer, stream);
 
 #[cfg(test)]
 mod tests {
@@ -63,21 +63,21 @@ mod tests {
     use super::*;
 
     /// Returns the client's handshake error when the server replies to the ClientHello with the given bytes.
-    async fn refusal(answer: &'static [u8]) -> String {
+    async fn refusal(response: &'static [u8]) -> String {
         let (here, mut there) = UnixStream::pair().unwrap();
         let server = async {
             let mut hello = [0; 1024];
             assert!(there.read(&mut hello).await.unwrap() > 0);
-            there.write_all(answer).await.unwrap();
+            there.write_all(response).await.unwrap();
             there.shutdown().await.unwrap();
         };
         let tls = Client::unchecking().unwrap();
-        let (shaken, ()) = tokio::join!(dial(&tls, "localhost", Stream::Unix(here)), server);
-        shaken.unwrap_err()
+        let (handshake, ()) = tokio::join!(dial(&tls, "localhost", Stream::Unix(here)), server);
+        handshake.unwrap_err()
     }
 
     #[tokio::test]
-    async fn a_server_without_tls_is_called_what_it_is() {
+    async fn handshake_error_distinguishes_http_from_other_protocols() {
         let http = "http: server gave HTTP response to HTTPS client";
         assert_eq!(refusal(b"HTTP/1.0 400 Bad Request\r\n\r\n").await, http);
         assert_eq!(refusal(b"\x13/multistream/1.0.0\n").await, NO_TLS);

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_file_lacks_is_reported_as_by_the_reference() {
+    fn missing_pem_blocks_fail_with_go_messages() {
         let certificate = pem(CERTIFICATE);
         let cases = [
             (refused(b"x", b""), "tls: failed to find any PEM data in certificate input"),

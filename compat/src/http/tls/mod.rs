@@ -21,6 +21,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+/// The former name of [`error_text`].
+#[doc(hidden)]
+pub use client::error_text as words;
+pub use client::{Client, error_text};
+pub(crate) use dial::dial;
+pub use keys::key_pair;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ServerConfig, SupportedCipherSuite};
@@ -31,12 +37,6 @@ use tracing::debug;
 
 use super::options::ConnOptions;
 use super::stream::writes_through;
-/// The former name of [`error_text`].
-#[doc(hidden)]
-pub use client::error_text as words;
-pub use client::{Client, error_text};
-pub(crate) use dial::dial;
-pub use keys::key_pair;
 
 /// A failure to set up a TLS server or client.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +63,7 @@ const HEADER: usize = 5;
 /// Length of the start of a ClientHello: message type, length and protocol version.
 const HELLO: usize = 6;
 /// The length and body of the `protocol_version` alert that clients older than TLS 1.2 get. (Go: `crypto/tls`)
-const TOO_OLD: [u8; 4] = [0, 2, 2, 70];
+const PROTOCOL_VERSION_ALERT: [u8; 4] = [0, 2, 2, 70];
 
 /// The enabled cipher suites. For TLS 1.2 the Go implementation lists four RSA suites, of which three are omitted here
 /// because they lack forward secrecy or use a broken cipher mode. It lists no ECDSA suite, so one is added.
@@ -107,7 +107,7 @@ impl Server {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        match tokio::time::timeout(limit(options), self.shake_hands(stream)).await {
+        match tokio::time::timeout(limit(options), self.handshake(stream)).await {
             Ok(Ok(stream)) => Some(stream),
             Ok(Err(e)) => {
                 debug!("http: TLS handshake error: {e}");
@@ -120,7 +120,7 @@ impl Server {
         }
     }
 
-    async fn shake_hands<S>(&self, mut stream: S) -> io::Result<TlsStream<Rewound<S>>>
+    async fn handshake<S>(&self, mut stream: S) -> io::Result<TlsStream<Rewound<S>>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -130,15 +130,15 @@ impl Server {
         let refused = |what| Err(io::Error::new(io::ErrorKind::InvalidData, what));
         if !is_record(header) {
             if REQUESTS.iter().any(|request| *header == request[..]) {
-                end_plain(stream, PLAIN_HTTP).await;
+                send_and_close(stream, PLAIN_HTTP).await;
                 return refused("client sent an HTTP request to an HTTPS server");
             }
             if header[0] == 0x80 {
                 // An SSL 2 client gets its alert in a TLS 1.0 record, because it sent no record version to echo.
-                end_plain(stream, &[&[21, 3, 1], &TOO_OLD[..]].concat()).await;
+                send_and_close(stream, &[&[21, 3, 1], &PROTOCOL_VERSION_ALERT[..]].concat()).await;
                 return refused("unsupported SSLv2 handshake received");
             }
-            end_plain(stream, b"").await;
+            send_and_close(stream, b"").await;
             return refused("first record does not look like a TLS handshake");
         }
         let mut length = HEADER;
@@ -146,12 +146,12 @@ impl Server {
             stream.read_exact(hello).await?;
             length += HELLO;
             if hello[0] == 1 && hello[4..] < [3, 3][..] {
-                let alert = [&[21, header[1], header[2]], &TOO_OLD[..]].concat();
-                end_plain(stream, &alert).await;
+                let alert = [&[21, header[1], header[2]], &PROTOCOL_VERSION_ALERT[..]].concat();
+                send_and_close(stream, &alert).await;
                 return refused("client offered only unsupported versions");
             }
         }
-        let rewound = Rewound { start, length, n_taken: 0, stream };
+        let rewound = Rewound { start, length, n_replayed: 0, stream };
         TlsAcceptor::from(Arc::clone(&self.0)).accept(rewound).await
     }
 }
@@ -169,7 +169,7 @@ fn is_record(header: &[u8]) -> bool {
 
 /// Sends `message`, then discards input until the client closes or `LINGER` expires. Closing with unread input would
 /// reset the connection and could lose the message.
-async fn end_plain<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, message: &[u8]) {
+async fn send_and_close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, message: &[u8]) {
     let ending = async {
         stream.write_all(message).await?;
         stream.shutdown().await?;
@@ -186,7 +186,7 @@ pub struct Rewound<S> {
     start: [u8; HEADER + HELLO],
     /// Number of valid bytes in `start`.
     length: usize,
-    n_taken: usize,
+    n_replayed: usize,
     stream: S,
 }
 
@@ -197,11 +197,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Rewound<S> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        let rest = &this.start[this.n_taken..this.length];
+        let rest = &this.start[this.n_replayed..this.length];
         if !rest.is_empty() {
             let n = rest.len().min(buf.remaining());
             buf.put_slice(&rest[..n]);
-            this.n_taken += n;
+            this.n_replayed += n;
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut this.stream).poll_read(cx, buf)

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use super::*;
 
 /// Timeout after which a test fails.
-const LIMIT: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn file(name: &str) -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/tls").join(name)
@@ -57,7 +57,7 @@ async fn greet(server: &Server, client: &Client) -> io::Result<(ProtocolVersion,
         let alpn = session.alpn_protocol().unwrap_or_default().to_vec();
         io::Result::Ok((session.protocol_version().unwrap(), group, alpn))
     };
-    let greeted = tokio::time::timeout(LIMIT, greeting).await.expect("no greeting")?;
+    let greeted = tokio::time::timeout(TEST_TIMEOUT, greeting).await.expect("no greeting")?;
     assert_eq!(serving.join_next().await.unwrap().unwrap().as_deref(), Some("hello"));
     Ok(greeted)
 }
@@ -96,7 +96,7 @@ fn keys_that_cannot_be_served_are_refused_with_the_reason() {
 }
 
 #[tokio::test]
-async fn the_groups_of_the_reference_are_agreed_on_in_both_versions() {
+async fn go_key_exchange_groups_work_in_tls_12_and_13() {
     let server = load("rsa.crt", "rsa.key").unwrap();
     let groups: [&'static dyn rustls::crypto::SupportedKxGroup; 4] = [
         aws_lc_rs::kx_group::X25519,
@@ -118,7 +118,7 @@ async fn the_groups_of_the_reference_are_agreed_on_in_both_versions() {
 }
 
 #[tokio::test]
-async fn suites_beside_those_of_the_reference_are_not_agreed_on() {
+async fn cipher_suites_not_offered_by_go_are_refused() {
     let server = load("rsa.crt", "rsa.key").unwrap();
     for suite in [
         aws_lc_rs::cipher_suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
@@ -157,12 +157,12 @@ async fn an_untrusted_certificate_is_refused_unless_verification_is_off() {
 }
 
 /// Sends raw bytes to a TLS server, asserts that the handshake fails, and returns the server's output.
-async fn answer(bytes: &[u8], options: ConnOptions) -> Vec<u8> {
+async fn server_output(bytes: &[u8], options: ConnOptions) -> Vec<u8> {
     let server = load("rsa.crt", "rsa.key").unwrap();
     let (mut here, mut serving) = serving(&server, options);
     here.write_all(bytes).await.unwrap();
     let mut text = Vec::new();
-    tokio::time::timeout(LIMIT, here.read_to_end(&mut text)).await.expect("not closed").unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, here.read_to_end(&mut text)).await.expect("not closed").unwrap();
     drop(here);
     assert_eq!(serving.join_next().await.unwrap().unwrap(), None);
     text
@@ -172,25 +172,28 @@ async fn answer(bytes: &[u8], options: ConnOptions) -> Vec<u8> {
 async fn plain_http_gets_an_error_and_anything_else_is_closed_silently() {
     for start in ["GET / HTTP/1.1\r\n\r\n", "POST /", "PUT /x", "HEAD /", "OPTIONS *", "DELETE /", "PATCH /"]
     {
-        assert_eq!(answer(start.as_bytes(), ConnOptions::default()).await, PLAIN_HTTP, "{start}");
+        assert_eq!(server_output(start.as_bytes(), ConnOptions::default()).await, PLAIN_HTTP, "{start}");
     }
     for start in [&b"hello\r\n"[..], b"\0\0\0\0\0\0", b"\x16\xff\xff\xff\xff", b"GET x"] {
-        assert_eq!(answer(start, ConnOptions::default()).await, b"", "{start:?}");
+        assert_eq!(server_output(start, ConnOptions::default()).await, b"", "{start:?}");
     }
     // Clients of TLS 1.1 and older get a `protocol_version` alert.
-    let old = answer(b"\x16\x03\x01\x00\x30\x01\x00\x00\x2c\x03\x02", ConnOptions::default()).await;
+    let old = server_output(b"\x16\x03\x01\x00\x30\x01\x00\x00\x2c\x03\x02", ConnOptions::default()).await;
     assert_eq!(old, [21, 3, 1, 0, 2, 2, 70]);
-    let older = answer(b"\x80\x2e\x01\x03\x01\x00\x15", ConnOptions::default()).await;
+    let older = server_output(b"\x80\x2e\x01\x03\x01\x00\x15", ConnOptions::default()).await;
     assert_eq!(older, [21, 3, 1, 0, 2, 2, 70]);
     // Malformed TLS records get at most an alert.
     for start in [&b"\x16\x03\x01\x00\x05hello"[..], b"\x16\x03\x01\xff\xff", b"\x15\x03\x01\x00\x02\x02\x28"]
     {
-        assert!(matches!(answer(start, ConnOptions::default()).await[..], [] | [21, 3, ..]), "{start:?}");
+        assert!(
+            matches!(server_output(start, ConnOptions::default()).await[..], [] | [21, 3, ..]),
+            "{start:?}"
+        );
     }
 }
 
 #[tokio::test]
-async fn handshakes_that_hang_end_with_the_shortest_limit() {
+async fn stalled_handshake_ends_with_shortest_timeout() {
     let of = |head, read, write| ConnOptions {
         read_header_timeout: Duration::from_millis(head),
         read_timeout: Duration::from_millis(read),
@@ -207,6 +210,6 @@ async fn handshakes_that_hang_end_with_the_shortest_limit() {
     }
     // The client stalls after sending nothing, a partial record header, or a partial record.
     for start in [&b""[..], b"\x16\x03", b"\x16\x03\x01\x02\x00\x01", b"\x16\x03\x01\x00\x01\x01"] {
-        assert_eq!(answer(start, of(30, 0, 0)).await, b"", "{start:?}");
+        assert_eq!(server_output(start, of(30, 0, 0)).await, b"", "{start:?}");
     }
 }

@@ -3,7 +3,7 @@
 use crate::support::*;
 
 #[tokio::test]
-async fn heads_without_measure_are_refused() {
+async fn oversized_headers_are_refused() {
     let apis = apis().await;
     for (name, addr, line) in apis.all() {
         for (what, request) in [
@@ -13,18 +13,18 @@ async fn heads_without_measure_are_refused() {
             ("a method without end", "A".repeat(80_000)),
             ("many lines", format!("{line} HTTP/1.1\r\nHost: x\r\n{}\r\n", "A: b\r\n".repeat(500))),
         ] {
-            let answer = ask(addr, &request).await;
-            assert!(answer.starts_with("HTTP/1.1 431 "), "{name}, {what}: {answer}");
+            let response = send_text(addr, &request).await;
+            assert!(response.starts_with("HTTP/1.1 431 "), "{name}, {what}: {response}");
         }
         // A flood of empty lines before a request must end the connection instead of being skipped.
-        let answer = ask(addr, &"\r\n".repeat(50_000)).await;
-        assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 400 "), "{name}: {answer}");
+        let response = send_text(addr, &"\r\n".repeat(50_000)).await;
+        assert!(response.is_empty() || response.starts_with("HTTP/1.1 400 "), "{name}: {response}");
     }
-    apis.are_well("large heads").await;
+    apis.assert_healthy("oversized headers").await;
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_text_are_refused_or_carried_and_crash_no_server() {
+async fn invalid_utf8_crashes_no_server() {
     let apis = apis().await;
     let close = b"HTTP/1.1\r\nHost: x\r\nConnection: close\r\n";
     for (name, addr, _) in apis.all() {
@@ -71,5 +71,5 @@ async fn bytes_that_are_no_text_are_refused_or_carried_and_crash_no_server() {
             assert!(reply.starts_with(b"HTTP/1.1 "), "{name} {head}: {}", reply.escape_ascii());
         }
     }
-    apis.are_well("bytes that are no text").await;
+    apis.assert_healthy("invalid UTF-8").await;
 }

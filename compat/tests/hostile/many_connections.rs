@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::support::*;
 
 /// Asserts that `n_idle` idle connections, half of which have sent a request, do not block other clients of any API.
-async fn crowd(n_idle: usize) {
+async fn check_idle_connections(n_idle: usize) {
     let apis = apis().await;
     for (name, addr, line) in apis.all() {
         let mut idle = Vec::new();
@@ -24,17 +24,17 @@ async fn crowd(n_idle: usize) {
             let mut client = TcpStream::connect(addr).await.unwrap();
             if n % 2 == 0 {
                 client.write_all(format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).await.unwrap();
-                let read = tokio::time::timeout(LIMIT, client.read_exact(&mut [0; 9])).await;
+                let read = tokio::time::timeout(TEST_TIMEOUT, client.read_exact(&mut [0; 9])).await;
                 read.unwrap_or_else(|_| panic!("{name}: connection {n} is not served")).unwrap();
             }
             idle.push(client);
         }
-        apis.are_well(&format!("{n_idle} idle connections of {name}")).await;
+        apis.assert_healthy(&format!("{n_idle} idle connections of {name}")).await;
     }
 }
 
 #[tokio::test]
-async fn where_all_places_are_taken_the_longest_idle_connection_gives_up_its_own() {
+async fn oldest_idle_connection_is_evicted_at_the_limit() {
     let handler: Handler = Arc::new(|request: Request, _| {
         boxed(async move {
             if request.uri().path() == "/never" {
@@ -53,21 +53,21 @@ async fn where_all_places_are_taken_the_longest_idle_connection_gives_up_its_own
     for _ in 0..20 {
         let mut client = TcpStream::connect(addr).await.unwrap();
         client.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
-        let served = tokio::time::timeout(LIMIT, client.read_exact(&mut [0; 12])).await;
-        served.expect("a place for the next").unwrap();
+        let served = tokio::time::timeout(TEST_TIMEOUT, client.read_exact(&mut [0; 12])).await;
+        served.expect("the next client is served").unwrap();
         clients.push(client);
     }
     // The oldest idle connection was evicted, and only after its response was complete.
     let mut rest = Vec::new();
-    let ended = tokio::time::timeout(LIMIT, clients[0].read_to_end(&mut rest)).await;
+    let ended = tokio::time::timeout(TEST_TIMEOUT, clients[0].read_to_end(&mut rest)).await;
     ended.expect("the first connection is closed").unwrap();
     assert!(rest.ends_with(b"{}\n"), "{}", rest.escape_ascii());
     let still = tokio::time::timeout(Duration::from_millis(100), busy.read(&mut [0; 1])).await;
-    assert!(still.is_err(), "the one with a request keeps its place");
+    assert!(still.is_err(), "the connection with a request in flight stays open");
 }
 
 #[tokio::test]
-async fn subscribers_and_clients_that_never_read_give_up_their_slots() {
+async fn subscribers_and_stalled_readers_are_evicted() {
     let endless: Handler = Arc::new(|_, _| {
         let frames = futures::stream::repeat_with(|| Ok(http_body::Frame::data(vec![0; 1 << 16].into())));
         boxed(async { http::Response::new(respond::Body::frames(frames)) })
@@ -83,7 +83,10 @@ async fn subscribers_and_clients_that_never_read_give_up_their_slots() {
             let mut client = TcpStream::connect(addr).await.unwrap();
             client.write_all(format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).await.unwrap();
             let mut status = [0; 11];
-            tokio::time::timeout(LIMIT, client.read_exact(&mut status)).await.expect("a slot").unwrap();
+            tokio::time::timeout(TEST_TIMEOUT, client.read_exact(&mut status))
+                .await
+                .expect("the new client is served")
+                .unwrap();
             assert_eq!(&status, b"HTTP/1.1 20");
             clients.push(client);
         }
@@ -93,5 +96,5 @@ async fn subscribers_and_clients_that_never_read_give_up_their_slots() {
 /// Set `CROWD=8000` for a larger test. The limit on open files must be at least twice that number.
 #[tokio::test]
 async fn idle_connections_block_no_client() {
-    crowd(std::env::var("CROWD").ok().and_then(|n| n.parse().ok()).unwrap_or(300)).await;
+    check_idle_connections(std::env::var("CROWD").ok().and_then(|n| n.parse().ok()).unwrap_or(300)).await;
 }

@@ -15,7 +15,7 @@ fn multipart(path: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_request_cut_anywhere_leaves_nothing_behind() {
+async fn truncated_request_pins_nothing() {
     let apis = apis().await;
     for (addr, request) in [
         (apis.rest, format!("POST /pins/{CID}?name=a HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nhello")),
@@ -41,19 +41,19 @@ async fn a_request_cut_anywhere_leaves_nothing_behind() {
             } else {
                 client.shutdown().await.unwrap();
                 let mut reply = Vec::new();
-                let read = tokio::time::timeout(LIMIT, client.read_to_end(&mut reply)).await;
+                let read = tokio::time::timeout(TEST_TIMEOUT, client.read_to_end(&mut reply)).await;
                 let _ = read.unwrap_or_else(|_| panic!("no end after {at} bytes of {request}"));
                 assert!(!reply.starts_with(b"HTTP/1.1 202"), "{at}: {}", reply.escape_ascii());
             }
         }
     }
-    apis.are_well("cut requests").await;
+    apis.assert_healthy("truncated requests").await;
     let pins: Vec<String> = apis.cluster.pins().iter().map(|pin| pin.cid.to_string()).collect();
     assert!(pins.is_empty(), "{pins:?}");
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_while_it_is_answered_does_no_harm() {
+async fn disconnect_during_response_does_no_harm() {
     let apis = apis().await;
     apis.kubo.set_rules(vec![Rule::new(
         "/endless",
@@ -78,26 +78,26 @@ async fn a_client_that_leaves_while_it_is_answered_does_no_harm() {
         client.read_exact(&mut [0; 15]).await.unwrap();
         client.set_zero_linger().unwrap();
     }
-    apis.are_well("clients that left").await;
+    apis.assert_healthy("clients that left").await;
 }
 
 #[tokio::test]
-async fn a_daemon_that_cuts_its_answer_anywhere_is_never_taken_for_one_that_ended() {
+async fn truncated_daemon_response_never_looks_complete() {
     let apis = apis().await;
-    for (whole, marker) in [
+    for (complete, marker) in [
         (
             &b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n5\r\nthere\r\n0\r\n\r\n"[..],
             "0\r\n\r\n",
         ),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhellothere", "hellothere"),
     ] {
-        for at in 0..whole.len() {
-            apis.kubo.set_rules(vec![Rule::new("/cut", vec![Part::Bytes(whole[..at].to_vec())])]);
+        for at in 0..complete.len() {
+            apis.kubo.set_rules(vec![Rule::new("/cut", vec![Part::Bytes(complete[..at].to_vec())])]);
             let request = "POST /api/v0/cut HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-            let answer = ask(apis.proxy, request).await;
-            assert!(answer.starts_with("HTTP/1.1 502 ") || !answer.ends_with(marker), "{at}: {answer}");
+            let response = send_text(apis.proxy, request).await;
+            assert!(response.starts_with("HTTP/1.1 502 ") || !response.ends_with(marker), "{at}: {response}");
         }
     }
     apis.kubo.set_rules(vec![]);
-    apis.are_well("cut answers").await;
+    apis.assert_healthy("truncated responses").await;
 }

@@ -17,14 +17,14 @@ use super::exchange::{MODE_HTTP, Shared};
 /// How long a client may delay its first request, or leave a response unread, before it is preferred for eviction.
 const GRACE: Duration = Duration::from_secs(1);
 /// Interval between searches for a connection to evict.
-const SEARCH_EVERY: Duration = Duration::from_millis(20);
+const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 /// Minimum length of the connection list before finished connections are pruned from it.
-const MIN_REMEMBERED: usize = 64;
+const PRUNE_THRESHOLD: usize = 64;
 /// How long in-flight requests may take to finish during shutdown.
 const STOP_GRACE: Duration = Duration::from_secs(2);
 
 /// The connection tasks of one listener, limited in number.
-pub(super) struct Slots {
+pub(super) struct ConnectionLimiter {
     limit: usize,
     tasks: JoinSet<()>,
     /// The connections in order of acceptance, oldest first.
@@ -39,7 +39,7 @@ struct Connection {
 
 /// The cost of evicting a connection. `Low` connections are evicted first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Cost {
+enum EvictionCost {
     /// The connection is idle, its client has stopped reading, or it carries a resumable subscription.
     Low,
     /// The connection is idle but new, so its first request may still arrive.
@@ -48,23 +48,29 @@ enum Cost {
 
 impl Connection {
     /// Returns the cost of evicting this connection, or `None` if it must stay open.
-    fn cost_of_closing(&self, now: Instant) -> Option<Cost> {
+    fn eviction_cost(&self, now: Instant) -> Option<EvictionCost> {
         let shared = self.shared.upgrade()?;
         let blocked_since = *shared.blocked_since.lock();
         if blocked_since.is_some_and(|since| now >= since + GRACE)
             || shared.is_subscribed.load(Ordering::Acquire)
         {
-            return Some(Cost::Low);
+            return Some(EvictionCost::Low);
         }
         let is_idle = blocked_since.is_none()
             && shared.in_flight.load(Ordering::Acquire) == 0
             && shared.mode.load(Ordering::Acquire) == MODE_HTTP;
         let has_been_served = shared.has_been_served.load(Ordering::Acquire);
-        is_idle.then(|| if has_been_served || now >= self.opened_at + GRACE { Cost::Low } else { Cost::High })
+        is_idle.then(|| {
+            if has_been_served || now >= self.opened_at + GRACE {
+                EvictionCost::Low
+            } else {
+                EvictionCost::High
+            }
+        })
     }
 }
 
-impl Slots {
+impl ConnectionLimiter {
     pub(super) fn new(limit: usize) -> Self {
         Self { limit: limit.max(1), tasks: JoinSet::new(), connections: VecDeque::new() }
     }
@@ -78,12 +84,12 @@ impl Slots {
             log_panic(ended);
         }
         while self.tasks.len() >= self.limit {
-            self.close_cheapest();
-            if let Ok(Some(ended)) = tokio::time::timeout(SEARCH_EVERY, self.tasks.join_next()).await {
+            self.evict_one();
+            if let Ok(Some(ended)) = tokio::time::timeout(EVICTION_INTERVAL, self.tasks.join_next()).await {
                 log_panic(ended);
             }
         }
-        if self.connections.len() > self.tasks.len().saturating_mul(2).max(MIN_REMEMBERED) {
+        if self.connections.len() > self.tasks.len().saturating_mul(2).max(PRUNE_THRESHOLD) {
             self.connections.retain(|connection| !connection.task.is_finished());
         }
         let shared = Arc::new(Shared::default());
@@ -92,10 +98,10 @@ impl Slots {
         self.connections.push_back(Connection { shared: weak, task, opened_at: Instant::now() });
     }
 
-    fn close_cheapest(&mut self) {
+    fn evict_one(&mut self) {
         let now = Instant::now();
-        let oldest = |cost| self.connections.iter().position(|one| one.cost_of_closing(now) == Some(cost));
-        let found = oldest(Cost::Low).or_else(|| oldest(Cost::High));
+        let oldest = |cost| self.connections.iter().position(|one| one.eviction_cost(now) == Some(cost));
+        let found = oldest(EvictionCost::Low).or_else(|| oldest(EvictionCost::High));
         if let Some(connection) = found.and_then(|at| self.connections.remove(at)) {
             connection.task.abort();
         }

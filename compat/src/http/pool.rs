@@ -23,7 +23,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 
 use super::attentive::Attentive;
-use super::failure::{Error, error_text};
+use super::client_error::{Error, error_text};
 use super::stream::Stream;
 
 /// How long an idle connection is kept (Go: `net/http.DefaultTransport`).
@@ -139,17 +139,17 @@ struct Http1<B: Outgoing> {
 }
 
 /// A failed request, classified by whether a retry is safe.
-pub(super) enum Failure<B> {
+pub(super) enum SendError<B> {
     /// The request was never sent, so it can be retried on another connection.
     NotSent(Box<Request<B>>, Error),
     /// The request may have reached the server.
     Lost(Error),
 }
 
-impl<B> From<Failure<B>> for Error {
-    fn from(failure: Failure<B>) -> Self {
+impl<B> From<SendError<B>> for Error {
+    fn from(failure: SendError<B>) -> Self {
         match failure {
-            Failure::NotSent(_, cause) | Failure::Lost(cause) => cause,
+            SendError::NotSent(_, cause) | SendError::Lost(cause) => cause,
         }
     }
 }
@@ -158,14 +158,14 @@ impl<B> From<Failure<B>> for Error {
 pub(super) async fn handshake<B: Outgoing>(
     stream: Attentive<Stream>,
 ) -> Result<(SendRequest<B>, Connection<TokioIo<Attentive<Stream>>, B>), Error> {
-    let shaken = Builder::new()
+    let handshake = Builder::new()
         .title_case_headers(true)
         .max_buf_size(MAX_READ_AHEAD)
         .max_headers(MAX_HEADERS)
         .allow_obsolete_multiline_headers_in_responses(true)
         .ignore_invalid_headers_in_responses(true)
         .handshake(TokioIo::new(stream));
-    shaken.await.map_err(Error::Broken)
+    handshake.await.map_err(Error::Broken)
 }
 
 impl<B: Outgoing> Link<B> {
@@ -195,41 +195,43 @@ impl<B: Outgoing> Link<B> {
     }
 
     /// Like [`Self::send`], but returns the request in the error if it was never sent.
-    pub(super) async fn try_send(mut self, request: Request<B>) -> Result<Response<Reply<B>>, Failure<B>> {
+    pub(super) async fn try_send(mut self, request: Request<B>) -> Result<Response<Reply<B>>, SendError<B>> {
         let http = &mut *self.http;
         http.has_received.store(false, Ordering::Relaxed);
         let mut response = std::pin::pin!(http.sender.try_send_request(request));
         let (connection, has_ended) = (&mut http.connection, &mut http.has_ended);
         let mut cause = None;
-        let answered = std::future::poll_fn(|cx| {
+        let outcome = std::future::poll_fn(|cx| {
             if !*has_ended && let Poll::Ready(ended) = Pin::new(&mut *connection).poll(cx) {
                 *has_ended = true;
                 cause = ended.err();
             }
             match response.as_mut().poll(cx) {
-                Poll::Ready(answered) => Poll::Ready(Some(answered)),
+                Poll::Ready(outcome) => Poll::Ready(Some(outcome)),
                 Poll::Pending if *has_ended => Poll::Ready(None),
                 Poll::Pending => Poll::Pending,
             }
         })
         .await;
-        let response = match answered {
+        let response = match outcome {
             Some(Ok(response)) => response,
             Some(Err(mut refused)) => {
                 return Err(match refused.take_message() {
                     Some(request) => {
-                        Failure::NotSent(Box::new(request), self.http.failure(refused.into_error()))
+                        SendError::NotSent(Box::new(request), self.http.failure(refused.into_error()))
                     }
-                    None => Failure::Lost(self.http.failure(cause.unwrap_or_else(|| refused.into_error()))),
+                    None => SendError::Lost(self.http.failure(cause.unwrap_or_else(|| refused.into_error()))),
                 });
             }
-            None => return Err(Failure::Lost(cause.map_or(Error::Ended, |cause| self.http.failure(cause)))),
+            None => {
+                return Err(SendError::Lost(cause.map_or(Error::Ended, |cause| self.http.failure(cause))));
+            }
         };
         let (head, body) = response.into_parts();
         let mut reply = Reply { body, link: Some(self) };
         if reply.body.is_end_stream() {
             std::future::poll_fn(|cx| {
-                reply.give_back(cx);
+                reply.return_to_pool(cx);
                 Poll::Ready(())
             })
             .await;
@@ -275,7 +277,7 @@ impl<B: Outgoing> Reply<B> {
     }
 
     /// Returns the connection to its pool if it can be reused. Called at the end of the body.
-    fn give_back(&mut self, cx: &mut Context<'_>) {
+    fn return_to_pool(&mut self, cx: &mut Context<'_>) {
         if let Some(mut link) = self.link.take()
             && let Some(pool) = link.pool.upgrade()
             && link.http.is_idle(cx)
@@ -316,7 +318,7 @@ impl<B: Outgoing> Body for Reply<B> {
             }
             Poll::Ready(frame) => {
                 if frame.is_none() || this.body.is_end_stream() {
-                    this.give_back(cx);
+                    this.return_to_pool(cx);
                 }
                 Poll::Ready(frame.map(|frame| frame.map_err(BodyError::from)))
             }

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_are_read_as_go_reads_them_however_they_are_cut() {
+    fn decoding_matches_go_for_any_split() {
         for (text, expected) in [
             (&b"h=C3=a9llo  \r\nw=\r\norld=\n!\n"[..], Ok("h\u{e9}llo\r\nworld!\n")),
             (b"a=ZZ b=3D", Ok("a=ZZ b=")),

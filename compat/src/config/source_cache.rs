@@ -13,36 +13,36 @@ use crate::go::time::Time;
 const FILE: &str = "template.json";
 
 /// Timeout for fetching the remote configuration if a cached copy exists.
-const PATIENCE: Duration = Duration::from_secs(15);
+const FETCH_TIMEOUT_WITH_CACHE: Duration = Duration::from_secs(15);
 
 #[derive(Serialize, Deserialize)]
-struct Copy {
+struct CachedConfig {
     source: String,
     fetched_at: Time,
     text: String,
 }
 
-impl Copy {
-    fn path(folder: &Path) -> PathBuf {
-        Lmdb::default().path(folder).join(FILE)
+impl CachedConfig {
+    fn path(config_dir: &Path) -> PathBuf {
+        Lmdb::default().path(config_dir).join(FILE)
     }
 
     /// Reads the cached configuration, if it is valid and was fetched from `source`.
-    fn read(folder: &Path, source: &str) -> Option<Self> {
-        let text = std::fs::read_to_string(Self::path(folder)).ok()?;
-        let copy: Self = serde_json::from_str(&text).ok()?;
-        (copy.source == source).then_some(copy)
+    fn read(config_dir: &Path, source: &str) -> Option<Self> {
+        let text = std::fs::read_to_string(Self::path(config_dir)).ok()?;
+        let cached: Self = serde_json::from_str(&text).ok()?;
+        (cached.source == source).then_some(cached)
     }
 
-    fn write(folder: &Path, source: &str, text: &str) {
-        let copy = Self {
+    fn write(config_dir: &Path, source: &str, text: &str) {
+        let cached = Self {
             source: source.to_owned(),
             fetched_at: Time::now().truncate_to_secs(),
             text: text.to_owned(),
         };
-        let path = Self::path(folder);
-        let written = disk::make_folder(path.parent().unwrap_or(folder))
-            .and_then(|()| serde_json::to_string(&copy).map_err(|cause| cause.to_string()))
+        let path = Self::path(config_dir);
+        let written = disk::make_folder(path.parent().unwrap_or(config_dir))
+            .and_then(|()| serde_json::to_string(&cached).map_err(|cause| cause.to_string()))
             .and_then(|json| disk::write_private(&path, &json));
         if let Err(cause) = written {
             tracing::warn!(target: "config", "keeping a copy of the configuration from {source}: {cause}");
@@ -54,37 +54,37 @@ impl Config {
     /// Like [`Config::load`], for a peer that is starting. A configuration fetched from `source` is cached on disk, and
     /// the cached copy is used if the URL is unreachable or returns an invalid configuration.
     pub async fn load_to_run(path: &Path, env: &Env) -> Result<Self, Error> {
-        let folder = path.parent().unwrap_or(Path::new("."));
+        let config_dir = path.parent().unwrap_or(Path::new("."));
         let (text, name) = Self::read_file(path)?;
         let url = super::source_of(&text, &name)?;
         if url.is_empty() {
             return Self::load(path, env).await;
         }
-        let copy = Copy::read(folder, &url);
+        let cached = CachedConfig::read(config_dir, &url);
         let sourced = async {
-            let text = match &copy {
+            let text = match &cached {
                 None => source::fetch(&url).await?,
                 Some(_) => {
-                    let fetched = tokio::time::timeout(PATIENCE, source::fetch(&url)).await;
+                    let fetched = tokio::time::timeout(FETCH_TIMEOUT_WITH_CACHE, source::fetch(&url)).await;
                     fetched.unwrap_or_else(|_| Err(Error::Fetch(url.clone())))?
                 }
             };
-            Ok((Self::sourced(&text, &url, folder, env).await?, text))
+            Ok((Self::parse_remote(&text, &url, config_dir, env).await?, text))
         };
-        match (sourced.await, copy) {
-            (Ok((config, text)), copy) => {
-                if copy.is_none_or(|copy| copy.text != text) {
-                    Copy::write(folder, &url, &text);
+        match (sourced.await, cached) {
+            (Ok((config, text)), cached) => {
+                if cached.is_none_or(|cached| cached.text != text) {
+                    CachedConfig::write(config_dir, &url, &text);
                 }
                 Ok(config)
             }
-            (Err(cause), Some(copy)) => {
+            (Err(cause), Some(cached)) => {
                 tracing::warn!(
                     target: "config",
                     "{cause}: going on with the configuration that {url} gave at {}",
-                    copy.fetched_at
+                    cached.fetched_at
                 );
-                Self::sourced(&copy.text, &url, folder, env).await
+                Self::parse_remote(&cached.text, &url, config_dir, env).await
             }
             (Err(cause), None) => Err(cause),
         }
