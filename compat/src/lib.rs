@@ -54,6 +54,7 @@ pub mod config;
 pub mod file;
 pub mod go;
 pub mod http;
+mod pem;
 pub mod pinsvc;
 pub mod proxy;
 pub mod rest;

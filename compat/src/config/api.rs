@@ -9,14 +9,14 @@ use libp2p_identity::Keypair;
 
 use super::Error;
 use super::declare::TableMapping;
+use super::hosts::check_allowed_hosts;
 use super::identity::{decode_base64, decode_key};
 use super::section::{
     self, Component, Env, addr_texts, default_addr, parse_addrs, require, set_duration, table,
 };
 use super::value::{DefaultTrue, Map, StringOrList};
-use crate::access::check_allowed_hosts;
 use crate::go::time::Duration;
-use crate::http::tls;
+use crate::pem;
 use crate::text::read_file;
 use crate::types::{Multiaddr, PeerId, parse_peer_id};
 
@@ -123,7 +123,8 @@ impl HttpApi {
         }
     }
 
-    /// Applies the environment variables in `env` and validates the result. `config_dir` is the configuration directory.
+    /// Applies the environment variables in `env` and validates the result. `config_dir` is the configuration
+    /// directory.
     pub fn with_env(mut self, env: &Env, config_dir: &Path) -> Result<Self, Error> {
         section::apply_env(&mut self, env, config_dir).map_err(Error::Value)?;
         Ok(self)
@@ -165,8 +166,8 @@ fn join(config_dir: &Path, name: &str) -> PathBuf {
 
 /// Checks that a certificate and its private key can be loaded.
 fn check_keys(certificate: &Path, key: &Path) -> Result<(), String> {
-    let pair = read_file(certificate).and_then(|certificate| tls::key_pair(&certificate, &read_file(key)?));
-    pair.map(|_| ()).map_err(|reason| tls::Error::TableMapping(reason).to_string())
+    let pair = read_file(certificate).and_then(|certificate| pem::key_pair(&certificate, &read_file(key)?));
+    pair.map(|_| ()).map_err(|reason| format!("{}: {reason}", pem::LOAD_ERROR))
 }
 
 table! {

@@ -7,7 +7,6 @@ use super::ApiAuth;
 use super::json::{self, Json, Kind, Writer};
 use super::section::{Env, Key};
 use super::value::{Value, mismatch};
-use crate::access::Secret;
 
 /// Named secrets for the IPFS proxy, each with the path prefixes it may access. `Debug` output hides the secrets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -21,9 +20,9 @@ struct Entry {
 
 impl Authorizations {
     /// Returns the name, `Authorization` header value and allowed path prefixes of each entry.
-    pub(crate) fn secrets(&self) -> impl Iterator<Item = Secret> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, String, &[String])> {
         self.0.iter().filter_map(|(name, entry)| {
-            Some(Secret::new(name, &entry.secret.header()?, entry.allowed_paths.clone()))
+            Some((name.as_str(), entry.secret.header()?, entry.allowed_paths.as_slice()))
         })
     }
 

@@ -95,8 +95,8 @@ impl Lmdb {
     }
 }
 
-/// Resolves a configured data path against `config_dir`. A leading `~` expands to the home directory, unless `config_dir`
-/// contains an entry named `~`.
+/// Resolves a configured data path against `config_dir`. A leading `~` expands to the home directory, unless
+/// `config_dir` contains an entry named `~`.
 pub(super) fn resolve_data_path(config_dir: &Path, path: &Path) -> PathBuf {
     let literal = config_dir.join(path);
     match (path.strip_prefix("~"), std::env::home_dir()) {

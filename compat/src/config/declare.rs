@@ -1,5 +1,5 @@
-//! The `section!` macro, which declares each configuration key once: its type, default, Go field name and [`Codec`] (the
-//! codec between the typed value and the file).
+//! The `section!` macro, which declares each configuration key once: its type, default, Go field name and [`Codec`]
+//! (the codec between the typed value and the file).
 //!
 //! ```text
 //! section! {
@@ -29,7 +29,8 @@ pub(super) trait TableMapping {
     /// The section's raw values, as the file and the environment hold them.
     type Table: Table + Default + Clone + fmt::Debug + PartialEq;
 
-    /// Returns the current values as a table. Values that the file omits at their default are empty, unless `include_defaults`.
+    /// Returns the current values as a table. Values that the file omits at their default are empty, unless
+    /// `include_defaults`.
     fn to_table(&self, include_defaults: bool) -> Self::Table;
 
     /// Applies the values of `table` to this section. `path` names the section in errors, and `config_dir` is the

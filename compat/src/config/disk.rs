@@ -12,20 +12,20 @@ pub fn read_text(path: &Path) -> Result<String, String> {
 }
 
 /// Creates a directory and its missing parents with mode 0700. The error names the directory that could not be created.
-pub fn make_folder(config_dir: &Path) -> Result<(), String> {
+pub fn make_folder(dir: &Path) -> Result<(), String> {
     use std::os::unix::fs::DirBuilderExt as _;
-    match std::fs::metadata(config_dir) {
+    match std::fs::metadata(dir) {
         Ok(found) if found.is_dir() => return Ok(()),
-        Ok(_) => return Err(format!("mkdir {}: a file is in the way", config_dir.display())),
+        Ok(_) => return Err(format!("mkdir {}: a file is in the way", dir.display())),
         Err(_) => {}
     }
-    if let Some(parent) = config_dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+    if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         make_folder(parent)?;
     }
-    match std::fs::DirBuilder::new().mode(0o700).create(config_dir) {
+    match std::fs::DirBuilder::new().mode(0o700).create(dir) {
         // Another process has created the directory in the meantime.
-        Err(reason) if reason.kind() == ErrorKind::AlreadyExists && config_dir.is_dir() => Ok(()),
-        made => made.map_err(|reason| go_error("mkdir", config_dir, &reason)),
+        Err(reason) if reason.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(()),
+        made => made.map_err(|reason| go_error("mkdir", dir, &reason)),
     }
 }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use super::datastore::resolve_data_path;
 use super::declare::{AddrList, Addrs, Codec, KeyLocation, NonEmpty, Plain, TableMapping as _, section};
 use super::gateways::{self, Gateways, PublicGateway, PublicGateways};
+use super::hosts::is_local;
 use super::provide::ProvideStrategy;
 use super::section::{Component, default_addr, require};
 use crate::types::Multiaddr;
@@ -128,7 +129,7 @@ impl Component for Embedded {
         require(self.storage_max_bytes > 0, "embedded.storage_max_bytes is invalid")?;
         gateways::check(&self.public_gateways)?;
         gateways::check_links(&self.dnslinks)?;
-        let open = self.api_listen_multiaddress.iter().find(|addr| !crate::http::listen::is_local(addr));
+        let open = self.api_listen_multiaddress.iter().find(|addr| !is_local(addr));
         match open {
             Some(addr) if self.api_token.is_empty() => Err(format!(
                 "embedded.api_listen_multiaddress {addr} can be reached by others: it needs embedded.api_token"

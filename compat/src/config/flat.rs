@@ -77,7 +77,8 @@ fn has_cluster(json: &Json<'_>) -> bool {
     entries.iter().any(|(name, _)| name.eq_ignore_ascii_case("cluster"))
 }
 
-/// Converts a flat 0.0.x file to a configuration for `consensus` and `engine` in `config_dir`. Errors name the invalid key.
+/// Converts a flat 0.0.x file to a configuration for `consensus` and `engine` in `config_dir`. Errors name the invalid
+/// key.
 pub fn convert(
     text: &str,
     (consensus, engine): (Consensus, Engine),

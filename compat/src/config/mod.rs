@@ -29,6 +29,7 @@ mod engines;
 mod file;
 pub mod flat;
 mod gateways;
+pub(crate) mod hosts;
 mod identity;
 mod informer;
 mod ipfs;
@@ -211,8 +212,8 @@ impl Config {
         if source.is_empty() {
             return Self::parse_named(&text, Some(&name), config_dir, env);
         }
-        let parse_remote = source::fetch(&source).await?;
-        Self::parse_remote(&parse_remote, &source, config_dir, env).await
+        let fetched = source::fetch(&source).await?;
+        Self::parse_remote(&fetched, &source, config_dir, env).await
     }
 
     /// Returns the content of a file and its name for error messages.

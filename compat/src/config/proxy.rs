@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use super::authorizations::Authorizations;
 use super::declare::{NonEmpty, NonEmptyAddrs, NonEmptyNamed, Plain, ZeroIs, section};
+use super::hosts::check_allowed_hosts;
 use super::section::{Component, default_addr, require};
-use crate::access::check_allowed_hosts;
 use crate::go::time::Duration;
 use crate::types::Multiaddr;
 

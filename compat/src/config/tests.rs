@@ -86,7 +86,9 @@ fn may_differ(actual: &str, expected: &str) -> bool {
 
 /// Removes the line and column from an error, because the Go implementation does not report them.
 fn without_position(text: &str) -> &str {
-    text.rsplit_once(" (").filter(|(_, path_of)| path_of.contains("line ")).map_or(text, |(reason, _)| reason)
+    text.rsplit_once(" (")
+        .filter(|(_, position)| position.contains("line "))
+        .map_or(text, |(reason, _)| reason)
 }
 
 #[tokio::test]
@@ -218,9 +220,9 @@ async fn syntax_error_reports_line_and_column() {
     let path = dir.path().join("service.json");
     std::fs::write(&path, "{\r\n  \"cluster\": {\r\n    \"peername\": \"ü\",,\r\n  }\r\n}").unwrap();
     let reason = Config::load(&path, &Env::default()).await.unwrap_err().to_string();
-    let path_of = format!("({}, line 3, column 21)", path.display());
+    let position = format!("({}, line 3, column 21)", path.display());
     assert!(
-        reason.starts_with("invalid character ',' looking for beginning of") && reason.ends_with(&path_of)
+        reason.starts_with("invalid character ',' looking for beginning of") && reason.ends_with(&position)
     );
 }
 

@@ -15,19 +15,17 @@ use base64::{Engine as _, alphabet};
 use bytes::Bytes;
 use hmac::{Hmac, Mac};
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256, Sha384, Sha512};
 use subtle::{Choice, ConstantTimeEq};
 use tracing::debug;
 
-use super::conn::{Handler, Request};
-use super::mux;
+use super::conn::Request;
+use super::refusal::{Refusal, Reject};
 use super::respond::{self, Response};
-use crate::access::{Guard, Permission, Refusal, Reject};
 use crate::go::json;
-use crate::types::Scope;
 
 /// The `WWW-Authenticate` challenge for basic authentication, as the Go implementation sends it.
 pub(crate) const BASIC: HeaderValue = HeaderValue::from_static("Basic realm=\"Restricted IPFS Cluster API\"");
@@ -98,23 +96,6 @@ impl Credentials {
     pub fn new(passwords: BTreeMap<String, String>) -> Self {
         let digests = passwords.iter().map(|(user, password)| (digest(user), digest(password))).collect();
         Self { passwords, digests }
-    }
-
-    /// Wraps `handler` so that it requires these credentials, except for OPTIONS requests and `GET /health`. Refused
-    /// requests get status 401, a body built by `document` and the `custom` headers.
-    pub fn layer(
-        self,
-        handler: Handler,
-        custom: Arc<[(HeaderName, HeaderValue)]>,
-        document: Document,
-    ) -> Handler {
-        let permission_of = |request: &Request| {
-            let is_health =
-                request.method() == Method::GET && &*mux::decoded_path(request.uri()) == b"/health";
-            let is_public = is_health || request.method() == Method::OPTIONS;
-            if is_public { Permission::Public } else { Permission::Needs(Scope::Admin) }
-        };
-        Guard::default().with_passwords(Some(self)).layer(handler, permission_of, reject(custom, document))
     }
 
     /// Authenticates a request by password or JWT and returns its user.

@@ -12,6 +12,7 @@ use super::Error;
 pub use super::dial::{Endpoint, endpoint};
 use super::stream::PeerAddr;
 pub use super::stream::{Duplex, Given, Stream};
+pub use crate::config::hosts::is_local;
 
 /// Size of the listen backlog. Go uses the system's maximum.
 const BACKLOG: i32 = 4096;
@@ -112,17 +113,6 @@ fn tcp_multiaddr(address: SocketAddr) -> Multiaddr {
         IpAddr::V6(ip) => Protocol::Ip6(ip),
     };
     Multiaddr::empty().with(host).with(Protocol::Tcp(address.port()))
-}
-
-/// Returns whether an address is reachable only from this machine: loopback, `localhost` or a Unix socket.
-pub fn is_local(addr: &Multiaddr) -> bool {
-    match addr.iter().next() {
-        Some(Protocol::Ip4(ip)) => ip.is_loopback(),
-        Some(Protocol::Ip6(ip)) => ip.is_loopback(),
-        Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) => name == "localhost",
-        Some(Protocol::Unix(_)) => true,
-        _ => false,
-    }
 }
 
 #[cfg(test)]

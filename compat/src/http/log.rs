@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tracing::info;
 
 use super::conn::{Handler, PeerAddr, RawTarget, Request};
-use crate::access::redact;
+use super::redact::redact;
 
 /// An access log that writes to a file or to a facility of the process's log.
 #[derive(Debug, Clone)]

@@ -10,6 +10,7 @@
 //!   trailers, timeouts, error responses and header order.
 //! - Each API supplies its own routes. [`server`] assembles the middleware from the configuration section that the REST
 //!   API and the pinning service have in common.
+//! - This module imports [`config`](crate::config), and `config` does not import this module.
 //! - Memory per connection is bounded: headers have a size limit, and bodies are streamed with backpressure.
 //! - Dropping a response body, for example because the client disconnected, cancels the work that produces it.
 
@@ -28,6 +29,7 @@ pub mod respond;
 pub mod server;
 pub mod tls;
 
+pub(crate) mod access;
 mod client_error;
 mod conn_limit;
 mod exchange;
@@ -35,6 +37,8 @@ mod head;
 mod media_type;
 mod options;
 mod pool;
+mod redact;
+mod refusal;
 mod stream;
 mod tls_hello;
 mod upstream;

@@ -18,6 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::access::{self, Caller, Guard, Permission, Reject};
 use super::auth::{self, Credentials, Document, User};
 use super::conn::{self, ConnOptions, Handler, Layer, PeerAddr, Request};
 use super::cors::{Cors, CorsOptions};
@@ -26,7 +27,6 @@ use super::log::{AccessLog, Facility};
 use super::mux::{self, Found, Mux, Params, Route};
 use super::respond::{self, Response};
 use super::tls;
-use crate::access::{self, Caller, Guard, Permission, Reject};
 use crate::api::ClusterApi;
 use crate::config::HttpApi;
 use crate::go::query::Query;
@@ -43,7 +43,7 @@ macro_rules! api {
 
             /// Returns the method, path pattern and required permission of every route.
             pub fn permissions()
-            -> impl Iterator<Item = (&'static str, &'static str, $crate::access::Permission)> {
+            -> impl Iterator<Item = (&'static str, &'static str, $crate::http::access::Permission)> {
                 $routes.iter().map(|(method, pattern, endpoint)| (*method, *pattern, endpoint.permission()))
             }
 
@@ -142,7 +142,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates a server for `site` that does not accept scoped tokens. Relative paths in `config` start at `config_dir`.
+    /// Creates a server for `site` that does not accept scoped tokens. Relative paths in `config` start at
+    /// `config_dir`.
     pub fn new<E: Copy + Send + Sync>(
         config: &HttpApi,
         config_dir: &Path,

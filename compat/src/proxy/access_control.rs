@@ -36,7 +36,7 @@ pub(super) fn guard(config: &config::Proxy, daemon: &Daemon, api: &Arc<dyn Clust
     let passwords = Some(config.basic_auth_credentials.clone()).filter(|users| !users.is_empty());
     Guard::default()
         .with_passwords(passwords.map(Credentials::new))
-        .with_secrets(config.authorizations.secrets())
+        .with_secrets(Secret::from_authorizations(&config.authorizations))
         .with_secrets(Secret::of_api_token(&daemon.api_token))
         .with_tokens((!daemon.is_private).then(|| Arc::clone(api)), config.require_token)
 }

@@ -197,6 +197,6 @@ mod tests {
         let paths = super::table::ENDPOINTS.iter().map(|endpoint| endpoint.path);
         let undeclared: Vec<&str> =
             paths.filter(|path| cluster_compat::access::command_scope(path).is_none()).collect();
-        assert!(undeclared.is_empty(), "add these to compat/src/access/commands.rs: {undeclared:?}");
+        assert!(undeclared.is_empty(), "add these to compat/src/http/access/commands.rs: {undeclared:?}");
     }
 }

@@ -54,7 +54,7 @@ impl Client {
     /// Trusts the first certificate of a file and nothing else.
     #[cfg(test)]
     pub(in crate::http) fn trusting_pem(pem: &[u8]) -> Self {
-        Self::trusting(super::keys::certificates(pem).remove(0), aws_lc_rs::default_provider())
+        Self::trusting(crate::pem::certificates(pem).remove(0), aws_lc_rs::default_provider())
     }
 
     /// Trusts `certificate` and nothing else.

@@ -1,7 +1,7 @@
 //! TLS for the HTTP server and client.
 //!
 //! ```text
-//!  key files ── keys ── Server ── accept: first bytes ──► handshake ── conn
+//!  key files ── pem ─── Server ── accept: first bytes ──► handshake ── conn
 //!                                         └─ plain HTTP: status 400    other protocols: closed
 //! ```
 //!
@@ -11,7 +11,6 @@
 
 mod client;
 mod dial;
-mod keys;
 mod p521;
 
 use std::io;
@@ -26,7 +25,6 @@ use std::time::Duration;
 pub use client::error_text as words;
 pub use client::{Client, error_text};
 pub(crate) use dial::dial;
-pub use keys::key_pair;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ServerConfig, SupportedCipherSuite};
@@ -37,12 +35,13 @@ use tracing::debug;
 
 use super::options::ConnOptions;
 use super::stream::writes_through;
+pub use crate::pem::key_pair;
 
 /// A failure to set up a TLS server or client.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The certificate or private key file cannot be read or is invalid.
-    #[error("error loading TLS certificate/key: {0}")]
+    #[error("{prefix}: {0}", prefix = crate::pem::LOAD_ERROR)]
     Keys(String),
     /// rustls rejected the configuration, or the system's root certificates cannot be loaded.
     #[error("tls: {0}")]

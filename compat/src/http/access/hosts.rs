@@ -9,24 +9,9 @@ use std::sync::Arc;
 use http::header::HOST;
 use http::uri::Authority;
 
-use super::{Refusal, Reject};
 use crate::go::quote::quote;
 use crate::http::conn::{Handler, PeerAddr, Request};
-
-/// Validates `allowed_hosts`: returns an error for an entry that no `Host` header can match.
-pub(crate) fn check_allowed_hosts(section: &str, hosts: &[String]) -> Result<(), String> {
-    let is_valid = |host: &str| {
-        let name = host.strip_prefix("*.").unwrap_or(host);
-        name.parse::<IpAddr>().is_ok() || (name.parse::<Authority>().is_ok() && !name.contains(['*', '@']))
-    };
-    match hosts.iter().find(|host| !is_valid(host)) {
-        Some(host) => Err(format!(
-            "{section}.allowed_hosts: {} is not a host name; write it as cluster.example.org or *.example.org",
-            quote(host)
-        )),
-        None => Ok(()),
-    }
-}
+use crate::http::refusal::{Refusal, Reject};
 
 /// Wraps `handler` to refuse TCP requests whose host is not in `allowed`. An empty list allows every host.
 pub(crate) fn host_layer(handler: Handler, allowed: &[String], reject: Reject) -> Handler {
@@ -69,6 +54,7 @@ fn is_allowed(host: &str, allowed: &[String]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::hosts::check_allowed_hosts;
 
     #[test]
     fn listed_names_and_addresses_are_allowed() {

@@ -11,6 +11,9 @@ use rustls::pki_types::{
 use rustls::sign::{CertifiedKey, SigningKey};
 use rustls::{Error, InconsistentKeys};
 
+/// The prefix of every error about an unusable certificate or private key.
+pub(crate) const LOAD_ERROR: &str = "error loading TLS certificate/key";
+
 const CERTIFICATE: &str = "CERTIFICATE";
 
 /// One block of a PEM file.
@@ -35,7 +38,7 @@ pub fn key_pair(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, String> 
 
 /// Returns every certificate in PEM data.
 #[cfg(test)]
-pub(super) fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+pub(crate) fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
     let found = blocks(pem).into_iter().filter(|block| block.label == CERTIFICATE);
     found.map(|block| block.bytes.into()).collect()
 }

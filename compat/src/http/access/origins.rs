@@ -12,10 +12,10 @@ use http::{HeaderMap, Method};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 use tower_http::csrf::CsrfLayer;
 
-use super::Refusal;
 use crate::go::quote::quote;
 use crate::http::conn::Request;
 use crate::http::cors::Cors;
+use crate::http::refusal::Refusal;
 
 /// Refuses a write from a web page of another origin, unless the CORS configuration allows that origin and method.
 pub(crate) fn refuse_cross_origin_writes(request: &Request, cors: &Cors) -> Result<(), Refusal> {

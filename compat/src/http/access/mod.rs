@@ -1,39 +1,27 @@
-//! Authentication and authorisation for the REST API, the IPFS proxy, the pinning service and the embedded node's RPC.
-//!
-//! ```text
-//!  request ── host check ── Guard ─────────────────────────────── origin check ── handler
-//!             403           Authorization ─► Caller ─► Permission  403
-//!                           401              403
-//! ```
-//!
-//! - Each API gives its [`Guard`] a function that maps a request to the [`Permission`] it requires. The guard runs
-//!   before routing, so a request that matches no route is checked too.
-//! - An API without configured credentials gives anonymous callers full access. Even on such an API, a request that
-//!   presents a scoped token is limited to the token's scope.
-//! - Secrets are compared by digest and in constant time, to prevent timing attacks.
+//! The access control middleware. Its public path and its overview are in [`crate::access`].
 
 mod commands;
 mod hosts;
 mod origins;
-mod redact;
 
 use std::sync::Arc;
 
 use http::header::AUTHORIZATION;
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
 pub use self::commands::{command_scope, rpc_commands, rpc_permission, rpc_refusal};
-pub(crate) use self::hosts::{check_allowed_hosts, host_layer};
+pub(crate) use self::hosts::host_layer;
 pub(crate) use self::origins::{is_cross_origin, refuse_cross_origin_writes};
-pub use self::redact::redact;
+use super::auth::{self, Credentials, Document, User};
+use super::conn::{Handler, Request};
+use super::log::LoggedUser;
+use super::mux;
+pub use super::redact::redact;
+pub use super::refusal::{Refusal, Reject};
 use crate::api::{ClusterApi, Session};
-use crate::http::auth::{self, Credentials, User};
-use crate::http::conn::{Handler, Request};
-use crate::http::log::LoggedUser;
-use crate::http::mux;
-use crate::http::respond::Response;
+use crate::config::Authorizations;
 use crate::types::{Scope, TOKEN_PREFIX};
 
 /// The permission that a route requires.
@@ -113,6 +101,11 @@ impl Secret {
         Self { name: name.to_owned(), digest: Sha256::digest(header).into(), path_prefixes }
     }
 
+    /// Returns one secret for each entry of the IPFS proxy's `authorizations`.
+    pub(crate) fn from_authorizations(authorizations: &Authorizations) -> impl Iterator<Item = Self> {
+        authorizations.entries().map(|(name, header, paths)| Self::new(name, &header, paths.to_vec()))
+    }
+
     /// Returns the secrets that accept the embedded node's `api_token`, as a bearer token or as a basic-auth password.
     /// An empty token gives no secrets.
     pub fn of_api_token(token: &str) -> Vec<Self> {
@@ -130,42 +123,6 @@ impl Secret {
             || self.path_prefixes.iter().any(|prefix| path.starts_with(prefix.as_bytes()))
     }
 }
-
-/// The reason why authentication or authorisation of a request failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Refusal {
-    /// The request has no credentials.
-    Missing,
-    /// The user name or password is wrong.
-    WrongPassword,
-    /// The bearer token is neither a valid JWT nor a configured secret.
-    BadToken,
-    /// The scoped token is invalid, for the given reason.
-    BadScopedToken(String),
-    /// The secret is valid but may not access the requested path.
-    WrongPath,
-    /// The request is forbidden, for the given reason.
-    Forbidden(String),
-}
-
-impl Refusal {
-    /// Returns the HTTP status and the error message for the client.
-    pub(crate) fn status_and_message(&self) -> (StatusCode, String) {
-        let unauthorized = |reason: &str| (StatusCode::UNAUTHORIZED, format!("unauthorized: {reason}"));
-        let forbidden = |reason: &str| (StatusCode::FORBIDDEN, format!("forbidden: {reason}"));
-        match self {
-            Self::Missing => unauthorized("no auth provided"),
-            Self::WrongPassword => unauthorized("access denied"),
-            Self::BadToken => unauthorized("invalid token"),
-            Self::BadScopedToken(reason) => unauthorized(reason),
-            Self::WrongPath => forbidden("this secret does not allow this path"),
-            Self::Forbidden(reason) => forbidden(reason),
-        }
-    }
-}
-
-/// A function that turns a [`Refusal`] into a response in an API's error format.
-pub type Reject = Arc<dyn Fn(Refusal) -> Response + Send + Sync>;
 
 /// Middleware that authenticates and authorises requests. The default accepts anonymous callers and no tokens.
 #[derive(Default)]
@@ -263,5 +220,28 @@ impl Guard {
             (Some(_), None) => Err(Refusal::BadScopedToken("this port does not accept scoped tokens".into())),
             (None, _) => Err(refusal),
         }
+    }
+}
+
+impl Credentials {
+    /// Wraps `handler` so that it requires these credentials, except for OPTIONS requests and `GET /health`. Refused
+    /// requests get status 401, a body built by `document` and the `custom` headers.
+    pub fn layer(
+        self,
+        handler: Handler,
+        custom: Arc<[(HeaderName, HeaderValue)]>,
+        document: Document,
+    ) -> Handler {
+        let permission_of = |request: &Request| {
+            let is_health =
+                request.method() == Method::GET && &*mux::decoded_path(request.uri()) == b"/health";
+            let is_public = is_health || request.method() == Method::OPTIONS;
+            if is_public { Permission::Public } else { Permission::Needs(Scope::Admin) }
+        };
+        Guard::default().with_passwords(Some(self)).layer(
+            handler,
+            permission_of,
+            auth::reject(custom, document),
+        )
     }
 }
