@@ -1,4 +1,4 @@
-//! What every other crate of the peer uses: named tasks, the memory limit, logs, metrics, traces and protobuf encoding.
+//! Foundations for all other crates: named tasks, the memory limit, logs, metrics, traces and protobuf encoding.
 
 pub mod memory;
 pub mod observe;

@@ -1,9 +1,11 @@
-//! A limit on the memory that grows with what is requested (`cluster.memory_limit`).
+//! Admission control for memory-intensive requests (`cluster.memory_limit`).
 //!
-//! A request that needs much takes its share first and gives it back at the end. What does not fit waits for its turn. No
-//! request takes a second share while it holds one, so all get theirs.
+//! A request that needs a lot of memory first reserves a share of the limit, and releases the share when it ends.
+//! Requests that do not fit wait in arrival order. No request reserves a second share while it holds one, so there is
+//! no deadlock.
 //!
-//! A client that stops reading its response would keep its share for ever. While others wait, such a response is ended.
+//! A client that stops reading its response would hold its share indefinitely. Such a response is aborted if other
+//! requests are waiting.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
@@ -15,16 +17,16 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// Shares are counted in this unit.
+/// Granularity of memory reservations, in bytes.
 const UNIT: u64 = 1024;
 
-/// How long a response may be unread while one request waits. It is divided by the number of those that wait, so that a
-/// crowd of clients that never read is cleared quickly.
+/// How long a response may stay unread while one request waits for memory. The timeout is divided by the number of
+/// waiting requests, so that many stalled clients are evicted quickly.
 const MAX_STALL: Duration = Duration::from_secs(10);
-/// The shortest such time, and the pause between two searches for a stalled response.
+/// Lower bound of the stall timeout, and the interval between checks for a stalled response.
 const MIN_STALL: Duration = Duration::from_millis(250);
 
-/// The memory of a peer that is shared out. Clones share it.
+/// A peer's memory budget for large requests. Clones share the budget.
 #[derive(Clone)]
 pub struct Memory {
     /// `None` if there is no limit.
@@ -35,27 +37,27 @@ struct Pool {
     units: Arc<Semaphore>,
     n_units: u32,
     n_waiting: AtomicU32,
-    /// The streams that hold a share, the oldest first. Never held over an await.
+    /// The streams that hold a share of the memory, oldest first. The lock is never held across an await.
     holders: Mutex<Vec<Weak<dyn Holder>>>,
 }
 
-/// A part of the memory. Dropping it gives it back.
-#[must_use = "it is given back when this is dropped"]
+/// A reservation from the memory budget, released on drop.
+#[must_use = "the memory is released when the share is dropped"]
 pub struct Share {
     _units: Option<OwnedSemaphorePermit>,
 }
 
 trait Holder: Send + Sync {
-    /// Ends the stream if its last item has been waiting for this long, and returns whether it did.
+    /// Aborts the stream if its consumer has not polled it for `limit`. Returns whether the stream was aborted.
     fn end_if_stalled(&self, limit: Duration) -> bool;
 }
 
-/// A stream with its share. `None` once it was ended for stalling.
+/// A stream and its memory reservation; `None` after the stream was aborted for stalling.
 type Held<T> = Mutex<Option<HeldStream<T>>>;
 
 struct HeldStream<T> {
     items: BoxStream<'static, T>,
-    /// When it yielded an item, unless it has been polled since.
+    /// When the stream last yielded an item; `None` while the consumer is waiting for the next item.
     yielded_at: Option<Instant>,
     _share: Share,
 }
@@ -68,7 +70,7 @@ impl<T> Holder for Held<T> {
     }
 }
 
-/// Counts a request as waiting until it is dropped.
+/// Counts a request as waiting for memory until this guard is dropped.
 struct Waiting<'a>(&'a AtomicU32);
 
 impl Drop for Waiting<'_> {
@@ -78,7 +80,7 @@ impl Drop for Waiting<'_> {
 }
 
 impl Memory {
-    /// So many bytes; 0 is no limit.
+    /// Creates a budget of `limit_bytes`; 0 means unlimited.
     pub fn new(limit_bytes: u64) -> Self {
         let n_units = u32::try_from(limit_bytes / UNIT).unwrap_or(u32::MAX);
         let units = Arc::new(Semaphore::new(n_units as usize));
@@ -86,17 +88,17 @@ impl Memory {
         Self { pool: (limit_bytes > 0).then(|| Arc::new(pool)) }
     }
 
-    /// This memory if it has a limit, and otherwise a new one with `limit_bytes`.
+    /// Returns this budget if it is limited, and otherwise a new budget of `limit_bytes`.
     pub fn or_limit(&self, limit_bytes: u64) -> Self {
         if self.is_limited() { self.clone() } else { Self::new(limit_bytes) }
     }
 
-    /// Whether anybody may have to wait.
+    /// Whether the budget has a limit, so that requests may have to wait.
     pub const fn is_limited(&self) -> bool {
         self.pool.is_some()
     }
 
-    /// Takes a share, in the order of arrival. One that is larger than all there is takes all.
+    /// Reserves memory, waiting in arrival order. A request for more than the limit reserves the whole budget.
     pub async fn take(&self, n_bytes: u64) -> Share {
         let Some(pool) = &self.pool else { return Share { _units: None } };
         let n_units = u32::try_from(n_bytes.div_ceil(UNIT)).unwrap_or(u32::MAX).min(pool.n_units);
@@ -112,8 +114,8 @@ impl Memory {
         }
     }
 
-    /// The items of `make`, which is called once there is a share for them. If they are not read while others wait, they
-    /// are dropped, and `stalled` makes the last item.
+    /// Reserves `n_bytes`, then calls `make` and forwards its stream. If the consumer stalls while other requests wait
+    /// for memory, the stream is dropped and `stalled` produces the final item.
     pub fn stream<T: Send + 'static>(
         &self,
         n_bytes: u64,
@@ -163,9 +165,9 @@ mod tests {
         let mut large = std::pin::pin!(memory.take(u64::MAX));
         assert!(large.as_mut().now_or_never().is_none());
         let mut small = std::pin::pin!(memory.take(1));
-        assert!(small.as_mut().now_or_never().is_none(), "it came later");
+        assert!(small.as_mut().now_or_never().is_none(), "requests are served in arrival order");
         drop(first);
-        drop(large.as_mut().now_or_never().expect("all there is"));
+        drop(large.as_mut().now_or_never().expect("an oversized request gets the whole budget"));
         assert!(small.now_or_never().is_some());
         let unlimited = Memory::new(0);
         let shares = [unlimited.take(u64::MAX).await, unlimited.take(u64::MAX).await];

@@ -1,9 +1,9 @@
-//! Protobuf's wire format, as far as our few messages need it.
+//! A minimal reader and writer for the protobuf wire format.
 
-/// Deepest nesting of groups that is skipped.
+/// Maximum nesting depth of protobuf groups that the reader skips.
 const MAX_GROUP_DEPTH: usize = 32;
 
-/// Why a message cannot be read. `Display` is worded as Go's readers word it.
+/// A protobuf decoding error. The messages match those of the Go decoders.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The message ends inside a field.
@@ -19,7 +19,7 @@ pub enum Error {
     Nested,
 }
 
-/// For readers whose errors are texts.
+/// Conversion for decoders that report their errors as strings.
 impl From<Error> for String {
     fn from(error: Error) -> Self {
         match error {
@@ -29,18 +29,18 @@ impl From<Error> for String {
     }
 }
 
-/// One field as it stands in a message.
+/// The undecoded value of a protobuf field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Value<'a> {
     Varint(u64),
     Bytes(&'a [u8]),
     /// A number of four or eight bytes, little-endian.
     Fixed(&'a [u8]),
-    /// A group: no message of ours has them.
+    /// A group, whose content is skipped because no supported message uses groups.
     Group,
 }
 
-/// Reads the fields of a message, in order; unknown ones are for the caller to ignore.
+/// Reads the fields of a protobuf message in order. The caller is responsible for ignoring unknown fields.
 pub struct Fields<'a> {
     rest: &'a [u8],
 }
@@ -50,7 +50,7 @@ impl<'a> Fields<'a> {
         Self { rest: message }
     }
 
-    /// What was not read yet.
+    /// Returns the unread part of the message.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -61,7 +61,7 @@ impl<'a> Fields<'a> {
         Ok(Some((number, self.value(number, wire_type)?)))
     }
 
-    /// The next field's number and wire type; its [`value`](Self::value) follows.
+    /// Reads the next field's number and wire type. Call [`value`](Self::value) next.
     pub fn tag(&mut self) -> Result<Option<(u32, u8)>, Error> {
         if self.rest.is_empty() {
             return Ok(None);
@@ -71,7 +71,7 @@ impl<'a> Fields<'a> {
         Ok(Some((number.ok_or(Error::Number(tag >> 3))?, (tag & 7) as u8)))
     }
 
-    /// The value behind a tag.
+    /// Reads the field value that follows a tag.
     pub fn value(&mut self, number: u32, wire_type: u8) -> Result<Value<'a>, Error> {
         self.value_within(number, wire_type, 0)
     }
@@ -102,7 +102,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// A number on its own, as packed fields have them.
+    /// Reads a varint without a tag, as found in packed fields.
     pub fn varint(&mut self) -> Result<u64, Error> {
         if let [first, rest @ ..] = self.rest
             && *first < 0x80
@@ -131,7 +131,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Bytes a number takes.
+/// Returns the encoded length of a varint in bytes.
 pub const fn varint_len(number: u64) -> usize {
     (64 - (number | 1).leading_zeros() as usize).div_ceil(7)
 }
@@ -144,12 +144,12 @@ pub fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-/// Bytes a field of bytes takes, with its tag (fields 1 to 15).
+/// Returns the encoded length of a `bytes` field, including its one-byte tag (field numbers 1 to 15).
 pub const fn bytes_field_len(length: usize) -> usize {
     1 + varint_len(length as u64) + length
 }
 
-/// Tag and length of a field of bytes (fields 1 to 15); the bytes follow.
+/// Writes the tag and length of a `bytes` field (field numbers 1 to 15). The caller appends the content.
 pub fn put_bytes_head(out: &mut Vec<u8>, field: u8, length: usize) {
     out.push(field << 3 | 2);
     put_varint(out, length as u64);
@@ -160,33 +160,33 @@ pub fn put_bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A field of bytes that is left out when empty.
+/// Writes a `bytes` field unless it is empty.
 pub fn put_bytes_if_any(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     if !bytes.is_empty() {
         put_bytes(out, field, bytes);
     }
 }
 
-/// A number (fields 1 to 15).
+/// Writes a varint field (field numbers 1 to 15).
 pub fn put_number(out: &mut Vec<u8>, field: u8, number: u64) {
     out.push(field << 3);
     put_varint(out, number);
 }
 
-/// A number that is left out when zero.
+/// Writes a varint field unless it is zero.
 pub fn put_number_if_any(out: &mut Vec<u8>, field: u8, number: u64) {
     if number != 0 {
         put_number(out, field, number);
     }
 }
 
-/// A zigzag number of 32 bits that is left out when zero. Wider values are cut, as the reference does.
+/// Writes a zigzag-encoded `sint32` field unless it is zero. Wider values are truncated, as in the Go implementation.
 pub fn put_sint32_if_any(out: &mut Vec<u8>, field: u8, number: i64) {
     let number = number as i32;
     put_number_if_any(out, field, u64::from((number << 1 ^ number >> 31) as u32));
 }
 
-/// The value of a zigzag field of 32 bits.
+/// Decodes a zigzag-encoded `sint32` value.
 pub fn sint32(number: u64) -> i64 {
     let number = number as u32;
     i64::from((number >> 1) as i32 ^ -((number & 1) as i32))

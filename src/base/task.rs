@@ -1,8 +1,8 @@
-//! Spawning, stopping and waiting: every task has a name and an owner.
+//! Structured task management: every Tokio task has a name and an owner.
 //!
-//! A room gets a [`Tasks`] from its builder and spawns through it. Stopping is two steps: [`Tasks::stop`] fires
-//! the token that every loop selects on, [`Tasks::join`] waits, and after the grace period names and aborts the
-//! tasks that are late. A panic in a task is remembered and reported by `join`, and by [`Tasks::panicked`] at once.
+//! Each component spawns its tasks through a [`Tasks`]. Shutdown has two steps. [`Tasks::stop`] cancels the token that
+//! every loop selects on. [`Tasks::join`] then waits, and logs and aborts the tasks that outlast the grace period.
+//! [`Tasks::panicked`] reports a panic in any task immediately.
 
 pub mod wake_order;
 
@@ -19,10 +19,10 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-/// How long tasks may take to stop before they are named and aborted.
+/// How long tasks may take to stop before they are logged and aborted.
 pub const GRACE: Duration = Duration::from_secs(30);
 
-/// The tasks of one owner, and the token that stops them. Clones share both.
+/// A group of tasks and the cancellation token that stops them. Clones share both.
 #[derive(Clone)]
 pub struct Tasks {
     inner: Arc<Inner>,
@@ -30,7 +30,7 @@ pub struct Tasks {
 
 struct Inner {
     stop: CancellationToken,
-    /// Taken by `spawn`, by finishing tasks and by `join`; never held over an await.
+    /// Locked by `spawn`, by finishing tasks and by `join`; never held across an await.
     running: Mutex<Running>,
     panicked: watch::Sender<Option<String>>,
 }
@@ -42,12 +42,12 @@ struct Running {
 }
 
 impl Tasks {
-    /// An owner of its own.
+    /// Creates an independent, empty task group.
     pub fn new() -> Self {
         Self::with_token(CancellationToken::new())
     }
 
-    /// An owner that stops when `parent` stops, or alone.
+    /// Creates a task group that stops when this group stops, and can also be stopped on its own.
     pub fn child(&self) -> Self {
         let child = Self::with_token(self.inner.stop.child_token());
         let _ = child.inner.panicked.send_replace(None);
@@ -59,18 +59,18 @@ impl Tasks {
         Self { inner: Arc::new(Inner { stop, running: Mutex::default(), panicked }) }
     }
 
-    /// Fires when the tasks shall stop.
+    /// Returns the token that is cancelled when the tasks must stop.
     pub fn token(&self) -> CancellationToken {
         self.inner.stop.clone()
     }
 
-    /// Signals the tasks to stop; returns at once.
+    /// Signals the tasks to stop, without waiting for them.
     pub fn stop(&self) {
         self.inner.stop.cancel();
     }
 
-    /// Runs `future` under `name`. The future itself watches [`Tasks::token`].
-    #[allow(clippy::disallowed_methods, reason = "the one place that spawns")]
+    /// Spawns `future` as a named task. The future must watch [`Tasks::token`] itself.
+    #[allow(clippy::disallowed_methods, reason = "all other code spawns through this method")]
     pub fn spawn(&self, name: impl Into<String>, future: impl Future<Output = ()> + Send + 'static) {
         let name = name.into();
         let inner = Arc::clone(&self.inner);
@@ -83,11 +83,11 @@ impl Tasks {
             future.await;
         };
         let handle = tokio::spawn(wake_order::apply(Box::pin(task)));
-        // a task that has ended already waits for the lock, and then removes this
+        // A task that has already finished is waiting for the lock, and removes this entry afterwards.
         running.tasks.insert(id, (name, handle));
     }
 
-    /// As [`Tasks::spawn`], for a future that may end wherever it is when the tasks stop.
+    /// Like [`Tasks::spawn`], but drops the future when the group stops. The future must be cancellation-safe.
     pub fn spawn_until_stopped(
         &self,
         name: impl Into<String>,
@@ -99,8 +99,8 @@ impl Tasks {
         });
     }
 
-    /// Reads a stream in a task of its own, up to `n_ahead` items before they are wanted, until the returned one is dropped.
-    /// When the tasks stop, that one stalls: it ends only where the stream has.
+    /// Prefetches up to `n_ahead` items of a stream in a separate task, until the returned stream is dropped. If the
+    /// group stops first, the returned stream stays pending, so that truncation is never mistaken for the end.
     pub fn read_ahead<T: Send + 'static>(
         &self,
         name: &str,
@@ -112,7 +112,7 @@ impl Tasks {
             let forward = async {
                 while let Some(item) = items.next().await {
                     tx.send(Some(item)).await?;
-                    // or the reader that was just woken would wait for this very thread
+                    // Yield, because the consumer that was just woken may be queued on this worker thread.
                     tokio::task::yield_now().await;
                 }
                 tx.send(None).await
@@ -125,7 +125,8 @@ impl Tasks {
         stream::poll_fn(move |cx| ready!(rx.poll_recv(cx)).map_or(Poll::Pending, Poll::Ready)).boxed()
     }
 
-    /// Runs `job` every `every`, first at once when `at_once`, until stopped. The pause counts from the end of a run.
+    /// Runs `job` periodically until the group stops, starting immediately if `at_once` is set. The interval `every`
+    /// counts from the end of the previous run.
     pub fn every<F, R>(&self, name: impl Into<String>, every: Duration, at_once: bool, mut job: F)
     where
         F: FnMut() -> R + Send + 'static,
@@ -151,7 +152,7 @@ impl Tasks {
         PanicGuard { panicked: self.inner.panicked.clone(), name }
     }
 
-    /// Resolves with its name when a task panics.
+    /// Waits until a task of the group panics, and returns that task's name.
     pub async fn panicked(&self) -> String {
         let mut watch = self.inner.panicked.subscribe();
         loop {
@@ -164,7 +165,7 @@ impl Tasks {
         }
     }
 
-    /// Waits for all tasks; those still running after `grace` are named and aborted.
+    /// Waits for all tasks. Tasks that are still running after `grace` are logged and aborted.
     pub async fn join(&self, grace: Duration) {
         let deadline = tokio::time::Instant::now() + grace;
         loop {
@@ -196,7 +197,7 @@ impl Default for Tasks {
     }
 }
 
-/// Reports a panic if it is dropped by one.
+/// Reports a panic to its task group if the guard is dropped during unwinding.
 #[derive(Clone)]
 pub struct PanicGuard {
     panicked: watch::Sender<Option<String>>,

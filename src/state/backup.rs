@@ -1,17 +1,17 @@
-//! Reads a backup for an import: passes the lines of its pins on, and fails if it is not complete.
+//! Reads a backup file for an import: forwards its pin lines, and fails if the backup is incomplete or corrupt.
 
 use std::io::{self, BufRead as _, BufReader, Cursor, Read};
 
 use cluster_compat::backup::{MAGIC, Verifier};
 
-/// The longest line of a backup.
+/// Maximum length of a line in a backup file.
 const MAX_LINE_BYTES: u64 = 64 << 20;
 
-/// The pins of a backup. Any other input passes through unchanged.
+/// A reader that yields the pin lines of a backup. Input that is not a backup passes through unchanged.
 pub(super) struct BackupReader<R> {
     reader: BufReader<R>,
     input: Input,
-    /// What is passed on next.
+    /// Bytes that are ready to be returned to the caller.
     ready: Cursor<Vec<u8>>,
 }
 
@@ -27,8 +27,8 @@ impl<R: Read> BackupReader<R> {
         Self { reader: BufReader::new(reader), input: Input::Unknown, ready: Cursor::default() }
     }
 
-    /// Appends the rest of a line to `ready`, and checks it. Header and trailer become empty lines, so that errors name
-    /// the right line.
+    /// Appends the rest of the current line to `ready` and verifies it. The backup's header and trailer become empty
+    /// lines, so that line numbers in error messages stay correct.
     fn read_line(&mut self) -> io::Result<()> {
         let Input::Backup(verifier) = &mut self.input else { return Ok(()) };
         let line = self.ready.get_mut();

@@ -1,4 +1,4 @@
-//! The pinset as JSON lines, one pin each, as `state export` writes it.
+//! Exports the pinset as JSON lines, one pin per line, for `state export`.
 
 use std::io::Write;
 use std::sync::mpsc;
@@ -7,14 +7,14 @@ use cluster_compat::types::{Document as _, Pin};
 
 use super::{Error, Pinset};
 
-/// Pins per snapshot.
+/// Number of pins that the export reads per read transaction.
 const PAGE_PINS: usize = 1024;
 
-/// Pages that are read ahead of the one that is written.
+/// Number of pages of pins that the reader thread may be ahead of the writer.
 const PAGES_AHEAD: usize = 2;
 
-/// Writes all pins in the order of the store, as the reference does; returns how many. Blocks. One thread reads while this
-/// one writes.
+/// Writes all pins in key order, as the Go implementation does, and returns their number. A second thread reads the
+/// pins while this one writes. Performs blocking I/O.
 pub fn export(pinset: &Pinset, mut out: impl Write) -> Result<u64, Error> {
     let failed = |cause: std::io::Error| Error::Export(cause.to_string());
     let (pages, read) = mpsc::sync_channel(PAGES_AHEAD);
@@ -23,7 +23,8 @@ pub fn export(pinset: &Pinset, mut out: impl Write) -> Result<u64, Error> {
         let reader = reader.spawn_scoped(scope, move || read_pages(pinset, &pages)).map_err(failed)?;
         let mut n_pins = 0;
         let mut text = Vec::new();
-        // ends when the reader does; where this ends first, the reader finds the channel closed
+        // The loop ends when the reader thread does. After an early return, the reader finds the channel closed and
+        // exits.
         for pins in read {
             let pins: Vec<Pin> = pins?;
             text.clear();
@@ -42,7 +43,7 @@ pub fn export(pinset: &Pinset, mut out: impl Write) -> Result<u64, Error> {
     })
 }
 
-/// Sends all pages, or the error that ends them.
+/// Sends the pinset to the channel page by page, stopping after the first error.
 fn read_pages(pinset: &Pinset, pages: &mpsc::SyncSender<Result<Vec<Pin>, Error>>) {
     let mut cursor = None;
     loop {
@@ -69,7 +70,7 @@ mod tests {
     use super::super::import;
     use super::*;
 
-    /// Recorded pins as stored, and as the reference lists them.
+    /// Returns pins recorded from the Go implementation, each as stored protobuf and as REST JSON.
     fn recorded() -> Vec<(Vec<u8>, Value)> {
         let recorded: Value = serde_json::from_str(include_str!("../../fixtures/wire/pins.json")).unwrap();
         let items = recorded["items"].as_array().unwrap().iter();
@@ -95,7 +96,7 @@ mod tests {
             let mut out = Vec::new();
             export(&pinset(&[value]), &mut out).unwrap();
             let line: Value = serde_json::from_slice(&out).unwrap();
-            // one recording gives no listing: that pin cannot be listed
+            // One recorded pin cannot be listed, so it has no JSON to compare with.
             if listed.is_object() {
                 assert_eq!(line, listed);
             }

@@ -1,4 +1,4 @@
-//! Reads the pins of an import: those of an export, or what a person or a spreadsheet made of them.
+//! Parses the input of `state import`: an export, a backup, or a file of JSON pins that a user or a tool has edited.
 
 use std::io::Read;
 
@@ -9,14 +9,14 @@ use wire::pin_pb;
 use super::Error;
 use super::backup::BackupReader;
 
-/// How much is read at a time.
+/// Minimum number of bytes requested from the input per read.
 const CHUNK_BYTES: usize = 256 * 1024;
 
-/// Longest document of a pin; whatever is longer is no pin.
+/// Maximum length of one pin's JSON document. Longer documents are rejected.
 const MAX_PIN_BYTES: usize = 64 * 1024 * 1024;
 
-/// Reads pins: JSON objects with any white space around them, or one list of them, in whatever encoding they are saved.
-/// A backup is checked for completeness too. The first error is the last item. Blocks.
+/// Parses pins from whitespace-separated JSON objects or from one JSON array, in UTF-8 or UTF-16. A backup is also
+/// checked for completeness. The iterator ends after the first error. Performs blocking I/O.
 pub fn import<R: Read>(reader: R) -> Import<R> {
     Import {
         reader: BackupReader::new(Utf8Reader::new(reader)),
@@ -30,13 +30,13 @@ pub fn import<R: Read>(reader: R) -> Import<R> {
     }
 }
 
-/// See [`import`].
+/// The iterator of pins that [`import`] returns.
 pub struct Import<R> {
     reader: BackupReader<Utf8Reader<R>>,
-    /// What has been read; documents before `start` are done with.
+    /// Buffered input. The bytes before `start` have been parsed.
     buffer: Vec<u8>,
     start: usize,
-    /// Line ends before the buffer.
+    /// Number of line feeds in the input before the buffer.
     lines: usize,
     is_at_end: bool,
     is_over: bool,
@@ -44,18 +44,18 @@ pub struct Import<R> {
     n_pins: u64,
 }
 
-/// Where the next document is.
+/// The parser's position in the top-level structure of the input.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
-    /// Nothing but white space has come.
+    /// Only whitespace has been read so far.
     Start,
-    /// Among documents one after another.
+    /// Within a sequence of top-level JSON objects.
     Documents,
-    /// Behind the bracket that opens a list, or behind a comma.
+    /// After the opening bracket of the array (`is_new`), or after a comma.
     List { is_new: bool },
-    /// Behind an item of a list.
+    /// After an element of the array.
     Item,
-    /// Behind a list.
+    /// After the closing bracket of the array.
     End,
 }
 
@@ -66,7 +66,7 @@ impl<R: Read> Import<R> {
                 (Place::Start, b'[') => Place::List { is_new: true },
                 (Place::Item, b',') => Place::List { is_new: false },
                 (Place::Item, b']') => Place::End,
-                // more likely the outcome of a filter gone wrong than a request to lose all pins
+                // An empty array is more likely the result of a faulty filter than a request to delete all pins.
                 (Place::List { is_new: true }, b']') => {
                     return Err(self.misplaced("the list has no pins; `state cleanup` is for that"));
                 }
@@ -86,7 +86,7 @@ impl<R: Read> Import<R> {
         }
     }
 
-    /// The next byte that is no white space.
+    /// Skips whitespace and returns the next byte without consuming it.
     fn next_byte(&mut self) -> Result<Option<u8>, Error> {
         loop {
             let rest = &self.buffer[self.start..];
@@ -102,14 +102,14 @@ impl<R: Read> Import<R> {
         }
     }
 
-    /// The pin that begins here; the next one is at `next`.
+    /// Parses the pin at the current position, then moves the parser to the state `next`.
     fn document(&mut self, next: Place) -> Result<Option<Pin>, Error> {
         loop {
             let rest = &self.buffer[self.start..];
             let mut documents = serde_json::Deserializer::from_slice(rest).into_iter::<ImportedPin>();
             match documents.next() {
                 Some(Ok(pin)) => {
-                    // Only a long document can make a large pin, so most are not encoded for this.
+                    // Only a long document can yield an oversized pin, so short ones skip the cost of the size check.
                     if documents.byte_offset() > pin_pb::MAX_NEW_PIN_BYTES / 8 {
                         pin_pb::check_size(&pin.0)
                             .map_err(|cause| self.failed(format!("{}: {cause}", pin.0.cid)))?;
@@ -142,8 +142,8 @@ impl<R: Read> Import<R> {
         Ok(())
     }
 
-    /// Why a document is no pin. A bad CID, peer or time gets the reference's message; what is no JSON, or of
-    /// another shape, in the decoder's, with its line.
+    /// Formats a parse error. An invalid CID, peer id or time gets the message of the Go implementation. A JSON syntax
+    /// or type error gets the decoder's message and a line number.
     fn message(&self, cause: &serde_json::Error) -> String {
         let text = cause.to_string();
         let reason = text.rsplit_once(" at line ").map_or(text.as_str(), |(reason, _)| reason);
@@ -163,7 +163,8 @@ impl<R: Read> Import<R> {
         self.failed(self.at_line(what, 0))
     }
 
-    /// A fault of the JSON so many lines behind the start of the document.
+    /// Formats a JSON error with the pin number and the line number. The line offset is relative to the current
+    /// document.
     fn at_line(&self, what: &str, behind: usize) -> String {
         let line = 1 + self.lines + line_ends(&self.buffer[..self.start]) + behind;
         format!("json: pin {}: {what} (line {line})", self.n_pins + 1)
@@ -197,7 +198,7 @@ impl<R: Read> Iterator for Import<R> {
 mod tests {
     use super::*;
 
-    /// Gives one byte at a time.
+    /// A reader that returns one byte per call.
     struct Slow<'a>(&'a [u8]);
 
     impl Read for Slow<'_> {

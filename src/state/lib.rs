@@ -1,12 +1,13 @@
-//! The pinset as it stands, read from a [`Reads`](store::Reads); its index, its export and import.
+//! The local pinset: reads, queries, the secondary index, export and import, and the [`consensus::Consensus`] trait.
 //!
-//! Rows of [`Table::Values`](store::Table) are pins: the key is spelt by [`wire::key`], the value is
-//! [`wire::pin_pb`]. The room writes its index alone:
-//! the pins are the consensus's.
+//! Each row of [`Table::Values`](store::Table) is a pin. [`wire::key`] encodes the key and [`wire::pin_pb`] the value.
+//! Only the consensus implementations write pins; this crate writes only the index (see `docs/design/index.md`).
 //!
-//! Invariants: a pin's CID is that of its key; rows that cannot be read are logged and left out of listings; a listing
-//! holds a snapshot for one page only, so it shows each pin that stood from beginning to end, once. Only a
-//! backup reads all pins from one snapshot, and it waits for nothing but the disk meanwhile.
+//! Invariants:
+//! - A pin's CID is taken from its key.
+//! - Rows that cannot be decoded are logged and omitted from listings.
+//! - A listing holds a read transaction for one page at a time. Each pin that exists throughout is listed exactly once.
+//! - Backups and index builds read all pins in one transaction, and never wait for a client while it is open.
 
 mod backup;
 pub mod consensus;
@@ -23,43 +24,44 @@ pub use self::import::{Import, import};
 pub use self::pinset::{Cursor, Pinset, Stored};
 pub use self::sort::{Entry, Sorted, Sorter};
 
-/// Why the pinset could not be read.
+/// An error in reading, querying, exporting or importing the pinset.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The store failed.
+    /// The database failed.
     #[error(transparent)]
     Store(#[from] store::Error),
-    /// The stored pin cannot be read.
+    /// A stored pin cannot be decoded.
     #[error("error deserializing pin ({cid}): {cause}")]
     Pin {
-        /// Its CID.
+        /// The CID of the pin.
         cid: Box<Cid>,
-        /// What is wrong with it.
+        /// The decoding error.
         cause: wire::Error,
     },
-    /// A query cannot be answered as it is.
+    /// The query or its cursor is invalid.
     #[error("{0}")]
     Query(String),
-    /// A page was not read because the process is stopping.
+    /// A read of the pinset was aborted, for example by a shutdown or a client that disconnected.
     #[error("full pinset listing aborted: {0}")]
     Aborted(String),
     /// The export could not be written.
     #[error("{0}")]
     Export(String),
-    /// The pins of an import could not be put in order.
+    /// The external sort could not use its temporary file.
     #[error("sorting the pins in {}: {cause}", folder.display())]
     Sort {
-        /// Where the file of runs is.
+        /// The directory of the temporary file.
         folder: std::path::PathBuf,
-        /// Why it cannot be written or read.
+        /// The I/O error.
         cause: std::io::Error,
     },
-    /// The import could not be read. The text is the reference's, which does not count pins; the log does.
+    /// The import could not be parsed. As in the Go implementation, the message may omit the pin's number; the log has
+    /// it.
     #[error("{cause}")]
     Import {
-        /// Which pin of the input, from 1.
+        /// The position of the pin in the input, starting at 1.
         number: u64,
-        /// What is wrong with it.
+        /// Why the pin was rejected.
         cause: String,
     },
 }

@@ -1,4 +1,4 @@
-//! Reading pins: one by one, page by page, as a stream.
+//! Read access to the pinset: point lookups, pages, streams, queries and snapshots.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -14,24 +14,24 @@ use wire::{key, pin_pb};
 
 use super::{Error, Sorted, Sorter, index};
 
-/// Pins per page of a stream: a few hundred microseconds of one snapshot. A stream holds at most two pages.
+/// Number of pins per page of a stream. A page takes a few hundred microseconds to read, and a stream buffers two.
 const PAGE_PINS: usize = 512;
 
-/// Walks through the index for one page: all of ten million names, for a part of one.
+/// Maximum number of bounded scans per result page. This is enough for a substring search over ten million names.
 const MAX_WALKS: usize = 24;
 
-/// The pinset as it stands; a cheap handle that always reads the present.
+/// A cheap handle that always reads the current state of the local pinset.
 #[derive(Clone)]
 pub struct Pinset {
     source: Arc<dyn Reads>,
 }
 
-/// A pin as it was read, for a writer that replaces it only where it has not changed.
+/// A pin and its stored encoding, which is the expected value in a compare-and-swap.
 #[derive(Debug, Clone)]
 pub struct Stored {
-    /// The pin.
+    /// The decoded pin.
     pub pin: Pin,
-    /// Its bytes in the store.
+    /// The pin's encoding in the database.
     pub bytes: Vec<u8>,
 }
 
@@ -47,41 +47,41 @@ impl Snapshot {
         self.n_unreadable
     }
 
-    /// The next pin in the order of the store. Performs blocking I/O.
+    /// Returns the next pin in key order. Performs blocking I/O.
     pub fn next_pin(&mut self) -> Result<Option<Pin>, Error> {
         let changed = || Error::Aborted("the temporary copy of the pinset is damaged".to_owned());
         self.rows.next()?.map(|(key, value)| read_pin(key, value).ok_or_else(changed)).transpose()
     }
 }
 
-/// Where a page ended.
+/// The position in the pinset at which a page ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cursor(Vec<u8>);
 
 impl Cursor {
-    /// Goes on after a key of the pinset.
+    /// Creates a cursor that resumes after the given pinset key.
     pub fn from_bytes(key: Vec<u8>) -> Self {
         Self(key)
     }
 
-    /// The key, to be kept.
+    /// Returns the cursor's pinset key, so that the position can be persisted.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 }
 
 impl Pinset {
-    /// The pinset in [`Table::Values`] of a source.
+    /// Creates a handle to the pinset in [`Table::Values`] of `source`.
     pub fn new(source: Arc<dyn Reads>) -> Self {
         Self { source }
     }
 
-    /// A pin, if it is part of the pinset. Takes microseconds.
+    /// Looks up a pin by CID. Takes microseconds.
     pub fn get(&self, cid: &Cid) -> Result<Option<Pin>, Error> {
         self.read(cid, |pin, _| pin)
     }
 
-    /// As [`Pinset::get`], with what [`crate::consensus::Consensus::replace`] compares.
+    /// Like [`Pinset::get`], but also returns the stored bytes that [`crate::consensus::Consensus::replace`] compares.
     pub fn stored(&self, cid: &Cid) -> Result<Option<Stored>, Error> {
         self.read(cid, |pin, bytes| Stored { pin, bytes: bytes.to_vec() })
     }
@@ -99,17 +99,18 @@ impl Pinset {
         read(&*self.source, |view| Ok(view.has(Table::Values, key::of_cid(cid).as_bytes())?))
     }
 
-    /// How many pins there are. Takes microseconds on disk.
+    /// Returns the number of pins, in constant time.
     pub fn len(&self) -> Result<u64, Error> {
         read(&*self.source, |view| Ok(view.len(Table::Values)?))
     }
 
-    /// Whether there are none.
+    /// Whether the pinset has no pins.
     pub fn is_empty(&self) -> Result<bool, Error> {
         Ok(self.len()? == 0)
     }
 
-    /// Up to `limit` pins after a cursor, and the cursor for the next page; `None` at the end. Blocks.
+    /// Returns up to `limit` pins after a cursor, and the next cursor, which is `None` at the end. Performs blocking
+    /// I/O.
     pub fn page(&self, after: Option<Cursor>, limit: usize) -> Result<(Vec<Pin>, Option<Cursor>), Error> {
         let mut pins = Vec::with_capacity(limit.min(PAGE_PINS));
         let mut last = None;
@@ -128,7 +129,7 @@ impl Pinset {
         Ok((pins, last))
     }
 
-    /// Copies all pins out of one read transaction. What does not fit into memory goes into a nameless file in `scratch`.
+    /// Copies all pins in one read transaction, spilling to an unlinked file in the directory `scratch` if necessary.
     /// Performs blocking I/O.
     pub fn snapshot(&self, scratch: &Path, is_cancelled: impl Fn() -> bool) -> Result<Snapshot, Error> {
         let (mut rows, mut n_unreadable, mut outcome) = (Sorter::new(scratch), 0, Ok(()));
@@ -148,14 +149,15 @@ impl Pinset {
         Ok(Snapshot { rows: rows.finish()?, n_unreadable })
     }
 
-    /// A page of the pins that a query asks for; `None` where it needs the index, and that is not there yet. Blocks.
+    /// Returns one page of a query, or `None` if the query needs the index and the index is not ready. Performs
+    /// blocking I/O.
     pub fn find(&self, query: &PinQuery) -> Result<Option<Page<Pin>>, Error> {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
         let (mut query, mut items) = (query.clone(), Vec::new());
         for n_walks in 1..=MAX_WALKS {
             query.limit = Some(limit - items.len());
             let found = read(&*self.source, |view| {
-                // the first walk has not filled the page, so matches are rare
+                // If the first scan did not fill the page, matches are probably rare enough to sort in memory.
                 let rare = if n_walks == 2 { index::by_part_of_name(view, &query)? } else { None };
                 if rare.is_some() { Ok(rare) } else { index::find(view, &query) }
             });
@@ -169,12 +171,12 @@ impl Pinset {
         Ok(None)
     }
 
-    /// All pins in the order of the store.
+    /// Streams all pins in key order.
     pub fn stream(&self) -> BoxStream<'static, Result<Pin, Error>> {
         self.of_types(PinTypes::ALL)
     }
 
-    /// The pins of some types, in the order of the store. Those of sharded adds alone come from the index.
+    /// Streams the pins of the given types in key order. Uses the index if ordinary data pins are not requested.
     pub fn of_types(&self, types: PinTypes) -> BoxStream<'static, Result<Pin, Error>> {
         let query = PinQuery { types, ..PinQuery::default() };
         let pages = if types.matches(PinType::Data) { self.scan_for(query) } else { self.pages_of(query) };
@@ -185,8 +187,7 @@ impl Pinset {
         pages.boxed()
     }
 
-    /// All pins in the order of the store, a page at a time: for those who work on many at once. Pages are read
-    /// ahead, one at a time, on blocking threads.
+    /// Streams all pins in key order, in pages. The next page is prefetched on a blocking thread.
     pub fn pages(&self) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
         let pages =
             stream::unfold(Some((self.clone(), None::<JoinHandle<PageRead>>)), |reading| async move {
@@ -205,8 +206,8 @@ impl Pinset {
         pages.boxed()
     }
 
-    /// The pins that a query asks for, a page at a time, whatever is written meanwhile. Where there is no index they are
-    /// looked for in the whole pinset.
+    /// Streams the pins that match a query, in pages, tolerating concurrent writes. Falls back to a full scan of the
+    /// pinset if the index is not ready.
     pub fn pages_of(&self, query: PinQuery) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
         let (pinset, first) = (self.clone(), PinQuery { limit: Some(PAGE_PINS), ..query });
         let pages = stream::try_unfold(Some(first), move |query| {
@@ -225,7 +226,7 @@ impl Pinset {
         pages.try_flatten().boxed()
     }
 
-    /// The pins that match a query, of the whole pinset.
+    /// Streams the pins that match a query by scanning the whole pinset.
     fn scan_for(&self, query: PinQuery) -> BoxStream<'static, Result<Vec<Pin>, Error>> {
         let matching = move |mut pins: Vec<Pin>| {
             pins.retain(|pin| query.matches(pin));
@@ -242,7 +243,7 @@ impl Pinset {
 
 type PageRead = Result<(Vec<Pin>, Option<Cursor>), Error>;
 
-/// A stored pin; one that cannot be read is logged.
+/// Decodes a row of the pinset. Logs the error and returns `None` if the row is invalid.
 pub(super) fn read_pin(key: &[u8], value: &[u8]) -> Option<Pin> {
     let Some(cid) = key::to_cid(key) else {
         warn!(target: "dsstate", "bad key (ignoring). key: {} error: not the base32 of a CID", key.escape_ascii());

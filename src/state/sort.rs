@@ -1,12 +1,12 @@
-//! Puts the rows of an import in the order of their keys, with little memory however many there are.
+//! An external merge sort of key-value rows in bounded memory, used by imports, backups and index builds.
 //!
 //! ```text
-//!   push ─► a run in memory ─► full: sorted, written behind the others ─┐
-//!   next ◄─ the least key of all runs ◄────────────────────────────────┘
+//!   push ─► in-memory run ─► when full: sorted and appended to a temporary file ─┐
+//!   next ◄─ k-way merge of all runs ◄────────────────────────────────────────────┘
 //! ```
 //!
-//! A database filled in the order of its keys is written once, page after page; filled in any other order each of its
-//! pages is written many times over, or kept in memory. Of rows with the same key the last one pushed is left.
+//! Inserting rows in key order writes each database page once, whereas random order rewrites pages many times. If
+//! several rows have the same key, the last one pushed wins.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -19,19 +19,19 @@ use std::path::{Path, PathBuf};
 
 use super::Error;
 
-/// Bytes of a run: what is kept in memory at most, besides its index of four bytes a row.
+/// Maximum size of the in-memory run, excluding its offset table of four bytes per row.
 const RUN_BYTES: usize = 16 << 20;
 
-/// Bytes read ahead, of all runs together.
+/// Total size of the read buffers of all runs during the merge.
 const READ_AHEAD_BYTES: usize = 8 << 20;
 
-/// Least read ahead of one run.
+/// Minimum size of the read buffer of one run.
 const MIN_READ_AHEAD_BYTES: usize = 16 << 10;
 
-/// Lengths of key and value, before each row.
+/// Size of a row's header, which holds the lengths of the key and the value.
 const HEAD_BYTES: usize = 8;
 
-/// Takes rows in any order; see [`Sorter::finish`].
+/// Collects rows in any order. [`Sorter::finish`] returns them sorted by key.
 pub struct Sorter {
     folder: PathBuf,
     run_bytes: usize,
@@ -40,7 +40,7 @@ pub struct Sorter {
     written: Vec<Range<u64>>,
 }
 
-/// Rows one behind the other, and where each begins.
+/// An in-memory run: the concatenated rows and the offset of each row.
 #[derive(Default)]
 struct Run {
     rows: Vec<u8>,
@@ -48,7 +48,7 @@ struct Run {
 }
 
 impl Sorter {
-    /// What does not fit into memory goes into a file in `folder` that has no name.
+    /// Creates a sorter that spills to an unlinked temporary file in the given directory.
     pub fn new(folder: &Path) -> Self {
         Self::with_runs(folder, RUN_BYTES)
     }
@@ -58,7 +58,7 @@ impl Sorter {
         Self { folder, run_bytes, run: Run::default(), spool: None, written: Vec::new() }
     }
 
-    /// Takes a row.
+    /// Adds a row to the sort.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         let n_bytes = HEAD_BYTES + key.len() + value.len();
         if !self.run.rows.is_empty() && self.run.rows.len() + n_bytes > self.run_bytes {
@@ -68,7 +68,7 @@ impl Sorter {
         Ok(())
     }
 
-    /// The rows in order.
+    /// Ends the input and returns the rows in key order.
     pub fn finish(mut self) -> Result<Sorted, Error> {
         let folder = self.folder.clone();
         let failed = |cause| Error::Sort { folder: folder.clone(), cause };
@@ -89,7 +89,7 @@ impl Sorter {
         Ok(Sorted { folder, source })
     }
 
-    /// Writes the run and empties it.
+    /// Sorts the in-memory run, appends it to the temporary file and clears it.
     fn flush(&mut self) -> io::Result<()> {
         self.run.sort();
         let spool = match &mut self.spool {
@@ -112,7 +112,7 @@ impl Sorter {
     }
 }
 
-/// A file that goes with the process, however it ends.
+/// Creates an unlinked temporary file, which the operating system removes even if the process crashes.
 fn nameless(folder: &Path) -> io::Result<File> {
     let path = folder.join(format!("sort-{:016x}", rand::random::<u64>()));
     let file = File::options().read(true).write(true).create_new(true).open(&path)?;
@@ -122,7 +122,7 @@ fn nameless(folder: &Path) -> io::Result<File> {
 
 impl Run {
     fn push(&mut self, key: &[u8], value: &[u8]) {
-        // a run is smaller than this, unless one row alone is larger, and that one starts at 0
+        // The offset fits in a `u32`: a run exceeds its size limit only if it has a single row, which starts at 0.
         self.starts.push(u32::try_from(self.rows.len()).unwrap_or(u32::MAX));
         self.rows.extend_from_slice(&u32::try_from(key.len()).unwrap_or(u32::MAX).to_le_bytes());
         self.rows.extend_from_slice(&u32::try_from(value.len()).unwrap_or(u32::MAX).to_le_bytes());
@@ -132,7 +132,7 @@ impl Run {
 
     fn sort(&mut self) {
         let Self { rows, starts } = self;
-        // rows of one key keep their order: the later one starts later
+        // Break ties by offset, so that rows with equal keys stay in insertion order.
         starts.sort_unstable_by(|a, b| key_at(rows, *a).cmp(key_at(rows, *b)).then(a.cmp(b)));
     }
 
@@ -148,7 +148,7 @@ impl Run {
     }
 }
 
-/// Lengths of key and value of the row that `rows` begins with.
+/// Returns the key length and the value length of the first row in `rows`.
 fn lengths(rows: &[u8]) -> (usize, usize) {
     let number =
         |at: usize| u32::from_le_bytes([rows[at], rows[at + 1], rows[at + 2], rows[at + 3]]) as usize;
@@ -160,7 +160,7 @@ fn key_at(rows: &[u8], start: u32) -> &[u8] {
     &row[HEAD_BYTES..HEAD_BYTES + lengths(row).0]
 }
 
-/// Rows in the order of their keys, one for each key.
+/// The output of a [`Sorter`]: rows in key order, without duplicate keys.
 pub struct Sorted {
     folder: PathBuf,
     source: Source,
@@ -175,8 +175,8 @@ enum Source {
 pub type Entry<'a> = (&'a [u8], &'a [u8]);
 
 impl Sorted {
-    /// The next one.
-    #[allow(clippy::should_implement_trait, reason = "what it gives is borrowed from it")]
+    /// Returns the next row, or `None` at the end.
+    #[allow(clippy::should_implement_trait, reason = "the returned row borrows from the iterator")]
     pub fn next(&mut self) -> Result<Option<Entry<'_>>, Error> {
         let row = match &mut self.source {
             Source::Memory { run, at } => loop {
@@ -196,7 +196,7 @@ impl Sorted {
     }
 }
 
-/// The runs of a file, and the row of each that is next; the least is on top, of equal ones that of the earliest run.
+/// A k-way merge of the runs in the temporary file. The heap yields the smallest key, and on a tie the earliest run.
 struct Merge {
     file: File,
     runs: Vec<Cursor>,
@@ -238,7 +238,7 @@ impl Merge {
     }
 }
 
-/// What is left of a run.
+/// A buffered reader of one sorted run in the temporary file.
 struct Cursor {
     left: Range<u64>,
     ahead: usize,
@@ -247,7 +247,7 @@ struct Cursor {
 }
 
 impl Cursor {
-    /// Copies the key of the next row, which is whole in the buffer then; returns whether there is one.
+    /// Buffers the run's next row and copies its key into `key`. Returns false at the end of the run.
     fn look(&mut self, file: &File, key: &mut Vec<u8>) -> io::Result<bool> {
         if !self.fill(file, HEAD_BYTES)? {
             return Ok(false);
@@ -261,7 +261,7 @@ impl Cursor {
         Ok(true)
     }
 
-    /// Copies the row that was looked at, and goes on.
+    /// Copies the buffered row into `row` and advances to the next one.
     fn take(&mut self, row: &mut Vec<u8>) {
         let rest = &self.buffer[self.start..];
         let (key_bytes, value_bytes) = lengths(rest);
@@ -270,7 +270,7 @@ impl Cursor {
         self.start += row.len();
     }
 
-    /// Sees to it that so many bytes are in the buffer; returns whether there are.
+    /// Reads until at least `n_bytes` are buffered. Returns false if the run ends first.
     fn fill(&mut self, file: &File, n_bytes: usize) -> io::Result<bool> {
         let n_there = self.buffer.len() - self.start;
         if n_there >= n_bytes {
@@ -309,7 +309,7 @@ mod tests {
                 sorter.push(&key, &value).unwrap();
                 expected.insert(key, value);
             }
-            assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "no file has a name");
+            assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "the temporary file is unlinked");
             let mut sorted = sorter.finish().unwrap();
             let mut found = Vec::new();
             while let Some((key, value)) = sorted.next().unwrap() {

@@ -1,8 +1,8 @@
 //! Replaces or removes the state in a data directory, and keeps the old state as `raft.old.0`, `raft.old.1` and so on.
 //!
-//! The backup is complete and durable before the state changes, and the state changes with one rename or one unlink. A crash
-//! therefore leaves the whole old state or the whole new one. Files that are not part of a state, such as `lost+found`, are
-//! never touched.
+//! The backup is complete and durable before the state changes, and the state changes with one rename or one unlink. A
+//! crash therefore leaves either the whole old state or the whole new one. Files that are not part of a state, such as
+//! `lost+found`, are never touched.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -15,23 +15,23 @@ use tracing::{info, warn};
 use super::disk::{DATA_FILE, LOCKS_FILE, NEXT};
 use super::{Error, Staged, remove_path, wal};
 
-/// The file of a Go peer's log. (Go: `raft-boltdb`)
+/// The file name of a Go peer's Raft log. Go: `raft-boltdb`.
 const ORIGINAL_LOG: &str = "raft.db";
 
 /// The files of a CRDT state.
 const CRDT_FILES: &[&str] = &[DATA_FILE, wal::FILE];
 
-/// The files of a Raft state, in the order of their removal. A directory with a Go peer's log counts as that peer's state,
-/// so the log goes after `data.mdb` and before the snapshots that belong to it.
+/// The files of a Raft state, in the order of their removal. A directory with a Go peer's log counts as that peer's
+/// state, so the log is removed after `data.mdb` and before the snapshots that belong to it.
 const RAFT_FILES: &[&str] = &[DATA_FILE, ORIGINAL_LOG, wal::FILE, "installing", "snapshots"];
 
-/// Whether a raft folder is that of an original peer.
+/// Whether a Raft directory holds the state of a Go peer.
 pub fn is_original(folder: &Path) -> bool {
     folder.join(ORIGINAL_LOG).exists()
 }
 
-/// Moves the state in a Raft directory to its newest backup, and keeps at most `keep` backups. Returns where the backup is,
-/// if there was a directory.
+/// Moves the state in a Raft directory to a new backup, and keeps at most `keep` backups. Returns the backup's path, or
+/// `None` if the directory does not exist.
 pub fn set_aside(folder: &Path, keep: usize) -> io::Result<Option<PathBuf>> {
     if !folder.exists() {
         return Ok(None);
@@ -44,7 +44,7 @@ pub fn set_aside(folder: &Path, keep: usize) -> io::Result<Option<PathBuf>> {
 
 /// The directory of a closed database. All methods perform blocking I/O.
 pub struct DataDirectory {
-    /// Absolute, and without a slash at its end.
+    /// The absolute path of the directory, without a trailing slash.
     path: PathBuf,
     files: &'static [&'static str],
 }
@@ -58,8 +58,8 @@ impl DataDirectory {
         Ok(Self { files: CRDT_FILES, ..Self::raft(path)? })
     }
 
-    /// Makes the state the newest of at most `keep` backups, without changing it. Backups lie beside the directory, or
-    /// within it if its parent cannot take them. Returns where the new one is.
+    /// Backs up the state without changing it, and keeps at most `keep` backups. The backup is created next to the data
+    /// directory, or inside it if the parent is not writable. Returns the backup's path.
     pub fn back_up(&self, keep: usize) -> io::Result<PathBuf> {
         let name = self.path.file_name().unwrap_or("state".as_ref());
         let beside = self.path.parent().unwrap_or(&self.path).join(name);
@@ -81,12 +81,12 @@ impl DataDirectory {
     /// Removes the state, and the directory too if that is possible.
     pub fn clear(&self) -> io::Result<()> {
         self.remove(self.files)?;
-        // A mount point, a symbolic link and a directory with other files stay. Without its files it has no state.
+        // Removal fails harmlessly for a mount point, a symbolic link or a directory that has other files.
         let _ = fs::remove_dir(&self.path);
         Ok(())
     }
 
-    /// Removes files durably, one after the other, and then those that only a running process needs.
+    /// Durably removes the named files in order, and then the lock file and the staging directory.
     fn remove(&self, names: &[&str]) -> io::Result<()> {
         for name in names.iter().chain(&[LOCKS_FILE, NEXT]) {
             let path = self.path.join(name);
@@ -102,7 +102,8 @@ impl DataDirectory {
         let (partial, newest) = (backup(base, "tmp"), backup(base, 0));
         remove_path(&partial)?;
         let made = link_or_copy_all(&self.path, &partial, self.files).and_then(|()| {
-            // An interrupted attempt has left links to this very state, which must not push an older backup out.
+            // If an interrupted attempt already backed up this state, replace that backup instead of rotating out an
+            // older one.
             if self.files.iter().take(2).any(|name| is_same_file(&self.path.join(name), &newest.join(name))) {
                 remove_path(&newest)?;
             }
@@ -123,7 +124,7 @@ fn backup(base: &Path, suffix: impl std::fmt::Display) -> PathBuf {
     name.into()
 }
 
-/// Frees the name of the newest backup.
+/// Renumbers the backups so that `.old.0` is free, deleting the oldest if there are already `keep`.
 fn rotate(base: &Path, keep: usize) -> io::Result<()> {
     let n_backups = (0..keep).take_while(|n| backup(base, n).symlink_metadata().is_ok()).count();
     if n_backups == keep {
@@ -144,8 +145,8 @@ fn is_same_file(a: &Path, b: &Path) -> bool {
     id(a).is_some_and(|a| id(b) == Some(a))
 }
 
-/// Makes a durable directory with those of the named entries of `from` that exist. Hard links need no free space; files
-/// are copied only if they cannot be linked.
+/// Durably creates the directory `to` with those of the named entries of `from` that exist. Uses hard links, which need
+/// no free space, and copies only the files that cannot be linked.
 fn link_or_copy_all(from: &Path, to: &Path, names: &[impl AsRef<Path>]) -> io::Result<()> {
     fs::DirBuilder::new().mode(0o700).create(to)?;
     for name in names {
@@ -182,7 +183,7 @@ mod tests {
         for round in 0..5 {
             fs::create_dir(&folder).unwrap();
             fs::write(folder.join(DATA_FILE), round.to_string()).unwrap();
-            // This is what an attempt leaves that was interrupted before its commit point.
+            // Simulate an attempt that was interrupted after the backup and before the state was removed.
             DataDirectory::raft(&folder).unwrap().back_up(3).unwrap();
             assert_eq!(set_aside(&folder, 3).unwrap(), Some(temp.path().join("raft.old.0")));
             assert!(!folder.exists());

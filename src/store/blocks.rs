@@ -1,28 +1,28 @@
-//! Blocks by multihash. A row is one byte of flags, then the block.
+//! The block table, keyed by multihash. Each value is one byte of flags followed by the block's data.
 
 use cluster_compat::types::Cid;
 
 use super::kv::read;
 use super::{Error, KvRead, Reads, Table};
 
-/// The block's delta is merged into the set.
+/// Flag: the block's delta has been merged into the CRDT set.
 const PROCESSED: u8 = 1;
 
 /// A stored block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Block<'a> {
-    /// Whether the CRDT has merged it.
+    /// Whether the CRDT has merged the block.
     pub is_processed: bool,
-    /// Its bytes.
+    /// The content of the block.
     pub data: &'a [u8],
 }
 
-/// The key of a block.
+/// Returns the table key of a block, which is the multihash of its CID.
 pub fn key(cid: &Cid) -> Vec<u8> {
     cid.hash().to_bytes()
 }
 
-/// The row of a block.
+/// Encodes a block and its flags as a table value.
 pub fn row(data: &[u8], is_processed: bool) -> Vec<u8> {
     let mut row = Vec::with_capacity(1 + data.len());
     row.push(if is_processed { PROCESSED } else { 0 });
@@ -30,7 +30,7 @@ pub fn row(data: &[u8], is_processed: bool) -> Vec<u8> {
     row
 }
 
-/// A block by its key.
+/// Looks up a block by its table key.
 pub fn get<'v>(view: &'v dyn KvRead, key: &[u8]) -> Result<Option<Block<'v>>, Error> {
     match view.get(Table::Blocks, key)? {
         None => Ok(None),
@@ -41,12 +41,12 @@ pub fn get<'v>(view: &'v dyn KvRead, key: &[u8]) -> Result<Option<Block<'v>>, Er
     }
 }
 
-/// Whether the row of a block records that the CRDT has merged it.
+/// Whether an encoded block is flagged as merged into the CRDT set.
 pub fn is_processed(row: &[u8]) -> bool {
     row.first().is_some_and(|flags| flags & PROCESSED != 0)
 }
 
-/// A copy of a block, for those who serve it.
+/// Reads a copy of a block's data in a new read transaction.
 pub fn load(kv: &(impl Reads + ?Sized), cid: &Cid) -> Result<Option<Vec<u8>>, Error> {
     read(kv, |view| Ok(get(view, &key(cid))?.map(|block| block.data.to_vec())))
 }

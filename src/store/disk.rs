@@ -1,4 +1,6 @@
-//! The tables in LMDB: opening, rebuilding, closing. [`view`] reads them, [`transaction`] and [`commit`] write them.
+//! The LMDB implementation of the tables: opening, rebuilding and closing a database.
+//!
+//! [`view`] implements reads; [`transaction`] and [`commit`] implement writes.
 
 mod commit;
 mod numbers;
@@ -29,33 +31,33 @@ use super::{Error, Table, fatal, kv, pending};
 /// Version of the layout of all tables, checked when a database is opened.
 pub const FORMAT: &str = "1";
 
-/// In its place while the write-ahead log has writes that LMDB lacks. Builds without a log print it when they refuse.
+/// The format marker while the write-ahead log may hold writes that LMDB lacks. It is worded as an instruction, because
+/// releases without a log print it when they refuse the database.
 const FORMAT_LOGGING: &str = "1 with a write-ahead log: start and stop the newer program once";
 
-/// Where [`FORMAT`] is kept, in [`Table::Meta`].
 const FORMAT_KEY: &[u8] = b"format";
 
-/// Named tables a database may ever have; room for those to come.
+/// Maximum number of named LMDB tables, with headroom for future ones.
 const MAX_TABLES: u32 = 64;
 
-/// Snapshots at a time, of all threads: the blocking pool has 512 threads.
+/// Maximum number of concurrent read transactions. Tokio's blocking pool alone has 512 threads.
 const MAX_READERS: u32 = 1024;
 
-/// Smallest map that is tried when the system grants less than asked for.
+/// The smallest memory map to try if the system refuses the requested size.
 const MIN_MAP_SIZE_BYTES: u64 = 16 * 1024 * 1024;
 
-/// Maps are multiples of this, the largest page size in use.
+/// Map sizes are rounded down to a multiple of this value, the largest page size in common use.
 const MAP_UNIT_BYTES: u64 = 64 * 1024;
 
-/// Where a [`Staged`] database is built, within the folder of the database. What lies there is never of use to anyone else.
+/// The subdirectory in which a [`Staged`] database is built. Leftovers in it can always be deleted.
 pub(super) const NEXT: &str = "next";
 
-/// LMDB's name for the file of a database.
+/// The name of LMDB's data file.
 pub(super) const DATA_FILE: &str = "data.mdb";
 
 type Rows = Database<'static, Bytes, Bytes>;
 
-/// The database of a peer. Clones share it; it closes with the last one.
+/// A handle to a peer's database. Clones share the database, which closes when the last handle is dropped.
 #[derive(Clone)]
 pub struct Db {
     inner: Arc<Inner>,
@@ -65,15 +67,15 @@ pub struct Db {
 /// How transactions become durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    /// During bursts in the write-ahead log.
+    /// Through the write-ahead log during write bursts, and otherwise by an LMDB commit.
     Logged,
-    /// Each by a commit of LMDB.
+    /// By one LMDB commit per transaction.
     Direct,
-    /// All at the end: it is [`Staged`], and filled, mostly in the order of the keys.
+    /// By a single sync at the end. Used to fill a [`Staged`] database, mostly in key order.
     Filling,
 }
 
-/// The thread that ends bursts. Dropping this ends the last one and waits for the thread.
+/// Owns the thread that checkpoints when a write burst ends. Dropping it runs a final checkpoint and joins the thread.
 struct Checkpointer {
     inner: Arc<Inner>,
     thread: Option<JoinHandle<()>>,
@@ -90,17 +92,18 @@ impl Checkpointer {
 impl Drop for Checkpointer {
     fn drop(&mut self) {
         self.inner.stop_watching();
-        // after a panic there the next start reads the log
+        // If the thread panicked, the next start replays the write-ahead log.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
 
 struct Inner {
-    /// Taken for the whole of a write transaction. Dropped before `env`, after which the folder may be opened again.
+    /// Held for the whole of a write transaction. Declared before `env` so that the log is closed before the directory
+    /// can be opened again.
     writer: Mutex<Writer>,
-    /// A burst has begun, or the database closes.
+    /// Wakes the checkpoint thread when a write burst begins or the database closes.
     writer_changed: Condvar,
-    /// Taken by readers for a clone, by the writer for a swap.
+    /// The latest overlay. Readers lock it only to clone it, and the writer only to swap it.
     published: Mutex<Published>,
     env: Env<WithoutTls>,
     tables: [Rows; Table::ALL.len()],
@@ -108,18 +111,19 @@ struct Inner {
     map_size_bytes: u64,
     mode: Mode,
     readers: Readers,
-    /// Up to where the file has its place on disk. Taken for the moment of a reservation.
+    /// The file offset up to which disk space has been preallocated.
     reserved_bytes: Mutex<u64>,
 }
 
 impl Db {
-    /// Opens or makes the database in `folder`. `map_size_bytes` is address space, not disk: where the system
-    /// grants less it is halved until it does. A process opens a folder once.
+    /// Opens or creates the database in a directory. A process can have a directory open only once.
+    ///
+    /// `map_size_bytes` is address space, not disk space. If the system refuses that size, it is halved until accepted.
     pub fn open(folder: &Path, map_size_bytes: u64) -> Result<Self, Error> {
         Self::open_for(folder, map_size_bytes, Mode::Logged)
     }
 
-    /// As [`Db::open`], without a write-ahead log: for a writer that gathers large transactions itself.
+    /// Like [`Db::open`], but without a write-ahead log, for a writer that batches its writes into large transactions.
     pub fn open_direct(folder: &Path, map_size_bytes: u64) -> Result<Self, Error> {
         Self::open_for(folder, map_size_bytes, Mode::Direct)
     }
@@ -129,11 +133,12 @@ impl Db {
         if mode == Mode::Filling {
             make_folder(folder).map_err(|e| failed(e.to_string()))?;
         } else if !super::exists(folder) {
-            // A crash during the first start leaves no half-made file, so an empty `data.mdb` always means damage.
+            // Staging ensures that a crash during the first start leaves no partial file, so an empty `data.mdb` means
+            // damage.
             Staged::build(folder, map_size_bytes, |_, _| Ok::<_, Error>(()))?.0.commit()?;
         } else if mode == Mode::Logged && folder.join(DATA_FILE).metadata().is_ok_and(|file| file.len() == 0)
         {
-            // LMDB would take it for a new database.
+            // LMDB would treat an empty file as a new database.
             return Err(Error::Page { path: folder.join(DATA_FILE), table: "header".into(), page: 0 });
         }
         space::place_locks(folder);
@@ -160,7 +165,7 @@ impl Db {
         db.check_number(last as u64)?;
         db.checkpoint();
         db.inner.reserve();
-        // where that has failed, the thread tries again
+        // If the checkpoint above failed, the checkpoint thread retries it.
         db.inner.writer_changed.notify_one();
         if mode != Mode::Filling {
             place::warn_of_network(folder);
@@ -168,10 +173,11 @@ impl Db {
         Ok(db)
     }
 
-    /// Replaces the whole database by what `job` writes into an empty one, given after the old one, and the unpins that the
-    /// daemon had still to do. It may take as many transactions as it likes, and a file of its own in the folder it is given; until all of
-    /// it is durable, nothing of the old database is touched, and then the new one takes its place in one step. Closes
-    /// the database: this must be its last handle.
+    /// Atomically replaces the database with a new one that `job` fills. Pending unpins in the outbox are carried over.
+    ///
+    /// `job` receives the old database, the empty new one and a directory for temporary files, and may use any number of
+    /// transactions. The old database is untouched until the new one is durable. This call closes the database, so it
+    /// fails if another handle exists.
     pub fn rebuild<R, E: From<Error>>(
         self,
         job: impl FnOnce(&Self, &Self, &Path) -> Result<R, E>,
@@ -188,31 +194,31 @@ impl Db {
         Ok(answer)
     }
 
-    /// This handle, if there is no other.
+    /// Returns this handle, or an error if the database has other handles.
     fn into_last(self) -> Result<Self, Error> {
         let is_last = Arc::strong_count(&self.checkpointer) == 1;
         if is_last { Ok(self) } else { Err(Error::Database("it is still in use".into())) }
     }
 
-    /// Gives this handle up and waits until all others are dropped, so that the folder can be opened again or moved. False
-    /// where another handle is left after `limit`. Blocks.
+    /// Drops this handle and blocks until the database is closed, so that its directory can be reopened or moved.
+    /// Returns false if another handle still exists after `limit`.
     pub fn close(self, limit: Duration) -> bool {
         let closing = heed::env_closing_event(self.folder());
         drop(self);
         closing.is_none_or(|closing| closing.wait_timeout(limit))
     }
 
-    /// Where it lies.
+    /// Returns the database's directory.
     pub fn folder(&self) -> &Path {
         &self.inner.folder
     }
 
-    /// Bytes on disk.
+    /// Returns the size of the data file in bytes.
     pub fn size_bytes(&self) -> Result<u64, Error> {
         self.inner.env.real_disk_size().map_err(|e| self.inner.error(e))
     }
 
-    /// Bytes that a table takes.
+    /// Returns the size of a table's pages in bytes.
     pub fn bytes_of(&self, table: Table) -> Result<u64, Error> {
         let transaction = self.inner.env.read_txn().map_err(|e| self.inner.error(e))?;
         let stat = self.inner.rows(table).stat(&transaction).map_err(|e| self.inner.error(e))?;
@@ -220,17 +226,17 @@ impl Db {
         Ok(n_pages as u64 * u64::from(stat.page_size))
     }
 
-    /// Rows of a table.
+    /// Returns the number of rows in a table.
     pub fn len(&self, table: Table) -> Result<u64, Error> {
         kv::read(self, |view| view.len(table))
     }
 
-    /// Reads the format version, or writes it into a new database.
+    /// Verifies the format version, or writes it if the database is new.
     fn check_format(&self) -> Result<(), Error> {
         let inner = &self.inner;
         let refused = |found: &[u8]| {
             let found = String::from_utf8_lossy(found).into_owned();
-            // Every release writes a number here, before any other row.
+            // Every release writes a version number before any other row, so anything else is damage.
             match found.starts_with(|c| matches!(c, '1'..='9')) {
                 true => Error::Format { folder: inner.folder.clone(), found },
                 false => {
@@ -258,7 +264,7 @@ fn make_folder(folder: &Path) -> std::io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
-#[allow(unsafe_code, reason = "LMDB maps a file: only we write it, under LMDB's own locks")]
+#[allow(unsafe_code, reason = "LMDB memory-maps a file that is modified only under LMDB's locks")]
 fn open_env(
     folder: &Path,
     asked_bytes: u64,
@@ -270,14 +276,14 @@ fn open_env(
         options.max_dbs(MAX_TABLES).max_readers(MAX_READERS);
         options.map_size(usize::try_from(size).unwrap_or(usize::MAX / 2));
         if is_filling {
-            // SAFETY: it weakens durability alone, and what is being filled is not used until it has been synced
+            // SAFETY: `NO_SYNC` weakens only durability, and a staged database is not used until it has been synced.
             unsafe { options.flags(EnvFlags::NO_SYNC) };
         }
-        // SAFETY: the folder is this peer's own, locked by `cluster.lock`; no flag that weakens LMDB's locks is set
+        // SAFETY: `cluster.lock` reserves the directory for this peer, and no flag that weakens LMDB's locking is set.
         let opened = unsafe { options.open(folder) };
         match opened {
             Ok(env) => {
-                // places of readers that were killed
+                // Free the reader slots of processes that were killed.
                 env.clear_stale_readers()?;
                 if size < asked_bytes / MAP_UNIT_BYTES * MAP_UNIT_BYTES {
                     warn!(
@@ -295,7 +301,7 @@ fn open_env(
     }
 }
 
-/// Whether the system refused a map for its size: no address space, limits, more than it can count.
+/// Whether an error means that the memory map exceeds the address space, a resource limit or the offset range.
 fn is_too_large(cause: &std::io::Error) -> bool {
     use rustix::io::Errno;
     Errno::from_io_error(cause)
@@ -350,7 +356,7 @@ impl Inner {
                 Error::Database(cause.to_string())
             }
             heed::Error::Mdb(heed::MdbError::MapFull) => Error::Full { map_size_bytes: self.map_size_bytes },
-            // LMDB's error for a write that was cut short
+            // LMDB reports a short write as `EIO`.
             heed::Error::Io(cause) if cause.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) => {
                 Error::DiskFull(format!("{cause}; the disk may be full"))
             }
@@ -361,7 +367,7 @@ impl Inner {
         }
     }
 
-    /// As [`Inner::error`], for a commit. LMDB reveals only to the next transaction that the failure was fatal.
+    /// Like [`Inner::error`], for a failed commit. Only the next transaction reveals whether LMDB's failure was fatal.
     fn commit_error(&self, cause: heed::Error) -> Error {
         if let Err(heed::Error::Mdb(heed::MdbError::Panic)) = self.env.read_txn() {
             fatal::report(&self.folder, &cause);

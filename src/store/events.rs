@@ -1,36 +1,36 @@
-//! The log of events on disk: the latest ones, oldest first.
+//! The persistent event log, which keeps the most recent events in order.
 //!
-//! A row holds events that came one after the other. Its key is the id of the last of them, its value the id of the event
-//! before the first of them, and then a line for each.
+//! Each row holds a chunk of consecutive events. The key is the id of the chunk's last event. The value is the id of
+//! the event that precedes the chunk, followed by one line per event.
 
 use std::ops::ControlFlow;
 
 use super::{Error, KvRead, KvWrite, Table};
 
-/// Bytes of an id.
+/// Size of an event id in bytes.
 const ID: usize = size_of::<u64>();
 
-/// Some events.
+/// Consecutive events that are stored in one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chunk {
-    /// Id of the event before the first one.
+    /// The id of the event that precedes the chunk.
     pub after: u64,
-    /// Id of the last one.
+    /// The id of the chunk's last event.
     pub last: u64,
-    /// Their lines.
+    /// The encoded events, one per line.
     pub lines: Vec<u8>,
 }
 
-/// What a log holds.
+/// The latest id and the total size of the event log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Extent {
-    /// Id of the last event; 0 where there is none.
+    /// The id of the latest event; 0 if the log is empty.
     pub last: u64,
-    /// Bytes of all lines.
+    /// Total size of all rows in bytes.
     pub n_bytes: u64,
 }
 
-/// What there is. Looks at every row.
+/// Computes the latest id and the size of the event log by scanning all its rows.
 pub fn extent(view: &dyn KvRead) -> Result<Extent, Error> {
     let mut extent = Extent::default();
     view.scan(Table::Events, b"", None, &mut |key, row| {
@@ -41,7 +41,7 @@ pub fn extent(view: &dyn KvRead) -> Result<Extent, Error> {
     Ok(extent)
 }
 
-/// The first chunk with an event after an id.
+/// Returns the first chunk that has an event with an id greater than `after`.
 pub fn next(view: &dyn KvRead, after: u64) -> Result<Option<Chunk>, Error> {
     let mut found = None;
     view.scan(Table::Events, b"", Some(&after.to_be_bytes()), &mut |key, row| {
@@ -51,8 +51,8 @@ pub fn next(view: &dyn KvRead, after: u64) -> Result<Option<Chunk>, Error> {
     found.transpose()
 }
 
-/// Adds events that are later than all others, and removes the oldest ones while there are more than `max_bytes`. Returns
-/// how many bytes there are then.
+/// Appends a chunk of new events, then deletes the oldest chunks while the log exceeds `max_bytes`. Takes the log's
+/// size before the call as `n_bytes`, and returns its new size.
 pub fn append(t: &mut dyn KvWrite, chunk: &Chunk, n_bytes: u64, max_bytes: u64) -> Result<u64, Error> {
     let row = [&chunk.after.to_be_bytes(), &chunk.lines[..]].concat();
     t.put(Table::Events, &chunk.last.to_be_bytes(), &row)?;

@@ -1,14 +1,14 @@
 //! Reports a database that can never write again, so that the process stops and a supervisor restarts it.
 //!
-//! After a failed write of a meta page LMDB refuses every transaction with `MDB_PANIC` until the database is reopened.
-//! The signal is global because the remedy is: whichever database of the process fails, the process has to end.
+//! After a failed write of a meta page, LMDB refuses every transaction with `MDB_PANIC` until the database is reopened.
+//! The signal is process-wide, because the process must exit no matter which of its databases failed.
 
 use std::path::Path;
 use std::sync::LazyLock;
 
 use tokio::sync::watch;
 
-/// The first failure.
+/// The message of the first fatal database failure in this process.
 static FAILURE: LazyLock<watch::Sender<Option<String>>> = LazyLock::new(|| watch::Sender::new(None));
 
 pub(super) fn report(folder: &Path, cause: &dyn std::fmt::Display) {
@@ -25,6 +25,6 @@ pub(super) fn report(folder: &Path, cause: &dyn std::fmt::Display) {
 /// Resolves with a message once a database of this process can never write again.
 pub async fn failure() -> String {
     let mut failure = FAILURE.subscribe();
-    // The sender is never dropped.
+    // Waiting cannot fail, because the sender is a static and is never dropped.
     failure.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()).unwrap_or_default()
 }

@@ -1,15 +1,17 @@
-//! Pins that went with a database that was replaced, by an import or a cleanup, while the daemon beside this peer may still
-//! hold them: by these rows what the cluster has left behind is distinguished from what others have pinned.
+//! Orphan candidates: pins that an import or a cleanup removed from the pinset, and that the IPFS daemon may still
+//! hold.
+//!
+//! These rows distinguish pins that the cluster left behind from pins that other programs created on the same daemon.
 
 use std::ops::ControlFlow;
 
 use super::{Error, Kv, KvRead, KvWrite, Reads, Table, kv};
 
-/// Rows read in one snapshot, and written in one transaction.
+/// Number of rows copied per transaction.
 const ROWS_PER_PAGE: usize = 8192;
 
-/// Takes over into `next` the pins of `old` that it does not have, and those that `old` had taken over. `pinset` reads the
-/// pins of `old`.
+/// Records in the new database `next` the old pins and the old orphan candidates that its pinset lacks. `pinset` reads
+/// the pins of the database `old`.
 pub fn carry(old: &dyn Reads, pinset: &dyn Reads, next: &(impl Kv + ?Sized)) -> Result<(), Error> {
     for (source, table) in [(old, Table::Former), (pinset, Table::Values)] {
         let mut after = None::<Vec<u8>>;
@@ -48,12 +50,12 @@ pub fn carry(old: &dyn Reads, pinset: &dyn Reads, next: &(impl Kv + ?Sized)) -> 
     Ok(())
 }
 
-/// The pin of a key as it was then.
+/// Returns the encoded pin of an orphan candidate, as it was before the database was replaced.
 pub fn get<'a>(view: &'a dyn KvRead, key: &[u8]) -> Result<Option<&'a [u8]>, Error> {
     view.get(Table::Former, key)
 }
 
-/// The daemon holds it no more.
+/// Removes an orphan candidate once the IPFS daemon no longer holds it.
 pub fn forget(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
     t.delete(Table::Former, key).map(drop)
 }

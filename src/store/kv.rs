@@ -1,54 +1,54 @@
-//! Tables of keys and values, and what any implementation of them must do.
+//! The transactional key-value interface, and the list of tables.
 
 use std::ops::ControlFlow;
 
 use super::Error;
 
-/// A named table. Each room knows the layout of its own.
+/// A named table of the database. The module that owns a table defines its key and value formats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Table {
-    /// Format version, flags of the CRDT.
+    /// Small records of many owners; [`super::meta`] lists the keys.
     Meta,
     /// Blocks by multihash ([`super::blocks`]).
     Blocks,
     /// CRDT: heads of the DAG.
     Heads,
-    /// CRDT: which node added which key.
+    /// CRDT: the add operations, which record which DAG node added which key.
     Adds,
-    /// CRDT: which adds are dead.
+    /// CRDT: tombstones, which record the add operations that were removed.
     Tombs,
-    /// Current value of each key of the pinset; under CRDT with its priority.
+    /// The pinset: the current value of each key. In CRDT mode the value also holds its priority.
     Values,
-    /// CRDT: batched items that are acknowledged but in no node yet.
+    /// CRDT: batched operations that are acknowledged but not yet part of a DAG node.
     Journal,
-    /// CRDT: nodes that are known and not processed yet, and for which heads.
+    /// CRDT: DAG nodes that are known but not yet processed, and the heads that wait for them.
     Unfinished,
-    /// Embedded node: sizes of its blocks, by multihash.
+    /// Embedded IPFS node: block sizes by multihash.
     Sizes,
-    /// Embedded node: its pins.
+    /// Embedded IPFS node: pins.
     Pins,
-    /// Raft: entries of the log.
+    /// Raft: the log entries.
     RaftLog,
-    /// Raft: vote, members, how far log and pinset are.
+    /// Raft: the vote, the membership, and the positions of the log and the state machine.
     RaftState,
-    /// Raft: which batches were applied lately.
+    /// Raft: the recently applied batches, for deduplicating retries.
     RaftRecent,
-    /// Tracker: what this peer's daemon is still to be brought in line with ([`super::pending`]).
+    /// Tracker: the outbox of pinset changes not yet applied to the IPFS daemon ([`super::pending`]).
     Pending,
-    /// Tracker: pins that went with an older database ([`super::former`]).
+    /// Tracker: pins of a replaced database that the IPFS daemon may still hold ([`super::former`]).
     Former,
-    /// What has happened lately ([`super::events`]).
+    /// The log of recent events ([`super::events`]).
     Events,
-    /// From values to the pins that have them ([`state::index`]).
+    /// The secondary index of the pinset (`state::index`).
     Index,
-    /// How far the index is, and the transaction it is valid for.
+    /// The secondary index's phase, build progress, change log and watermark.
     IndexState,
-    /// CRDT: nodes that are merged though their blocks are not here.
+    /// CRDT: DAG nodes that are merged although their blocks are not stored locally.
     Merged,
 }
 
 impl Table {
-    /// All tables, in the order of their discriminants. The write-ahead log names them by those: new ones go last.
+    /// All tables in discriminant order. The write-ahead log stores the discriminants, so new tables must be appended.
     pub const ALL: [Self; 19] = [
         Self::Meta,
         Self::Blocks,
@@ -71,7 +71,7 @@ impl Table {
         Self::Merged,
     ];
 
-    /// Its name in the database.
+    /// Returns the table's name in LMDB.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Meta => "meta",
@@ -97,16 +97,16 @@ impl Table {
     }
 }
 
-/// Looks at a row, key and value, and returns whether to go on.
+/// A scan callback that receives each row's key and value, and returns whether to continue.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
-/// A snapshot: what was committed when it was taken, or the state within a write transaction.
+/// A consistent view of the tables: a snapshot of committed data, or the state within a write transaction.
 pub trait KvRead {
-    /// The value of a key.
+    /// Returns the value of a key, if it exists.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<&[u8]>, Error>;
 
-    /// Visits the rows whose keys start with `prefix` and stand after `after`, in byte order of the keys, until
-    /// the visitor breaks. (Keys of 511 bytes and more that share their first 479 stand in another, fixed order.)
+    /// Visits the rows whose keys start with `prefix` and sort after `after`, in byte order, until the visitor breaks.
+    /// Keys of 511 bytes or more that share their first 479 bytes are visited in a different but stable order.
     fn scan(
         &self,
         table: Table,
@@ -115,7 +115,7 @@ pub trait KvRead {
         visit: &mut Visit<'_>,
     ) -> Result<(), Error>;
 
-    /// As [`KvRead::scan`], from the last row to the first, of those that stand before `before`.
+    /// Like [`KvRead::scan`], but in descending order, over the keys that sort before `before`.
     fn scan_back(
         &self,
         table: Table,
@@ -124,10 +124,10 @@ pub trait KvRead {
         visit: &mut Visit<'_>,
     ) -> Result<(), Error>;
 
-    /// Rows of a table. On disk this takes the same time however many there are.
+    /// Returns the number of rows in a table, in constant time.
     fn len(&self, table: Table) -> Result<u64, Error>;
 
-    /// Whether a key is there.
+    /// Whether a key exists in a table.
     fn has(&self, table: Table, key: &[u8]) -> Result<bool, Error> {
         Ok(self.get(table, key)?.is_some())
     }
@@ -135,41 +135,41 @@ pub trait KvRead {
 
 /// A write transaction, which reads its own writes.
 pub trait KvWrite: KvRead {
-    /// Adds or replaces.
+    /// Inserts or overwrites a row.
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), Error>;
-    /// Removes; returns whether the key was there.
+    /// Deletes a row, and returns whether it existed.
     fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, Error>;
     /// Removes all rows of a table.
     fn clear(&mut self, table: Table) -> Result<(), Error>;
-    /// This transaction as a reader.
+    /// Upcasts this transaction to its read interface.
     fn as_read(&self) -> &dyn KvRead;
-    /// Its number: above 0, and above those of all that were committed before.
+    /// Returns the transaction's sequence number, which is positive and greater than that of any earlier commit.
     fn number(&self) -> u64;
 }
 
-/// What shall become of a write transaction.
+/// Whether to commit or roll back a write transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// Keep it, durably.
+    /// Commit the transaction durably.
     Commit,
-    /// Undo it.
+    /// Roll the transaction back.
     Abort,
 }
 
-/// Something that can be read.
+/// A source of read snapshots.
 pub trait Reads: Send + Sync {
-    /// Runs `job` once on a snapshot. Use [`read`], which returns the job's answer.
+    /// Runs `job` once on a snapshot. Prefer [`read`], which returns the job's result.
     fn with_snapshot(&self, job: &mut dyn FnMut(&dyn KvRead)) -> Result<(), Error>;
 }
 
-/// Something that can be read and written.
+/// A key-value store with snapshots and serializable write transactions.
 pub trait Kv: Reads {
-    /// Runs `job` once in a write transaction; after [`Outcome::Commit`] it is durable when this returns.
-    /// Use [`write`], which returns the job's answer.
+    /// Runs `job` once in a write transaction. After [`Outcome::Commit`], the writes are durable when this returns.
+    /// Prefer [`write()`], which returns the job's result.
     fn with_transaction(&self, job: &mut dyn FnMut(&mut dyn KvWrite) -> Outcome) -> Result<(), Error>;
 }
 
-/// Reads from a snapshot.
+/// Runs `job` on a snapshot of the tables and returns its result.
 pub fn read<R, E: From<Error>>(
     kv: &(impl Reads + ?Sized),
     job: impl FnOnce(&dyn KvRead) -> Result<R, E>,
@@ -180,7 +180,7 @@ pub fn read<R, E: From<Error>>(
     answer.unwrap_or_else(|| Err(not_run().into()))
 }
 
-/// Writes atomically: an `Ok` is committed and durable, an `Err` is undone.
+/// Runs `job` in a write transaction, which is committed durably on `Ok` and rolled back on `Err`.
 pub fn write<R, E: From<Error>>(
     kv: &(impl Kv + ?Sized),
     job: impl FnOnce(&mut dyn KvWrite) -> Result<R, E>,

@@ -1,16 +1,16 @@
-//! Every byte of the database.
+//! The peer's database: LMDB with a write-ahead log. See `docs/design/store.md` for the design.
 //!
-//! One LMDB environment per peer, opened as a [`Db`], holds all tables ([`Table`]). Rooms above see it through
-//! three small traits: [`Reads`] gives a snapshot ([`KvRead`]), [`Kv`] adds one atomic, durable write
-//! transaction ([`KvWrite`]). [`Mem`] is the same in memory, for tests and simulations. While small transactions come in
-//! quick succession they are synced to a write-ahead log ([`wal`]), and reach LMDB together.
+//! One LMDB environment per peer, opened as a [`Db`], holds all tables ([`Table`]). Other crates use it through traits:
+//! [`Reads`] provides snapshots ([`KvRead`]), and [`Kv`] adds atomic, durable write transactions ([`KvWrite`]). [`Mem`]
+//! is an in-memory implementation for tests and simulations. During a burst of small transactions, each one is synced
+//! to the write-ahead log ([`wal`]), and a checkpoint later commits them to LMDB together.
 //!
 //! Invariants:
-//! - A write transaction is durable when [`Kv::write`] returns, or has left no trace.
-//! - All calls block; an actor that writes has its own thread, point reads take a few microseconds.
-//! - No snapshot outlives its closure: a reader that stays open would keep every freed page from being reused,
-//!   so long scans go page by page.
-//! - No key is refused for its length ([`rows`]).
+//! - A write transaction is atomic, and is durable when [`kv::write`] returns `Ok`.
+//! - All calls block. An actor that writes needs its own thread; point reads take a few microseconds.
+//! - No snapshot outlives its closure. An open reader prevents freed pages from being reused, so long scans are
+//!   paginated.
+//! - Keys can have any length, although LMDB limits them to 511 bytes.
 
 pub mod backups;
 pub mod blocks;
@@ -37,16 +37,17 @@ pub use self::disk::{Db, FORMAT, Staged};
 pub use self::kv::{Kv, KvRead, KvWrite, Outcome, Reads, Table, Visit};
 pub use self::mem::Mem;
 
-/// What to do about a damaged file.
+/// The recovery instructions that are appended to errors about a damaged database.
 const AFTER_DAMAGE: &str = "run `ipfs-cluster-service state cleanup`, which keeps the damaged files, and \
     start with --bootstrap to get the pins from another peer; or restore a backup with `ipfs-cluster-service state import`";
 
-/// Whether a directory has a database. One that cannot be inspected counts as having one, so that opening it reports why.
+/// Whether a directory has a database. An unreadable directory counts as having one, so that opening it reports the
+/// error.
 pub fn exists(folder: &Path) -> bool {
     folder.join(disk::DATA_FILE).try_exists().unwrap_or(true)
 }
 
-/// Removes a file or a directory, if there is one.
+/// Removes a file or a directory tree. A missing path is not an error.
 fn remove_path(path: &Path) -> io::Result<()> {
     match path.symlink_metadata() {
         Ok(found) if found.is_dir() => std::fs::remove_dir_all(path),
@@ -56,94 +57,95 @@ fn remove_path(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Why the store failed.
+/// A database error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The folder could not be made or opened as a database.
+    /// The database could not be created or opened.
     #[error("opening the database in {}: {message}", folder.display())]
     Open {
-        /// The folder.
+        /// The database directory.
         folder: PathBuf,
-        /// What went wrong.
+        /// The underlying error.
         message: String,
     },
-    /// The file system of the folder has no memory maps, or no locks.
+    /// The file system does not support memory maps or file locks.
     #[error(
         "opening the database in {}: {message}: the file system{file_system} cannot hold an LMDB database{setting}",
         folder.display()
     )]
     Unsuitable {
-        /// The folder.
+        /// The database directory.
         folder: PathBuf,
-        /// The system's error.
+        /// The operating system's error.
         message: String,
-        /// Its name, in brackets, where it is known.
+        /// The file system's name in parentheses; empty if unknown.
         file_system: String,
-        /// What to do, see [`Error::set_by`].
+        /// Advice on which setting to change; see [`Error::set_by`].
         setting: String,
     },
-    /// The folder holds a database of another program or another version.
+    /// The database has a format version that this release cannot read.
     #[error("the database in {} has format {found:?}, this program reads format {FORMAT:?}", folder.display())]
     Format {
-        /// The folder.
+        /// The database directory.
         folder: PathBuf,
-        /// The format that it records; empty when it records none.
+        /// The format version found in the database.
         found: String,
     },
-    /// The folder holds the log of an original peer in raft mode.
+    /// The directory holds the Raft log of a Go peer.
     #[error(
         "{} holds the raft log of the original program, which is not read: export its pins with that program's `state \
          export` on one peer, stop all of them, and `state import` the file with this one on each",
         folder.display()
     )]
     Original {
-        /// The folder.
+        /// The Raft data directory.
         folder: PathBuf,
     },
-    /// The write-ahead log of a peer that was killed cannot be read.
+    /// The write-ahead log that a crash left behind is damaged.
     #[error("reading the write-ahead log {}: {message}; {AFTER_DAMAGE}", path.display())]
     Log {
-        /// The file.
+        /// The path of the write-ahead log.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the damage.
         message: String,
     },
-    /// A page of LMDB's file is not what LMDB has written.
+    /// A page of LMDB's data file is damaged.
     #[error("{} is damaged at page {page} ({table}): {AFTER_DAMAGE}", path.display())]
     Page {
-        /// The file.
+        /// The path of the data file.
         path: PathBuf,
-        /// What the page belongs to.
+        /// The table or LMDB structure that the page belongs to.
         table: String,
-        /// Its number.
+        /// The number of the damaged page.
         page: u64,
     },
-    /// The map is used up: a configured limit.
+    /// The database has reached the configured size of its memory map.
     #[error(
         "the database is full: its map of {map_size_bytes} bytes is used up; raise datastore.lmdb.map_size_bytes"
     )]
     Full {
-        /// The limit.
+        /// The size of the memory map.
         map_size_bytes: u64,
     },
-    /// The disk has no room for a write.
+    /// A write failed because the disk is, or may be, full.
     #[error("database: {0}")]
     DiskFull(String),
-    /// Anything else LMDB reports.
+    /// Any other database error.
     #[error("database: {0}")]
     Database(String),
-    /// A row that cannot be read.
+    /// A stored row cannot be decoded.
     #[error("database: damaged row in table {table}: {message}")]
     Damaged {
-        /// The table.
+        /// The name of the row's table.
         table: &'static str,
-        /// What is wrong with it.
+        /// A description of the damage.
         message: String,
     },
 }
 
 impl Error {
-    /// Whether the stored bytes are wrong, so that only replacing the database helps. Only then may a state be set aside.
+    /// Whether the stored data is corrupt, so that only replacing the database helps. Only then may a state be set
+    /// aside.
     pub const fn is_damage(&self) -> bool {
         match self {
             Self::Log { .. } | Self::Page { .. } | Self::Damaged { .. } => true,
@@ -157,13 +159,13 @@ impl Error {
         }
     }
 
-    /// A damaged row of the database in `folder`, with the remedy.
+    /// Creates the error for a damaged row, including the data file's path and recovery instructions.
     pub fn damaged_row(folder: &Path, table: &'static str, cause: impl std::fmt::Display) -> Self {
         let path = folder.join(disk::DATA_FILE);
         Self::Damaged { table, message: format!("{cause} ({}): {AFTER_DAMAGE}", path.display()) }
     }
 
-    /// Adds which key of the configuration, and which variable, names the folder, where another folder would help.
+    /// Extends an [`Error::Unsuitable`] with the configuration key and the environment variable that set the directory.
     #[must_use]
     pub fn set_by(mut self, key: &str, variable: &str) -> Self {
         if let Self::Unsuitable { setting, .. } = &mut self {

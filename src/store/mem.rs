@@ -1,4 +1,4 @@
-//! The tables in memory, for tests and simulations: nothing is durable.
+//! An in-memory, non-durable implementation of the tables, for tests and simulations.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,15 @@ use parking_lot::RwLock;
 use super::rows::{Order, Range, Rows, stored_key, stored_row};
 use super::{Error, Kv, KvRead, KvWrite, Outcome, Reads, Table, Visit};
 
-/// Tables in memory.
+/// A key-value store that keeps all tables in memory.
 #[derive(Default)]
 pub struct Mem {
-    /// Taken by readers and by the writer for the whole of a transaction.
+    /// Readers and the writer hold this lock for the whole of a transaction.
     tables: RwLock<Tables>,
 }
 
 impl Mem {
-    /// Empty tables.
+    /// Creates a store with empty tables.
     pub fn new() -> Self {
         Self::default()
     }
@@ -24,14 +24,14 @@ impl Mem {
 #[derive(Default)]
 struct Tables {
     rows: [BTreeMap<Vec<u8>, Vec<u8>>; Table::ALL.len()],
-    /// Transactions that were begun.
+    /// Number of write transactions started so far.
     n_begun: u64,
-    /// What stood there before the transaction under way, in the order of its changes.
+    /// The undo log of the current transaction: the previous value of each changed row, oldest change first.
     undo: Vec<(Table, Vec<u8>, Option<Vec<u8>>)>,
 }
 
 impl Tables {
-    /// Returns the row that stood there.
+    /// Writes or deletes a row, and returns its previous value.
     fn replace(&mut self, table: Table, stored: &[u8], row: Option<Vec<u8>>) -> Option<Vec<u8>> {
         let rows = &mut self.rows[table as usize];
         match row {
@@ -40,7 +40,7 @@ impl Tables {
         }
     }
 
-    /// Changes a row so that it can be undone; returns whether it was there.
+    /// Changes a row and records the change in the undo log. Returns whether the row existed.
     fn set(&mut self, table: Table, key: &[u8], row: Option<Vec<u8>>) -> bool {
         let stored = stored_key(key);
         let before = self.replace(table, &stored, row);

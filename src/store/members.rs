@@ -1,4 +1,4 @@
-//! The members a peer has ever had: rows of [`Table::Meta`].
+//! The persistent registry of all members that this peer has seen, stored in [`Table::Meta`].
 
 use std::ops::ControlFlow;
 
@@ -6,21 +6,20 @@ use cluster_compat::types::PeerId;
 
 use super::{Error, KvRead, KvWrite, Table};
 
-/// Before the bytes of a peer's id. The row: when it was seen last, in Unix nanoseconds, and its name.
 const MEMBER: &[u8] = b"member/";
 
-/// What is remembered of a member.
+/// The stored record of a cluster member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
+    /// The member's peer id.
     pub peer: PeerId,
-    /// Its name, as it gave it last.
+    /// The peer name that the member reported last.
     pub name: String,
-    /// Unix nanoseconds.
+    /// When the member was last seen, in Unix nanoseconds.
     pub seen_at: i64,
 }
 
-/// All members; a row that makes no sense is left out.
+/// Returns all stored members, skipping malformed rows.
 pub fn all(view: &dyn KvRead) -> Result<Vec<Member>, Error> {
     let mut members = Vec::new();
     view.scan(Table::Meta, MEMBER, None, &mut |key, row| {
@@ -30,18 +29,18 @@ pub fn all(view: &dyn KvRead) -> Result<Vec<Member>, Error> {
     Ok(members)
 }
 
-/// Adds or replaces one.
+/// Inserts or overwrites a member's record.
 pub fn put(transaction: &mut dyn KvWrite, member: &Member) -> Result<(), Error> {
     let row = [&member.seen_at.to_be_bytes(), member.name.as_bytes()].concat();
     transaction.put(Table::Meta, &key(&member.peer), &row)
 }
 
-/// Removes one.
+/// Deletes a member's record.
 pub fn remove(transaction: &mut dyn KvWrite, peer: &PeerId) -> Result<(), Error> {
     transaction.delete(Table::Meta, &key(peer)).map(drop)
 }
 
-/// Removes all: the peer begins anew, perhaps in another cluster.
+/// Deletes all member records. The peer may join another cluster next, which must not inherit them.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     for member in all(transaction.as_read())? {
         remove(transaction, &member.peer)?;

@@ -1,6 +1,6 @@
-//! Moves of pins that an operator has asked this peer for: rows of [`Table::Meta`].
+//! An operator's requests to move pins or drain peers, stored in [`Table::Meta`].
 //!
-//! They outlive restarts: a peer goes on with them until they are done or taken back.
+//! The requests survive restarts until they are completed or cancelled. [`crate::meta`] documents the row formats.
 
 use std::ops::ControlFlow;
 
@@ -8,61 +8,54 @@ use cluster_compat::types::{Cid, PeerId};
 
 use super::{Error, KvRead, KvWrite, Table};
 
-/// Before the bytes of a peer's id. The row: since when, in Unix nanoseconds, and the bytes of the peer that takes its pins.
 const DRAIN: &[u8] = b"drain/";
 
-/// Before the bytes of a CID. The row: the number of copies, that of the bytes of the first id, both ids, and the largest
-/// number of copies that was configured, in 8 bytes, which rows of earlier builds lack.
 const MOVE: &[u8] = b"move/";
 
-/// Before the bytes of the id of a peer that is drained no more, while pins may have copies that were made for it. No row.
 const SURPLUS: &[u8] = b"undrained/";
 
-/// Before the bytes of the id of a peer that is drained no more. The row: when, in Unix nanoseconds, and the ids of those that
-/// have still to learn of it, each after the number of its bytes.
 const END: &[u8] = b"drain end/";
 
-/// Followed by the kind of a directive and the bytes of a peer's id. The row is the directive in its wire format.
 const DIRECTIVE: &[u8] = b"directive/";
 
-/// A peer that is drained, as builds up to c789ec4 stored it. Such rows are converted to directives at the start.
+/// A drained peer, in the format of older releases. Such rows are converted to directives at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drain {
-    /// The peer.
+    /// The peer that is being drained.
     pub peer: PeerId,
-    /// The peer that takes its pins; `None` is every peer that can.
+    /// The peer that receives the drained peer's pins; `None` means any eligible peer.
     pub to: Option<PeerId>,
-    /// Unix nanoseconds.
+    /// When the drain started, in Unix nanoseconds.
     pub since: i64,
 }
 
-/// A copy of a pin that changes its peer.
+/// A request to move one replica of a pin to another peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
-    /// The pin.
+    /// The CID of the pin.
     pub cid: Cid,
-    /// The peer that releases its copy.
+    /// The peer that releases its replica.
     pub from: PeerId,
-    /// The peer that gets one before.
+    /// The peer that receives a replica before the source releases its own.
     pub to: PeerId,
-    /// Peers that the pin had when the move was asked for.
+    /// The number of peers that the pin was allocated to when the move was requested.
     pub n_peers: u32,
-    /// Its `replication_factor_max` then, where that is known.
+    /// The pin's `replication_factor_max` when the move was requested; `None` in rows of older releases.
     pub max: Option<i64>,
 }
 
-/// The end of a drain that some members have still to learn of, because they are away.
+/// The end of a drain that offline members have not been told about, in the format of older releases.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrainEnd {
-    /// The peer that is drained no more.
+    /// The peer that is no longer drained.
     pub peer: PeerId,
-    /// Since when, in Unix nanoseconds.
+    /// When the drain ended, in Unix nanoseconds.
     pub at: i64,
-    /// Those that have to learn of it.
+    /// The members that still have to be notified.
     pub unaware: Vec<PeerId>,
 }
 
-/// All drained peers; a row that makes no sense is left out.
+/// Returns all drained peers, skipping malformed rows.
 pub fn drains(view: &dyn KvRead) -> Result<Vec<Drain>, Error> {
     let mut drains = Vec::new();
     view.scan(Table::Meta, DRAIN, None, &mut |key, row| {
@@ -72,19 +65,19 @@ pub fn drains(view: &dyn KvRead) -> Result<Vec<Drain>, Error> {
     Ok(drains)
 }
 
-/// Adds or replaces a drained peer.
+/// Inserts or overwrites the record of a drained peer.
 pub fn put_drain(transaction: &mut dyn KvWrite, drain: &Drain) -> Result<(), Error> {
     let to = drain.to.map(|to| to.to_bytes()).unwrap_or_default();
     let row = [&drain.since.to_be_bytes(), to.as_slice()].concat();
     transaction.put(Table::Meta, &drain_key(&drain.peer), &row)
 }
 
-/// Removes a drained peer.
+/// Deletes the record of a drained peer.
 pub fn remove_drain(transaction: &mut dyn KvWrite, peer: &PeerId) -> Result<(), Error> {
     transaction.delete(Table::Meta, &drain_key(peer)).map(drop)
 }
 
-/// The peers for whose drain pins may have surplus copies.
+/// Returns the peers whose cancelled drain may have left surplus replicas.
 pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
     let mut peers = Vec::new();
     view.scan(Table::Meta, SURPLUS, None, &mut |key, _| {
@@ -94,7 +87,7 @@ pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
     Ok(peers)
 }
 
-/// Notes that pins may have copies that were made to drain a peer, or that this has been looked at.
+/// Sets or clears the flag that a peer's cancelled drain may have left surplus replicas.
 pub fn note_surplus(transaction: &mut dyn KvWrite, peer: &PeerId, is_any: bool) -> Result<(), Error> {
     let key = [SURPLUS, &peer.to_bytes()].concat();
     match is_any {
@@ -103,7 +96,7 @@ pub fn note_surplus(transaction: &mut dyn KvWrite, peer: &PeerId, is_any: bool) 
     }
 }
 
-/// Ends of drains that members have still to learn of; a row that makes no sense is left out.
+/// Returns the ended drains that some members have not been told about, skipping malformed rows.
 pub fn drain_ends(view: &dyn KvRead) -> Result<Vec<DrainEnd>, Error> {
     let mut ends = Vec::new();
     view.scan(Table::Meta, END, None, &mut |key, row| {
@@ -113,7 +106,7 @@ pub fn drain_ends(view: &dyn KvRead) -> Result<Vec<DrainEnd>, Error> {
     Ok(ends)
 }
 
-/// Adds or replaces the end of a drain; without anyone to learn of it, it is removed.
+/// Stores the end of a drain, or deletes the record if no member remains to be notified.
 pub fn put_drain_end(transaction: &mut dyn KvWrite, end: &DrainEnd) -> Result<(), Error> {
     let key = [END, &end.peer.to_bytes()].concat();
     if end.unaware.is_empty() {
@@ -128,7 +121,7 @@ pub fn put_drain_end(transaction: &mut dyn KvWrite, end: &DrainEnd) -> Result<()
     transaction.put(Table::Meta, &key, &row)
 }
 
-/// Up to `limit` moves after that of a CID, in the order of the store.
+/// Returns up to `limit` pending moves in key order, starting after the move of the CID `after`.
 pub fn moves(view: &dyn KvRead, after: Option<&Cid>, limit: usize) -> Result<Vec<Move>, Error> {
     let mut moves = Vec::new();
     let after = after.map(move_key);
@@ -139,7 +132,7 @@ pub fn moves(view: &dyn KvRead, after: Option<&Cid>, limit: usize) -> Result<Vec
     Ok(moves)
 }
 
-/// How many moves there are.
+/// Counts the pending moves by scanning them.
 pub fn n_moves(view: &dyn KvRead) -> Result<u64, Error> {
     let mut n = 0;
     view.scan(Table::Meta, MOVE, None, &mut |_, _| {
@@ -149,13 +142,13 @@ pub fn n_moves(view: &dyn KvRead) -> Result<u64, Error> {
     Ok(n)
 }
 
-/// The move of a CID.
+/// Returns the pending move of a CID, if any.
 pub fn move_of(view: &dyn KvRead, cid: &Cid) -> Result<Option<Move>, Error> {
     let key = move_key(cid);
     Ok(view.get(Table::Meta, &key)?.and_then(|row| parse_move(&key, row)))
 }
 
-/// Adds or replaces the move of a CID; returns whether there was none.
+/// Inserts or overwrites the move of a CID. Returns true if the CID had no pending move.
 pub fn put_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, Error> {
     let (from, to) = (order.from.to_bytes(), order.to.to_bytes());
     let length = [length_of(&from)];
@@ -168,7 +161,7 @@ pub fn put_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, Err
     Ok(is_new)
 }
 
-/// Removes a move, unless another one has taken its place; returns whether it was there.
+/// Deletes a move unless a different move of the same CID has replaced it. Returns whether it was deleted.
 pub fn remove_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, Error> {
     let is_there = move_of(transaction.as_read(), &order.cid)?.as_ref() == Some(order);
     if is_there {
@@ -177,7 +170,7 @@ pub fn remove_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, 
     Ok(is_there)
 }
 
-/// The rows of all directives.
+/// Returns all placement directives in their wire encoding.
 pub fn directives(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     let mut rows = Vec::new();
     view.scan(Table::Meta, DIRECTIVE, None, &mut |_, row| {
@@ -187,13 +180,13 @@ pub fn directives(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     Ok(rows)
 }
 
-/// Replaces all directives, each given as its key and its row. Drains in the older format are removed.
+/// Replaces all placement directives with the given key-value pairs, and deletes drain records of the older format.
 pub fn replace_directives(transaction: &mut dyn KvWrite, rows: &[(Vec<u8>, Vec<u8>)]) -> Result<(), Error> {
     remove_prefixes(transaction, &[DIRECTIVE, DRAIN, SURPLUS, END])?;
     rows.iter().try_for_each(|(key, row)| transaction.put(Table::Meta, &[DIRECTIVE, key].concat(), row))
 }
 
-/// Removes all: the peer begins anew, perhaps in another cluster.
+/// Deletes all moves, drains and directives. The peer may join another cluster next, which must not inherit them.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     remove_prefixes(transaction, &[DIRECTIVE, DRAIN, MOVE, SURPLUS, END])
 }
@@ -209,7 +202,7 @@ fn remove_prefixes(transaction: &mut dyn KvWrite, prefixes: &[&[u8]]) -> Result<
     keys.iter().try_for_each(|key| transaction.delete(Table::Meta, key).map(drop))
 }
 
-/// Ids have some forty bytes.
+/// Returns the length of a peer id as one byte. Peer ids are about 40 bytes long.
 fn length_of(id: &[u8]) -> u8 {
     u8::try_from(id.len()).unwrap_or(u8::MAX)
 }
@@ -236,7 +229,7 @@ fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
     let (from, to) = ids.split_at_checked(usize::from(*length))?;
     let (to, max) = match PeerId::from_bytes(to) {
         Ok(to) => (to, None),
-        // an id contains its own length
+        // A peer id encodes its own length, so parsing fails if the optional replication factor follows it.
         Err(_) => {
             let (to, max) = to.split_last_chunk::<8>()?;
             (PeerId::from_bytes(to).ok()?, Some(i64::from_be_bytes(*max)))
@@ -312,7 +305,7 @@ mod tests {
         assert_eq!(read(None, 2), [order(0, one, other), order(1, one, other)]);
         assert_eq!(read(Some(&cid(2)), 9), [order(3, other, one), order(4, one, other)]);
         kv::write(&store, |t| {
-            // the order that took its place stays
+            // Removing an outdated move must not delete the move that replaced it.
             assert!(!remove_move(t, &order(3, one, other))?);
             assert!(remove_move(t, &order(3, other, one))?);
             remove_drain(t, &one)

@@ -1,5 +1,7 @@
-//! The structure of LMDB's file, checked before it is mapped: LMDB trusts its pages, and on a damaged one the process crashes or
-//! misses rows. What a row holds is not checked here. (LMDB: `MDB_page`, `MDB_node`, `MDB_db` and `MDB_meta` of `mdb.c`)
+//! Checks the page structure of LMDB's data file before it is memory-mapped.
+//!
+//! LMDB trusts its pages, so a damaged page makes the process crash or miss rows. Row contents are not checked. The
+//! layouts are those of `MDB_page`, `MDB_node`, `MDB_db` and `MDB_meta` in LMDB's `mdb.c`.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -10,52 +12,53 @@ use std::time::{Duration, Instant};
 use super::disk::DATA_FILE;
 use super::{Error, Table};
 
-/// Pages that a start checks, and for how long at most: all of some 200,000 pins.
+/// Page and time budgets of the check at startup. They cover a database of about 200,000 pins.
 const START_PAGES: u64 = 32_768;
 const START_LIMIT: Duration = Duration::from_secs(2);
 
-/// The magic number and the version of the file. A 64-bit machine writes them behind the 16 bytes that head a page.
+/// LMDB's magic number and file version. On a 64-bit machine they follow the 16-byte page header.
 const MAGIC: u32 = 0xbeef_c0de;
 const VERSION: u64 = 1;
 
-/// The highest version that LMDB has used, for development builds.
+/// The highest file version that LMDB has used, in its development builds.
 const MAX_VERSION: u64 = 999;
 
-/// Bytes of a meta page that are in use.
+/// Number of bytes in use at the start of a meta page.
 const META_BYTES: usize = 152;
 
-/// Pages that the file may lack at its end: LMDB does not write those that a transaction has taken and freed again.
+/// Maximum number of pages that may be missing at the end of an intact file. LMDB does not write pages that a
+/// transaction allocated and freed again.
 const MAX_UNWRITTEN_PAGES: u64 = 1 << 20;
 
 const PAGE_HEAD_BYTES: usize = 16;
 const NODE_HEAD_BYTES: usize = 8;
 
-/// Kinds of pages.
+/// LMDB's page type flags.
 const BRANCH: u64 = 1;
 const LEAF: u64 = 2;
 const OVERFLOW: u64 = 4;
 const META: u64 = 8;
 
-/// Flags of a row: its value has pages of its own; it is a table.
+/// LMDB's node flags: `BIG` marks a value in overflow pages, and `TABLE` marks a named table.
 const BIG: u64 = 1;
 const TABLE: u64 = 2;
 
-/// Levels of a tree that LMDB can follow.
+/// The maximum B-tree depth that LMDB supports.
 const MAX_DEPTH: u64 = 32;
 
-/// What is checked.
+/// How much of the database the page check covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// The raft log, then the other tables from the smallest on, as far as that does not delay a start.
+    /// The Raft log, then the other tables from smallest to largest, within the budget for a startup.
     Start,
-    /// What opening and an export read, however large: pins can be rescued where something else is damaged.
+    /// The tables that an export needs, whatever their size, so that pins can be rescued if another table is damaged.
     Pins,
     /// Every table.
     All,
 }
 
-/// Checks the database in a folder that no process writes to. A file that is missing, or that another version of LMDB or
-/// another kind of machine has written, is left to LMDB. A failure to read is not reported as damage. Performs blocking I/O.
+/// Checks the pages of a database that no process is writing to. Skips a file that is missing, or that another LMDB
+/// version or architecture has written. An I/O error is not reported as damage. Performs blocking I/O.
 pub fn check(folder: &Path, scope: Scope) -> Result<(), Error> {
     let path = folder.join(DATA_FILE);
     let failed = |table: &str, fault| match fault {
@@ -84,7 +87,7 @@ pub fn check(folder: &Path, scope: Scope) -> Result<(), Error> {
     Ok(())
 }
 
-/// Why the check has ended early.
+/// The reason why the page check failed.
 #[derive(Debug)]
 enum Fault {
     /// The page with this number is damaged.
@@ -108,7 +111,7 @@ fn read_page(file: &File, at: u64, page_bytes: u64, n_bytes: usize) -> Result<Ve
     }
 }
 
-/// One of the first two pages, which name the roots of all trees.
+/// One of LMDB's two meta pages, which are at the start of the file and point to the roots of the trees.
 struct Meta {
     version: u64,
     page_bytes: u64,
@@ -133,10 +136,10 @@ impl Meta {
         })
     }
 
-    /// The newer of the two; `None` if the file has a layout that is not known here.
+    /// Reads both meta pages and returns the newer one, or `None` if the file has an unsupported layout.
     fn read(file: &File) -> Result<Option<Self>, Fault> {
         let page = read_page(file, 0, 0, META_BYTES)?;
-        // The layouts of 32-bit machines, of LMDB 1.0 and of big-endian machines.
+        // Recognize the layouts of 32-bit machines, LMDB 1.0 and big-endian machines, which this check skips.
         let has = |at: usize, magic: u32| number::<4>(&page, at) == Some(magic.into());
         if has(12, MAGIC) || has(24, MAGIC) || [12, 16].iter().any(|at| has(*at, MAGIC.swap_bytes())) {
             return Ok(None);
@@ -151,16 +154,16 @@ impl Meta {
     }
 }
 
-/// A little-endian number of `N` bytes.
+/// Reads an `N`-byte little-endian number at an offset.
 fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<u64> {
     Some(bytes.get(at..)?.first_chunk::<N>()?.iter().rev().fold(0, |n, byte| n << 8 | u64::from(*byte)))
 }
 
 struct Tree {
     name: String,
-    /// Whether its keys are in the order of their bytes.
+    /// Whether the tree's keys are sorted bytewise.
     is_sorted: bool,
-    /// Whether its rows are the other tables.
+    /// Whether this is LMDB's main tree, whose rows describe the named tables.
     is_main: bool,
     depth: u64,
     n_pages: u64,
@@ -184,7 +187,7 @@ struct Walk {
     file: File,
     scope: Scope,
     page_bytes: u64,
-    /// Pages of the file, and how many were read: more means that pages are linked twice.
+    /// Number of pages in the file. If `n_read` exceeds it, some page is linked more than once.
     n_pages: u64,
     n_read: u64,
     until: Option<Instant>,
@@ -192,7 +195,7 @@ struct Walk {
 }
 
 impl Walk {
-    /// With the trees of free pages and of tables, as the later of the first two pages has them.
+    /// Opens the file and returns a checker, the free list tree and the main tree, according to the newer meta page.
     fn open(path: &Path, scope: Scope) -> Result<Option<(Self, Tree, Tree)>, Fault> {
         let file = match File::open(path) {
             Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(None),
@@ -216,7 +219,7 @@ impl Walk {
         )))
     }
 
-    /// Ends at the first damaged page.
+    /// Checks one B-tree, stopping at the first damaged page.
     fn tree(&mut self, tree: &Tree) -> Result<(), Fault> {
         match (tree.root, tree.depth) {
             (u64::MAX, _) => Ok(()),
@@ -231,7 +234,7 @@ impl Walk {
         }
         let page = self.page(at, if depth == 1 { LEAF } else { BRANCH })?;
         let nodes = nodes(&page).ok_or(at)?;
-        // the first key of a branch does not count
+        // LMDB ignores the first key of a branch page.
         let keys = nodes.iter().skip(usize::from(depth > 1)).map(|node| node.key);
         if tree.is_sorted && !keys.is_sorted_by(|a, b| a < b) {
             return Err(at.into());
@@ -254,7 +257,7 @@ impl Walk {
         if fits { Ok(()) } else { Err(at.into()) }
     }
 
-    /// A page, if it is in use, has its own number and is of this kind.
+    /// Reads a page, and verifies that it lies within the file and that its header has the expected number and type.
     fn page(&mut self, at: u64, kind: u64) -> Result<Vec<u8>, Fault> {
         self.n_read += 1;
         if at >= self.n_pages || self.n_read > self.n_pages {
@@ -266,16 +269,17 @@ impl Walk {
     }
 }
 
-/// A row of a leaf, or a link of a branch, where `flags` and `size` are the number of a page.
+/// An entry of a B-tree page: a row in a leaf, or a child pointer in a branch, where `flags` and `size` hold the
+/// child's page number.
 struct Node<'p> {
     size: u64,
     flags: u64,
     key: &'p [u8],
-    /// From behind the key to the end of the page.
+    /// The bytes from the end of the key to the end of the page.
     rest: &'p [u8],
 }
 
-/// The nodes of a page, if it has any and all lie within it.
+/// Parses the entries of a page. Returns `None` if there are none or if one lies outside the page.
 fn nodes(page: &[u8]) -> Option<Vec<Node<'_>>> {
     let (lower, upper) = (number::<2>(page, 12)? as usize, number::<2>(page, 14)? as usize);
     let places = page.get(PAGE_HEAD_BYTES..lower).filter(|places| !places.is_empty() && lower <= upper)?;
@@ -299,7 +303,7 @@ mod tests {
     const MAP: u64 = 1 << 30;
     const TABLES: [Table; 2] = [Table::Values, Table::RaftLog];
 
-    /// Writes and removes rows of all sizes; the file is whole after each transaction.
+    /// Creates a database by writing and deleting rows of many sizes, and checks its pages after each transaction.
     fn filled(n_rounds: usize, chance: &mut Chance) -> tempfile::TempDir {
         let folder = tempfile::tempdir().unwrap();
         let db = Db::open_direct(folder.path(), MAP).unwrap();
@@ -359,7 +363,7 @@ mod tests {
                     other => assert!(other.is_ok() && keys(folder.path()) == all, "page {at}"),
                 }
             }
-            // whatever a page holds, the check itself ends
+            // The check must terminate without a panic on a page with random corruption.
             write(
                 &before
                     .iter()
@@ -376,6 +380,6 @@ mod tests {
                 .all(|name| tables.iter().any(|t| t == name))
         );
         file.set_len(whole.len() as u64 / 2).unwrap();
-        assert!(check(folder.path(), Scope::Start).is_err(), "a file that is cut short");
+        assert!(check(folder.path(), Scope::Start).is_err(), "a truncated file is damaged");
     }
 }

@@ -1,63 +1,64 @@
-//! What the daemon beside this peer is still to be brought in line with: one row for each such key of the pinset.
+//! The tracker's transactional outbox: pinset changes that are not yet applied to the local IPFS daemon.
 //!
-//! The consensus notes a key in the transaction that changes it, so a peer that is killed before its tracker knew of
-//! the change finds it here. The pinset decides whether to pin or to unpin. The row goes when the daemon has confirmed.
+//! The consensus adds a row in the transaction that changes a pin, so the tracker finds the change even after a crash.
+//! The current pinset determines whether to pin or to unpin. The row is deleted once the daemon has confirmed.
 //!
-//! A row is the number of the transaction that noted the key; after a failure what there is to know of that follows.
+//! The key is the pinset key. The value is the number of the transaction that added the row, optionally followed by a
+//! [`Failure`].
 
 use std::ops::ControlFlow;
 
 use super::{Error, Kv, KvRead, KvWrite, Reads, Table, kv};
 
-/// Bytes of a number.
+/// Size in bytes of each integer field of an outbox row.
 const NUMBER: usize = size_of::<u64>();
 
-/// Keys noted in one transaction: LMDB keeps what a transaction writes in memory.
+/// Number of outbox rows written per transaction. LMDB keeps uncommitted writes in memory.
 const KEYS_PER_WRITE: usize = 10_000;
 
-/// A key that waits.
+/// An entry of the outbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
-    /// The transaction that noted it; 0 where the pinset has not changed and the daemon lost something.
+    /// The number of the transaction that changed the pin; 0 if the pinset is unchanged and the daemon lost the pin.
     pub noted_by: u64,
-    /// The last attempt, where there was one.
+    /// The retry state, if an attempt has failed.
     pub failure: Option<Failure>,
 }
 
-/// An attempt that failed.
+/// The retry state of a pin or unpin operation that has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// What was attempted, in the tracker's numbers.
+    /// The type of the operation, as a code that the tracker defines.
     pub kind: u8,
-    /// Why it failed, in the tracker's numbers.
+    /// The cause of the last failure, as a code that the tracker defines.
     pub cause: u8,
     /// Whether the daemon holds the pin without all of its blocks.
     pub is_damaged: bool,
-    /// How many there were.
+    /// Number of attempts so far.
     pub n_attempts: u64,
-    /// How many of the last failures in a row are due to the pin.
+    /// Number of consecutive recent failures that are attributed to the pin itself.
     pub n_failures: u64,
-    /// When the first of them was, in nanoseconds since 1970.
+    /// When the first of the failures happened, in Unix nanoseconds.
     pub since: i64,
-    /// When the last one was, in nanoseconds since 1970.
+    /// When the last failure happened, in Unix nanoseconds.
     pub failed_at: i64,
-    /// When to try again, in nanoseconds since 1970; 0 is not before it is asked for.
+    /// When to retry, in Unix nanoseconds; 0 means only on request.
     pub next_at: i64,
-    /// Why it failed, for people.
+    /// The error message of the last failure.
     pub reason: String,
 }
 
-/// Notes that a key of the pinset has changed. What was known of failures no longer counts.
+/// Adds a changed pinset key to the outbox, resetting any retry state that the key had.
 pub fn note(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
     t.put(Table::Pending, key, &t.number().to_be_bytes())
 }
 
-/// What is known of a key.
+/// Returns the outbox entry of a pinset key, if any.
 pub fn get(view: &dyn KvRead, key: &[u8]) -> Result<Option<Row>, Error> {
     view.get(Table::Pending, key)?.map(decode).transpose()
 }
 
-/// The daemon is in line with a key as it was noted then. Where it has changed since, it still waits.
+/// Acknowledges the change that transaction `noted_by` made. The entry stays if the pin has changed again since.
 pub fn settle(t: &mut dyn KvWrite, key: &[u8], noted_by: u64) -> Result<(), Error> {
     if get(t.as_read(), key)?.is_some_and(|row| row.noted_by == noted_by) {
         t.delete(Table::Pending, key)?;
@@ -65,7 +66,7 @@ pub fn settle(t: &mut dyn KvWrite, key: &[u8], noted_by: u64) -> Result<(), Erro
     Ok(())
 }
 
-/// Keeps what is known of a key, unless it has changed since.
+/// Stores an outbox entry with its retry state, unless the pin has changed again since.
 pub fn keep(t: &mut dyn KvWrite, key: &[u8], row: &Row) -> Result<(), Error> {
     if get(t.as_read(), key)?.is_none_or(|found| found.noted_by == row.noted_by) {
         t.put(Table::Pending, key, &encode(row))?;
@@ -73,7 +74,7 @@ pub fn keep(t: &mut dyn KvWrite, key: &[u8], row: &Row) -> Result<(), Error> {
     Ok(())
 }
 
-/// The keys that wait and have left the pinset: the daemon is still to unpin them.
+/// Returns the outbox keys that are no longer in the pinset, which the IPFS daemon still has to unpin.
 pub fn unpins(kv: &(impl Reads + ?Sized)) -> Result<Vec<Vec<u8>>, Error> {
     let (mut keys, mut failure) = (Vec::new(), None);
     kv::read(kv, |view| {
@@ -89,7 +90,7 @@ pub fn unpins(kv: &(impl Reads + ?Sized)) -> Result<Vec<Vec<u8>>, Error> {
     failure.map_or(Ok(keys), Err)
 }
 
-/// Notes the unpins of an older database in the one that takes its place.
+/// Adds the pending unpins of a replaced database to the outbox of the new database.
 pub fn note_unpins(kv: &(impl Kv + ?Sized), keys: &[Vec<u8>]) -> Result<(), Error> {
     keys.chunks(KEYS_PER_WRITE)
         .try_for_each(|keys| kv::write(kv, |t| keys.iter().try_for_each(|key| note(t, key))))
@@ -109,7 +110,7 @@ fn encode(row: &Row) -> Vec<u8> {
     bytes
 }
 
-/// Reads a row.
+/// Decodes the value of an outbox row.
 pub fn decode(bytes: &[u8]) -> Result<Row, Error> {
     let damaged = || Error::Damaged { table: Table::Pending.name(), message: "it is cut short".into() };
     let (noted_by, rest) = bytes.split_first_chunk::<NUMBER>().ok_or_else(damaged)?;

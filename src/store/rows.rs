@@ -1,4 +1,4 @@
-//! Rows as they are stored, and how keys of any length and scans by prefix are mapped to them.
+//! Maps keys of any length, and prefix scans, onto LMDB's keys of at most 511 bytes.
 
 use std::borrow::Cow;
 use std::ops::{Bound, ControlFlow};
@@ -7,13 +7,13 @@ use sha2::{Digest, Sha256};
 
 use super::{Error, KvRead, Table, Visit};
 
-/// Longest key LMDB takes.
+/// The maximum key length that LMDB accepts.
 const MAX_KEY_BYTES: usize = 511;
 
-/// What is left of a long key before its hash, so that scans by prefix still find it.
+/// Number of leading bytes of a long key that are kept before its hash, so that prefix scans still find the key.
 const LONG_KEY_PREFIX_BYTES: usize = MAX_KEY_BYTES - 32;
 
-/// Stored keys from one to another; the first is less than the second.
+/// A range of stored keys. The lower bound must be less than the upper bound.
 pub(super) type Range<'k> = (Bound<&'k [u8]>, Bound<&'k [u8]>);
 
 /// The order in which rows are visited.
@@ -23,7 +23,7 @@ pub(super) enum Order {
     Descending,
 }
 
-/// Tables of rows that are sorted by their stored keys. Whatever has them is a [`KvRead`].
+/// Raw access to rows, sorted by stored key. Every implementation gets [`KvRead`] through a blanket impl.
 pub(super) trait Rows {
     fn row(&self, table: Table, stored: &[u8]) -> Result<Option<&[u8]>, Error>;
 
@@ -51,7 +51,7 @@ impl<T: Rows> KvRead for T {
     ) -> Result<(), Error> {
         let (first, after) = (stored_prefix(prefix), after.map(stored_key));
         let from = match after.as_deref() {
-            // LMDB has no empty keys, and will not look for one
+            // LMDB has no empty keys, and rejects a seek to one.
             Some(after) if after >= first && !after.is_empty() => Bound::Excluded(after),
             _ if first.is_empty() => Bound::Unbounded,
             _ => Bound::Included(first),
@@ -79,7 +79,7 @@ impl<T: Rows> KvRead for T {
     }
 }
 
-/// Visits the rows of a range, with their whole keys, up to the first one that cannot have the prefix.
+/// Visits the rows of a range with their full keys restored, and stops at the first row that cannot have the prefix.
 fn visit_prefixed(
     rows: &impl Rows,
     table: Table,
@@ -105,8 +105,8 @@ fn visit_prefixed(
     outcome
 }
 
-/// The key as it is stored. LMDB takes up to 511 bytes: a longer key is cut and gets a hash of the whole as its
-/// end, so stored keys of exactly 511 bytes are those, and their rows begin with the whole key ([`stored_row`]).
+/// Returns the stored form of a key. A key of 511 bytes or more is truncated and ends with its SHA-256 hash, giving
+/// exactly 511 bytes. The full key is then kept in the value ([`stored_row`]).
 pub(super) fn stored_key(key: &[u8]) -> Cow<'_, [u8]> {
     if key.len() < MAX_KEY_BYTES {
         return Cow::Borrowed(key);
@@ -114,7 +114,7 @@ pub(super) fn stored_key(key: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned([&key[..LONG_KEY_PREFIX_BYTES], &Sha256::digest(key)].concat())
 }
 
-/// The value as it is stored. That of a long key stands behind the key's length and the key.
+/// Returns the stored form of a value. For a long key, the key's length and the full key precede the value.
 pub(super) fn stored_row<'v>(key: &[u8], value: &'v [u8]) -> Cow<'v, [u8]> {
     if key.len() < MAX_KEY_BYTES {
         return Cow::Borrowed(value);
@@ -122,17 +122,17 @@ pub(super) fn stored_row<'v>(key: &[u8], value: &'v [u8]) -> Cow<'v, [u8]> {
     Cow::Owned([&u32::try_from(key.len()).unwrap_or(u32::MAX).to_be_bytes(), key, value].concat())
 }
 
-/// Whether a stored key stands for a long one.
+/// Whether a stored key is the truncated and hashed form of a long key.
 fn is_long(stored: &[u8]) -> bool {
     stored.len() == MAX_KEY_BYTES
 }
 
-/// The part of a prefix that stored keys are sure to begin with.
+/// Returns the part of a scan prefix that is preserved in all stored keys, including hashed ones.
 fn stored_prefix(prefix: &[u8]) -> &[u8] {
     &prefix[..prefix.len().min(LONG_KEY_PREFIX_BYTES)]
 }
 
-/// Key and value in the row of a long key.
+/// Splits the stored value of a long key into the full key and the actual value.
 fn split_long(table: Table, row: &[u8]) -> Result<(&[u8], &[u8]), Error> {
     let damaged =
         || Error::Damaged { table: table.name(), message: "the row of a long key is cut short".into() };
@@ -141,7 +141,7 @@ fn split_long(table: Table, row: &[u8]) -> Result<(&[u8], &[u8]), Error> {
     rest.split_at_checked(length).ok_or_else(damaged)
 }
 
-/// The first key behind all that begin with a prefix; `None` where there is none.
+/// Returns the smallest key that is greater than all keys with this prefix, or `None` if there is no such key.
 fn end_of(prefix: &[u8]) -> Option<Vec<u8>> {
     let length = prefix.iter().rposition(|byte| *byte < u8::MAX)? + 1;
     let mut end = prefix[..length].to_vec();

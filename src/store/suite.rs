@@ -1,4 +1,4 @@
-//! What any [`Kv`] must pass.
+//! The conformance test suite for implementations of [`Kv`].
 
 use std::any::Any;
 use std::ops::ControlFlow;
@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use super::kv::{read, write};
 use super::{Error, Kv, KvRead, Table};
 
-/// Runs every check on a new store each; the second part of what `make` returns is kept alive meanwhile.
+/// Runs each check on a new store. `make` returns the store and a guard that stays alive during the check.
 pub(crate) fn run(make: impl Fn() -> (Box<dyn Kv>, Box<dyn Any>)) {
     for check in [
         values_are_replaced_and_removed,
@@ -95,7 +95,7 @@ fn scans_follow_key_order_and_respect_bounds(kv: &dyn Kv) {
 fn scans_back_are_scans_in_reverse(kv: &dyn Kv) {
     let all = [&b"a"[..], b"b", b"b\x00", b"b1", b"b\xff", b"b\xff\xff", b"c", b"\xff", b"\xff\xff1"];
     write(kv, |t| {
-        // rows of the tables beside it
+        // Rows in the neighbouring tables must not appear in the scans.
         t.put(Table::Blocks, b"b9", b"")?;
         t.put(Table::Adds, b"b0", b"")?;
         all.iter().try_for_each(|key| t.put(Table::Heads, key, key))

@@ -1,13 +1,12 @@
-//! The scoped API tokens that a peer knows: rows of [`Table::Meta`].
+//! The scoped API tokens that a peer knows, stored in [`Table::Meta`].
 
 use std::ops::ControlFlow;
 
 use super::{Error, KvRead, KvWrite, Table};
 
-/// Precedes the id of a token. The row is its record, in the JSON that peers exchange.
 const TOKEN: &[u8] = b"token/";
 
-/// The records of all tokens.
+/// Returns the JSON records of all API tokens.
 pub fn all(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     let mut rows = Vec::new();
     view.scan(Table::Meta, TOKEN, None, &mut |_, row| {
@@ -17,17 +16,17 @@ pub fn all(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     Ok(rows)
 }
 
-/// Adds or replaces a record.
+/// Inserts or overwrites the record of an API token.
 pub fn put(transaction: &mut dyn KvWrite, id: &str, record: &[u8]) -> Result<(), Error> {
     transaction.put(Table::Meta, &[TOKEN, id.as_bytes()].concat(), record)
 }
 
-/// Removes a record.
+/// Deletes the record of an API token.
 pub fn remove(transaction: &mut dyn KvWrite, id: &str) -> Result<(), Error> {
     transaction.delete(Table::Meta, &[TOKEN, id.as_bytes()].concat()).map(drop)
 }
 
-/// Removes all records. The peer may join another cluster next, which must not inherit them.
+/// Deletes all token records. The peer may join another cluster next, which must not inherit them.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     let mut keys = Vec::new();
     transaction.scan(Table::Meta, TOKEN, None, &mut |key, _| {

@@ -1,14 +1,15 @@
-//! The write-ahead log: a file of a fixed size in which a transaction costs one write, where LMDB syncs a dozen pages.
+//! The write-ahead log: a fixed-size file in which a transaction costs one synchronous write, whereas an LMDB commit
+//! syncs about a dozen pages.
 //!
-//! | a record | bytes |
+//! | record field | bytes |
 //! | --- | --- |
-//! | the epoch | 8 |
-//! | CRC-32 of the epoch and of all that follows | 4 |
+//! | epoch | 8 |
+//! | CRC-32 of the epoch, the length and the changes | 4 |
 //! | length of the changes | 4 |
-//! | for each change: table; length of the key; length of the row, all ones for a removal; key; row | 1 + 2 + 4 + … |
+//! | each change: table, key length, value length (all ones for a delete), key, value | 1 + 2 + 4 + … |
 //!
-//! Numbers are big-endian. The epoch is random, and LMDB has the one that counts: the commit that takes in the records
-//! chooses another, so the file is overwritten from its start and never cleared.
+//! Numbers are big-endian. The epoch is random, and only records of the epoch stored in LMDB are valid. Each checkpoint
+//! chooses a new epoch, so the file is overwritten from its start and never needs to be cleared.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -20,37 +21,38 @@ use rustix::io::Errno;
 
 use super::Table;
 
-/// Its name in the folder of the database.
+/// The name of the log file in the database directory.
 pub(super) const FILE: &str = "wal";
 
-/// Its size: some 3,000 pins. As much again is in memory, and a start after a kill reads it.
+/// Size of the log file, enough for about 3,000 pins. This also bounds the overlay's memory and the recovery time.
 const FILE_BYTES: usize = 2 << 20;
 
-/// The file is made in writes of one page: the system caches it in pieces of that size, and syncs whole pieces.
+/// The log file is created one page per write. The kernel caches a file in chunks of the write size and syncs whole
+/// chunks.
 const PAGE_BYTES: usize = 4096;
 
-/// Bytes of a record before its changes.
+/// Size of a record's header: epoch, checksum and length.
 const HEAD_BYTES: usize = 16;
 
-/// In place of the length of a row.
+/// The value length that marks a change as a delete.
 const REMOVED: u32 = u32::MAX;
 
-/// Names the state of LMDB that records build on.
+/// A random id of the LMDB checkpoint on top of which log records apply.
 pub type Epoch = [u8; 8];
 
-/// A row that is written or removed.
+/// A write or a delete of one row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Change<'a> {
-    /// Its table.
+    /// The table of the row.
     pub table: Table,
-    /// Its key as it is stored: 511 bytes at most.
+    /// The stored form of the key, at most 511 bytes.
     pub key: &'a [u8],
-    /// `None` removes it.
+    /// The new stored value, or `None` to delete the row.
     pub row: Option<&'a [u8]>,
 }
 
 impl<'a> Change<'a> {
-    /// Appends it to the changes of a record.
+    /// Appends the encoded change to a record's payload.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(self.table as u8);
         out.extend_from_slice(&(self.key.len() as u16).to_be_bytes());
@@ -59,7 +61,8 @@ impl<'a> Change<'a> {
         out.extend_from_slice(self.row.unwrap_or_default());
     }
 
-    /// The first of some changes, and the others; `None` where there is none that can be read.
+    /// Decodes the first change of a payload and returns it with the remaining bytes. Returns `None` on malformed
+    /// input.
     pub fn decode(changes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let (table, rest) = changes.split_first()?;
         let (key_length, rest) = rest.split_first_chunk()?;
@@ -73,14 +76,14 @@ impl<'a> Change<'a> {
     }
 }
 
-/// The record of some encoded changes.
+/// Builds a log record by prepending the header to encoded changes.
 pub fn encode_record(epoch: Epoch, changes: &[u8]) -> Vec<u8> {
     let length = (changes.len() as u32).to_be_bytes();
     [&epoch[..], &checksum(epoch, length, changes), &length, changes].concat()
 }
 
-/// All changes of an epoch in a file, in their order. A last record that is not whole was never acknowledged, and is left
-/// out. The error is the place of any other record that cannot be read.
+/// Returns all changes of an epoch in a log file, in order. A torn last record was never acknowledged and is ignored.
+/// If any earlier record is damaged, the error is that record's offset.
 pub fn decode(epoch: Epoch, file: &[u8]) -> Result<Vec<Change<'_>>, usize> {
     let (mut all, mut at) = (Vec::new(), 0);
     while let Some(record) = decode_record(epoch, &file[at..]) {
@@ -97,7 +100,7 @@ pub fn decode(epoch: Epoch, file: &[u8]) -> Result<Vec<Change<'_>>, usize> {
     if later.any(|start| decode_record(epoch, &rest[start..]).is_some()) { Err(at) } else { Ok(all) }
 }
 
-/// The changes of the record that some bytes begin with.
+/// Returns the payload of the record at the start of `bytes`, if its epoch and checksum are valid.
 fn decode_record(epoch: Epoch, bytes: &[u8]) -> Option<&[u8]> {
     let (sum, rest) = bytes.strip_prefix(&epoch)?.split_first_chunk()?;
     let (length, rest) = rest.split_first_chunk()?;
@@ -111,15 +114,15 @@ fn checksum(epoch: Epoch, length: [u8; 4], changes: &[u8]) -> [u8; 4] {
     hasher.finalize().to_be_bytes()
 }
 
-/// The file, locked against other processes until it is dropped.
+/// The open log file, locked against other processes until it is dropped.
 pub(super) struct Wal {
     file: File,
-    /// The epoch of the next record, and where that goes; `None` while the log takes none.
+    /// The epoch and the file offset of the next record; `None` while the log is sealed.
     next: Option<(Epoch, usize)>,
 }
 
 impl Wal {
-    /// Opens the log of a folder; `None` where another process has it.
+    /// Opens and locks the log in a directory. Returns `None` if another process holds the lock.
     pub(super) fn lock(folder: &Path) -> io::Result<Option<Self>> {
         let mut options = File::options();
         options.read(true).write(true).custom_flags(OFlags::DSYNC.bits().cast_signed());
@@ -131,9 +134,10 @@ impl Wal {
         }
     }
 
-    /// Gives the file its whole size, durably, so that a record changes nothing but its own bytes.
+    /// Creates the log file at its full size and syncs it, so that appending a record never changes the file's
+    /// allocation.
     pub(super) fn create(folder: &Path) -> io::Result<()> {
-        // After an interrupted import or cleanup the file may be shared with the backup of the old state.
+        // After an interrupted import or cleanup, the file may be hard-linked into the backup of the old state.
         if folder.join(FILE).metadata().is_ok_and(|file| file.nlink() > 1) {
             std::fs::remove_file(folder.join(FILE))?;
         }
@@ -148,7 +152,7 @@ impl Wal {
         File::open(folder)?.sync_all()
     }
 
-    /// All of a file that has just been opened. One that is cut short is an error.
+    /// Reads the whole log file, which must be newly opened. A truncated file is an error.
     pub(super) fn read(&mut self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; FILE_BYTES];
         self.file.read_exact(&mut bytes).map_err(|cause| match cause.kind() {
@@ -160,22 +164,23 @@ impl Wal {
         Ok(bytes)
     }
 
-    /// LMDB has all records, and names this epoch.
+    /// Starts a new epoch at the beginning of the file. The caller must have committed all records and this epoch to
+    /// LMDB.
     pub(super) fn restart(&mut self, epoch: Epoch) {
         self.next = Some((epoch, 0));
     }
 
-    /// Takes no more records until it is restarted.
+    /// Rejects further records until the log is restarted.
     pub(super) fn seal(&mut self) {
         self.next = None;
     }
 
-    /// Bytes of changes that the next record may have.
+    /// Returns the maximum payload size of the next record, which is 0 if the log is sealed.
     pub(super) fn room(&self) -> usize {
         self.next.map_or(0, |(_, at)| FILE_BYTES.saturating_sub(at + HEAD_BYTES))
     }
 
-    /// Writes a record for which there is room; it is durable when this returns. A failure seals the log.
+    /// Appends a record, which must fit into the file and is durable when this returns. A failure seals the log.
     pub(super) fn append(&mut self, changes: &[u8]) -> io::Result<()> {
         let (epoch, at) = self.next.take().ok_or_else(|| io::Error::other("it is sealed"))?;
         let record = encode_record(epoch, changes);

@@ -1,4 +1,4 @@
-//! Answers of the HTTP APIs: counted and traced, where tracing is on.
+//! Middleware that records metrics and trace spans for the HTTP APIs if tracing is enabled.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,7 +12,7 @@ use super::trace::{self, Context, Kind, Span, Value};
 /// The header that carries a [`Context`].
 pub const TRACEPARENT: &str = "traceparent";
 
-/// Counts every request that `handler` answers, and makes it a span that what it asks is part of.
+/// Wraps `handler` so that each request is counted and gets a span, which is the parent of its outgoing calls.
 pub fn layer(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
         HTTP_SERVER.begin(request.method().as_str());
@@ -43,7 +43,7 @@ pub fn layer(handler: Handler) -> Handler {
     })
 }
 
-/// A span is named by what few requests have in common: the method and the beginning of the path.
+/// Returns a low-cardinality span name: the HTTP method and the first segments of the path.
 fn name(request: &Request) -> String {
     let path = request.uri().path();
     let n_parts = if path.starts_with("/api/v0/") { 4 } else { 1 };
@@ -51,7 +51,7 @@ fn name(request: &Request) -> String {
     format!("{} {}", request.method(), &path[..end])
 }
 
-/// A request until the end of its answer, however that comes.
+/// An HTTP request in flight. Its metrics are recorded on drop, whether the response completed or not.
 struct UnderWay {
     began: Instant,
     request_bytes: u64,

@@ -1,10 +1,10 @@
-//! Logs as go-log prints them: facilities with levels, tab-separated text or JSON.
+//! Logging in the format of go-log: facilities with levels, printed as tab-separated text or JSON.
 //!
-//! A facility is the target of a `tracing` event. Events of libraries, whose targets are module paths, count for
-//! the facility that plays their part in the reference, else for their crate.
+//! A facility is the target of a `tracing` event. Libraries use module paths as targets. Their events are assigned to
+//! the facility of the equivalent Go library, or else to a facility named after their crate.
 //!
-//! Messages quote what users and other peers sent, so an event is one line and its control characters are escaped. An
-//! event with the field `multiline = true` keeps its line feeds; its message must not contain untrusted text.
+//! Messages quote input from users and other peers, so each event is one line and its control characters are escaped.
+//! An event with the field `multiline = true` keeps its line feeds; its message must not contain untrusted text.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -26,7 +26,7 @@ use tracing_subscriber::registry::{LookupSpan, Registry};
 
 use super::Error;
 
-/// Facilities of the cluster itself, `info` by default. logging.go:11
+/// The cluster's own log facilities, at level `info` by default. Go: `logging.go:11`.
 pub const FACILITIES: [&str; 23] = [
     "cluster",
     "restapi",
@@ -53,7 +53,7 @@ pub const FACILITIES: [&str; 23] = [
     "allocator",
 ];
 
-/// Facilities of libraries and their levels. logging.go:40
+/// Log facilities of libraries, with their default levels. Go: `logging.go:40`.
 const EXTRA: [(&str, LevelFilter); 7] = [
     ("p2p-gorpc", LevelFilter::ERROR),
     ("swarm2", LevelFilter::ERROR),
@@ -64,28 +64,29 @@ const EXTRA: [(&str, LevelFilter); 7] = [
     ("pebble", LevelFilter::WARN),
 ];
 
-/// Whose defaults to start from.
+/// Selects the default log levels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
     /// `ipfs-cluster-service`, and `run` of `ipfs-cluster-follow`: the cluster's facilities at `info`.
     Service,
-    /// `ipfs-cluster-ctl` and the other commands of `ipfs-cluster-follow`: errors.
+    /// `ipfs-cluster-ctl` and the other commands of `ipfs-cluster-follow`, which log only errors by default.
     Client,
 }
 
-/// What [`init`] needs.
+/// Arguments of [`init`].
 pub struct LogArgs<'a> {
-    /// Whose defaults to start from.
+    /// Selects the default log levels.
     pub program: Program,
     /// `--loglevel` or `IPFS_CLUSTER_LOG_LEVEL`: `level` and `facility:level`, comma separated; may be empty.
     pub levels: &'a str,
-    /// `--debug`: everything, libraries included.
+    /// `--debug`: sets all facilities, including those of libraries, to level `debug`.
     pub debug: bool,
-    /// Reads an environment variable, for the `GOLOG_*` ones.
+    /// Looks up the `GOLOG_*` environment variables.
     pub env: &'a dyn Fn(&str) -> Option<String>,
 }
 
-/// Sets up logging for the process. The lines it returns belong on stdout, where the reference prints them.
+/// Sets up logging for the process. Returns notices that the caller must print to stdout, as the Go implementation
+/// does.
 pub fn init(args: &LogArgs<'_>) -> Result<Vec<String>, Error> {
     let set = |name: &str, alias: &str| {
         (args.env)(name).filter(|v| !v.is_empty()).or_else(|| (args.env)(alias)).filter(|v| !v.is_empty())
@@ -108,7 +109,7 @@ pub fn init(args: &LogArgs<'_>) -> Result<Vec<String>, Error> {
     };
     let labels = labels((args.env)("GOLOG_LOG_LABELS").as_deref().unwrap_or_default(), &mut complaints);
     for complaint in complaints {
-        // there is no log yet
+        // Logging is not set up yet, so write to stderr directly.
         let _ = writeln!(io::stderr(), "{complaint}");
     }
     let layer = tracing_subscriber::fmt::layer()
@@ -121,7 +122,7 @@ pub fn init(args: &LogArgs<'_>) -> Result<Vec<String>, Error> {
     Ok(notes)
 }
 
-/// The level of each facility.
+/// The log level of each facility.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Levels {
     default: LevelFilter,
@@ -129,7 +130,7 @@ struct Levels {
 }
 
 impl Levels {
-    /// `level,name=level,…` of `GOLOG_LOG_LEVEL`.
+    /// Parses the value of `GOLOG_LOG_LEVEL`, which has the form `level,name=level,…`.
     fn from_env(text: &str, complaints: &mut Vec<String>) -> Self {
         let mut levels = Self { default: LevelFilter::ERROR, facilities: HashMap::new() };
         for item in text.split(',').filter(|_| !text.is_empty()) {
@@ -151,7 +152,7 @@ impl Levels {
         levels
     }
 
-    /// The program's own levels and its `--loglevel` on top of the environment.
+    /// Applies the program's default levels and `--loglevel` on top of the levels from the environment.
     fn apply(&mut self, program: Program, text: &str, debug: bool) -> Result<Vec<String>, Error> {
         if debug {
             self.default = LevelFilter::DEBUG;
@@ -159,7 +160,7 @@ impl Levels {
             return Ok(Vec::new());
         }
         if program == Program::Client {
-            // what the environment asks for counts
+            // A level that the environment sets for the API client takes precedence.
             let level = self.default.max(LevelFilter::INFO);
             self.facilities.entry("apiclient".to_owned()).or_insert(level);
             return Ok(Vec::new());
@@ -190,7 +191,7 @@ impl Levels {
         Ok(notes)
     }
 
-    /// An unknown level leaves the facility at the default, as in the reference.
+    /// Sets a facility's level. An unknown level selects the default, as in the Go implementation.
     fn set(&mut self, facility: &str, level: &str) {
         match parse_level(level) {
             Some(level) => self.facilities.insert(facility.to_owned(), level),
@@ -218,7 +219,8 @@ impl<S: Subscriber> Filter<S> for Levels {
     }
 }
 
-/// go-log's names, any case; nothing is `info`. What is above `error` shows nothing, since nothing logs there.
+/// Parses a go-log level name, ignoring case. An empty name means `info`. Levels above `error` turn logging off,
+/// because no event uses them.
 fn parse_level(text: &str) -> Option<LevelFilter> {
     Some(match text.to_ascii_lowercase().as_str() {
         "debug" => LevelFilter::DEBUG,
@@ -230,7 +232,7 @@ fn parse_level(text: &str) -> Option<LevelFilter> {
     })
 }
 
-/// The facility of a target.
+/// Maps a `tracing` target to its log facility.
 fn facility(target: &str) -> &str {
     match target.split("::").next().unwrap_or(target) {
         "ipfs_cluster" | "cluster_compat" => "cluster",
@@ -242,7 +244,7 @@ fn facility(target: &str) -> &str {
     }
 }
 
-/// `k=v,k2=v2` of `GOLOG_LOG_LABELS`.
+/// Parses the value of `GOLOG_LOG_LABELS`, which has the form `k=v,k2=v2`.
 fn labels(text: &str, complaints: &mut Vec<String>) -> Vec<(String, String)> {
     let mut labels = Vec::new();
     for label in text.split(',').filter(|_| !text.is_empty()) {
@@ -254,7 +256,7 @@ fn labels(text: &str, complaints: &mut Vec<String>) -> Vec<(String, String)> {
     labels
 }
 
-/// Where lines go.
+/// The destinations of log lines.
 #[derive(Debug, Clone)]
 struct Output {
     is_stdout: bool,
@@ -263,7 +265,7 @@ struct Output {
 }
 
 impl Output {
-    /// `GOLOG_FILE` and `GOLOG_OUTPUT`: a file takes the place of stderr unless both are requested.
+    /// Reads `GOLOG_FILE` and `GOLOG_OUTPUT`. A log file replaces stderr unless both are requested.
     fn from_env(env: &dyn Fn(&str) -> Option<String>, complaints: &mut Vec<String>) -> Result<Self, Error> {
         let path = env("GOLOG_FILE").filter(|path| !path.is_empty());
         let wanted = env("GOLOG_OUTPUT").unwrap_or_default();
@@ -304,7 +306,7 @@ impl<'a> MakeWriter<'a> for Output {
 }
 
 impl Write for &Output {
-    /// One call per line. A closed stderr must not stop the peer, so failures are dropped.
+    /// Writes one complete log line. Errors are ignored, because a closed stderr must not stop the peer.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if self.is_stderr {
             let _ = io::stderr().write_all(line);
@@ -330,7 +332,7 @@ enum Format {
     Json,
 }
 
-/// Turns events into lines.
+/// Formats `tracing` events as log lines.
 struct Lines {
     format: Format,
     labels: Vec<(String, String)>,
@@ -408,7 +410,7 @@ impl Lines {
     }
 }
 
-/// The message of an event, and its fields as JSON values.
+/// The message of a log event, and its fields as JSON values.
 #[derive(Default)]
 struct Parts {
     message: String,
@@ -422,7 +424,7 @@ impl Parts {
             self.message.push_str(value);
         } else {
             let mut text = String::with_capacity(value.len() + 2);
-            // writing into a String cannot fail
+            // Writing to a `String` cannot fail.
             let _ = json_text(&mut text, value);
             self.fields.push((field.name(), text));
         }
@@ -476,7 +478,7 @@ const fn level_name(level: Level) -> &'static str {
     }
 }
 
-/// zap's colours: red, yellow, blue, magenta.
+/// Returns the ANSI colour that Go's zap logger uses for a level: red, yellow, blue or magenta.
 const fn colour(level: Level) -> u8 {
     match level {
         Level::ERROR => 31,
@@ -486,18 +488,18 @@ const fn colour(level: Level) -> u8 {
     }
 }
 
-/// The last folder, the file, the line.
+/// Formats a source location as `directory/file:line`, keeping only the last directory.
 fn caller(file: &str, line: u32) -> String {
     let start = file.rmatch_indices('/').nth(1).map_or(0, |(at, _)| at + 1);
     format!("{}:{line}", &file[start..])
 }
 
-/// Local time with milliseconds: `2026-05-11T10:20:30.123Z`, or `+0200` for the `Z`.
+/// Formats local time with milliseconds, such as `2026-05-11T10:20:30.123Z` or `2026-05-11T12:20:30.123+0200`.
 fn iso8601(time: Time) -> String {
     let offset = i64::from(time.offset_secs());
     let local = time.unix().saturating_add(offset);
     let (days, second) = (local.div_euclid(86_400), local.rem_euclid(86_400));
-    // civil date from a day count: eras of 400 years that start on the first of March
+    // Convert the day count to a calendar date, using 400-year eras that start on 1 March.
     let shifted = days + 719_468;
     let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
     let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
@@ -522,7 +524,7 @@ fn iso8601(time: Time) -> String {
     )
 }
 
-/// A JSON string.
+/// Appends `text` as a quoted and escaped JSON string.
 fn json_text(out: &mut String, text: &str) -> fmt::Result {
     out.push('"');
     for c in text.chars() {

@@ -1,71 +1,71 @@
-//! What is counted, and how it is written for Prometheus. (Go: `observations/metrics.go`)
+//! Process-wide counters, gauges and histograms for Prometheus. Go: `observations/metrics.go`.
 //!
 //! ```text
-//!   rooms ──add, set──▶ statics of atomics ◀──read── the page, when it is requested
+//!   any crate ──add, set──▶ static atomics ◀──read── the metrics endpoint, on each scrape
 //! ```
 //!
-//! Counting is one relaxed atomic addition: no lock, no look-up, no label that is made at run time. All families and
-//! their labels are known when this is compiled. The counters are the process's; what belongs to one peer (its pinset,
-//! its swarm) is read from that peer by [`root::daemon`], which writes the page.
+//! Recording a value takes only relaxed atomic operations: no lock, no lookup and no label allocation. All metric
+//! families and labels are known at compile time. Metrics that belong to one peer (its pinset, its swarm) are not kept
+//! here; the daemon reads them from the peer when it serves a scrape.
 //!
-//! Counters have no `_total` behind their names, because dashboards know them without.
+//! Counter names have no `_total` suffix, because existing dashboards use the names without it.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Something that only grows.
+/// A monotonically increasing counter.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// At zero.
+    /// Creates a counter with the value 0.
     pub const fn new() -> Self {
         Self(AtomicU64::new(0))
     }
 
-    /// One more.
+    /// Increments the counter by 1.
     pub fn inc(&self) {
         self.add(1);
     }
 
-    /// So many more.
+    /// Increments the counter by `n`.
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
-    /// How many there were.
+    /// Returns the current count.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Something that grows and shrinks.
+/// A metric whose value can increase and decrease.
 #[derive(Debug, Default)]
 pub struct Gauge(AtomicI64);
 
 impl Gauge {
-    /// At zero.
+    /// Creates a gauge with the value 0.
     pub const fn new() -> Self {
         Self(AtomicI64::new(0))
     }
 
-    /// So many more, or fewer.
+    /// Adds `n`, which may be negative, to the gauge.
     pub fn add(&self, n: i64) {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
-    /// From now on so many.
+    /// Sets the gauge to `n`.
     pub fn set(&self, n: i64) {
         self.0.store(n, Ordering::Relaxed);
     }
 
-    /// How many there are.
+    /// Returns the current value of the gauge.
     pub fn get(&self) -> i64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Bounds of sizes in bytes.
+/// Upper bounds of the size histogram buckets, in bytes.
 pub const BYTES: [u64; 13] = [
     1024,
     2048,
@@ -82,20 +82,20 @@ pub const BYTES: [u64; 13] = [
     4_294_967_296,
 ];
 
-/// Bounds of latencies in microseconds; those of HTTP begin at [`N_RPC_ONLY`].
+/// Upper bounds of the latency histogram buckets, in microseconds. HTTP histograms skip the first [`N_RPC_ONLY`].
 pub const LATENCIES: [u64; 39] = [
     10, 50, 100, 300, 600, 800, 1000, 2000, 3000, 4000, 5000, 6000, 8000, 10_000, 13_000, 16_000, 20_000,
     25_000, 30_000, 40_000, 50_000, 65_000, 80_000, 100_000, 130_000, 160_000, 200_000, 250_000, 300_000,
     400_000, 500_000, 650_000, 800_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000, 20_000_000, 50_000_000,
 ];
 
-/// The last bound of latencies, which has no place in [`LATENCIES`] beside a count of its own.
+/// Upper bound of the last finite latency bucket, which follows those in [`LATENCIES`], in microseconds.
 pub(super) const LAST_LATENCY: u64 = 100_000_000;
 
-/// Bounds of latencies that calls between peers have and HTTP has not.
+/// Number of leading latency buckets that RPC histograms have and HTTP histograms omit.
 pub const N_RPC_ONLY: usize = 6;
 
-/// Sizes by bound; sums and counts come with them.
+/// A histogram of sizes in bytes, with their sum and count.
 #[derive(Debug)]
 pub struct Sizes {
     pub(super) buckets: [AtomicU64; BYTES.len()],
@@ -108,7 +108,7 @@ impl Sizes {
         Self { buckets: [const { AtomicU64::new(0) }; BYTES.len()], sum: Counter::new(), n: Counter::new() }
     }
 
-    /// One of so many bytes.
+    /// Records one size in the histogram.
     pub fn observe(&self, n_bytes: u64) {
         if let Some(bucket) = self.buckets.get(BYTES.partition_point(|bound| *bound < n_bytes)) {
             bucket.fetch_add(1, Ordering::Relaxed);
@@ -118,7 +118,7 @@ impl Sizes {
     }
 }
 
-/// Latencies by bound.
+/// A histogram of latencies, with their sum and count.
 #[derive(Debug)]
 pub struct Latencies {
     pub(super) buckets: [AtomicU64; LATENCIES.len() + 1],
@@ -132,7 +132,7 @@ impl Latencies {
         Self { buckets, sum_nanos: Counter::new(), n: Counter::new() }
     }
 
-    /// One that took so long.
+    /// Records one latency in the histogram.
     pub fn observe(&self, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let place = LATENCIES.partition_point(|bound| bound * 1000 < nanos);
@@ -144,69 +144,69 @@ impl Latencies {
     }
 }
 
-/// Pin requests sent to the daemon.
+/// Pin requests sent to the IPFS daemon.
 pub static PIN_ADD: Counter = Counter::new();
-/// Of those, failed.
+/// Pin requests to the IPFS daemon that failed.
 pub static PIN_ADD_ERRORS: Counter = Counter::new();
-/// Recursive and direct pins the daemon is believed to hold.
+/// Estimated number of recursive and direct pins on the IPFS daemon.
 pub static IPFS_PINS: Gauge = Gauge::new();
-/// `block/put` requests to the daemon.
+/// `block/put` requests sent to the IPFS daemon.
 pub static BLOCKS_PUT: Counter = Counter::new();
-/// Of those, failed.
+/// `block/put` requests that failed.
 pub static BLOCKS_PUT_ERRORS: Counter = Counter::new();
-/// Blocks sent in them.
+/// Blocks sent to the IPFS daemon in `block/put` requests.
 pub static BLOCKS_ADDED: Counter = Counter::new();
-/// Their bytes.
+/// Total size in bytes of the blocks sent to the IPFS daemon.
 pub static BLOCKS_ADDED_SIZE: Counter = Counter::new();
-/// Last weight of the disk informer.
+/// The weight that the disk informer reported last.
 pub static INFORMER_DISK: Gauge = Gauge::new();
 
-/// Destinations of an add that failed while another succeeded: the add is a success, that peer lacks blocks.
+/// Destination peers that failed to receive the blocks of an add that succeeded on another peer.
 pub static ADD_FAILED_DESTINATIONS: Counter = Counter::new();
-/// Messages of topics that were taken in.
+/// Pubsub messages that were accepted.
 pub static GOSSIP_RECEIVED: Counter = Counter::new();
-/// Messages whose signer does not count here.
+/// Pubsub messages that were rejected because their signer is not trusted.
 pub static GOSSIP_REFUSED: Counter = Counter::new();
-/// Messages that were lost because their reader was too slow.
+/// Pubsub messages that were dropped because the local subscriber was too slow.
 pub static GOSSIP_LOST: Counter = Counter::new();
-/// Messages sent to topics.
+/// Pubsub messages that this peer published.
 pub static GOSSIP_PUBLISHED: Counter = Counter::new();
-/// Nodes of the DAG made here.
+/// CRDT DAG nodes that this peer created.
 pub static CRDT_NODES_MADE: Counter = Counter::new();
-/// Nodes of others that were merged.
+/// CRDT DAG nodes from other peers that this peer merged.
 pub static CRDT_NODES_MERGED: Counter = Counter::new();
-/// Pins that got new peers because they lacked copies.
+/// Pins that were allocated to new peers because they lacked replicas.
 pub static PINS_REPAIRED: Counter = Counter::new();
-/// Pins with fewer copies on working peers than their minimum.
+/// Pins with fewer replicas on healthy peers than their minimum replication factor.
 pub static PINS_UNDER_REPLICATED: Gauge = Gauge::new();
-/// Pins with fewer copies on working peers than their maximum.
+/// Pins with fewer replicas on healthy peers than their maximum replication factor.
 pub static PINS_TO_REFILL: Gauge = Gauge::new();
-/// Heads of the DAG.
+/// Number of heads of the CRDT DAG.
 pub static CRDT_HEADS: Gauge = Gauge::new();
-/// Height of the highest.
+/// Height of the highest head of the CRDT DAG.
 pub static CRDT_MAX_HEIGHT: Gauge = Gauge::new();
-/// Items of the pending batch.
+/// Number of operations in the uncommitted CRDT batch.
 pub static CRDT_BATCH_ITEMS: Gauge = Gauge::new();
-/// Nodes that are known and not merged yet.
+/// CRDT DAG nodes that are known but not yet merged.
 pub static CRDT_UNFINISHED: Gauge = Gauge::new();
-/// Of those, the ones that could not be had and wait for a repair.
+/// Unmerged CRDT DAG nodes that could not be fetched and wait for a repair.
 pub static CRDT_STALLED: Gauge = Gauge::new();
-/// Spans that found the queue full.
+/// Trace spans that were dropped because the queue was full or the export failed.
 pub static TRACE_SPANS_DROPPED: Counter = Counter::new();
-/// Spans that the collector took.
+/// Trace spans that the collector accepted.
 pub static TRACE_SPANS_SENT: Counter = Counter::new();
 
-/// Calls between peers, by method: as many as there will ever be.
+/// Metrics of incoming RPC calls, indexed by method. The array has spare slots for future methods.
 pub static RPC: [RpcCounts; 32] = [const { RpcCounts::new() }; 32];
 
-/// Calls of one method that were answered.
+/// Metrics of the completed calls of one RPC method.
 #[derive(Debug)]
 pub struct RpcCounts {
-    /// Bytes of arguments.
+    /// Sizes of the call arguments.
     pub received: Sizes,
-    /// Bytes of replies.
+    /// Sizes of the replies.
     pub sent: Sizes,
-    /// From the name of the method to the end of the answer.
+    /// Time from reading the method name to the end of the reply.
     pub latency: Latencies,
 }
 
@@ -216,10 +216,10 @@ impl RpcCounts {
     }
 }
 
-/// Methods that are counted apart; the last stands for all others.
+/// HTTP methods that have their own counter. The last entry covers all other methods.
 pub(super) const METHODS: [&str; 8] = ["GET", "POST", "PUT", "DELETE", "HEAD", "OPTIONS", "PATCH", "other"];
 
-/// Statuses that are counted apart; the last stands for all others.
+/// HTTP status codes that have their own counter. The last entry covers all other codes.
 pub(super) const STATUSES: [(u16, &str); 26] = [
     (200, "200"),
     (201, "201"),
@@ -249,7 +249,7 @@ pub(super) const STATUSES: [(u16, &str); 26] = [
     (0, "other"),
 ];
 
-/// Requests that our HTTP APIs answered.
+/// Metrics of the requests that the peer's HTTP APIs served.
 pub static HTTP_SERVER: HttpServer = HttpServer {
     by_method: [const { Counter::new() }; METHODS.len()],
     by_status: [const { Counter::new() }; STATUSES.len()],
@@ -258,7 +258,7 @@ pub static HTTP_SERVER: HttpServer = HttpServer {
     latency: Latencies::new(),
 };
 
-/// See [`HTTP_SERVER`].
+/// Metrics of incoming HTTP requests; see [`HTTP_SERVER`].
 #[derive(Debug)]
 pub struct HttpServer {
     pub(super) by_method: [Counter; METHODS.len()],
@@ -269,12 +269,12 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// A request has come.
+    /// Records the arrival of an HTTP request.
     pub fn begin(&self, method: &str) {
         self.by_method[place(METHODS.iter().position(|known| *known == method), METHODS.len())].inc();
     }
 
-    /// Its answer is out, or broke off.
+    /// Records that an HTTP response was completed or aborted.
     pub fn end(&self, status: u16, request_bytes: u64, response_bytes: u64, took: Duration) {
         self.by_status[place_of(status)].inc();
         self.request_bytes.observe(request_bytes);
@@ -283,10 +283,11 @@ impl HttpServer {
     }
 }
 
-/// Requests to the daemon, by status; all are POSTs but those that a redirect turned into GETs.
+/// Metrics of requests to the IPFS daemon, indexed by status code. All are reported as POST, although a redirect can
+/// turn a request into a GET.
 pub static HTTP_CLIENT: [HttpClient; STATUSES.len()] = [const { HttpClient::new() }; STATUSES.len()];
 
-/// See [`HTTP_CLIENT`].
+/// Metrics of outgoing HTTP requests with one status code; see [`HTTP_CLIENT`].
 #[derive(Debug)]
 pub struct HttpClient {
     pub(super) received: Sizes,
@@ -300,7 +301,8 @@ impl HttpClient {
     }
 }
 
-/// A request to the daemon is over. One without an answer counts as 500, as in the reference.
+/// Records a finished request to the IPFS daemon. Pass status 500 if there was no response, as the Go implementation
+/// does.
 pub fn daemon_request(status: u16, sent: u64, received: u64, took: Duration) {
     let counts = &HTTP_CLIENT[place_of(status)];
     counts.sent.observe(sent);
@@ -312,7 +314,7 @@ fn place_of(status: u16) -> usize {
     place(STATUSES.iter().position(|(known, _)| *known == status), STATUSES.len())
 }
 
-/// The place that was found, or the last.
+/// Returns the index that was found, or else the last index, which is the slot for "other".
 fn place(found: Option<usize>, n_places: usize) -> usize {
     found.unwrap_or(n_places - 1)
 }

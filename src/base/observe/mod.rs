@@ -1,9 +1,9 @@
-//! What a peer lets its operator see.
+//! Observability: logs, Prometheus metrics and OpenTelemetry traces.
 //!
-//! Code anywhere logs through `tracing` with the reference's facility as target
-//! (`info!(target: "pintracker", …)`); this room decides what is shown and prints it as go-log does, since people
-//! and machines filter on those names and columns. Rooms count in statics of [`metrics`], which cost an atomic addition,
-//! and begin spans with [`trace`], which cost nothing while tracing is off.
+//! All code logs through `tracing`, with the facility name of the Go implementation as the target (`info!(target:
+//! "pintracker", …)`). [`log`] filters the events and prints them as go-log does, because users and tools rely on those
+//! names and columns. Updating one of the [`metrics`] costs an atomic addition. Spans from [`trace`] are no-ops while
+//! tracing is disabled.
 
 pub mod http;
 pub mod log;
@@ -13,21 +13,21 @@ pub mod page;
 mod span;
 pub mod trace;
 
-/// Why logging cannot be set up.
+/// An error in setting up logging.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// cmd/ipfs-cluster-service/main.go:793
+    /// The log level option is malformed. Go: `cmd/ipfs-cluster-service/main.go:793`.
     #[error("log level not in expected format \"identifier:loglevel\" or \"loglevel\"")]
     LevelFormat,
-    /// The file of `GOLOG_FILE` cannot be opened.
+    /// The log file that `GOLOG_FILE` names cannot be opened.
     #[error("unable to open logging output: {path}: {source}")]
     File {
-        /// As configured.
+        /// The configured path of the log file.
         path: String,
-        /// Why.
+        /// The error from opening the file.
         source: std::io::Error,
     },
-    /// Logging is set up once in a process.
+    /// Logging can be set up only once per process.
     #[error("logging is already set up")]
     AlreadySet,
 }

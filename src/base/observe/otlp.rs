@@ -1,18 +1,18 @@
-//! Spans as OpenTelemetry collectors take them: the protobuf of OTLP, as far as spans need it.
+//! Encodes spans as an OTLP protobuf message for OpenTelemetry collectors.
 //!
 //! The OpenTelemetry crates are not used: they would add an SDK and generated protobuf code for this one message.
 
 use super::span::{Finished, Kind, Value};
 use crate::protobuf::put_varint;
 
-/// Whom spans are from.
+/// The service that the exported spans are attributed to.
 #[derive(Debug, Clone)]
 pub(super) struct Service {
     pub(super) name: String,
     pub(super) version: &'static str,
 }
 
-/// An `ExportTraceServiceRequest`.
+/// Encodes spans as an OTLP `ExportTraceServiceRequest`.
 pub(super) fn encode(service: &Service, spans: &[Finished]) -> Vec<u8> {
     let mut out = Vec::with_capacity(256 + spans.len() * 256);
     nested(&mut out, 1, |resource_spans| {

@@ -1,4 +1,4 @@
-//! The page that Prometheus reads: text format 0.0.4, and the families that every peer has.
+//! Renders metrics in the Prometheus text format 0.0.4, including the metric families that every peer has.
 
 use std::fmt::{self, Display, Write as _};
 use std::sync::atomic::Ordering;
@@ -8,18 +8,18 @@ use super::metrics::{
     STATUSES, Sizes,
 };
 
-/// What a family is.
+/// The Prometheus type of a metric family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// It only grows.
+    /// A monotonically increasing value.
     Counter,
-    /// It grows and shrinks.
+    /// A value that can increase and decrease.
     Gauge,
-    /// Counts by bound.
+    /// Observations counted in cumulative buckets.
     Histogram,
 }
 
-/// A page in text format 0.0.4.
+/// Builds a scrape response in the Prometheus text format 0.0.4.
 #[derive(Debug, Default)]
 pub struct Page {
     text: String,
@@ -27,7 +27,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// Begins a family; its samples follow.
+    /// Starts a metric family. The samples that are added next belong to this family.
     pub fn family(&mut self, name: &str, kind: Kind, help: &str) {
         let kind = match kind {
             Kind::Counter => "counter",
@@ -39,18 +39,18 @@ impl Page {
         self.put(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
     }
 
-    /// A sample of the family that was begun last.
+    /// Adds a sample to the current metric family.
     pub fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
         self.line("", labels, None, value);
     }
 
-    /// A family of one sample without labels.
+    /// Adds a metric family that has a single sample without labels.
     pub fn single(&mut self, name: &str, kind: Kind, help: &str, value: impl Display) {
         self.family(name, kind, help);
         self.sample(&[], value);
     }
 
-    /// A histogram of sizes, as part of the family that was begun last.
+    /// Adds a size histogram to the current metric family.
     pub fn sizes(&mut self, labels: &[(&str, &str)], sizes: &Sizes) {
         let mut n_below = 0;
         for (bound, bucket) in BYTES.iter().zip(&sizes.buckets) {
@@ -60,7 +60,7 @@ impl Page {
         self.end_of_histogram(labels, n_below, sizes.sum.get() as f64, sizes.n.get());
     }
 
-    /// A histogram of latencies in milliseconds, without the first `n_skipped` bounds.
+    /// Adds a latency histogram in milliseconds to the current family, omitting the first `n_skipped` buckets.
     pub fn latencies(&mut self, labels: &[(&str, &str)], latencies: &Latencies, n_skipped: usize) {
         let mut n_below = 0;
         let bounds = LATENCIES.iter().chain([&LAST_LATENCY]);
@@ -74,7 +74,7 @@ impl Page {
     }
 
     fn end_of_histogram(&mut self, labels: &[(&str, &str)], n_below: u64, sum: f64, n: u64) {
-        // one that is being counted just now may be in its bucket already
+        // A concurrent observation may already be in its bucket but not yet in the total count.
         let n = n.max(n_below);
         self.line("_bucket", labels, Some(&"+Inf"), n);
         self.line("_sum", labels, None, Short(sum));
@@ -100,16 +100,16 @@ impl Page {
     }
 
     fn put(&mut self, text: fmt::Arguments<'_>) {
-        // memory does not fail
+        // Writing to a `String` cannot fail.
         let _ = self.text.write_fmt(text);
     }
 
-    /// The whole page.
+    /// Returns the rendered metrics.
     pub fn into_text(self) -> String {
         self.text
     }
 
-    /// What the rooms count for every peer.
+    /// Adds the process-wide counters and gauges of [`metrics`].
     pub fn counted(&mut self) {
         use Kind::{Counter, Gauge};
         for (name, help, counter) in [
@@ -199,7 +199,8 @@ impl Page {
         }
     }
 
-    /// What is recorded while tracing is on; `methods` are the names of [`RPC`].
+    /// Adds the HTTP and RPC metrics, which are recorded only while tracing is enabled. `methods` names the entries of
+    /// [`RPC`].
     pub fn traced(&mut self, methods: &[String]) {
         self.http_client();
         self.http_server();
@@ -292,7 +293,7 @@ impl Page {
     }
 }
 
-/// A float without needless digits: a whole number as one.
+/// Formats a float in its shortest form, without a fraction if it is a whole number.
 struct Short(f64);
 
 impl Display for Short {
@@ -301,7 +302,7 @@ impl Display for Short {
     }
 }
 
-/// A label's value.
+/// Formats a label value with the escapes that Prometheus requires.
 struct Escaped<'a>(&'a str);
 
 impl Display for Escaped<'_> {

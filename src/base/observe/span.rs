@@ -2,19 +2,19 @@
 
 use std::borrow::Cow;
 
-/// What names a span to others.
+/// The W3C trace context, which identifies a span across processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Context {
-    /// All spans of one story have it.
+    /// The id that all spans of one trace share.
     pub trace_id: u128,
-    /// This one's.
+    /// The id of this span.
     pub span_id: u64,
     /// Whether the trace is sent to the collector.
     pub is_sampled: bool,
 }
 
 impl Context {
-    /// Reads a W3C `traceparent`.
+    /// Parses a W3C `traceparent` header.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('-');
         let (version, trace, span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
@@ -35,31 +35,31 @@ impl Context {
         (context.trace_id != 0 && context.span_id != 0).then_some(context)
     }
 
-    /// The W3C `traceparent`.
+    /// Formats the context as a W3C `traceparent` header.
     pub fn to_traceparent(self) -> String {
         format!("00-{:032x}-{:016x}-{:02x}", self.trace_id, self.span_id, u8::from(self.is_sampled))
     }
 }
 
-/// Which end of a request a span is.
+/// The side of a request that a span describes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// It got the request.
+    /// The span covers handling an incoming request.
     Server,
-    /// It sent the request.
+    /// The span covers an outgoing request.
     Client,
 }
 
-/// The attributes of a span.
+/// The value of a span attribute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
-    /// A text.
+    /// A string attribute.
     Text(String),
-    /// A number.
+    /// An integer attribute.
     Number(u64),
 }
 
-/// A span that is over.
+/// A completed span, ready for export.
 #[derive(Debug)]
 pub(super) struct Finished {
     pub(super) context: Context,

@@ -1,15 +1,15 @@
-//! Traces: which requests led to which, and how long each took, sent to a collector over OTLP.
+//! Distributed tracing: records spans and exports them to an OpenTelemetry collector over OTLP/HTTP.
 //!
 //! ```text
-//!   HTTP in ─┐                     ┌─ calls of other peers
-//!   RPC in ──┴─▶ a span, current ──┼─ requests to the daemon ─▶ traceparent
-//!                     │ dropped    └─ …
-//!                     ▼
-//!            bounded queue ──▶ one task: batches over HTTP; what does not fit is counted and gone
+//!   incoming HTTP ─┐                  ┌─ RPC calls to other peers
+//!   incoming RPC ──┴─▶ current span ──┴─ requests to the IPFS daemon, with `traceparent`
+//!                         │ on drop
+//!                         ▼
+//!                   bounded queue ──▶ exporter task, which sends batches
 //! ```
 //!
-//! While tracing is off nothing here does anything: [`span`] answers with a span that is none. A collector that is slow
-//! or away costs spans and never time.
+//! While tracing is disabled, [`span`] returns a no-op span. If the collector is slow or unreachable, the queue fills
+//! up and further spans are counted and dropped. Requests never wait for the collector.
 
 use std::borrow::Cow;
 use std::future::Future;
@@ -27,34 +27,34 @@ use super::span::Finished;
 pub use super::span::{Context, Kind, Value};
 use crate::task::Tasks;
 
-/// Finished spans that wait for the collector; filled while it is slow or away.
+/// Capacity of the queue of finished spans, which fills up while the collector is slow or unreachable.
 const MAX_WAITING: usize = 4096;
 
-/// Spans of one request to the collector.
+/// Maximum number of spans in one request to the collector.
 const MAX_BATCH: usize = 512;
 
-/// How long spans are gathered.
+/// How long the exporter waits for more spans before it sends a batch.
 const GATHER: Duration = Duration::from_secs(1);
 
-/// How long the collector may take.
+/// Timeout of one request to the collector.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The same at the end.
+/// Timeout of the final request to the collector during shutdown.
 const LAST_SEND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Pause before a busy collector is queried again, if it names none; doubled each time.
+/// Initial backoff if a busy collector sends no `Retry-After` header. The backoff doubles after each attempt.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a batch is offered to a busy collector; what comes meanwhile waits in the queue.
+/// How long one batch is retried against a busy collector. New spans wait in the queue meanwhile.
 const MAX_RETRY_TIME: Duration = Duration::from_secs(60);
 
-/// Pause between two complaints about the collector.
+/// Minimum interval between warnings about failed exports.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
 
-/// The port of OTLP over HTTP.
+/// The standard port of OTLP over HTTP.
 const OTLP_PORT: u16 = 4318;
 
-/// Where collectors take spans.
+/// The URL path at which collectors accept spans.
 const TRACES_PATH: &str = "/v1/traces";
 
 static TRACER: OnceLock<Tracer> = OnceLock::new();
@@ -65,28 +65,28 @@ tokio::task_local! {
 
 struct Tracer {
     queue: mpsc::Sender<Finished>,
-    /// Of 2^64.
+    /// Sampling threshold: a new trace is sampled if a random `u64` is below this value.
     sampled_below: u64,
 }
 
-/// Whether tracing is on; what is counted with them is counted only then.
+/// Whether tracing is enabled. HTTP and RPC metrics are recorded only if it is.
 pub fn is_on() -> bool {
     TRACER.get().is_some()
 }
 
-/// A piece of work, from its beginning until it is dropped.
+/// A timed unit of work in a trace. The span ends when it is dropped.
 #[derive(Debug, Default)]
-#[must_use = "it is over when it is dropped"]
+#[must_use = "the span ends when it is dropped"]
 pub struct Span(Option<Box<Open>>);
 
 #[derive(Debug)]
 struct Open {
     began: Instant,
-    /// What becomes of it; of a trace that is not sent, the names alone.
+    /// The record to export when the span ends. An unsampled span gets no name and no attributes.
     finished: Finished,
 }
 
-/// Begins a span: part of the story of `remote`, else of the current one, else of a new one.
+/// Starts a span. Its parent is `remote` if given, or else the current span. Without either, it starts a new trace.
 pub fn span(kind: Kind, name: impl Into<Cow<'static, str>>, remote: Option<Context>) -> Span {
     let Some(tracer) = TRACER.get() else { return Span(None) };
     let parent = remote.or_else(current);
@@ -118,18 +118,18 @@ fn nonzero() -> u64 {
     rand::random::<u64>().max(1)
 }
 
-/// The span that runs, if any.
+/// Returns the context of the span that the current task runs in, if any.
 pub fn current() -> Option<Context> {
     CURRENT.try_with(|context| *context).ok()
 }
 
 impl Span {
-    /// Its names; `None` while tracing is off.
+    /// Returns the span's trace context, or `None` if tracing is disabled.
     pub fn context(&self) -> Option<Context> {
         self.0.as_ref().map(|open| open.finished.context)
     }
 
-    /// Adds a word to it.
+    /// Adds an attribute to the span. `value` is called only if the span is sampled.
     pub fn set(&mut self, key: &'static str, value: impl FnOnce() -> Value) {
         if let Some(open) = &mut self.0
             && open.finished.context.is_sampled
@@ -138,7 +138,7 @@ impl Span {
         }
     }
 
-    /// It failed.
+    /// Marks the span as failed, with an error message.
     pub fn fail(&mut self, why: impl FnOnce() -> String) {
         if let Some(open) = &mut self.0
             && open.finished.context.is_sampled
@@ -147,7 +147,7 @@ impl Span {
         }
     }
 
-    /// Runs `work` as part of it.
+    /// Runs `work` with this span as the current span.
     pub async fn scope<T>(&self, work: impl Future<Output = T>) -> T {
         match self.context() {
             Some(context) => CURRENT.scope(context, work).await,
@@ -168,39 +168,40 @@ impl Drop for Span {
     }
 }
 
-/// What [`start`] needs.
+/// Arguments of [`start`].
 pub struct TraceArgs<'a> {
-    /// Where a Jaeger agent was; its host is where the collector is, unless the environment knows better.
+    /// The configured Jaeger agent address. The collector is expected on the same host, unless an `OTEL_*` environment
+    /// variable names another endpoint.
     pub jaeger_agent_endpoint: &'a Multiaddr,
-    /// Share of traces that are sent.
+    /// The fraction of traces that are exported.
     pub sampling_prob: f64,
-    /// The service that sends them.
+    /// The service name that is attached to the spans.
     pub service: String,
-    /// Reads an environment variable, for the `OTEL_*` ones.
+    /// Looks up the `OTEL_*` environment variables.
     pub env: &'a dyn Fn(&str) -> Option<String>,
-    /// Runs the sender.
+    /// The owner of the exporter task.
     pub tasks: &'a Tasks,
 }
 
-/// Why spans cannot be sent.
+/// An error in setting up tracing.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Nothing that OTLP over HTTP can be sent to.
+    /// The configured address is not a usable OTLP/HTTP endpoint.
     #[error("{key}: {value} is no address of an OTLP collector: {cause}")]
     Endpoint {
-        /// The key or variable.
+        /// The configuration key or environment variable that holds the address.
         key: &'static str,
-        /// Its value.
+        /// The rejected address.
         value: String,
-        /// Why not.
+        /// Why the address was rejected.
         cause: String,
     },
-    /// Tracing is set up once in a process.
+    /// Tracing can be set up only once per process.
     #[error("tracing is already set up")]
     AlreadySet,
 }
 
-/// Begins to trace, until the process ends; the sender stops with `tasks`, and sends what it has before.
+/// Enables tracing for the rest of the process. The exporter flushes its queue and exits when `tasks` stops.
 pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
     let (key, url) = collector(args)?;
     let parsed: reqwest::Url = url.parse().map_err(|cause: <reqwest::Url as std::str::FromStr>::Err| {
@@ -226,7 +227,7 @@ pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Where spans go, and which key or variable sets that.
+/// Returns the configuration key or environment variable that sets the collector's URL, and that URL.
 fn collector(args: &TraceArgs<'_>) -> Result<(&'static str, String), Error> {
     let set = |name: &str| (args.env)(name).filter(|value| !value.is_empty());
     if let Some(url) = set("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") {
@@ -245,7 +246,7 @@ fn collector(args: &TraceArgs<'_>) -> Result<(&'static str, String), Error> {
         cause: "neither /ip4, /ip6 or /dns with /udp nor with /tcp".into(),
     };
     let (host, rest) = match &parts[..] {
-        // an agent on all interfaces is one on this machine
+        // A wildcard address means that the agent runs on this machine.
         ["ip4", "0.0.0.0", rest @ ..] => ("127.0.0.1".to_owned(), rest),
         ["ip6", "::", rest @ ..] => ("[::1]".to_owned(), rest),
         ["ip6", host, rest @ ..] => (format!("[{host}]"), rest),
@@ -253,14 +254,14 @@ fn collector(args: &TraceArgs<'_>) -> Result<(&'static str, String), Error> {
         _ => return Err(refused()),
     };
     match rest {
-        // the agent's own protocol is no more: Jaeger takes OTLP beside it
+        // The UDP protocol of the Jaeger agent is obsolete. Jaeger accepts OTLP on the same host.
         ["udp", _] => Ok((key, format!("http://{host}:{OTLP_PORT}{TRACES_PATH}"))),
         ["tcp", port] => Ok((key, format!("http://{host}:{port}{TRACES_PATH}"))),
         _ => Err(refused()),
     }
 }
 
-/// `k=v,k2=v2` of the variable for traces, or else of the one for all signals.
+/// Parses extra HTTP headers (`k=v,k2=v2`) from the OTLP environment variable for traces, or else from the general one.
 fn headers(env: &dyn Fn(&str) -> Option<String>) -> http::HeaderMap {
     let names = ["OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"];
     let found = names.into_iter().find_map(|name| Some((name, env(name).filter(|text| !text.is_empty())?)));
@@ -297,7 +298,7 @@ impl Sender {
                 () = stop.cancelled() => break,
                 n = waiting.recv_many(&mut batch, MAX_BATCH) => if n == 0 { break },
             }
-            // more of the same story come now
+            // Wait briefly for more spans, because the spans of one trace tend to finish together.
             let _ = tokio::time::timeout(GATHER, async {
                 while batch.len() < MAX_BATCH && !stop.is_cancelled() {
                     tokio::select! {
@@ -323,8 +324,8 @@ impl Sender {
         }
     }
 
-    /// Sends a batch and empties it, whatever becomes of it: where the answer is missing, the collector may have taken
-    /// it. One that answers that it has not, and to come again, gets them again until the stop.
+    /// Sends a batch of spans and clears it, even on failure. A request without a response is not retried, because the
+    /// collector may have accepted it. If the collector reports that it is busy, the request is retried with backoff.
     async fn send(&mut self, batch: &mut Vec<Finished>, limit: Duration, stop: &CancellationToken) {
         let n_spans = batch.len() as u64;
         let body = bytes::Bytes::from(otlp::encode(&self.service, batch));
@@ -366,8 +367,8 @@ impl Sender {
     }
 }
 
-/// `None`: the answer is final. Else when the collector wants the spans again, if it has a time, in seconds or as a
-/// date.
+/// Returns `None` if the HTTP status is not retryable. Otherwise returns the delay from the `Retry-After` header
+/// (seconds or a date), if there is one.
 fn retry_after(status: u16, headers: &http::HeaderMap, now: SystemTime) -> Option<Option<Duration>> {
     if !matches!(status, 429 | 502 | 503 | 504) {
         return None;

@@ -16,15 +16,15 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 
 thread_local! {
-    /// Decides the order, while a simulation runs on this thread.
+    /// Shuffles the wake-ups while a simulation runs on this thread.
     static ORDER: RefCell<Option<StdRng>> = const { RefCell::new(None) };
     /// Whether an ordered task is being polled.
     static IS_POLLING: Cell<bool> = const { Cell::new(false) };
-    /// The tasks that this poll has woken.
+    /// The tasks that the current poll has woken.
     static WOKEN: RefCell<Vec<Arc<HeldWaker>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Wake-ups on this thread follow the seed until this is dropped.
+/// While this guard exists, the seed determines the order of task wake-ups on this thread.
 pub struct SeededWakeOrder(());
 
 impl SeededWakeOrder {
@@ -45,11 +45,12 @@ pub(super) fn apply(future: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
     if ORDER.with_borrow(Option::is_none) { future } else { Box::pin(Ordered::new(future)) }
 }
 
-/// A task whose wake-ups are ordered. Without a [`SeededWakeOrder`] it is the plain future.
+/// A task whose wake-ups are ordered. Without a [`SeededWakeOrder`], the wrapper has no effect.
 pub struct Ordered<F> {
     future: Pin<Box<F>>,
     number: u64,
-    /// Made at the first ordered poll. The waker of a Tokio task never changes.
+    /// The wrapping waker, created at the first ordered poll. Caching it is safe because a Tokio task's waker never
+    /// changes.
     waker: Option<Waker>,
 }
 
@@ -76,7 +77,7 @@ impl<F: Future> Future for Ordered<F> {
     }
 }
 
-/// Passes on the wake-ups of a poll, even if it panics.
+/// A guard that delivers the deferred wake-ups at the end of a poll, even if the poll panics.
 struct Release;
 
 impl Drop for Release {

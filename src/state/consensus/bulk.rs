@@ -1,18 +1,20 @@
-//! A pinset that arrives as a whole, as a new member gets it. Beyond its first pins nothing is done for each but to store it:
-//! the index is built afterwards, and the tracker finds the new pins among its pending rows on disk.
+//! Bulk loading of a pinset, as when a new member receives a snapshot.
+//!
+//! After the first pins, new pins are only stored. The index is rebuilt afterwards, and the tracker finds the new pins
+//! in its outbox on disk instead of receiving an event for each.
 
 use store::{Error, KvWrite, Table};
 
 use super::PinsetEvent;
 use crate::index::{Indexer, Suspension};
 
-/// Changes that are handled like any others.
+/// Number of changes at the start of a bulk load that are indexed and announced individually.
 const N_ONE_BY_ONE: u64 = 10_000;
 
-/// The index is built anew once one pin in so many has changed.
+/// The index is dropped and rebuilt once the changes exceed the size of the pinset divided by this number.
 const REINDEX_PART: u64 = 4;
 
-/// One such arrival.
+/// The state of one bulk load.
 pub struct Bulk {
     indexer: Indexer,
     suspension: Option<Suspension>,
@@ -25,12 +27,12 @@ impl Bulk {
         Self { indexer, suspension: None, n_changed: 0, has_left_out: false }
     }
 
-    /// Pins that were written or removed so far.
+    /// Returns the number of pins written or removed so far.
     pub fn n_changed(&self) -> u64 {
         self.n_changed
     }
 
-    /// To be called at the beginning of each of its transactions.
+    /// Suspends the index if enough pins have changed. Call this at the start of each transaction of the bulk load.
     pub fn prepare(&mut self, t: &mut dyn KvWrite) -> Result<(), Error> {
         if self.suspension.is_none()
             && self.n_changed > N_ONE_BY_ONE.max(t.len(Table::Values)? / REINDEX_PART)
@@ -40,8 +42,8 @@ impl Bulk {
         Ok(())
     }
 
-    /// Counts a change; returns whether it gets an event of its own. That of a pin that was there before always does, since it
-    /// may have to abort a request to the daemon.
+    /// Counts a changed pin, and returns whether the change needs its own event. A change to an existing pin always
+    /// does, because the tracker may have to cancel a request to the IPFS daemon.
     pub fn count(&mut self, is_new_pin: bool) -> bool {
         self.n_changed += 1;
         let is_left_out = is_new_pin && self.n_changed > N_ONE_BY_ONE;
@@ -49,12 +51,12 @@ impl Bulk {
         !is_left_out
     }
 
-    /// The event after each transaction, in place of those that were left out.
+    /// Returns the summary event to send after each transaction, if individual events were skipped.
     pub fn progress(&self) -> Option<PinsetEvent> {
         self.has_left_out.then_some(PinsetEvent::ManyPinned { is_over: false })
     }
 
-    /// Has the index built; returns the last event. To be called however the arrival ends.
+    /// Triggers the index rebuild and returns the final summary event. Call this even if the bulk load failed.
     pub fn end(&mut self) -> Option<PinsetEvent> {
         self.suspension = None;
         self.has_left_out.then_some(PinsetEvent::ManyPinned { is_over: true })

@@ -1,4 +1,4 @@
-//! What every import does to pins before they are written.
+//! Import steps that both consensus implementations share: applying overrides to the pins and sorting them.
 
 use std::path::Path;
 
@@ -8,17 +8,17 @@ use wire::{key, pin_pb};
 use super::Error;
 use crate::{Sorted, Sorter};
 
-/// Bytes of keys and values written in one transaction of an import: LMDB keeps what a transaction writes in memory.
+/// Maximum bytes of keys and values per import transaction. LMDB keeps uncommitted writes in memory.
 pub const MAX_WRITE_BYTES: usize = 8 << 20;
 
-/// What an import changes of each pin; zeros and empty lists change nothing.
+/// Settings that an import overrides in every pin. Zero and empty values override nothing.
 #[derive(Debug, Clone, Default)]
 pub struct Overrides {
-    /// Fewest copies, if above zero.
+    /// The minimum replication factor, applied if positive.
     pub replication_factor_min: i64,
-    /// Most copies, if above zero.
+    /// The maximum replication factor, applied if positive.
     pub replication_factor_max: i64,
-    /// Allocations, if any.
+    /// The peers to allocate every pin to, applied if not empty.
     pub allocations: Vec<PeerId>,
 }
 
@@ -36,8 +36,8 @@ impl Overrides {
     }
 }
 
-/// The rows of pins in the order of their keys, and how many pins were read. What does not fit into memory goes into
-/// `scratch`.
+/// Encodes the pins and sorts them by key, spilling to the directory `scratch` if necessary. Also returns the number of
+/// pins read.
 pub fn sorted<E: std::fmt::Display>(
     pins: impl IntoIterator<Item = Result<Pin, E>>,
     overrides: &Overrides,

@@ -1,4 +1,4 @@
-//! The agreed pinset.
+//! The [`Consensus`] trait, which the CRDT and Raft modes implement, and the events that report pinset changes.
 
 pub mod bulk;
 pub mod import;
@@ -11,34 +11,35 @@ pub use self::import::Overrides;
 pub use self::operation::operation;
 use crate::{Pinset, Stored};
 
-/// A change of the pinset, sent to this peer's tracker in the order it was applied.
+/// A change to the pinset. The local tracker receives the events in the order in which the changes were applied.
 #[derive(Debug, Clone)]
 pub enum PinsetEvent {
     /// A pin was written or replaced.
     Pinned(Box<Pin>),
-    /// A pin that was there before is for other peers now; follows [`PinsetEvent::Pinned`]. No one is everyone.
+    /// The allocations of an existing pin changed. Follows [`PinsetEvent::Pinned`]. An empty list means all peers.
     Reallocated {
-        /// The content.
+        /// The CID of the pin.
         cid: Cid,
-        /// The peers it was for.
+        /// The previous allocations, sorted.
         before: Vec<PeerId>,
-        /// The peers it is for.
+        /// The new allocations, sorted.
         now: Vec<PeerId>,
     },
-    /// New pins were written without an event for each; their rows in [`store::pending`] name them.
+    /// A bulk load wrote new pins without individual events. The tracker's outbox ([`store::pending`]) lists them.
     ManyPinned {
-        /// Whether these were the last ones.
+        /// Whether the bulk load has finished.
         is_over: bool,
     },
-    /// A CID left the pinset (or one of its adds did: look at the pinset).
+    /// A CID was removed from the pinset. In CRDT mode a concurrent add may survive, so receivers must check the
+    /// pinset.
     Unpinned(Cid),
-    /// A pin was replaced on one peer while it was removed or written on another: [`Consensus::settle`] lets the latter
-    /// count.
+    /// One peer replaced a pin while another peer concurrently removed or rewrote it. The receiver calls
+    /// [`Consensus::settle`], which makes the removal or rewrite win.
     Unsettled(Cid),
 }
 
 impl PinsetEvent {
-    /// The event of a pin that was written in place of another.
+    /// Returns a [`PinsetEvent::Reallocated`] if two versions of a pin have different allocations.
     pub fn of_peers(before: &Pin, now: &Pin) -> Option<Self> {
         let peers = |pin: &Pin| {
             let mut peers = pin.allocations.clone().unwrap_or_default();
@@ -50,43 +51,44 @@ impl PinsetEvent {
     }
 }
 
-/// A pin that is written in place of the one that was read, if that one still stands.
+/// A compare-and-swap of a pin: the new pin is written only if the stored pin has not changed since it was read.
 #[derive(Debug, Clone)]
 pub struct Replacement {
-    /// What was read.
+    /// The expected pin, as it was read from the pinset.
     pub read: Stored,
-    /// What is to stand there instead; of the same CID.
+    /// The new pin, which must have the same CID.
     pub pin: Pin,
 }
 
-/// Why the consensus could not do it.
+/// An error from a consensus operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The message is the reference's, and reaches clients.
+    /// An error message that reaches API clients, worded as in the Go implementation if it has the same error.
     #[error("{0}")]
     Message(String),
-    /// The store failed.
+    /// The local database failed.
     #[error("{0}")]
     Store(#[from] store::Error),
 }
 
-/// How peers agree on the pinset.
+/// A protocol by which the peers replicate the pinset.
 #[async_trait]
 pub trait Consensus: Send + Sync + 'static {
-    /// Writes a pin. Returns when it is durable and listed (with batching: durable).
+    /// Writes a pin. Returns once the write is durable and, unless batching is enabled, visible in the local pinset.
     async fn log_pin(&self, pin: Pin) -> Result<(), Error>;
-    /// Removes a pin. Returns as [`Consensus::log_pin`] does.
+    /// Removes a pin, with the same guarantees as [`Consensus::log_pin`].
     async fn log_unpin(&self, pin: Pin) -> Result<(), Error>;
-    /// Replaces pins that still are as they were read, and returns for each whether it was. Others may remove or replace the
-    /// pin at the same time: what they do counts. The pins are of different CIDs.
+    /// Replaces each pin that is unchanged since it was read, and returns which replacements were applied. A concurrent
+    /// write or removal by another peer wins over a replacement. The pins must have distinct CIDs.
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error>;
-    /// Writes a user's edit if the pin still is as it was read, and returns whether it was. An edit wins over a
-    /// concurrent [`Consensus::replace`]. It loses to a concurrent unpin, unless it changes when the pin expires.
+    /// Writes a user's edit if the pin is unchanged since it was read, and returns whether the edit was applied. An
+    /// edit wins over a concurrent [`Consensus::replace`]. It loses to a concurrent unpin, unless it changes the pin's
+    /// expiry.
     async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
         Ok(self.replace(vec![replacement]).await? == [true])
     }
-    /// A number that grows with each write of a pin and is comparable between members; 0 if the pin is absent. `None` if
-    /// conditional writes are linearizable, so that edits need no coordinator.
+    /// Returns a pin's version, which grows with each write and is comparable between members; 0 if the pin is absent.
+    /// Returns `None` if conditional writes are linearizable, so that edits need no coordinator.
     fn version_of(&self, cid: &Cid) -> Option<u64> {
         let _ = cid;
         None
@@ -95,54 +97,54 @@ pub trait Consensus: Send + Sync + 'static {
     async fn is_caught_up(&self) -> bool {
         self.read_barrier().await.is_ok()
     }
-    /// Makes right what a replacement has brought back or undone; see [`PinsetEvent::Unsettled`].
+    /// Resolves a conflict between a pin replacement and a concurrent write; see [`PinsetEvent::Unsettled`].
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {
         let _ = cid;
         Ok(())
     }
-    /// Whether this peer is the one that repairs pins; `None` where every peer may.
+    /// Whether this peer is the designated one to reallocate pins, or `None` if every peer may do so.
     fn may_replace(&self) -> Option<bool> {
         None
     }
-    /// The pinset as it stands; a cheap handle that always reads the present.
+    /// Returns a cheap handle that always reads the current local pinset.
     fn pinset(&self) -> Pinset;
-    /// The members, this peer included, sorted by the bytes of their ids.
+    /// Returns the members, including this peer, sorted by the bytes of their ids.
     async fn peers(&self) -> Result<Vec<PeerId>, Error>;
-    /// What it is called in the configuration.
+    /// Returns the name of this consensus mode in the configuration.
     fn kind(&self) -> &'static str;
-    /// Whether the writes of a peer count here.
+    /// Whether this peer accepts pinset changes from `peer`.
     fn is_trusted(&self, peer: &PeerId) -> bool;
-    /// The CIDs on which another member's pinset differs from the one here; `None` where that is not known, or they are
-    /// very many. Members of one log differ by a moment.
+    /// Returns the CIDs on which another member's pinset differs from the local one, or `None` if they are unknown or
+    /// too many. The default is an empty list, because replicas of one log differ only transiently.
     async fn differing(&self, peer: PeerId) -> Result<Option<Vec<Cid>>, Error> {
         let _ = peer;
         Ok(Some(Vec::new()))
     }
-    /// Adds a member.
+    /// Adds a member to the cluster.
     async fn add_peer(&self, peer: PeerId) -> Result<(), Error>;
-    /// Removes a member.
+    /// Removes a member from the cluster.
     async fn rm_peer(&self, peer: PeerId) -> Result<(), Error>;
-    /// Whether members can be removed at all.
+    /// Whether this consensus mode supports removing members.
     fn can_remove(&self) -> bool {
         false
     }
-    /// Waits until this peer is a member and holds the pinset; false where it got no further for too long.
+    /// Waits until this peer is a member and has the pinset. Returns false if it made no progress for too long.
     async fn ready(&self) -> bool {
         true
     }
-    /// Why [`Consensus::ready`] returned false and what to do, if the other peers show a reason.
+    /// Explains why [`Consensus::ready`] returned false and what to do, if the other peers' responses show a reason.
     async fn why_not_ready(&self) -> Option<String> {
         None
     }
-    /// Waits until readers here see what was acknowledged anywhere before, as far as that can be had.
+    /// A best-effort read barrier: waits until local reads see all writes that any peer has acknowledged so far.
     async fn refresh(&self) {}
-    /// As [`Consensus::refresh`], but fails if a quorum is needed and does not respond. A write calls this before it
+    /// Like [`Consensus::refresh`], but fails if a quorum is needed and does not respond. A write calls this before it
     /// decides anything from the local pinset.
     async fn read_barrier(&self) -> Result<(), Error> {
         self.refresh().await;
         Ok(())
     }
-    /// As [`Consensus::read_barrier`], for one pin. It also applies a write of that pin which waits in a batch.
+    /// Like [`Consensus::read_barrier`], for one pin. Also applies any write of that pin that is waiting in a batch.
     async fn refresh_pin(&self, cid: &Cid) -> Result<(), Error> {
         let _ = cid;
         self.read_barrier().await
@@ -150,15 +152,17 @@ pub trait Consensus: Send + Sync + 'static {
     /// Waits until each earlier pin or unpin through this peer, even a failed one, is visible here or can no longer take
     /// effect. If a write is in doubt, that lasts until there is a quorum again.
     async fn wait_for_pending_writes(&self) {}
-    /// How the replicated log stands, where there is one. With `ask_leader` the lag of the members is known everywhere.
+    /// Returns the health of the Raft log, or `None` in other modes. With `ask_leader`, a follower also reports how far
+    /// each member lags.
     async fn health(&self, ask_leader: bool) -> Option<RaftHealth> {
         let _ = ask_leader;
         None
     }
-    /// Brings every acknowledged write into the pinset before a backup reads it. The error says why that is not certain.
+    /// Applies every acknowledged write to the local pinset before a backup reads it. An error explains why the backup
+    /// may be incomplete.
     async fn prepare_backup(&self) -> Result<(), Error> {
         Err(Error::Message("its consensus offers no confirmation".into()))
     }
-    /// Flushes what waits and stops; everything acknowledged is on disk afterwards.
+    /// Flushes buffered writes and stops. All acknowledged writes are on disk afterwards.
     async fn stop(&self) -> Result<(), Error>;
 }

@@ -1,8 +1,9 @@
-//! The deadline that all steps of one request share, and the errors that say what became of a write.
+//! The deadline that all steps of one request share, and errors that state whether a failed write may have taken
+//! effect.
 //!
-//! A request can need a quorum several times: for a read barrier, then for one or many writes. Its time limit counts from
-//! its arrival, and starts again whenever a quorum responds. So it fails in time without a quorum, and a long request does
-//! not fail while there is one.
+//! A request can need a quorum several times: for a read barrier, then for one or many writes. Its timeout counts from
+//! its arrival, and restarts whenever a quorum responds. A request therefore fails promptly without a quorum, and a
+//! long request does not fail while there is a quorum.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::Error;
 const IN_DOUBT: &str = "the write may still take effect";
 const NOT_VISIBLE: &str = "the write was committed, but is not visible on this peer yet";
 
-/// A step gets at least the time limit divided by this, even if the IPFS daemon has used up the request's time.
+/// Each step gets at least the timeout divided by this number, even if the IPFS daemon has used up the request's time.
 const MIN_STEP_DIVISOR: u32 = 3;
 
 #[derive(Clone, Copy)]
@@ -29,19 +30,19 @@ tokio::task_local! {
     static OPERATION: Cell<Operation>;
 }
 
-/// Runs a request that has just arrived. Outside of this, each call of the consensus is a request of its own.
+/// Runs a newly arrived request with a shared deadline. Outside such a scope, each consensus call has its own timeout.
 pub fn operation<F: Future>(request: F) -> impl Future<Output = F::Output> {
     OPERATION.scope(Cell::new(Operation { waiting_since: Instant::now(), has_written: false }), request)
 }
 
-/// When the step that begins now gives up.
+/// Returns the deadline for a consensus step of the current request that starts now.
 pub fn deadline(limit: Duration) -> Instant {
     let now = Instant::now();
     let since = OPERATION.try_with(|operation| operation.get().waiting_since).unwrap_or(now);
     (since + limit).max(now + limit / MIN_STEP_DIVISOR)
 }
 
-/// Notes that a quorum has responded to a read or a write of the current request.
+/// Records that a quorum has responded to a read or a write of the current request, which restarts its timeout.
 pub fn note_quorum(is_write: bool) {
     let _ = OPERATION.try_with(|operation| {
         let has_written = is_write || operation.get().has_written;
@@ -50,18 +51,18 @@ pub fn note_quorum(is_write: bool) {
 }
 
 impl Error {
-    /// A step failed before any leader got its write.
+    /// Creates the error for a write that failed before it reached any leader.
     pub fn not_applied(cause: &str) -> Self {
         let has_written = OPERATION.try_with(|operation| operation.get().has_written).unwrap_or(false);
         Self::Message(format!("{cause}; {}", if has_written { PARTLY_APPLIED } else { NOT_APPLIED }))
     }
 
-    /// A leader may have the write in its log.
+    /// Creates the error for a write with an unknown outcome: a leader may have it in its log.
     pub fn in_doubt(cause: &str) -> Self {
         Self::Message(format!("{cause}; {IN_DOUBT}"))
     }
 
-    /// The write is committed, and this peer could not apply it in time.
+    /// Creates the error for a write that was committed, but that this peer did not apply in time.
     pub fn not_visible(cause: &str) -> Self {
         Self::Message(format!("{cause}; {NOT_VISIBLE}"))
     }

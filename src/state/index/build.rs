@@ -1,11 +1,12 @@
-//! Building the index of a pinset that has none, while the peer works.
+//! Builds the index online, while the peer continues to serve reads and writes.
 //!
-//! One snapshot is read; its rows are sorted outside the database and written in order, so that each page is written once.
-//! What changes meanwhile is logged with the pin as the snapshot has it, and brought in line at the end.
+//! The build reads one snapshot of the pinset, sorts the index rows externally and inserts them in key order, so that
+//! each database page is written once. When a pin changes during the build, its value in the snapshot is saved in a
+//! change log. A final catch-up phase applies the differences.
 //!
-//! A build that is interrupted leaves rows that no query reads, the last of them in [`WRITTEN`], and changes go on to be logged.
-//! So the next one sees the same snapshot: the pinset with the logged pins in the place of the present ones. It sorts that
-//! again and goes on behind the last row.
+//! An interrupted build leaves a partial index, which queries ignore, and [`WRITTEN`] holds its last row. Changes are
+//! still logged, so the next build can reconstruct the same snapshot from the pinset and the change log. It sorts again
+//! and resumes after that row.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::ControlFlow;
@@ -20,44 +21,45 @@ use tracing::info;
 use super::super::{Error, Sorted, Sorter};
 use super::{LOGGED, PHASE, Phase, apply, clear, decode_logged, phase, put_count, rows, set_phase};
 
-/// The row of [`Table::IndexState`] that records which row was written last; [`ALL`] after the last one.
+/// Key in [`Table::IndexState`] of the last index row that the build has written, or of [`ALL`] once all are written.
 const WRITTEN: &[u8] = b"written";
 
-/// Behind every row.
+/// A sentinel that sorts after every index row.
 const ALL: &[u8] = &[u8::MAX];
 
-/// Rows of the index written in one transaction: some 30 ms.
+/// Number of index rows that the build writes per transaction, which takes about 30 ms.
 const ROWS_PER_WRITE: usize = 20_000;
 
-/// Logged keys brought in line in one transaction.
+/// Number of change log entries that the catch-up phase applies per transaction.
 const KEYS_PER_WRITE: usize = 1000;
 
-/// Pins between two looks at the clock.
+/// Number of pins that the build reads between checks for cancellation and progress logging.
 const PINS_PER_LOOK: u64 = 8192;
 
-/// Pause between lines of the log.
+/// Interval between progress messages of the index build.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// Takes a stored pin out of a row of [`Table::Values`].
+/// Extracts the encoded pin from a value of [`Table::Values`], whose layout depends on the consensus mode.
 pub type ValueOf = for<'a> fn(&'a [u8]) -> Result<&'a [u8], store::Error>;
 
-/// What a build works on.
+/// The inputs of an index build.
 pub struct Build {
-    /// The database; readers must not wait for writers.
+    /// The database. It must allow a read transaction to start while a write transaction is open.
     pub kv: Arc<dyn Kv>,
-    /// Where the pin is in a row.
+    /// Extracts the encoded pin from a stored value.
     pub value_of: ValueOf,
-    /// Where rows are sorted that do not fit into memory.
+    /// Directory for the temporary file of the external sort.
     pub scratch: PathBuf,
-    /// Ends it early.
+    /// Cancels the build.
     pub stop: CancellationToken,
 }
 
-/// Bytes behind a row that is sorted: by them pins that share it are distinguished.
+/// Length of the key hash that is appended to index rows for sorting. The sorter drops duplicates, so the hash keeps
+/// equal rows of different pins distinct.
 const HASH_BYTES: usize = 8;
 
 impl Build {
-    /// Builds the index, if it is not there. Returns whether it is there now: a build that was stopped is not. Blocks.
+    /// Builds the index unless it is ready. Returns false if the build was cancelled. Performs blocking I/O.
     pub fn run(&self) -> Result<bool, Error> {
         if kv::read(&*self.kv, phase)? == Phase::Ready {
             return Ok(true);
@@ -70,7 +72,7 @@ impl Build {
             if kv::write(&*self.kv, |t| begun.write_some(ROWS_PER_WRITE, t))? {
                 break;
             }
-            // others write too
+            // Pause so that other writers get the write lock.
             std::thread::sleep(worked.elapsed() / 2);
         }
         while !self.stop.is_cancelled() {
@@ -84,7 +86,7 @@ impl Build {
         Ok(false)
     }
 
-    /// Begins, or goes on where the last build was interrupted. `None` if stopped.
+    /// Starts a build or resumes an interrupted one. Returns `None` if cancelled.
     pub(super) fn begin(&self) -> Result<Option<Begun>, Error> {
         let written = kv::read(&*self.kv, |view| match phase(view)? {
             Phase::Building => Ok::<_, Error>(view.get(Table::IndexState, WRITTEN)?.map(<[u8]>::to_vec)),
@@ -113,14 +115,15 @@ impl Build {
         Ok(Some(Begun { n_pins, rows: Some(rows), pending }))
     }
 
-    /// The sorted rows of a snapshot, and of how many pins; from its moment on changes are logged. `None` if stopped.
+    /// Starts the change log, and returns the pin count and the sorted index rows of a snapshot taken at the same
+    /// moment. Returns `None` if cancelled.
     fn sort(&self) -> Result<Option<(u64, Sorted)>, Error> {
         let (begin, may_begin) = mpsc::channel();
         let (opened, is_open) = mpsc::channel();
         std::thread::scope(|scope| {
             let reader = std::thread::Builder::new().name("pinset index".to_owned());
             let reader = reader.spawn_scoped(scope, move || {
-                // the writer has failed before it could begin
+                // The channel closes if the write transaction failed before it could signal this thread.
                 let Ok(()) = may_begin.recv() else { return Ok(None) };
                 kv::read(&*self.kv, |view| {
                     let _ = opened.send(());
@@ -131,7 +134,8 @@ impl Build {
             let begun = kv::write(&*self.kv, |t| {
                 clear(t)?;
                 set_phase(t, Phase::Building)?;
-                // no other transaction can come between the snapshot and this one
+                // Hold the write lock until the snapshot is open, so that no change falls between the snapshot and the
+                // change log.
                 let gone = || store::Error::Database("the pinset could not be read".into());
                 begin.send(()).map_err(|_| gone())?;
                 is_open.recv().map_err(|_| gone())
@@ -143,7 +147,8 @@ impl Build {
         })
     }
 
-    /// The sorted rows of the pinset; where changes `are_undone`, as it was when they began to be logged.
+    /// Returns the pin count and the sorted index rows of the pinset. With `are_undone`, logged changes are reverted,
+    /// which yields the pinset as it was when the build first started.
     fn read(&self, view: &dyn KvRead, are_undone: bool) -> Result<Option<(u64, Sorted)>, Error> {
         let mut reading = Reading {
             build: self,
@@ -185,10 +190,10 @@ impl Build {
         }
     }
 
-    /// Brings logged keys in line; returns whether all are, and the index is ready.
+    /// Applies one batch of the change log to the index. Returns true if the log is drained and the index is now ready.
     pub(super) fn catch_up(&self, t: &mut dyn KvWrite) -> Result<bool, Error> {
         if t.get(Table::IndexState, PHASE)?.is_none() {
-            // the pinset has been removed meanwhile
+            // The index state was cleared during the build, for example because the pinset was removed.
             return Err(Error::Aborted("the index was removed while it was built".into()));
         }
         let mut logged = Vec::new();
@@ -214,7 +219,7 @@ impl Build {
     }
 }
 
-/// Pins of a snapshot on their way into the sorter.
+/// Feeds the index rows of a snapshot's pins into the sorter.
 struct Reading<'b> {
     build: &'b Build,
     sorter: Sorter,
@@ -227,7 +232,7 @@ struct Reading<'b> {
 }
 
 impl Reading<'_> {
-    /// Takes in a pin; breaks where that fails, or the build is stopped.
+    /// Adds the index rows of one pin to the sorter. Breaks on an error or on cancellation.
     fn add(&mut self, key: &[u8], pin: &[u8]) -> ControlFlow<()> {
         let hash = self.hasher.hash_one(key).to_be_bytes();
         for found in rows::of(key, pin) {
@@ -255,18 +260,18 @@ impl Reading<'_> {
     }
 }
 
-/// A build that has its snapshot.
+/// The phase of an index build that inserts the sorted rows into the database.
 pub(super) struct Begun {
-    /// Pins of the snapshot.
+    /// Number of pins in the snapshot.
     n_pins: u64,
-    /// What is left to write; `None` where that is nothing.
+    /// The remaining sorted rows; `None` if an earlier build already wrote all of them.
     rows: Option<Sorted>,
-    /// The last row that was read, and how many pins have it.
+    /// The last row read from the sorter, not yet written, and the number of pins that share it.
     pending: Option<(Vec<u8>, u32)>,
 }
 
 impl Begun {
-    /// Writes up to `n_rows` in a transaction; returns whether those were the last.
+    /// Writes up to `n_rows` index rows in one transaction. Returns true once all rows are written.
     pub(super) fn write_some(&mut self, n_rows: usize, t: &mut dyn KvWrite) -> Result<bool, Error> {
         let Some(rows) = &mut self.rows else { return Ok(true) };
         let mut written = None;

@@ -1,4 +1,4 @@
-//! Pages among few pins: a condition leaves less than [`FEW`] rows, whose pins are sorted in memory into any order.
+//! Query plans for selective conditions: if fewer than [`FEW`] index rows match, their pins are sorted in memory.
 
 use std::ops::ControlFlow;
 
@@ -9,18 +9,18 @@ use store::{KvRead, Table};
 use super::super::Error;
 use super::{Phase, phase, rows};
 
-/// Rows of a condition that are counted, and pins that are sorted in memory.
+/// A condition is selective if it matches fewer index rows than this. The planner stops counting at this number.
 pub(super) const FEW: usize = if cfg!(test) { 48 } else { 4096 };
 
-/// The page; `None` where the query has no such condition, or that leaves too many rows.
+/// A result page, or `None` if the plan does not apply to the query or matches too many rows.
 type Found = Result<Option<Page<Pin>>, Error>;
 
-/// By the rows with a prefix.
+/// Answers a query from the index rows that have `prefix`.
 pub(super) fn by_prefix(view: &dyn KvRead, query: &PinQuery, prefix: &[u8]) -> Found {
     among(view, query, prefix, None, |_| Some(true))
 }
 
-/// By the beginning of names or a span of time, unless the list is in their order anyway.
+/// Answers a query from a name prefix or a creation time range, unless the query is already sorted by that field.
 pub(super) fn by_range(view: &dyn KvRead, query: &PinQuery) -> Found {
     if query.matching.is_prefix()
         && has_name_beside_order(query)
@@ -38,10 +38,11 @@ pub(super) fn by_range(view: &dyn KvRead, query: &PinQuery) -> Found {
     })
 }
 
-/// By a part of names, for a list in another order. Reads up to all names, which is much quicker than reading their pins.
+/// Answers a query for a name substring that is not sorted by name. This may scan all names in the index, which is much
+/// faster than loading their pins.
 pub(crate) fn by_part_of_name(view: &dyn KvRead, query: &PinQuery) -> Found {
     let is_part = query.matching.is_partial() && !query.matching.is_prefix();
-    // the search for a text has cursors of its own
+    // Free-text search has its own cursor format, so this plan cannot continue one.
     if !is_part || !has_name_beside_order(query) || !query.text.is_empty() || phase(view)? != Phase::Ready {
         return Ok(None);
     }
@@ -54,7 +55,7 @@ fn has_name_beside_order(query: &PinQuery) -> bool {
     !query.name.is_empty() && query.order() != PinSort::Name
 }
 
-/// By the rows whose value `is_wanted`, up to the first for which that is `None`.
+/// Loads and sorts the pins of the index rows whose value `is_wanted` accepts. The scan stops when it returns `None`.
 fn among(
     view: &dyn KvRead,
     query: &PinQuery,

@@ -1,14 +1,15 @@
-//! Answers of the index: pages of pins in an order.
+//! Query planning and execution: returns one sorted page of pins.
 //!
-//! A query walks one range of rows, or the pinset itself, and reads the pins that the rows lead to. Which range:
+//! A query scans one range of the index, or the pinset itself, and loads the pins that the rows refer to. The plans
+//! are:
 //!
-//! 1. in the order of the CIDs, the rows of the rarest value that is asked for (a name, a pair of metadata, a peer, a type);
-//! 2. in another order, all pins of that value, or of a range of names or times, if they are [`few`];
-//! 3. otherwise the rows of the order.
+//! 1. Sorted by CID: scan the rows of the most selective equality condition (name, metadata pair, peer or pin type).
+//! 2. If a condition is selective and its rows are not in the requested order, sort its pins in memory ([`few`]).
+//! 3. Otherwise scan the index of the sort field, or the pinset, and filter.
 //!
-//! A text that may stand anywhere has a walk of its own ([`text`]).
+//! Free-text search has its own plan ([`text`]).
 //!
-//! A walk is bounded: what it has not found by then the next one goes on with, from a place as good as that of a pin.
+//! The work of one scan is bounded. A scan that reaches the bound returns a cursor from which the next scan continues.
 
 use std::ops::ControlFlow;
 
@@ -24,16 +25,16 @@ use super::few::{self, FEW};
 use super::rows::{self, Reference, pins_of};
 use super::{Phase, phase, text};
 
-/// Rows of the index, or of the pinset, that one walk passes: some 50 ms.
+/// Maximum number of index or pinset rows that one scan visits, which takes about 50 ms.
 pub(super) const MAX_ROWS: usize = 500_000;
 
-/// Pins that one walk reads and does not answer with: some 100 ms.
+/// Maximum number of non-matching pins that one scan loads, which takes about 100 ms.
 pub(super) const MAX_MISSES: usize = if cfg!(test) { 50 } else { 20_000 };
 
-/// What a walk gives; `None` where the query needs an index, and there is none.
+/// The result of one scan; `None` if the query needs the index and the index is not ready.
 pub(crate) type Found = Option<Page<Pin>>;
 
-/// A page of a query, or as much of it as one walk finds.
+/// Plans a query and runs one bounded scan. The page may be short and still have a cursor.
 pub(crate) fn find(view: &dyn KvRead, query: &PinQuery) -> Result<Found, Error> {
     let position = query.position().map_err(Error::Query)?;
     let order = query.order();
@@ -69,10 +70,10 @@ pub(crate) fn find(view: &dyn KvRead, query: &PinQuery) -> Result<Found, Error> 
     }
 }
 
-/// The rows of a value that is asked for.
+/// The index range of one equality condition of a query.
 struct Value {
     prefix: Vec<u8>,
-    /// Counted up to [`FEW`].
+    /// Number of rows in the range, counted only up to [`FEW`].
     n_rows: usize,
 }
 
@@ -99,7 +100,7 @@ fn rarest(view: &dyn KvRead, query: &PinQuery) -> Result<Option<Value>, Error> {
     Ok(rarest)
 }
 
-/// A page that is being filled by rows in its order.
+/// A bounded scan that fills a result page from rows that are already in the requested order.
 struct Walk<'q> {
     query: &'q PinQuery,
     order: PinSort,
@@ -117,7 +118,7 @@ impl<'q> Walk<'q> {
         Self { query, order, position, limit, page, n_rows: 0, n_misses: 0 }
     }
 
-    /// Whether a place lies behind that of the cursor.
+    /// Whether a sort position comes after the query's cursor, in the direction of the scan.
     fn is_behind(&self, place: &[u8]) -> bool {
         match (self.position, self.query.is_descending) {
             (None, _) => true,
@@ -126,7 +127,7 @@ impl<'q> Walk<'q> {
         }
     }
 
-    /// Takes a pin; breaks where the page is full, and more follows.
+    /// Adds a pin to the page if it matches the query. Breaks if the page is already full.
     fn take(&mut self, pin: Pin) -> ControlFlow<()> {
         let place = self.order.place(&pin).filter(|place| self.is_behind(place));
         if place.is_none() || !self.query.matches(&pin) {
@@ -142,19 +143,19 @@ impl<'q> Walk<'q> {
         ControlFlow::Continue(())
     }
 
-    /// Whether the walk has gone on for long enough; `place` is where the next one begins behind.
+    /// Counts a row and returns whether the scan has used up its budget. If so, sets the page's cursor to `place`.
     fn is_long(&mut self, place: impl FnOnce() -> Vec<u8>) -> bool {
         self.n_rows += 1;
         if self.n_rows < MAX_ROWS && self.n_misses < MAX_MISSES {
             return false;
         }
-        // the row of the cursor is read again, and may have so many pins that a walk would end where it began
+        // The cursor's own row is scanned again and may exhaust the budget alone. Stop only after passing the cursor.
         let place = Some(place()).filter(|place| self.is_behind(place));
         self.page.next = place.map(|place| self.query.cursor_at(&place));
         self.page.next.is_some()
     }
 
-    /// All pins in the order of their keys.
+    /// Scans the pinset in key order.
     fn through_pinset(mut self, view: &dyn KvRead) -> Result<Page<Pin>, Error> {
         let start = self.position.map(|position| [b"/", position.get(1..).unwrap_or_default()].concat());
         let is_descending = self.query.is_descending;
@@ -174,7 +175,7 @@ impl<'q> Walk<'q> {
         Ok(self.page)
     }
 
-    /// The pins of the rows with a prefix, which are in the order of the page.
+    /// Scans the index rows that have `prefix`, which must be in the requested order, and loads their pins.
     fn through(mut self, view: &dyn KvRead, prefix: &[u8]) -> Result<Page<Pin>, Error> {
         let is_descending = self.query.is_descending;
         let start = self.start(prefix);
@@ -198,12 +199,13 @@ impl<'q> Walk<'q> {
             if may_match {
                 match pins_of(view, &reference) {
                     Ok(mut pins) => {
-                        // those that share the beginning of their CIDs alone have rows of their own
+                        // Pins with the same CID prefix but another sort value have their own index rows, so skip them
+                        // here.
                         let order = self.order;
                         pins.retain(|pin| {
                             order == PinSort::Cid || order.value(pin).as_deref() == Some(value)
                         });
-                        // as many as share the row: put in the order of the page
+                        // Several pins can share one index row. Sort them into the order of the page.
                         pins.sort_by_cached_key(|pin| place(Vec::new(), &pin.cid));
                         if is_descending {
                             pins.reverse();
@@ -229,7 +231,7 @@ impl<'q> Walk<'q> {
         failure.map_or(Ok(self.page), Err)
     }
 
-    /// A key just before the first row, in the direction of the walk.
+    /// Returns the exclusive start key of the index scan, from the cursor or the time range.
     fn start(&self, prefix: &[u8]) -> Option<Vec<u8>> {
         if let Some(position) = self.position {
             let at = position.iter().rposition(|byte| *byte == 0)?;
@@ -241,7 +243,7 @@ impl<'q> Walk<'q> {
                 row.extend((self.order == PinSort::Name).then_some(0));
             }
             row.extend_from_slice(&reference);
-            // the row itself may lead to more pins
+            // Include the cursor's own row, because it may refer to further pins.
             match self.query.is_descending {
                 false => _ = row.pop(),
                 true => row.push(0),
@@ -259,14 +261,14 @@ impl<'q> Walk<'q> {
         }
     }
 
-    /// The last value that is asked for.
+    /// Returns the last creation time to scan, if the query is sorted and bounded by creation time.
     fn end(&self) -> Option<Vec<u8>> {
         let PinSort::Created = self.order else { return None };
         let end = if self.query.is_descending { self.query.after } else { self.query.before };
         (!end.is_zero()).then(|| sorted_time(end).to_vec())
     }
 
-    /// What names have that match, where the walk goes by names.
+    /// Returns a substring matcher that filters index rows, if the scan is over names and the name match is partial.
     fn needle(&self) -> Option<memmem::Finder<'static>> {
         let goes_by_name = self.order == PinSort::Name && !self.query.name.is_empty();
         let is_partial = self.query.matching.is_partial();
@@ -274,7 +276,7 @@ impl<'q> Walk<'q> {
     }
 }
 
-/// The place behind all pins of a row, in the direction of the walk.
+/// Returns a sort position that follows all pins of an index row, in the direction of the scan.
 fn place_of_row(order: PinSort, row: &[u8], is_descending: bool) -> Vec<u8> {
     let mut place = if order == PinSort::Cid { Vec::new() } else { rows::value(row).to_vec() };
     place.push(0);
@@ -282,7 +284,7 @@ fn place_of_row(order: PinSort, row: &[u8], is_descending: bool) -> Vec<u8> {
     match is_descending {
         false => {
             place.extend(rows::digits(&reference));
-            // above every digit
+            // The byte 0x7f sorts after every base32 digit.
             place.push(0x7f);
         }
         true => place.extend_from_slice(&rows::prefix(&reference)[1..]),

@@ -1,4 +1,4 @@
-//! When the index is built: at a start that finds none, and after most of the pinset has changed at once.
+//! The background task that builds the index: at startup if it is missing, and after a bulk load has dropped it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,16 +10,16 @@ use tracing::error;
 
 use super::{Build, Phase, ValueOf, clear, phase};
 
-/// Pause before a build that has failed begins again.
+/// Delay before a failed index build is retried.
 const FAILURE_PAUSE: Duration = Duration::from_secs(600);
 
-/// A handle on the task that builds the index. The default has no task.
+/// A handle to the task that builds the index. The default handle has no task.
 #[derive(Clone, Default)]
 pub struct Indexer {
     wanted: Arc<Notify>,
 }
 
-/// The index has been removed. Dropping this has it built again.
+/// A guard for the time during which the index is removed. Dropping the guard triggers a rebuild.
 pub struct Suspension(Indexer);
 
 impl Drop for Suspension {
@@ -29,7 +29,7 @@ impl Drop for Suspension {
 }
 
 impl Indexer {
-    /// Builds the index of a peer's pinset in the background, whenever it is not there.
+    /// Starts the task that builds the index in the background whenever it is missing.
     pub fn start(tasks: &Tasks, db: &Db, value_of: ValueOf) -> Self {
         let (kv, scratch) = (Arc::new(db.clone()), db.folder().to_owned());
         let build = Arc::new(Build { kv, value_of, scratch, stop: tasks.token() });
@@ -38,8 +38,8 @@ impl Indexer {
         indexer
     }
 
-    /// Removes the index, unless it is being built: sorting the rows of a whole pinset costs less than putting each in its
-    /// place. The suspension has to outlive the transaction.
+    /// Drops the index for a bulk load, because a sorted rebuild is cheaper than many random inserts. Returns `None` if
+    /// the index is not ready. The caller must keep the guard until after the transaction has committed.
     pub fn suspend(&self, t: &mut dyn KvWrite) -> Result<Option<Suspension>, Error> {
         if phase(t.as_read())? != Phase::Ready {
             return Ok(None);
@@ -58,7 +58,7 @@ impl Indexer {
                     error!(target: "dsstate", "building the index of the pinset: {cause}; {meanwhile}");
                     build.stop.run_until_cancelled(tokio::time::sleep(FAILURE_PAUSE)).await
                 }
-                // a runtime that is shut down builds no more
+                // The runtime is shutting down, or the build panicked.
                 Err(_) => return,
             };
         }

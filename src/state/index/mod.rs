@@ -1,16 +1,18 @@
-//! The index of the pinset: from names, metadata, peers, types and times to the pins that have them.
+//! The secondary index of the pinset: maps names, metadata, peers, types and times to pins.
+//!
+//! See `docs/design/index.md` for the design.
 //!
 //! ```text
-//!   a pin is written ─► changed ─┬─ there is an index ──► rows of the old pin go, those of the new one come
-//!   (one transaction)            └─ it is being built ──► the old pin is logged
-//!   build ─► snapshot ─► sorted rows ─► table ─► what was logged ─► ready
-//!   find ◄── rows in order ◄── pins
+//!   a pin is written ─► changed ─┬─ index is ready ────► delete the old pin's rows, insert the new pin's rows
+//!   (one transaction)            └─ index is building ─► save the old pin in the change log
+//!   build: snapshot ─► sorted rows ─► index table ─► apply the change log ─► ready
+//!   find:  index rows in order ─► load the pins ─► filter
 //! ```
 //!
-//! - The transaction that changes a pin changes its rows, so the index matches the pinset, at any moment.
-//! - A row is a hint: each pin is read and compared before it is an answer.
-//! - A database without an index is whole: builds that know none open it, and the next one that does builds it again
-//!   ([`Table::IndexState`] notes the transaction it is valid for).
+//! - The transaction that changes a pin also changes its index rows, so a ready index always matches the pinset.
+//! - Index rows are lossy. Each pin is loaded and checked against the query before it is returned.
+//! - The index is derived data. Releases without an index can write to the database; the store detects that through a
+//!   watermark in [`Table::IndexState`], and the index is rebuilt.
 
 mod build;
 mod few;
@@ -28,24 +30,25 @@ pub(super) use self::few::by_part_of_name;
 pub(super) use self::find::find;
 pub use self::indexer::{Indexer, Suspension};
 
-/// The row of [`Table::IndexState`] that records how far the index is.
+/// Key in [`Table::IndexState`] of the index's [`Phase`].
 const PHASE: &[u8] = b"phase";
 
-/// Before the key of a pin that has changed while the index is built; the row is the pin as the build has seen it.
+/// Key prefix of the change log in [`Table::IndexState`], followed by the key of a pin that changed during the build.
+/// The value is the pin as it was in the build's snapshot.
 const LOGGED: &[u8] = b"logged";
 
-/// That row's values, with the version of the rows. An index of another version counts as none.
+/// Stored values of the phase, which include the version of the index schema. An index of another version is ignored.
 const READY: &[u8] = b"ready 3";
 const BUILDING: &[u8] = b"building 3";
 
-/// How far the index is.
+/// The lifecycle state of the index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// There is none.
+    /// There is no usable index.
     Absent,
-    /// Changes are logged for the build.
+    /// A build is in progress, and changes to the pinset are logged for it.
     Building,
-    /// It matches the pinset.
+    /// The index matches the pinset.
     Ready,
 }
 
@@ -65,7 +68,8 @@ fn set_phase(t: &mut dyn KvWrite, phase: Phase) -> Result<(), Error> {
     }
 }
 
-/// Keeps the index in line with a key of the pinset that this transaction writes: the stored pin before, and now.
+/// Updates the index for a change of one pin. Call this in the transaction that writes the pin, with the encoded pin
+/// before and after the change.
 pub fn changed(
     t: &mut dyn KvWrite,
     key: &[u8],
@@ -88,7 +92,7 @@ pub fn changed(
     }
 }
 
-/// Removes the index; its tables stay empty until it is built again.
+/// Removes the index. Its tables stay empty until the next build.
 pub fn clear(t: &mut dyn KvWrite) -> Result<(), Error> {
     t.clear(Table::Index)?;
     t.clear(Table::IndexState)
@@ -112,7 +116,7 @@ fn apply(t: &mut dyn KvWrite, key: &[u8], before: Option<&[u8]>, now: Option<&[u
     Ok(())
 }
 
-/// How many pins share a row: nearly always one, as rows have only the beginning of a CID.
+/// Returns how many pins share an index row. Rows hold only a CID prefix, so in rare cases there is more than one.
 fn count(view: &dyn KvRead, row: &[u8]) -> Result<u32, Error> {
     let damaged = || Error::Damaged { table: Table::Index.name(), message: "a count is cut short".into() };
     match view.get(Table::Index, row)? {
@@ -127,7 +131,7 @@ fn put_count(t: &mut dyn KvWrite, row: &[u8], count: u32) -> Result<(), Error> {
     t.put(Table::Index, row, if count == [0, 0, 0, 1] { b"" } else { &count })
 }
 
-/// A pin that may be none.
+/// Encodes a change log entry: empty if the pin did not exist, and otherwise the byte 1 and the encoded pin.
 fn encode_logged(pin: Option<&[u8]>) -> Vec<u8> {
     pin.map_or_else(Vec::new, |pin| [&[1], pin].concat())
 }

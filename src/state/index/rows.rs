@@ -1,15 +1,15 @@
-//! What the rows of the index look like.
+//! The key layout of the index.
 //!
-//! | a row begins with | then |
+//! | tag byte | indexed value |
 //! | --- | --- |
-//! | 1 | the name without its case, 0 |
-//! | 2 | a key of metadata, 0, its value, 0 |
-//! | 3 | when the pin expires, in 5 bytes |
-//! | 4 | when it was written, in 5 bytes |
-//! | 5 | 8 bytes of the id of a peer it is allocated to; zeros where it is for all peers |
-//! | 6 | nothing: the pin is no ordinary one, but a meta pin, a cluster DAG or a shard |
+//! | 1 | the case-folded name, 0 |
+//! | 2 | a metadata key, 0, its value, 0 |
+//! | 3 | the expiry time, 5 bytes |
+//! | 4 | the pin's timestamp, 5 bytes |
+//! | 5 | the last 8 bytes of an allocated peer's id; zeros if the pin is allocated to all peers |
+//! | 6 | nothing; the row marks a meta pin, a cluster DAG or a shard |
 //!
-//! and ends with a [`Reference`]. All are in the order of their bytes, which is that of [`PinSort::place`].
+//! Each key ends with a [`Reference`] to the pin. The byte order of the keys matches the order of [`PinSort::place`].
 
 use std::ops::ControlFlow;
 
@@ -27,19 +27,19 @@ pub(super) const CREATED: u8 = 4;
 pub(super) const PEER: u8 = 5;
 pub(super) const SHARDED: u8 = 6;
 
-/// Digits of a key that its rows have.
+/// Number of base32 digits of a pinset key that an index row stores.
 const REFERENCE_DIGITS: usize = 16;
 
-/// The beginning of a key of the pinset, five bits a digit, in the order of the keys.
+/// A pointer from an index row to a pin: a prefix of the pinset key, packed at five bits per digit, preserving order.
 pub(super) type Reference = [u8; REFERENCE_DIGITS * 5 / 8];
 
-/// Bytes of a key or value of metadata that count.
+/// Metadata keys and values are truncated to this many bytes in the index.
 pub(super) const MAX_METADATA_BYTES: usize = 200;
 
-/// Bytes of a peer's id that count: its last ones, which are random.
+/// Number of trailing bytes of a peer id that the index stores. The leading bytes are the same for most peers.
 const PEER_BYTES: usize = 8;
 
-/// The rows of a stored pin; none for what no listing shows.
+/// Returns the index keys of a stored pin. A pin that cannot be decoded has none.
 pub(super) fn of(key: &[u8], value: &[u8]) -> Vec<Vec<u8>> {
     let pin = key::to_cid(key).and_then(|cid| pin_pb::decode_as(cid, value).ok());
     pin.map(|pin| of_pin(&pin, &reference(key))).unwrap_or_default()
@@ -67,19 +67,19 @@ fn of_pin(pin: &Pin, reference: &Reference) -> Vec<Vec<u8>> {
     rows
 }
 
-/// What the rows of a name begin with.
+/// Returns the index key prefix for an exact name.
 pub(super) fn name(name: &str) -> Vec<u8> {
     let mut row = names_from(name);
     row.push(0);
     row
 }
 
-/// What the rows of all names with a beginning begin with.
+/// Returns the index key prefix for all names that start with `beginning`.
 pub(super) fn names_from(beginning: &str) -> Vec<u8> {
     [&[NAME], &sorted_text(beginning)[..]].concat()
 }
 
-/// What the rows of a pair of metadata begin with.
+/// Returns the index key prefix for a metadata key and value.
 pub(super) fn metadata(key: &str, value: &str) -> Vec<u8> {
     let mut row = vec![METADATA];
     for text in [key, value] {
@@ -91,7 +91,7 @@ pub(super) fn metadata(key: &str, value: &str) -> Vec<u8> {
     row
 }
 
-/// What the rows of an allocated peer begin with.
+/// Returns the index key prefix for the pins allocated to a peer.
 pub(super) fn peer(peer: &PeerId) -> Vec<u8> {
     let id = peer.to_bytes();
     let mut row = vec![PEER];
@@ -99,12 +99,12 @@ pub(super) fn peer(peer: &PeerId) -> Vec<u8> {
     row
 }
 
-/// What the rows of pins for all peers begin with.
+/// Returns the index key prefix for the pins that are allocated to all peers.
 pub(super) fn all_peers() -> Vec<u8> {
     vec![PEER, 0, 0, 0, 0, 0, 0, 0, 0]
 }
 
-/// What the rows begin with that are in an order.
+/// Returns the tag byte of the index rows for a sort order. The CID order needs no index.
 pub(super) const fn tag(order: PinSort) -> Option<u8> {
     match order {
         PinSort::Cid => None,
@@ -114,19 +114,19 @@ pub(super) const fn tag(order: PinSort) -> Option<u8> {
     }
 }
 
-/// What a row is sorted by, without what it begins and ends with.
+/// Returns the indexed value in an index key, without the tag byte and the pin reference.
 pub(super) fn value(row: &[u8]) -> &[u8] {
     let end = row.len().saturating_sub(size_of::<Reference>());
     let value = row.get(1..end).unwrap_or_default();
     if row.first() == Some(&NAME) { value.strip_suffix(&[0]).unwrap_or(value) } else { value }
 }
 
-/// The reference that a row ends with.
+/// Returns the pin reference at the end of an index key.
 pub(super) fn reference_of(row: &[u8]) -> Reference {
     row.last_chunk().copied().unwrap_or_default()
 }
 
-/// Where a digit of base32 stands in the order of the characters.
+/// Returns the rank of a base32 digit in ASCII order, in which `2` to `7` precede the letters.
 const fn rank(digit: u8) -> u8 {
     match digit {
         b'2'..=b'7' => digit - b'2',
@@ -139,12 +139,12 @@ const fn digit(rank: u8) -> u8 {
     if rank < 6 { rank + b'2' } else { rank - 6 + b'A' }
 }
 
-/// The reference of a key of the pinset.
+/// Returns the packed reference for a pinset key.
 pub(super) fn reference(key: &[u8]) -> Reference {
     of_digits(key.strip_prefix(b"/").unwrap_or(key))
 }
 
-/// The reference of a key without its slash. What is missing counts as the least digit.
+/// Packs the base32 digits of a pinset key into a reference. A short key is padded with the lowest digit.
 pub(super) fn of_digits(digits: &[u8]) -> Reference {
     let mut reference = Reference::default();
     for (part, bytes) in digits.chunks(8).zip(reference.chunks_mut(5)) {
@@ -155,7 +155,7 @@ pub(super) fn of_digits(digits: &[u8]) -> Reference {
     reference
 }
 
-/// The digits of a reference, those that may be missing included.
+/// Unpacks a reference into base32 digits, including any padding.
 pub(super) fn digits(reference: &Reference) -> Vec<u8> {
     let mut digits = Vec::with_capacity(REFERENCE_DIGITS + 2);
     for bytes in reference.chunks(5) {
@@ -165,7 +165,8 @@ pub(super) fn digits(reference: &Reference) -> Vec<u8> {
     digits
 }
 
-/// What the keys of a reference begin with, and some others: the slash, and its digits but for those that may be missing.
+/// Returns a prefix of all pinset keys that have this reference. Trailing digits that may be padding are dropped, so
+/// other keys can match too.
 pub(super) fn prefix(reference: &Reference) -> Vec<u8> {
     let mut key = digits(reference);
     key.insert(0, b'/');
@@ -175,7 +176,7 @@ pub(super) fn prefix(reference: &Reference) -> Vec<u8> {
     key
 }
 
-/// The pins of a reference: one, but for rare cases.
+/// Loads the pins that a reference points to. There is usually exactly one.
 pub(super) fn pins_of(view: &dyn KvRead, reference: &Reference) -> Result<Vec<Pin>, Error> {
     let mut pins = Vec::new();
     view.scan(Table::Values, &prefix(reference), None, &mut |key, value| {

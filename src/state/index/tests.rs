@@ -1,4 +1,6 @@
-//! The index against the pinset: after any writes, at any moment of a build, and after builds that know no index.
+//! Property tests that compare indexed queries with full scans, across writes, restarts and interrupted builds.
+//!
+//! `INDEX_HISTORIES=n` runs `n` seeds of each property test, and `INDEX_SEED=n` replays one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use crate::Pinset;
 
 const MAP: u64 = 1 << 30;
 
-/// CIDs that are pinned now and then.
+/// Number of distinct CIDs that the random writes choose from.
 const N_CIDS: u64 = 300;
 
 const NAMES: [&str; 7] = ["", "Backup", "backup", "backup of 2025", "BÄR", "bär\0x", "zoo"];
@@ -27,7 +29,7 @@ fn peer(n: u8) -> PeerId {
 }
 
 fn random_pin(random: &mut StdRng, n: u64) -> Pin {
-    // a third of them share the beginning of their CIDs
+    // A third of the CIDs share a prefix, so that their index rows collide.
     let cid = match n % 3 {
         0 => {
             let mut digest = [7; 32];
@@ -131,7 +133,7 @@ fn build(db: &Db, stop: &CancellationToken) -> Build {
     }
 }
 
-/// Every page of a query, from the index.
+/// Returns the CIDs of all pages of a query, using the index.
 fn indexed(pinset: &Pinset, query: &PinQuery) -> Vec<String> {
     let (mut query, mut found) = (query.clone(), Vec::new());
     loop {
@@ -146,7 +148,7 @@ fn indexed(pinset: &Pinset, query: &PinQuery) -> Vec<String> {
     }
 }
 
-/// The same, from all pins.
+/// Returns the CIDs of all pages of a query by filtering and sorting all pins, as the expected result.
 fn scanned(pins: &[Pin], query: &PinQuery) -> Vec<String> {
     let (mut query, mut found) = (query.clone(), Vec::new());
     loop {
@@ -168,13 +170,13 @@ fn check(db: &Db, random: &mut StdRng, what: &str) {
         let query = random_query(random);
         let (mut found, mut expected) = (indexed(&pinset, &query), scanned(&pins, &query));
         if !query.text.is_empty() && query.sort.is_none() {
-            // in the order in which they are found
+            // The order of free-text search results is unspecified.
             found.sort();
             expected.sort();
         }
         assert_eq!(found, expected, "{what}: {query:?}");
     }
-    // no row is left of what is gone
+    // The index must contain exactly the rows of the current pins.
     let expected: BTreeMap<Vec<u8>, u32> = pins.iter().fold(BTreeMap::new(), |mut all, pin| {
         let rows: BTreeSet<_> =
             rows::of(key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(pin)).into_iter().collect();
@@ -231,7 +233,7 @@ fn an_index_that_lacks_rows_of_today_is_built_anew() {
     let db = Db::open(folder.path(), MAP).unwrap();
     (0..20).for_each(|_| write(&db, random));
     assert!(build(&db, &CancellationToken::new()).run().unwrap());
-    // as an earlier build has left it
+    // Simulate an index of schema version 2, which had no rows for sharded pins.
     kv::write(&db, |t| {
         let mut rows = Vec::new();
         t.scan(Table::Index, &[rows::SHARDED], None, &mut |row, _| {
@@ -247,7 +249,7 @@ fn an_index_that_lacks_rows_of_today_is_built_anew() {
     assert!(Pinset::new(Arc::new(db.clone())).find(&everywhere).unwrap().is_none());
     write(&db, random);
     assert!(build(&db, &CancellationToken::new()).run().unwrap());
-    check(&db, random, "built anew");
+    check(&db, random, "after the rebuild");
 }
 
 #[test]
@@ -273,7 +275,7 @@ fn a_killed_build_goes_on_behind_its_last_row_whatever_was_written_since() {
                 }
                 if random.random_bool(0.2) {
                     let pinset = Pinset::new(Arc::new(db.clone()));
-                    assert!(pinset.find(&by_name).unwrap().is_none(), "half an index answers nothing");
+                    assert!(pinset.find(&by_name).unwrap().is_none(), "a partial index must not be used");
                     break;
                 }
                 if !is_written {
@@ -303,7 +305,7 @@ fn a_page_goes_on_behind_its_last_pin_whatever_was_written_since() {
     let all = PinQuery { sort: Some(PinSort::Created), limit: Some(10), ..PinQuery::default() };
     let before = indexed(&pinset, &all);
     let first = pinset.find(&all).unwrap().unwrap();
-    // the last pin of the page goes, and with it its row
+    // Delete the last pin of the page, which also deletes the index row that the cursor points to.
     let last = first.items.last().unwrap();
     let last_key = key::of_cid(&last.cid);
     kv::write(&db, |t| {
@@ -317,7 +319,7 @@ fn a_page_goes_on_behind_its_last_pin_whatever_was_written_since() {
     assert!(pinset.find(&other).unwrap_err().to_string().starts_with("invalid cursor"));
 }
 
-/// With `INDEX_PINS=1000000` and `--nocapture` it prints what a large index takes.
+/// Run with `INDEX_PINS=1000000` and `--nocapture` to print the size and timings of a large index.
 #[test]
 fn rows_stay_small_however_often_pins_are_written() {
     let n_pins: u64 = std::env::var("INDEX_PINS").ok().and_then(|n| n.parse().ok()).unwrap_or(4000);
@@ -367,7 +369,7 @@ fn rows_stay_small_however_often_pins_are_written() {
     }
 }
 
-/// A walk through pins that do not match would end with a cursor long before it has passed all.
+/// A plan that loaded non-matching pins would exhaust its budget and return a cursor, which fails this test.
 #[test]
 fn rare_pins_are_found_in_any_order_without_reading_the_others() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,7 +1,7 @@
-//! Pins by a text that may stand in the name, in the metadata or at the beginning of the CID.
+//! Free-text search: finds pins whose name or metadata contains a text, or whose CID starts with it.
 //!
-//! Three walks, one after another: the pinset where CIDs begin like this, the rows of names, the rows of metadata. A pin is
-//! answered by the first row that leads to it, so the answers need not be remembered.
+//! The search has three passes: pinset keys with the CID prefix, name rows and metadata rows. A pin is returned only
+//! for the first row that matches it, so results are deduplicated without keeping state between pages.
 
 use std::ops::ControlFlow;
 
@@ -15,15 +15,15 @@ use super::super::pinset::read_pin;
 use super::find::{MAX_MISSES, MAX_ROWS};
 use super::rows;
 
-/// The walks, in their order. Places in the order of the CIDs, which other lists have, begin with 0.
+/// The search passes, in order. The numbers start at 1 because cursors of CID-ordered listings start with the byte 0.
 const CIDS: u8 = 1;
 const NAMES: u8 = 2;
 const METADATA: u8 = 3;
 
-/// Behind the keys of all pins of a row.
+/// A sentinel that sorts after every pinset key. In a cursor it means that the row is finished.
 const ALL_KEYS: &[u8] = &[u8::MAX];
 
-/// Where a search goes on: in which walk, behind which row, and behind which of the pins of that row.
+/// The cursor of a text search: the current pass, the last row visited, and the key of the last pin of that row.
 #[derive(Debug, Clone)]
 pub(super) struct Position {
     walk: u8,
@@ -45,7 +45,8 @@ impl Position {
     }
 }
 
-/// Whether a query is such a search, and where it goes on. One that has begun in the order of the CIDs ends in it.
+/// Returns `None` if the query does not use text search, and otherwise the position to resume from, if any. A query
+/// that started as a CID-ordered scan of the pinset continues as one.
 pub(super) fn position(query: &PinQuery, place: Option<&[u8]>) -> Option<Option<Position>> {
     let is_search = !query.text.is_empty() && query.sort.is_none() && !query.finds_by_value();
     match place {
@@ -56,7 +57,7 @@ pub(super) fn position(query: &PinQuery, place: Option<&[u8]>) -> Option<Option<
     }
 }
 
-/// A page of a search, or as much of it as one walk finds.
+/// Runs a text search until the page is full or the scan budget is used up.
 pub(super) fn search(
     view: &dyn KvRead,
     query: &PinQuery,
@@ -92,14 +93,14 @@ struct Search<'q> {
 }
 
 impl Search<'_> {
-    /// Goes through the rows of a walk; breaks where the page is full, or the walk has taken long enough.
+    /// Runs one pass of the search. Breaks if the page is full or the scan budget is used up.
     fn walk(&mut self, walk: u8, from: Option<&Position>) -> Result<ControlFlow<()>, Error> {
         let (table, prefixes) = match walk {
             CIDS => (Table::Values, prefixes_of_cids(&self.query.text)),
             NAMES => (Table::Index, vec![vec![rows::NAME]]),
             _ => (Table::Index, vec![vec![rows::METADATA]]),
         };
-        // the row itself may lead to more pins
+        // Revisit the cursor's own row, because it may refer to further pins.
         if let Some(Position { row, key, .. }) = from
             && key != ALL_KEYS
             && self.look(walk, row, Some(key))?.is_break()
@@ -127,7 +128,7 @@ impl Search<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Takes the pins of a row that are behind a key.
+    /// Adds the matching pins of one row to the page, skipping pins whose keys are not greater than `after`.
     fn look(&mut self, walk: u8, row: &[u8], after: Option<&[u8]>) -> Result<ControlFlow<()>, Error> {
         self.n_rows += 1;
         for pin in self.pins(walk, row)? {
@@ -155,7 +156,7 @@ impl Search<'_> {
         ControlFlow::Break(())
     }
 
-    /// The pins that a row leads to, if it may have the text.
+    /// Loads the pins that a row refers to, unless the row shows that they cannot match the text.
     fn pins(&self, walk: u8, row: &[u8]) -> Result<Vec<Pin>, Error> {
         if walk == CIDS {
             let value = self.view.get(Table::Values, row)?;
@@ -174,7 +175,7 @@ impl Search<'_> {
         Ok(pins)
     }
 
-    /// The first of the rows that lead to a pin by the text.
+    /// Returns the first row, in search order, through which the search finds this pin.
     fn first_row_of(&self, pin: &Pin, key: &[u8]) -> Option<Vec<u8>> {
         if cid_begins(&pin.cid, &self.query.text) {
             return Some(key.to_vec());
@@ -192,14 +193,15 @@ impl Search<'_> {
     }
 }
 
-/// What the keys begin with of the CIDs that begin with a text, and of few others. In their order.
+/// Returns sorted pinset key prefixes that cover all CIDs starting with `text`, and few other CIDs.
 fn prefixes_of_cids(text: &str) -> Vec<Vec<u8>> {
     let begin = text.split_once('…').map_or(text, |(begin, _)| begin);
     if let Some(digits) = begin.strip_prefix('b') {
         let is_base32 = digits.bytes().all(|digit| matches!(digit, b'a'..=b'z' | b'2'..=b'7'));
         return if is_base32 { vec![format!("/{}", digits.to_uppercase()).into_bytes()] } else { Vec::new() };
     }
-    // a CID of version 0 is a number of 46 digits: those between the least and the greatest one that begin alike
+    // A CIDv0 is a 46-digit base58 number. Pad the text with the lowest and the highest digit to get the range of
+    // matches.
     let bound = |digit: &str| {
         let n_missing = CID_V0_DIGITS.checked_sub(begin.len())?;
         let text = format!("{begin}{}", digit.repeat(n_missing));
@@ -219,10 +221,10 @@ fn prefixes_of_cids(text: &str) -> Vec<Vec<u8>> {
     prefixes
 }
 
-/// Digits of a CID of version 0.
+/// Length of a CIDv0 in base58 digits.
 const CID_V0_DIGITS: usize = 46;
 
-/// The digits of base32, the least first.
+/// The base32 alphabet, in order of digit value.
 const DIGITS: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
 #[cfg(test)]

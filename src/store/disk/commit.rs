@@ -1,14 +1,15 @@
-//! Where a transaction becomes durable: in LMDB, or during a burst in the write-ahead log.
+//! Commits transactions: directly to LMDB, or to the write-ahead log during a burst of small writes.
 //!
 //! ```text
-//!              many small transactions            log full, or a large transaction:
-//!   LMDB alone ────────────────────────▶ logging ◀──────────── checkpoint
-//!              ◀────────────────────────
-//!              checkpoint: a quiet second, little room on disk, close, open
+//!                  many small transactions
+//!   LMDB only ─────────────────────────────▶ logging ──┐ checkpoint and new epoch:
+//!             ◀─────────────────────────────    ▲──────┘ log full, or a large transaction
+//!       checkpoint: a quiet second, low free space, close, open
 //! ```
 //!
-//! A checkpoint is one commit of LMDB with all that the log has. Outside a burst LMDB's file is the whole database, in
-//! [`FORMAT`]. During one it names the log's epoch and has [`FORMAT_LOGGING`], which builds without a log refuse.
+//! A checkpoint is one LMDB commit that includes everything in the log. Outside a burst, LMDB's file is the complete
+//! database and is marked with [`FORMAT`]. During a burst it holds the log's epoch and is marked with
+//! [`FORMAT_LOGGING`], which releases without a log refuse to open.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -24,36 +25,36 @@ use super::{Db, FORMAT, FORMAT_KEY, FORMAT_LOGGING, Inner, Mode};
 use crate::wal::{Epoch, Wal};
 use crate::{Error, Kv, KvRead as _, KvWrite, Outcome, Table, wal};
 
-/// The row of [`Table::Meta`] with the epoch of the log, during a burst.
 const EPOCH_KEY: &[u8] = b"wal epoch";
 
-/// So many small transactions within [`BURST_SPAN`] begin a burst, or keep it going.
+/// This many small transactions within [`BURST_SPAN`] start or extend a write burst.
 const BURST_TRANSACTIONS: u32 = 16;
 const BURST_SPAN: Duration = Duration::from_secs(1);
 
-/// Most bytes of a small transaction. A larger one fills LMDB's pages well enough.
+/// Maximum size of a transaction that is written to the log. Larger ones amortize the cost of an LMDB commit.
 const MAX_RECORD_BYTES: usize = 256 << 10;
 
-/// Rows in the overlay after which the next transaction is a checkpoint. Each may cost that one a page of memory.
+/// Number of overlay rows that forces a checkpoint. Each row may cost the checkpoint one dirty page of memory.
 const MAX_OVERLAY_ROWS: usize = 16_384;
 
-/// Room on disk and in the map without which nothing is logged: what is acknowledged has to fit into LMDB later.
+/// Minimum free space, on disk and in the map, for using the log. Acknowledged writes must fit into LMDB later.
 const MIN_ROOM_BYTES: u64 = 256 << 20;
 
-/// The low bits of a transaction's number count the records since LMDB's last commit; the log holds fewer.
+/// Number of low bits of a transaction number that count log records since the last checkpoint. A full log holds fewer
+/// than 2^20 records.
 const RECORD_BITS: u32 = 20;
 
-/// What only one transaction at a time may use.
+/// The state that the write lock protects.
 pub(super) struct Writer {
-    /// The log, as long as LMDB names an epoch of it.
+    /// The write-ahead log, which is open as long as LMDB holds an epoch for it.
     wal: Option<Wal>,
-    /// Records since the last checkpoint, or more.
+    /// An upper bound on the number of log records since the last checkpoint.
     n_records: u64,
-    /// Small transactions, and since when they are counted.
+    /// Number of small transactions since `counted_since`.
     n_small: u32,
     counted_since: Instant,
     burst_ends_at: Instant,
-    /// Whether a failure of the log has been logged, and no record was written since.
+    /// Whether a warning about the log was emitted since the last successful append.
     has_warned: bool,
     is_closing: bool,
 }
@@ -72,7 +73,7 @@ impl Writer {
         }
     }
 
-    /// Counts a transaction; returns whether it is part of a burst.
+    /// Counts a transaction, and returns whether a write burst is in progress.
     fn count(&mut self, n_bytes: usize, now: Instant) -> bool {
         if now > self.counted_since + BURST_SPAN {
             (self.n_small, self.counted_since) = (0, now);
@@ -85,7 +86,7 @@ impl Writer {
         now < self.burst_ends_at
     }
 
-    /// Begins a burst that lasts however slow a test is.
+    /// Starts a write burst that does not time out during a test.
     #[cfg(test)]
     pub(super) fn hold_burst(&mut self) {
         self.burst_ends_at = Instant::now() + Duration::from_hours(1);
@@ -110,7 +111,8 @@ impl Kv for Db {
 }
 
 impl Db {
-    /// Ends a burst, so that LMDB's file is the whole database. Dropping the last handle does the same. Blocks.
+    /// Ends any write burst, so that LMDB's file is the complete database. Dropping the last handle does the same.
+    /// Performs blocking I/O.
     pub fn checkpoint(&self) {
         self.inner.end_burst(&mut self.inner.writer.lock());
     }
@@ -140,7 +142,8 @@ impl Inner {
         self.checkpoint(writer, transaction, is_burst && self.mode == Mode::Logged && self.has_room())
     }
 
-    /// Commits a transaction to LMDB, with all that the log has. Where a burst `goes_on`, the log starts anew.
+    /// Commits a transaction to LMDB together with all logged writes. If `goes_on` is set, the log restarts in a new
+    /// epoch.
     pub(super) fn checkpoint(
         &self,
         writer: &mut Writer,
@@ -149,7 +152,7 @@ impl Inner {
     ) -> Result<(), Error> {
         let mut opened = None;
         match &mut writer.wal {
-            // where this commit fails, nothing more is acknowledged that LMDB may not take
+            // Seal the log first. If the commit fails, no further writes are acknowledged that LMDB might not accept.
             Some(wal) => wal.seal(),
             None if t.has(Table::Meta, EPOCH_KEY)? => {
                 return Err(Error::Database(format!("another process writes to {}", self.folder.display())));
@@ -199,7 +202,7 @@ impl Inner {
 
     fn publish(&self, base: usize, overlay: Overlay) {
         let next = Published { base, overlay: Arc::new(overlay) };
-        // the old one is freed after the lock is released
+        // The old overlay is freed after the lock is released.
         let _old = std::mem::replace(&mut *self.published.lock(), next);
     }
 
@@ -212,7 +215,8 @@ impl Inner {
         }
     }
 
-    /// Ends each burst when its time has come, and the last one after [`Inner::stop_watching`]. Blocks.
+    /// The checkpoint thread's loop. Ends each write burst when it times out, and returns after
+    /// [`Inner::stop_watching`].
     pub(super) fn watch_bursts(&self) {
         let mut writer = self.writer.lock();
         while !writer.is_closing {
@@ -237,8 +241,8 @@ impl Inner {
         self.writer_changed.notify_one();
     }
 
-    /// Reads the log of a process that ended during a burst into the overlay, which needs no room on disk. That of a process
-    /// that still runs is left to it.
+    /// Crash recovery: replays the write-ahead log into the overlay, which needs no free disk space. Does nothing if
+    /// another running process holds the log's lock.
     pub(super) fn recover(&self) -> Result<(), Error> {
         let mut writer = self.writer.lock();
         let mut t = self.begin(&writer)?;
@@ -247,7 +251,7 @@ impl Inner {
             path: self.folder.join(wal::FILE),
             message: cause.to_string(),
         };
-        // A file that cannot be opened or read may well be intact.
+        // A log that cannot be opened or read may be intact, so only truncation counts as damage.
         let unreadable = |cause: std::io::Error| match cause.kind() {
             ErrorKind::UnexpectedEof => damaged(&cause),
             _ => Error::Open { folder: self.folder.clone(), message: format!("{}: {cause}", wal::FILE) },
@@ -277,7 +281,7 @@ impl Inner {
     }
 }
 
-/// Marks LMDB's file as the whole database.
+/// Removes the log's epoch and restores the format marker, declaring LMDB's file the complete database.
 fn forget_log(t: &mut Transaction<'_>) -> Result<(), Error> {
     t.delete(Table::Meta, EPOCH_KEY)?;
     t.put(Table::Meta, FORMAT_KEY, FORMAT.as_bytes())

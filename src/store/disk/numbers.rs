@@ -1,8 +1,8 @@
-//! The transaction that an index is valid for.
+//! The index watermark: detects pins that were written without updating the secondary index.
 //!
-//! Builds without the index open the same database and write pins that the index does not know. They leave its tables
-//! alone, so the number of the last transaction, which each of ours notes there, falls behind that of the database. A
-//! database that is opened in this state has its index removed, and it is built again.
+//! Releases without the index can open the same database and write pins. Each LMDB commit of this release stores its
+//! transaction id in [`Table::IndexState`]; older releases do not, so the stored id falls behind. If the watermark is
+//! stale when the database is opened, the index is dropped and later rebuilt.
 
 use tracing::info;
 
@@ -10,11 +10,12 @@ use super::Db;
 use super::transaction::Transaction;
 use crate::{Error, KvRead as _, KvWrite as _, Table};
 
-/// The row of [`Table::IndexState`] with the number.
+/// Key in [`Table::IndexState`] of the watermark, a big-endian LMDB transaction id.
 const NUMBER: &[u8] = b"number";
 
 impl Db {
-    /// Removes the index if transaction `last`, the last one before the database was opened, did not note its number.
+    /// Drops the index unless the watermark equals `last`, the id of the last transaction before the database was
+    /// opened.
     pub(super) fn check_number(&self, last: u64) -> Result<(), Error> {
         let mut writer = self.inner.writer.lock();
         let mut t = self.inner.begin(&writer)?;
@@ -22,7 +23,8 @@ impl Db {
         if noted == (t.lmdb.id() as u64 - 1).to_be_bytes() {
             return Ok(());
         }
-        // where it is `last`, opening has made tables, and the commit notes that
+        // If the watermark equals `last`, opening only created missing tables, and the commit below advances the
+        // watermark.
         if noted != last.to_be_bytes() {
             info!(target: "dsstate", "another build has written pins since the index of the pinset was: it is built again");
             t.clear(Table::Index)?;
@@ -33,7 +35,7 @@ impl Db {
 }
 
 impl Transaction<'_> {
-    /// Notes LMDB's number of a transaction that it is about to commit, where there is an index.
+    /// Stores the id of this LMDB transaction as the watermark, if the database has an index.
     pub(super) fn note_number(&mut self) -> Result<(), Error> {
         if self.len(Table::IndexState)? == 0 {
             return Ok(());

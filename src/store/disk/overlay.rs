@@ -1,4 +1,4 @@
-//! The rows that the write-ahead log has and LMDB has not, in memory.
+//! The overlay: an in-memory table of the rows that are in the write-ahead log but not yet in LMDB.
 
 use std::cmp::Ordering;
 
@@ -8,38 +8,39 @@ use crate::rows::{Order, Range};
 use crate::wal::Change;
 use crate::{Table, Visit};
 
-/// A clone is cheap, and stays as it is while the original changes: readers and the writer never wait for each other.
+/// A persistent (immutable) map of logged changes. Clones are cheap snapshots, so readers and the writer never block
+/// each other.
 #[derive(Clone, Default)]
 pub(super) struct Overlay {
     tables: [Layer; Table::ALL.len()],
 }
 
-/// What lies over one table.
+/// The overlay's changes to one table.
 #[derive(Clone, Default)]
 struct Layer {
-    /// `None` hides the row that LMDB has.
+    /// The changed rows. `None` is a tombstone that hides LMDB's row.
     rows: RedBlackTreeMapSync<Box<[u8]>, Option<Box<[u8]>>>,
-    /// How many more rows the table has than in LMDB.
+    /// The net number of rows that the overlay adds to the table; negative if it deletes more.
     n_added: i64,
 }
 
 impl Overlay {
-    /// What it has in place of LMDB's row, if anything.
+    /// Returns `None` if the overlay does not change the key, and `Some(None)` if it deletes the key.
     pub(super) fn get(&self, table: Table, key: &[u8]) -> Option<Option<&[u8]>> {
         self.tables[table as usize].rows.get(key).map(Option::as_deref)
     }
 
-    /// How many more rows a table has than in LMDB.
+    /// Returns the net number of rows that the overlay adds to a table.
     pub(super) fn n_added(&self, table: Table) -> i64 {
         self.tables[table as usize].n_added
     }
 
-    /// Rows of all tables.
+    /// Returns the number of overlay entries across all tables, including tombstones.
     pub(super) fn len(&self) -> usize {
         self.tables.iter().map(|layer| layer.rows.size()).sum()
     }
 
-    /// Makes a change; returns whether the row was there.
+    /// Applies a change to the overlay, and returns whether the row existed before.
     pub(super) fn apply(&mut self, change: Change<'_>, is_in_lmdb: bool) -> bool {
         let Change { table, key, row } = change;
         let was_there = self.get(table, key).map_or(is_in_lmdb, |row| row.is_some());
@@ -53,14 +54,14 @@ impl Overlay {
         was_there
     }
 
-    /// What LMDB lacks, in the order of the keys.
+    /// Returns the changes that LMDB lacks, ordered by table and key.
     pub(super) fn changes(&self) -> impl Iterator<Item = Change<'_>> {
         Table::ALL.into_iter().zip(&self.tables).flat_map(|(table, layer)| {
             layer.rows.iter().map(move |(key, row)| Change { table, key, row: row.as_deref() })
         })
     }
 
-    /// Visits a range as readers see it. `below` are LMDB's rows of that range, in the same order.
+    /// Visits a key range, merging the overlay with `below`, which yields LMDB's rows of that range in the same order.
     pub(super) fn visit<'r, E>(
         &self,
         table: Table,

@@ -1,5 +1,7 @@
-//! The file system that a database lies on. LMDB maps its files into memory, and the system's locks keep others out: on
-//! file systems of the network neither is sure to work, and below FUSE there may be no maps at all.
+//! Detects file systems that are unsuitable for LMDB.
+//!
+//! LMDB relies on memory maps and file locks. Neither is reliable on a network file system, and FUSE may not support
+//! memory maps at all.
 
 use std::path::Path;
 
@@ -8,7 +10,7 @@ use tracing::warn;
 
 use super::Error;
 
-/// File systems whose files other machines can change, by the numbers that `statfs` gives. (Linux: `magic.h`, `statfs(2)`)
+/// Network and cluster file systems, by their `statfs` magic numbers. Linux: `magic.h`, `statfs(2)`.
 const OF_THE_NETWORK: [(u32, &str); 12] = [
     (0x6969, "NFS"),
     (0x517b, "SMB"),
@@ -25,7 +27,7 @@ const OF_THE_NETWORK: [(u32, &str); 12] = [
 ];
 const FUSE: u32 = 0x6573_5546;
 
-/// The name of the file system, if it is none of the usual ones of a local disk.
+/// Returns the name of a directory's file system if it is FUSE or a network file system.
 fn unusual(folder: &Path) -> Option<&'static str> {
     let number = rustix::fs::statfs(folder).ok()?.f_type as u32;
     if number == FUSE {
@@ -34,7 +36,7 @@ fn unusual(folder: &Path) -> Option<&'static str> {
     OF_THE_NETWORK.iter().find(|(other, _)| *other == number).map(|(_, name)| *name)
 }
 
-/// Logs once a start that a database lies where another machine could open it too.
+/// Logs a warning if the database is on a network file system, where a second machine could open it too.
 pub(super) fn warn_of_network(folder: &Path) {
     if let Some(name) = unusual(folder).filter(|name| *name != "FUSE") {
         warn!(
@@ -46,14 +48,14 @@ pub(super) fn warn_of_network(folder: &Path) {
     }
 }
 
-/// The error for damage that LMDB itself has noticed.
+/// Converts an LMDB error into a damage error if it indicates corruption.
 pub(super) fn damage(folder: &Path, cause: &heed::Error) -> Option<Error> {
     use heed::MdbError::{Corrupted, Incompatible, PageNotFound};
     matches!(cause, heed::Error::Mdb(Corrupted | PageNotFound | Incompatible))
         .then(|| Error::damaged_row(folder, "unknown", cause))
 }
 
-/// Why a database could not be opened: whether its file system is to blame.
+/// Classifies an error from opening a database as damage, an unsuitable file system or another failure.
 pub(super) fn failed(folder: &Path, cause: &heed::Error) -> Error {
     if let Some(damage) = damage(folder, cause) {
         return damage;
@@ -65,7 +67,7 @@ pub(super) fn failed(folder: &Path, cause: &heed::Error) -> Error {
     };
     let file_system = unusual(&folder);
     match errno {
-        // no maps, or no locks
+        // These errors mean that the file system lacks memory maps or locks.
         Some(Errno::NODEV | Errno::NOLCK | Errno::NOSYS | Errno::OPNOTSUPP) => {}
         Some(Errno::INVAL | Errno::IO | Errno::STALE) if file_system.is_some() => {}
         _ => return Error::Open { folder, message },

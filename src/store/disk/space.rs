@@ -1,9 +1,9 @@
-//! Room within the file of a database, and how the file system gets it back.
+//! Disk space management: returns free LMDB pages to the file system, and reserves space for deletes.
 //!
-//! LMDB's file never gets shorter: pages that nothing uses any more stay in it for rows to come. They are room, and
-//! [`Db::give_back`] makes holes of them, which no longer take room on disk. It copies nothing, so it works on a full
-//! disk too. The pages that LMDB takes next keep their place there, and so do some behind the end of the file: removals
-//! write before they free anything.
+//! LMDB's file never shrinks; freed pages stay in it for reuse. [`Db::give_back`] punches holes over those pages so
+//! that they stop using disk space. It copies nothing, so it also works on a full disk. LMDB is copy-on-write, so even
+//! a delete needs new pages. For that reason the free pages that LMDB will reuse first stay allocated, and some space
+//! is preallocated beyond the end of the file.
 
 use std::collections::BTreeMap;
 use std::ffi::{CString, c_int, c_uint};
@@ -24,27 +24,27 @@ use rustix::io::Errno;
 use super::{Db, Error, Inner, Table};
 use crate::KvWrite as _;
 
-/// Free pages that keep their place on disk, in bytes, for removals on a full one.
+/// Bytes of free space that stay allocated, so that deletes succeed on a full disk.
 const KEPT_BYTES: u64 = 8 << 20;
-/// What a file of locks with [`super::MAX_READERS`] places takes, and more.
+/// An upper bound on the size of LMDB's lock file with [`super::MAX_READERS`] reader slots.
 const LOCKS_BYTES: u64 = 256 << 10;
-/// LMDB's name for the file of its locks.
+/// The name of LMDB's lock file.
 pub(crate) const LOCKS_FILE: &str = "lock.mdb";
-/// How long writers wait while pages are given back.
+/// How long hole punching holds the write lock before it lets other writers run.
 const LONGEST_TURN: Duration = Duration::from_millis(50);
-/// The tree of free pages. (LMDB: `FREE_DBI`)
+/// The handle of LMDB's free list tree (`FREE_DBI` in `mdb.c`).
 const FREE_PAGES: c_uint = 0;
-/// Bytes of a page number.
+/// Size of an LMDB page number in bytes.
 const NUMBER: usize = size_of::<usize>();
 
-/// Which snapshots are being read.
+/// A registry of the open read transactions, whose pages must not be punched out.
 #[derive(Default)]
 pub(super) struct Readers {
-    /// How many read each of them. Taken for the moment in which a snapshot begins or ends.
+    /// Number of readers per LMDB transaction id. Locked only while a read transaction begins or ends.
     by_snapshot: Mutex<BTreeMap<usize, usize>>,
 }
 
-/// The entry of a snapshot among those that are read.
+/// A guard that keeps a read transaction registered in [`Readers`].
 pub(super) struct Reading<'a> {
     readers: &'a Readers,
     id: usize,
@@ -57,7 +57,7 @@ impl Drop for Reading<'_> {
 }
 
 impl Readers {
-    /// Begins a snapshot, which counts as being read until the first of the two is dropped.
+    /// Begins a read transaction, which stays registered until the returned guard is dropped.
     pub(super) fn enter<'e>(
         &self,
         begin: impl FnOnce() -> heed::Result<RoTxn<'e, WithoutTls>>,
@@ -68,7 +68,7 @@ impl Readers {
         Ok((Reading { readers: self, id: snapshot.id() }, snapshot))
     }
 
-    /// A snapshot has ended.
+    /// Unregisters one reader of the snapshot `id`.
     fn leave(&self, id: usize) {
         let mut readers = self.by_snapshot.lock();
         if let Some(n) = readers.get_mut(&id) {
@@ -86,7 +86,7 @@ impl Readers {
 }
 
 impl Db {
-    /// Bytes that the database holds on disk and does not use: rows to come take them first.
+    /// Returns the disk space that the database has allocated but does not use. New rows fill that space first.
     pub fn free_bytes(&self) -> Result<u64, Error> {
         let inner = &*self.inner;
         let on_disk = inner.file()?.metadata().map_err(|e| inner.failed(&e))?.blocks() * 512;
@@ -99,17 +99,18 @@ impl Db {
         Ok(on_disk.saturating_sub(used))
     }
 
-    /// Bytes of the pages of a table.
+    /// Returns the size of a table's pages in bytes. Panics on a database error.
     pub fn table_bytes(&self, table: Table) -> u64 {
         let transaction = self.inner.env.read_txn().unwrap();
         self.inner.rows(table).stat(&transaction).unwrap().non_free_page_size() as u64
     }
 
-    /// Gives the pages that nothing uses back to the file system; returns how many bytes that were, at most. Where the file
-    /// system knows no holes they stay, as room for rows to come. Writers get their turn in between.
+    /// Returns free pages to the file system, and returns an upper bound on the bytes released. If the file system does
+    /// not support holes, the pages stay available for new rows. Writers can run between batches of pages.
     pub fn give_back(&self) -> Result<u64, Error> {
         let inner = &*self.inner;
-        // what the last transaction freed may be given back after the next one
+        // Commit once more, because pages that the latest transaction freed cannot be released until another one
+        // follows.
         let mut writer = inner.writer.lock();
         let mut transaction = inner.begin(&writer)?;
         transaction.put(Table::Meta, super::FORMAT_KEY, super::FORMAT.as_bytes())?;
@@ -121,7 +122,7 @@ impl Db {
         let mut next = Some(0);
         while let Some(from) = next {
             let writing = inner.env.write_txn().map_err(|e| inner.error(e))?;
-            // no reader that comes now sees a snapshot before the last one
+            // A reader that starts from now on sees the latest committed snapshot or a newer one.
             let last = writing.id().saturating_sub(1);
             let oldest = inner.readers.oldest().map_or(last, |reader| reader.min(last));
             let began = Instant::now();
@@ -141,8 +142,8 @@ impl Db {
 }
 
 impl Inner {
-    /// Takes room behind the end of the file, so that on a full disk there is some for what frees more. Where there is
-    /// none, it is taken after another transaction.
+    /// Preallocates space beyond the end of the file, so that deletes still work once the disk is full. If the
+    /// allocation fails, the next commit tries again.
     pub(super) fn reserve(&self) {
         let n_bytes = self.used_bytes();
         let mut reserved = self.reserved_bytes.lock();
@@ -155,7 +156,7 @@ impl Inner {
         }
     }
 
-    /// Bytes of the map up to the last page that was ever used.
+    /// Returns the size of the memory map up to the last page that was ever used.
     pub(super) fn used_bytes(&self) -> u64 {
         let page_bytes = u64::from(self.env.unnamed_database_stat().page_size);
         (self.env.info().last_page_number as u64 + 1) * page_bytes
@@ -170,29 +171,29 @@ impl Inner {
     }
 }
 
-/// Gives the file of locks its whole place on disk: it is mapped into memory, and a process that writes to a mapped page
-/// that the disk has no room for is killed. To be called before the database is opened, since closing the file gives up
-/// its locks.
+/// Preallocates LMDB's lock file. The file is memory-mapped, and writing to a mapped page on a full disk kills the
+/// process. Call this before opening the database, because closing the file releases the process's locks on it.
 pub(super) fn place_locks(folder: &Path) {
     let mut options = File::options();
     let opened = options.write(true).create(true).truncate(false).mode(0o600).open(folder.join(LOCKS_FILE));
-    // a disk without room, or a file system that cannot promise any, is no reason not to start
+    // A full disk or a file system without `fallocate` must not prevent the start.
     if let Ok(file) = opened {
         let _ = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, LOCKS_BYTES);
     }
 }
 
-/// Makes holes of free pages.
+/// Punches holes over free pages of the data file.
 struct Holes<'f> {
     file: &'f File,
     page_bytes: u64,
-    /// Pages that are left as they are: those that come first.
+    /// Number of free pages still to skip. The first free pages stay allocated, because LMDB reuses them first.
     kept: u64,
     n_bytes: u64,
 }
 
 impl Holes<'_> {
-    /// Gives back the pages of a list, which is how LMDB writes it: their number, then theirs, the highest first.
+    /// Punches out the pages of one LMDB free list entry, which holds a count and then page numbers in descending
+    /// order.
     fn dig(&mut self, list: &[u8]) -> io::Result<()> {
         let mut run = 0..0;
         for page in list.chunks_exact(NUMBER).skip(1).rev() {
@@ -220,16 +221,16 @@ impl Holes<'_> {
     }
 }
 
-/// A second look at the database, which needs no locks while its caller holds the write transaction.
+/// A second, read-only LMDB environment on the same file. It needs no locks because its user holds the write lock.
 struct Look {
     env: *mut ffi::MDB_env,
     transaction: *mut ffi::MDB_txn,
 }
 
-#[allow(unsafe_code, reason = "LMDB's own functions end what they began")]
+#[allow(unsafe_code, reason = "raw LMDB handles must be released through the C API")]
 impl Drop for Look {
     fn drop(&mut self) {
-        // SAFETY: both are LMDB's, made by `visit_free`, and used nowhere else; the cursor is closed
+        // SAFETY: `visit_free` got both pointers from LMDB and shares them with no one. Its cursor is already closed.
         unsafe {
             if !self.transaction.is_null() {
                 ffi::mdb_txn_abort(self.transaction);
@@ -239,9 +240,9 @@ impl Drop for Look {
     }
 }
 
-/// Visits the lists of pages that were freed by some transactions until the visitor has enough; returns with which to go on.
-/// The caller holds the write transaction.
-#[allow(unsafe_code, reason = "heed does not show the tree of free pages")]
+/// Visits the free list entries of a range of transactions until the visitor returns false. Returns the transaction id
+/// to resume from, if any. The caller must hold LMDB's write transaction.
+#[allow(unsafe_code, reason = "heed does not expose LMDB's free list")]
 fn visit_free(
     folder: &Path,
     transactions: Range<usize>,
@@ -250,9 +251,9 @@ fn visit_free(
     let path = CString::new(folder.as_os_str().as_bytes())?;
     let flags = ffi::MDB_RDONLY | ffi::MDB_NOLOCK | ffi::MDB_NOTLS;
     let mut look = Look { env: ptr::null_mut(), transaction: ptr::null_mut() };
-    // SAFETY: pointers are those that LMDB gave, in the order its documentation asks for. Without locks a reader must
-    // not meet a writer, which the caller's write transaction sees to; and no file of locks is opened or closed. Rows
-    // are read before the cursor moves on.
+    // SAFETY: All pointers come from LMDB and are used in the documented order. A reader without locks must not run
+    // concurrently with a writer, which the caller's write transaction guarantees. The lock file is neither opened nor
+    // closed. Each row is read before the cursor advances.
     unsafe {
         let created = ffi::mdb_env_create(&mut look.env);
         if created != 0 {
@@ -298,7 +299,7 @@ fn visit_free(
     }
 }
 
-/// LMDB's answer: nothing, a number of the system, or one of its own.
+/// Converts an LMDB return code: zero is success, a positive code is an `errno`, and a negative code is LMDB's own.
 fn check(code: c_int) -> io::Result<()> {
     match code {
         0 => Ok(()),
@@ -338,8 +339,8 @@ mod tests {
         assert!(db.free_bytes().unwrap() > 190 * ROW as u64, "{}", db.free_bytes().unwrap());
         assert!(db.give_back().unwrap() > 150 * ROW as u64);
         assert!(on_disk(&db) < full / 3, "{} of {full}", on_disk(&db));
-        assert!(db.free_bytes().unwrap() >= KEPT_BYTES, "removals have their room");
-        // what is left is whole, and the holes take rows again
+        assert!(db.free_bytes().unwrap() >= KEPT_BYTES, "space stays reserved for deletes");
+        // The remaining rows must be intact, and the punched pages must be reusable.
         fill(&db, 200..390);
         drop(db);
         let db = Db::open(folder.path(), 1 << 30).unwrap();

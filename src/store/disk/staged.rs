@@ -1,7 +1,8 @@
-//! The one way to create or replace a database: it is built in `next/` within its directory, synced, and renamed into place.
+//! Atomic creation or replacement of a database: it is built in the subdirectory `next/`, synced, and renamed into
+//! place.
 //!
-//! That rename of `data.mdb` is the only commit point. The directory itself is never renamed, so it may be a mount point
-//! or a symbolic link. A `wal` that is left behind cannot mix with the new file, which names no epoch of it.
+//! The rename of `data.mdb` is the only commit point. The directory itself is never renamed, so it may be a mount point
+//! or a symbolic link. A leftover write-ahead log is ignored, because the new file holds no epoch for it.
 
 use std::fs::{self, File};
 use std::io;
@@ -12,10 +13,10 @@ use cluster_compat::file::sync_directory;
 use super::{DATA_FILE, Db, Mode, NEXT};
 use crate::{Error, remove_path};
 
-/// A database that is not in use yet. Dropping it discards it.
+/// A newly built database that is not installed yet. Dropping it discards the database.
 pub struct Staged {
     folder: PathBuf,
-    /// Whether `folder` was created for it.
+    /// Whether the directory was created for this database.
     is_folder_new: bool,
 }
 
@@ -36,7 +37,7 @@ impl Staged {
         Ok((staged, answer))
     }
 
-    /// Puts it in the place of the old database, which must be closed. The change is durable when this returns.
+    /// Installs this database in place of the old one, which must be closed. The change is durable when this returns.
     pub fn commit(self) -> Result<(), Error> {
         let next = self.folder.join(NEXT).join(DATA_FILE);
         File::open(&next)
@@ -54,10 +55,10 @@ impl Staged {
 
 impl Drop for Staged {
     fn drop(&mut self) {
-        // The next build removes what is left behind.
+        // If the removal fails, the next staged build removes the leftovers.
         let _ = remove_path(&self.folder.join(NEXT));
         if self.is_folder_new {
-            // This fails after a commit, because the directory is not empty.
+            // After a commit the directory is not empty, so this removal fails as intended.
             let _ = fs::remove_dir(&self.folder);
         }
     }

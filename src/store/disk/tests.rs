@@ -1,4 +1,4 @@
-//! The tables in LMDB: durability, rebuilding, limits, and what older builds leave.
+//! Tests of the LMDB store: durability, rebuilding, size limits and compatibility with older releases.
 
 mod bursts;
 
@@ -30,7 +30,7 @@ fn rows_are_there_after_reopening() {
     assert_eq!(value.as_deref(), Some(&b"1"[..]));
 }
 
-/// Opens a database as a build does that knows these two tables alone; puts a row into the second.
+/// Opens the database like an older release that knows only the meta and values tables, and writes one value.
 fn open_as_earlier_build(folder: &Path, key: &[u8]) {
     let (env, _) = open_env(folder, MAP, false).unwrap();
     let opened = env.create_databases_and_commit(env.write_txn().unwrap(), |opener, transaction| {
@@ -108,7 +108,7 @@ fn a_rebuild_that_fails_or_was_killed_leaves_the_old_database() {
     });
     assert_eq!(refused.unwrap_err().to_string(), "database: enough");
     assert!(!folder.path().join(NEXT).exists());
-    // what a killed one leaves
+    // Simulate the leftovers of a rebuild that was killed.
     std::fs::create_dir(folder.path().join(NEXT)).unwrap();
     std::fs::write(folder.path().join(NEXT).join(DATA_FILE), b"half a page").unwrap();
     let db = Db::open(folder.path(), MAP).unwrap();
@@ -172,7 +172,7 @@ fn an_index_goes_where_another_build_has_written_since_and_stays_where_none_has(
     open_as_earlier_build(folder.path(), b"b");
     let db = Db::open(folder.path(), MAP).unwrap();
     assert_eq!(n_rows(&db), [0, 0]);
-    // without an index no transaction notes anything
+    // Without an index, commits write no watermark.
     write(&db, |t| t.put(Table::Values, b"c", b"1")).unwrap();
     assert_eq!(n_rows(&db), [0, 0]);
 }

@@ -1,5 +1,5 @@
-//! A write transaction. It gathers its changes for the write-ahead log as long as they fit; otherwise they go to LMDB, behind
-//! all that the log has.
+//! A write transaction. Its changes are buffered as a write-ahead log record while they fit into one. Otherwise all
+//! logged writes and the transaction's own changes go to LMDB.
 
 use heed::{MdbError, PutFlags, RwTxn};
 
@@ -10,20 +10,20 @@ use crate::rows::{Order, Range, Rows, stored_key, stored_row};
 use crate::wal::Change;
 use crate::{Error, KvRead, KvWrite, Table, Visit};
 
-/// What a change takes in a record beside its key and its row.
+/// Size of a change's header in a log record: the table and two lengths.
 const CHANGE_BYTES: usize = 7;
 
 pub(super) struct Transaction<'a> {
     pub(super) inner: &'a Inner,
-    /// Open from the beginning, since it keeps other processes from writing.
+    /// The LMDB write transaction. It is opened even for a logged transaction, because it locks out other processes.
     pub(super) lmdb: RwTxn<'a>,
-    /// What `lmdb` lacks, of this transaction and of earlier ones.
+    /// The changes of this and earlier transactions that are not in LMDB yet.
     pub(super) overlay: Overlay,
-    /// The changes for the log; `None` once they go to LMDB.
+    /// The payload of this transaction's log record; `None` once changes go directly to LMDB.
     pub(super) record: Option<Vec<u8>>,
-    /// Most bytes of the record.
+    /// Maximum size of the log record's payload.
     pub(super) room: usize,
-    /// Bytes of all its changes.
+    /// The encoded size of the transaction's changes so far.
     pub(super) n_bytes: usize,
     pub(super) number: u64,
 }
@@ -33,28 +33,28 @@ impl Transaction<'_> {
         View { inner: self.inner, lmdb: &self.lmdb, overlay: &self.overlay }
     }
 
-    /// Moves the overlay into LMDB's transaction, where all further changes go.
+    /// Moves the overlay into the LMDB transaction, which then receives all further changes.
     pub(super) fn bypass_log(&mut self) -> Result<(), Error> {
         if self.record.take().is_some() {
-            // after a failure here LMDB refuses the commit
+            // If this fails midway, LMDB refuses the commit, so the overlay is never applied partially.
             let overlay = std::mem::take(&mut self.overlay);
             overlay.changes().try_for_each(|change| self.apply_below(change).map(drop))?;
         }
         Ok(())
     }
 
-    /// Changes the overlay; returns whether the row was there.
+    /// Applies a change to the overlay, and returns whether the row existed.
     pub(super) fn apply_above(&mut self, change: Change<'_>) -> Result<bool, Error> {
         let is_in_lmdb = self.view().row_below(change.table, change.key)?.is_some();
         Ok(self.overlay.apply(change, is_in_lmdb))
     }
 
-    /// Changes LMDB; false for the removal of a row that was not there.
+    /// Applies a change to LMDB. Returns false only for a delete of a missing row.
     fn apply_below(&mut self, change: Change<'_>) -> Result<bool, Error> {
         let (inner, Change { table, key, row }) = (self.inner, change);
         let rows = inner.rows(table);
         let Some(row) = row else { return rows.delete(&mut self.lmdb, key).map_err(|e| inner.error(e)) };
-        // keys that come in order fill their pages; one that does not is put in its place
+        // Appending sorted keys fills pages completely. A key that is out of order falls back to a normal insert.
         if inner.is_filling() && table == Table::Values {
             match rows.put_with_flags(&mut self.lmdb, PutFlags::APPEND, key, row) {
                 Err(heed::Error::Mdb(MdbError::KeyExist)) => {}
@@ -64,7 +64,7 @@ impl Transaction<'_> {
         rows.put(&mut self.lmdb, key, row).map(|()| true).map_err(|e| inner.error(e))
     }
 
-    /// False for the removal of a row that was not there.
+    /// Applies a change to the overlay or to LMDB. Returns false only for a delete of a missing row.
     fn apply(&mut self, change: Change<'_>) -> Result<bool, Error> {
         let n_bytes = self.n_bytes + CHANGE_BYTES + change.key.len() + change.row.map_or(0, <[u8]>::len);
         if n_bytes > self.room {

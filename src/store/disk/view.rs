@@ -1,4 +1,4 @@
-//! Reading: a transaction of LMDB, with the overlay on top.
+//! Read snapshots: an LMDB transaction combined with the overlay of logged writes.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::{Db, Inner};
 use crate::rows::{Order, Range, Rows};
 use crate::{Error, KvRead, Reads, Table, Visit};
 
-/// The tables at one moment.
+/// A consistent view of the tables at one point in time.
 #[derive(Clone, Copy)]
 pub(super) struct View<'a> {
     pub(super) inner: &'a Inner,
@@ -17,21 +17,21 @@ pub(super) struct View<'a> {
     pub(super) overlay: &'a Overlay,
 }
 
-/// The latest overlay.
+/// The latest committed overlay, as published to readers.
 #[derive(Clone, Default)]
 pub(super) struct Published {
-    /// The transaction of LMDB that it lies on. Any later one includes it.
+    /// The id of the LMDB transaction that the overlay applies to. Any later LMDB transaction includes the overlay.
     pub(super) base: usize,
     pub(super) overlay: Arc<Overlay>,
 }
 
 impl<'a> View<'a> {
-    /// The row that LMDB has.
+    /// Looks up a row in LMDB, ignoring the overlay.
     pub(super) fn row_below(self, table: Table, stored: &[u8]) -> Result<Option<&'a [u8]>, Error> {
         self.inner.rows(table).get(self.lmdb, stored).map_err(|e| self.inner.error(e))
     }
 
-    /// The row that counts.
+    /// Looks up a row in the overlay, and then in LMDB.
     pub(super) fn into_row(self, table: Table, stored: &[u8]) -> Result<Option<&'a [u8]>, Error> {
         self.overlay.get(table, stored).map_or_else(|| self.row_below(table, stored), Ok)
     }
@@ -71,12 +71,14 @@ impl Reads for Db {
     fn with_snapshot(&self, job: &mut dyn FnMut(&dyn KvRead)) -> Result<(), Error> {
         let inner = &*self.inner;
         loop {
-            // in this order: where a checkpoint comes between the two, LMDB has all that the overlay had
+            // Read the overlay before opening the LMDB snapshot. If a checkpoint happens in between, LMDB contains the
+            // overlay.
             let Published { base, overlay } = inner.published.lock().clone();
             let (_reading, lmdb) =
                 inner.readers.enter(|| inner.env.read_txn()).map_err(|e| inner.error(e))?;
-            // LMDB takes a reader's id first, then its root from one of two pages: after two commits in between the root is
-            // newer than the id. The first of those commits is published before the second begins.
+            // LMDB reads a reader's transaction id first, and then its root from one of two meta pages. After two
+            // commits in between, the root is newer than the id. The first commit is published before the second
+            // begins, so retry then.
             if lmdb.id() == base && inner.published.lock().base != base {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! Levels, lines and outputs.
+//! Tests of log levels, line formats and log destinations.
 
 use std::sync::Mutex;
 
@@ -59,7 +59,7 @@ fn times_are_iso_8601_with_milliseconds() {
     assert_eq!(iso8601(Time::from_unix(951_782_400, 0)), "2000-02-29T00:00:00.000Z");
 }
 
-/// Keeps lines for a test.
+/// A writer that captures log output in memory.
 #[derive(Clone, Default)]
 struct Kept(Arc<Mutex<Vec<u8>>>);
 
@@ -82,7 +82,7 @@ impl<'a> MakeWriter<'a> for Kept {
     }
 }
 
-/// Returns what `log` writes.
+/// Runs `log` and returns the log output that it produces.
 fn logged(format: Format, labels: Vec<(String, String)>, log: impl FnOnce()) -> String {
     let kept = Kept::default();
     let (levels, _) = service("").unwrap();
@@ -102,7 +102,7 @@ fn printed(format: Format, labels: Vec<(String, String)>) -> String {
         tracing::debug!(target: "cluster", "not shown");
         tracing::warn!(target: "pintracker", attempt = 2, share = 0.5, none = f64::NAN, cid = "Qm\"", "a\x1b[2Jb");
     });
-    // times and lines of this file differ from run to run
+    // Mask timestamps and source line numbers, which are not stable.
     text.lines()
         .map(|line| {
             let line = match format {

@@ -1,4 +1,6 @@
-//! The write-ahead log under the tables: what readers see, and what a kill leaves.
+//! Tests of the write-ahead log: what readers see during write bursts, and crash recovery.
+//!
+//! `STORE_HISTORIES=n` runs `n` seeds of the model test, and `STORE_SEED=n` replays one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -20,7 +22,7 @@ fn format(db: &Db) -> String {
     String::from_utf8(found.unwrap()).unwrap()
 }
 
-/// A new database in a burst that does not end by itself.
+/// Creates a database in a write burst that does not time out.
 fn in_burst() -> (Db, TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let db = open(&folder).unwrap();
@@ -34,7 +36,7 @@ fn begin_burst(db: &Db) {
     assert_eq!(format(db), FORMAT_LOGGING);
 }
 
-/// The files as a kill would leave them now.
+/// Copies the database files as they would be after a crash at this moment.
 fn killed(db: &Db) -> TempDir {
     let (copy, _writer) = (tempfile::tempdir().unwrap(), db.inner.writer.lock());
     for name in [DATA_FILE, wal::FILE] {
@@ -63,7 +65,7 @@ fn any_key(chance: &mut Chance) -> Vec<u8> {
     key
 }
 
-/// Answers to random questions and all rows, in short.
+/// Runs random lookups and scans, and returns a digest of the results for comparison with the model.
 fn answers(view: &dyn KvRead, mut chance: Chance) -> Result<Vec<(Vec<u8>, u64)>, Error> {
     let mut found = Vec::new();
     let short = |row: &[u8]| row.len() as u64 * 256 + u64::from(row.first().copied().unwrap_or(0));
@@ -83,7 +85,7 @@ fn answers(view: &dyn KvRead, mut chance: Chance) -> Result<Vec<(Vec<u8>, u64)>,
     Ok(found)
 }
 
-/// Random changes, of which some fill the log and some do not fit into it; returns what the removals returned.
+/// Makes random changes, some of which fill the log or exceed its record size. Returns the results of the deletes.
 fn change(t: &mut dyn KvWrite, mut chance: Chance) -> Result<Vec<bool>, Error> {
     let mut removed = Vec::new();
     for _ in 0..chance.below(6) {
