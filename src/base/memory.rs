@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_does_not_fit_waits_for_its_turn() {
+    async fn requests_over_the_limit_wait_in_arrival_order() {
         let memory = Memory::new(10 << 20);
         let first = memory.take(6 << 20).await;
         let mut large = std::pin::pin!(memory.take(u64::MAX));
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_unread_stream_is_ended_only_when_another_request_waits() {
+    async fn stalled_stream_is_aborted_only_when_another_request_waits() {
         let memory = Memory::new(UNIT);
         let mut unread = memory.stream(UNIT, || stream::repeat("item").boxed(), || "stalled");
         assert_eq!(unread.next().await, Some("item"));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stream_that_waits_for_its_own_items_is_not_ended() {
+    async fn stream_with_a_slow_producer_is_not_aborted() {
         let memory = Memory::new(UNIT);
         let items = || stream::iter(["first"]).chain(stream::pending()).boxed();
         let mut slow = memory.stream(UNIT, items, || "stalled");

@@ -125,9 +125,9 @@ impl<'a> Fields<'a> {
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8], Error> {
-        let (taken, rest) = self.rest.split_at_checked(length).ok_or(Error::Cut)?;
+        let (head, rest) = self.rest.split_at_checked(length).ok_or(Error::Cut)?;
         self.rest = rest;
-        Ok(taken)
+        Ok(head)
     }
 }
 
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_survive_both_ways() {
+    fn integers_round_trip() {
         for number in [0i64, 1, -1, 2, i64::from(i32::MAX), i64::from(i32::MIN)] {
             let mut out = Vec::new();
             put_sint32_if_any(&mut out, 1, number);

@@ -79,7 +79,7 @@ impl Tasks {
         running.next += 1;
         let task_name = name.clone();
         let task = async move {
-            let _leave = Leave { inner: &inner, id, name: &task_name };
+            let _deregister = Deregister { inner: &inner, id, name: &task_name };
             future.await;
         };
         let handle = tokio::spawn(wake_order::apply(Box::pin(task)));
@@ -212,13 +212,13 @@ impl Drop for PanicGuard {
     }
 }
 
-struct Leave<'a> {
+struct Deregister<'a> {
     inner: &'a Inner,
     id: u64,
     name: &'a str,
 }
 
-impl Drop for Leave<'_> {
+impl Drop for Deregister<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let _ = self.inner.panicked.send_replace(Some(self.name.to_owned()));
@@ -234,10 +234,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_stream_that_is_read_ahead_is_whole_or_has_no_end() {
+    async fn prefetched_stream_never_ends_early() {
         let tasks = Tasks::new();
-        let whole = tasks.read_ahead("whole", stream::iter(0..100).boxed(), 4);
-        assert!(whole.collect::<Vec<_>>().await.into_iter().eq(0..100));
+        let complete = tasks.read_ahead("whole", stream::iter(0..100).boxed(), 4);
+        assert!(complete.collect::<Vec<_>>().await.into_iter().eq(0..100));
         let cut = tasks.read_ahead("cut", stream::iter(0..100).boxed(), 4);
         tasks.stop();
         tasks.join(GRACE).await;

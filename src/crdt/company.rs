@@ -261,7 +261,7 @@ impl Company {
         let given = tokio::task::spawn_blocking(move || {
             let free = db.free_bytes()?;
             let is_much = free >= MIN_FREE_BYTES && free >= db.size_bytes()? / FREE_PART;
-            if is_much { db.give_back() } else { Ok(0) }
+            if is_much { db.punch_holes() } else { Ok(0) }
         });
         if let Ok(Err(cause)) = given.await {
             error!(target: "crdt", "error giving back room on disk: {cause}");

@@ -9,7 +9,7 @@ pub use state::consensus::Overrides;
 use state::consensus::import::{MAX_WRITE_BYTES, message};
 use state::consensus::{Error, import};
 use state::{Sorted, index};
-use store::{Kv, KvWrite, Reads, Table, blocks, kv, members, orders};
+use store::{Kv, KvWrite, Reads, Table, blocks, kv, members, move_requests};
 use wire::crdt_pb;
 
 use super::core::{self, Event, State};
@@ -24,7 +24,7 @@ pub fn import<E: std::fmt::Display>(
     overrides: &Overrides,
     scratch: &Path,
 ) -> Result<u64, Error> {
-    let (mut sorted, n_pins) = import::sorted(pins, overrides, scratch)?;
+    let (mut sorted, n_pins) = import::sort_pins(pins, overrides, scratch)?;
     let mut state = kv::write(kv, |transaction| {
         core::clean(transaction)?;
         index::clear(transaction)?;
@@ -69,7 +69,7 @@ pub fn replay(kv: &dyn Kv) -> Result<(), Error> {
 pub fn clean(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
     Ok(kv::write(kv, |transaction| {
         members::clean(transaction)?;
-        orders::clean(transaction)?;
+        move_requests::clean(transaction)?;
         store::tokens::clean(transaction)?;
         index::clear(transaction)?;
         core::clean(transaction)

@@ -8,7 +8,7 @@ use base::observe::metrics;
 use cluster_compat::types::Cid;
 use state::consensus::{Error, PinsetEvent};
 use state::index;
-use store::{Kv, KvWrite, Table, kv, pending};
+use store::{Kv, KvWrite, Table, kv, outbox};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
@@ -543,7 +543,7 @@ pub(super) fn perform(effects: &Effects, transaction: &mut dyn KvWrite) -> Resul
             Write::Delete(table, key) => _ = transaction.delete(*table, key)?,
         }
     }
-    effects.changes.iter().try_for_each(|change| pending::note(transaction, change.key().as_bytes()))
+    effects.changes.iter().try_for_each(|change| outbox::enqueue(transaction, change.key().as_bytes()))
 }
 
 fn stored_value(view: &dyn KvWrite, key: &[u8]) -> Result<Option<Vec<u8>>, store::Error> {

@@ -36,7 +36,7 @@ pub(super) fn open(config: &Config) -> Result<Db, store::Error> {
         return opened.map_err(|cause| cause.set_by("datastore.lmdb.folder", "CLUSTER_LMDB_FOLDER"));
     }
     let folder = config.raft.data_path(&config.folder);
-    if backups::is_original(&folder) {
+    if backups::is_go_state(&folder) {
         return Err(store::Error::Original { folder });
     }
     Folder::open(&folder, map_size_bytes)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::observe::page::{Kind, Page};
+use base::observe::prometheus::{Kind, Page};
 use cluster_compat::http::conn::{self, ConnOptions, Handler};
 use cluster_compat::http::listen::Listener;
 use cluster_compat::http::respond::{self, Body, Response};

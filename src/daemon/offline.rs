@@ -12,7 +12,7 @@ use state::consensus::Overrides;
 use state::{Pinset, consensus};
 use store::backups::DataDirectory;
 use store::pages::Scope;
-use store::{Db, Kv, Mem, Staged, Table, backups, former};
+use store::{Db, Kv, Mem, Staged, Table, backups, orphan_candidates};
 
 use super::data;
 
@@ -45,7 +45,7 @@ impl Offline {
     /// As [`Offline::open_checked`], for a command that only reads: it creates no database.
     pub(crate) fn open_to_read(config: &config::Config) -> Result<Self, store::Error> {
         let path = data::path(config);
-        if store::exists(&path) || backups::is_original(&path) {
+        if store::exists(&path) || backups::is_go_state(&path) {
             return Self::open_checked(config);
         }
         Ok(Self { db: Arc::new(Mem::new()), pinset: Pinset::new(Arc::new(Mem::new())) })
@@ -138,7 +138,7 @@ fn rebuild<R>(
     let rows = kubo::keeper_rows(&db)?;
     db.rebuild(|old, next, scratch| {
         let answer = job(next, scratch)?;
-        former::carry(old, &SetReads(old.clone()), next)?;
+        orphan_candidates::carry_over(old, &SetReads(old.clone()), next)?;
         store::kv::write(next, |transaction| {
             rows.iter().try_for_each(|(key, value)| transaction.put(Table::Meta, key, value))
         })?;

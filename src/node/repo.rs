@@ -199,7 +199,7 @@ impl Repo {
 
     /// Gives the place of removed blocks back to the file system.
     pub(super) fn give_back(&self) -> Result<(), Error> {
-        let n_bytes = self.inner.db.give_back()?;
+        let n_bytes = self.inner.db.punch_holes()?;
         debug!(target: "node", n_bytes, "the file system has the place of removed blocks");
         Ok(())
     }

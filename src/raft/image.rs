@@ -15,7 +15,7 @@ use state::consensus::bulk::Bulk;
 use state::consensus::{Error, PinsetEvent};
 use state::index;
 use state::index::Indexer;
-use store::{KvRead, KvWrite, Table, kv, pending};
+use store::{KvRead, KvWrite, Table, kv, outbox};
 use tokio::sync::oneshot;
 use wire::msgpack::Scanner;
 use wire::{key, pin_pb};
@@ -281,7 +281,7 @@ impl Merge {
             if order.is_lt() {
                 index::changed(t, &old, Some(&value), None)?;
                 t.delete(Table::Values, &old)?;
-                pending::note(t, &old)?;
+                outbox::enqueue(t, &old)?;
                 n_bytes += old.len();
                 self.bulk.count(false);
                 self.events.extend(key::to_cid(&old).map(PinsetEvent::Unpinned));
@@ -300,7 +300,7 @@ impl Merge {
         let Some((key, value)) = self.new.next.take() else { return Ok(0) };
         index::changed(t, &key, before, Some(&value))?;
         t.put(Table::Values, &key, &value)?;
-        pending::note(t, &key)?;
+        outbox::enqueue(t, &key)?;
         let read = |value: &[u8]| key::to_cid(&key).and_then(|cid| pin_pb::decode_as(cid, value).ok());
         if self.bulk.count(before.is_none())
             && let Some(pin) = read(&value)

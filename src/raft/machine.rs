@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use state::consensus::{Error, PinsetEvent};
 use state::index;
 use state::index::Indexer;
-use store::{Table, kv, pending};
+use store::{Table, kv, outbox};
 use tokio::sync::{mpsc, watch};
 use wire::{key, pin_pb};
 
@@ -341,7 +341,7 @@ impl Rows {
                 Some(value) => t.put(Table::Values, key.as_bytes(), value)?,
                 None => drop(t.delete(Table::Values, key.as_bytes())?),
             }
-            pending::note(t, key.as_bytes())?;
+            outbox::enqueue(t, key.as_bytes())?;
         }
         for peer in &self.forgotten_peers {
             rows::put_folder_of(t, &peer.to_bytes(), None)?;

@@ -11,7 +11,7 @@ use state::consensus::import::{MAX_WRITE_BYTES, message};
 use state::consensus::{Error, Overrides, import};
 use store::backups::DataDirectory;
 use store::pages::Scope;
-use store::{Db, KvRead, KvWrite, Staged, Table, backups, former, kv, pages, pending};
+use store::{Db, KvRead, KvWrite, Staged, Table, backups, kv, orphan_candidates, outbox, pages};
 
 use super::identity::OriginDigest;
 use super::rows;
@@ -46,7 +46,7 @@ impl Folder {
 
     /// Whether it holds a state that this program does not read: a Go peer's, or a damaged one.
     pub(crate) fn is_unreadable(&self) -> bool {
-        backups::is_original(&self.path) || self.damage().is_some()
+        backups::is_go_state(&self.path) || self.damage().is_some()
     }
 
     /// How the state is damaged, if it is. Any other failure, such as a missing permission or a newer format, is left to
@@ -57,7 +57,7 @@ impl Folder {
 
     /// Checks the pages of the database, and the rows that a member needs to start.
     pub fn check(&self, scope: Scope) -> Result<(), store::Error> {
-        if !store::exists(&self.path) || backups::is_original(&self.path) {
+        if !store::exists(&self.path) || backups::is_go_state(&self.path) {
             return Ok(());
         }
         pages::check(&self.path, scope)?;
@@ -73,7 +73,7 @@ impl Folder {
                 Ok(Condition::Unreadable)
             }
             Err(cause) => Err(cause.into()),
-            Ok(()) if backups::is_original(&self.path) => Ok(Condition::Unreadable),
+            Ok(()) if backups::is_go_state(&self.path) => Ok(Condition::Unreadable),
             Ok(()) => Ok(if self.members()?.is_some() { Condition::Intact } else { Condition::Empty }),
         }
     }
@@ -103,8 +103,8 @@ impl Folder {
     /// Takes over what the daemon is still to unpin, and which pins it had.
     fn carry(&self, next: &Db) -> Result<(), Error> {
         let old = Self::open(&self.path, self.map_size_bytes)?;
-        pending::note_unpins(next, &pending::unpins(&old)?)?;
-        Ok(former::carry(&old, &old, next)?)
+        outbox::enqueue_unpins(next, &outbox::unpins(&old)?)?;
+        Ok(orphan_candidates::carry_over(&old, &old, next)?)
     }
 }
 
@@ -183,7 +183,7 @@ fn fill<E: std::fmt::Display>(
     scratch: &Path,
     voters: BTreeSet<Member>,
 ) -> Result<u64, Error> {
-    let (mut sorted, n_pins) = import::sorted(pins, overrides, scratch)?;
+    let (mut sorted, n_pins) = import::sort_pins(pins, overrides, scratch)?;
     let mut digest = OriginDigest::new(&voters);
     // Even an empty import is another beginning than a founding.
     digest.add(b"import");

@@ -101,13 +101,13 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_that_is_cut_or_changed_at_any_byte_is_refused() {
+    fn truncated_or_modified_backup_is_rejected() {
         assert!(read(backup(0).as_bytes()).unwrap().is_empty());
-        let whole = backup(2).into_bytes();
-        assert_eq!(read(&whole).unwrap(), ["pin 0 <ä>\n", "pin 1 <ä>\n"]);
-        for at in 0..whole.len() {
-            assert!(at == 0 || read(&whole[..at]).is_err(), "cut at {at}");
-            let mut changed = whole.clone();
+        let intact = backup(2).into_bytes();
+        assert_eq!(read(&intact).unwrap(), ["pin 0 <ä>\n", "pin 1 <ä>\n"]);
+        for at in 0..intact.len() {
+            assert!(at == 0 || read(&intact[..at]).is_err(), "cut at {at}");
+            let mut changed = intact.clone();
             changed[at] ^= 1;
             assert!(read(&changed).is_err(), "changed at {at}");
         }
@@ -115,15 +115,15 @@ mod tests {
 
     #[test]
     fn the_error_says_what_is_wrong_with_a_backup() {
-        let whole = backup(2);
-        let lines: Vec<&str> = whole.split_inclusive('\n').collect();
+        let intact = backup(2);
+        let lines: Vec<&str> = intact.split_inclusive('\n').collect();
         for (text, expected) in [
             (lines[..3].concat(), "incomplete: it ends after 2 pins"),
             ([lines[0], lines[1], lines[3]].concat(), "it has 1 pins instead of 2"),
-            (whole.replace("pin 0", "pin 9"), "does not match its checksum"),
-            (whole.repeat(2), "more text follows"),
-            (format!("{whole}x"), "more text follows"),
-            (whole.replacen(":1,", ":2,", 1), "has format 2"),
+            (intact.replace("pin 0", "pin 9"), "does not match its checksum"),
+            (intact.repeat(2), "more text follows"),
+            (format!("{intact}x"), "more text follows"),
+            (intact.replacen(":1,", ":2,", 1), "has format 2"),
             (lines[1..].concat(), "cid"),
         ] {
             let refused = read(text.as_bytes()).unwrap_err().to_string();

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_pins_are_exported_as_the_reference_lists_them() {
+    fn exported_pins_match_the_go_listing() {
         for (value, listed) in recorded() {
             let mut out = Vec::new();
             export(&pinset(&[value]), &mut out).unwrap();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_an_exported_line_stand_in_the_reference_s_order() {
+    fn exported_json_keys_are_in_go_order() {
         let pin = hex::decode(
             "0a221220c3c4733ec8affd06cf9e9ff50ffc6bcd2ec85a6170004bb709669c31de94391a10012001320f080110011a016e52060a01611201623880e2cfaa06",
         )

@@ -24,8 +24,8 @@ pub fn import<R: Read>(reader: R) -> Import<R> {
         start: 0,
         lines: 0,
         is_at_end: false,
-        is_over: false,
-        place: Place::Start,
+        is_done: false,
+        state: ParseState::Start,
         n_pins: 0,
     }
 }
@@ -39,14 +39,14 @@ pub struct Import<R> {
     /// Number of line feeds in the input before the buffer.
     lines: usize,
     is_at_end: bool,
-    is_over: bool,
-    place: Place,
+    is_done: bool,
+    state: ParseState,
     n_pins: u64,
 }
 
 /// The parser's position in the top-level structure of the input.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum ParseState {
     /// Only whitespace has been read so far.
     Start,
     /// Within a sequence of top-level JSON objects.
@@ -62,27 +62,33 @@ enum Place {
 impl<R: Read> Import<R> {
     fn pin(&mut self) -> Result<Option<Pin>, Error> {
         while let Some(byte) = self.next_byte()? {
-            let place = match (self.place, byte) {
-                (Place::Start, b'[') => Place::List { is_new: true },
-                (Place::Item, b',') => Place::List { is_new: false },
-                (Place::Item, b']') => Place::End,
+            let state = match (self.state, byte) {
+                (ParseState::Start, b'[') => ParseState::List { is_new: true },
+                (ParseState::Item, b',') => ParseState::List { is_new: false },
+                (ParseState::Item, b']') => ParseState::End,
                 // An empty array is more likely the result of a faulty filter than a request to delete all pins.
-                (Place::List { is_new: true }, b']') => {
-                    return Err(self.misplaced("the list has no pins; `state cleanup` is for that"));
+                (ParseState::List { is_new: true }, b']') => {
+                    return Err(self.syntax_error("the list has no pins; `state cleanup` is for that"));
                 }
-                (Place::Start | Place::Documents, _) => return self.document(Place::Documents),
-                (Place::List { .. }, _) => return self.document(Place::Item),
-                (Place::Item, _) => {
-                    return Err(self.misplaced("expected `,` or `]` behind a pin of the list"));
+                (ParseState::Start | ParseState::Documents, _) => {
+                    return self.document(ParseState::Documents);
                 }
-                (Place::End, _) => return Err(self.misplaced("expected nothing behind the list of pins")),
+                (ParseState::List { .. }, _) => return self.document(ParseState::Item),
+                (ParseState::Item, _) => {
+                    return Err(self.syntax_error("expected `,` or `]` behind a pin of the list"));
+                }
+                (ParseState::End, _) => {
+                    return Err(self.syntax_error("expected nothing behind the list of pins"));
+                }
             };
-            self.place = place;
+            self.state = state;
             self.start += 1;
         }
-        match self.place {
-            Place::Start | Place::Documents | Place::End => Ok(None),
-            Place::List { .. } | Place::Item => Err(self.misplaced("the list of pins has no end")),
+        match self.state {
+            ParseState::Start | ParseState::Documents | ParseState::End => Ok(None),
+            ParseState::List { .. } | ParseState::Item => {
+                Err(self.syntax_error("the list of pins has no end"))
+            }
         }
     }
 
@@ -103,7 +109,7 @@ impl<R: Read> Import<R> {
     }
 
     /// Parses the pin at the current position, then moves the parser to the state `next`.
-    fn document(&mut self, next: Place) -> Result<Option<Pin>, Error> {
+    fn document(&mut self, next: ParseState) -> Result<Option<Pin>, Error> {
         loop {
             let rest = &self.buffer[self.start..];
             let mut documents = serde_json::Deserializer::from_slice(rest).into_iter::<ImportedPin>();
@@ -116,7 +122,7 @@ impl<R: Read> Import<R> {
                     }
                     self.start += documents.byte_offset();
                     self.n_pins += 1;
-                    self.place = next;
+                    self.state = next;
                     return Ok(Some(pin.0));
                 }
                 None if self.is_at_end => return Ok(None),
@@ -159,14 +165,14 @@ impl<R: Read> Import<R> {
         reason.to_owned()
     }
 
-    fn misplaced(&self, what: &str) -> Error {
+    fn syntax_error(&self, what: &str) -> Error {
         self.failed(self.at_line(what, 0))
     }
 
     /// Formats a JSON error with the pin number and the line number. The line offset is relative to the current
     /// document.
-    fn at_line(&self, what: &str, behind: usize) -> String {
-        let line = 1 + self.lines + line_ends(&self.buffer[..self.start]) + behind;
+    fn at_line(&self, what: &str, line_offset: usize) -> String {
+        let line = 1 + self.lines + line_ends(&self.buffer[..self.start]) + line_offset;
         format!("json: pin {}: {what} (line {line})", self.n_pins + 1)
     }
 
@@ -185,11 +191,11 @@ impl<R: Read> Iterator for Import<R> {
     type Item = Result<Pin, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.is_over {
+        if self.is_done {
             return None;
         }
         let pin = self.pin();
-        self.is_over = !matches!(pin, Ok(Some(_)));
+        self.is_done = !matches!(pin, Ok(Some(_)));
         pin.transpose()
     }
 }
@@ -199,9 +205,9 @@ mod tests {
     use super::*;
 
     /// A reader that returns one byte per call.
-    struct Slow<'a>(&'a [u8]);
+    struct OneByteReader<'a>(&'a [u8]);
 
-    impl Read for Slow<'_> {
+    impl Read for OneByteReader<'_> {
         fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
             let n = self.0.len().min(out.len()).min(1);
             out[..n].copy_from_slice(&self.0[..n]);
@@ -211,11 +217,11 @@ mod tests {
     }
 
     #[test]
-    fn white_space_and_missing_keys_are_fine() {
+    fn whitespace_and_missing_keys_are_accepted() {
         let text =
             b" {\n\"cid\": \"QmbWqxBEKC3P8tqsKc98xmWNzrzDtRLMiMPL8wBuTGsMnR\",\n \"name\":\"x\"}{\"cid\":\
                      \"bafkreigh2akiscaildcqabsyg3dfr6chu3fgpregiymsck7e7aqa4s52zy\"}\n\n ";
-        for pins in [import(&text[..]).collect::<Vec<_>>(), import(Slow(text)).collect()] {
+        for pins in [import(&text[..]).collect::<Vec<_>>(), import(OneByteReader(text)).collect()] {
             let names: Vec<_> = pins.into_iter().map(|pin| pin.unwrap().options.name).collect();
             assert_eq!(names, ["x", ""]);
         }
@@ -241,14 +247,14 @@ mod tests {
     const TWO: &str = "{\"Cid\":\"QmbWqxBEKC3P8tqsKc98xmWNzrzDtRLMiMPL8wBuTGsMnR\",\"type\":\"pin\"}";
 
     #[test]
-    fn a_list_of_pins_is_read_like_their_lines() {
+    fn json_array_is_parsed_like_json_lines() {
         for text in
             [format!("[{ONE},{TWO}]"), format!(" [\r\n{ONE}\r\n , {TWO}\n]\n"), format!("{ONE}\n{TWO}\n")]
         {
             let marked: Vec<u8> =
                 format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
             for bytes in [text.as_bytes(), &marked] {
-                for pins in [import(bytes).collect::<Vec<_>>(), import(Slow(bytes)).collect()] {
+                for pins in [import(bytes).collect::<Vec<_>>(), import(OneByteReader(bytes)).collect()] {
                     let names: Vec<_> = pins.into_iter().map(|pin| pin.unwrap().options.name).collect();
                     assert_eq!(names, ["ä", ""], "{text}");
                 }
@@ -257,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_is_named_with_its_line() {
+    fn parse_errors_report_the_line_number() {
         for (text, expected) in [
             (
                 format!("[{ONE},\n{TWO}\n{ONE}]"),

@@ -18,7 +18,7 @@ use super::{Error, Sorted, Sorter, index};
 const PAGE_PINS: usize = 512;
 
 /// Maximum number of bounded scans per result page. This is enough for a substring search over ten million names.
-const MAX_WALKS: usize = 24;
+const MAX_SCANS: usize = 24;
 
 /// A cheap handle that always reads the current state of the local pinset.
 #[derive(Clone)]
@@ -154,17 +154,17 @@ impl Pinset {
     pub fn find(&self, query: &PinQuery) -> Result<Option<Page<Pin>>, Error> {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
         let (mut query, mut items) = (query.clone(), Vec::new());
-        for n_walks in 1..=MAX_WALKS {
+        for n_scans in 1..=MAX_SCANS {
             query.limit = Some(limit - items.len());
             let found = read(&*self.source, |view| {
                 // If the first scan did not fill the page, matches are probably rare enough to sort in memory.
-                let rare = if n_walks == 2 { index::by_part_of_name(view, &query)? } else { None };
+                let rare = if n_scans == 2 { index::by_name_substring(view, &query)? } else { None };
                 if rare.is_some() { Ok(rare) } else { index::find(view, &query) }
             });
             let Some(page) = found? else { return Ok(None) };
             items.extend(page.items);
             match page.next {
-                Some(next) if items.len() < limit && n_walks < MAX_WALKS => query.cursor = next,
+                Some(next) if items.len() < limit && n_scans < MAX_SCANS => query.cursor = next,
                 next => return Ok(Some(Page { items, next })),
             }
         }
@@ -214,8 +214,8 @@ impl Pinset {
             let pinset = pinset.clone();
             async move {
                 let Some(query) = query else { return Ok(None) };
-                let (asked, finder) = (query.clone(), pinset.clone());
-                let found = tokio::task::spawn_blocking(move || finder.find(&asked)).await;
+                let (page_query, finder) = (query.clone(), pinset.clone());
+                let found = tokio::task::spawn_blocking(move || finder.find(&page_query)).await;
                 let Some(page) = found.map_err(|cause| Error::Aborted(cause.to_string()))?? else {
                     return Ok(Some((pinset.scan_for(query), None)));
                 };
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_meet_without_a_gap() {
+    fn pagination_skips_no_pin() {
         let (_, pinset) = pinset(10);
         let mut cids = Vec::new();
         let mut cursor = None;
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_pin_is_an_error_when_asked_for() {
+    fn lookup_of_undecodable_pin_fails() {
         let (_, pinset) = pinset(1);
         assert!(pinset.get(&cid(0)).unwrap().is_some());
         assert!(pinset.contains(&cid(1)).unwrap());

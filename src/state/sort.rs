@@ -29,11 +29,11 @@ const READ_AHEAD_BYTES: usize = 8 << 20;
 const MIN_READ_AHEAD_BYTES: usize = 16 << 10;
 
 /// Size of a row's header, which holds the lengths of the key and the value.
-const HEAD_BYTES: usize = 8;
+const HEADER_BYTES: usize = 8;
 
 /// Collects rows in any order. [`Sorter::finish`] returns them sorted by key.
 pub struct Sorter {
-    folder: PathBuf,
+    dir: PathBuf,
     run_bytes: usize,
     run: Run,
     spool: Option<BufWriter<File>>,
@@ -49,20 +49,20 @@ struct Run {
 
 impl Sorter {
     /// Creates a sorter that spills to an unlinked temporary file in the given directory.
-    pub fn new(folder: &Path) -> Self {
-        Self::with_runs(folder, RUN_BYTES)
+    pub fn new(dir: &Path) -> Self {
+        Self::with_runs(dir, RUN_BYTES)
     }
 
-    fn with_runs(folder: &Path, run_bytes: usize) -> Self {
-        let folder = folder.to_owned();
-        Self { folder, run_bytes, run: Run::default(), spool: None, written: Vec::new() }
+    fn with_runs(dir: &Path, run_bytes: usize) -> Self {
+        let dir = dir.to_owned();
+        Self { dir, run_bytes, run: Run::default(), spool: None, written: Vec::new() }
     }
 
     /// Adds a row to the sort.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
-        let n_bytes = HEAD_BYTES + key.len() + value.len();
+        let n_bytes = HEADER_BYTES + key.len() + value.len();
         if !self.run.rows.is_empty() && self.run.rows.len() + n_bytes > self.run_bytes {
-            self.flush().map_err(|cause| Error::Sort { folder: self.folder.clone(), cause })?;
+            self.flush().map_err(|cause| Error::Sort { folder: self.dir.clone(), cause })?;
         }
         self.run.push(key, value);
         Ok(())
@@ -70,14 +70,14 @@ impl Sorter {
 
     /// Ends the input and returns the rows in key order.
     pub fn finish(mut self) -> Result<Sorted, Error> {
-        let folder = self.folder.clone();
-        let failed = |cause| Error::Sort { folder: folder.clone(), cause };
+        let dir = self.dir.clone();
+        let failed = |cause| Error::Sort { folder: dir.clone(), cause };
         if self.spool.is_some() {
             self.flush().map_err(failed)?;
         } else {
             self.run.sort();
         }
-        let Self { folder, run, spool, written, .. } = self;
+        let Self { dir, run, spool, written, .. } = self;
         let source = match spool {
             None => Source::Memory { run, at: 0 },
             Some(spool) => {
@@ -86,7 +86,7 @@ impl Sorter {
                 Source::Runs(Merge::new(file, written).map_err(failed)?)
             }
         };
-        Ok(Sorted { folder, source })
+        Ok(Sorted { dir, source })
     }
 
     /// Sorts the in-memory run, appends it to the temporary file and clears it.
@@ -94,7 +94,7 @@ impl Sorter {
         self.run.sort();
         let spool = match &mut self.spool {
             Some(spool) => spool,
-            None => self.spool.insert(BufWriter::with_capacity(1 << 20, nameless(&self.folder)?)),
+            None => self.spool.insert(BufWriter::with_capacity(1 << 20, create_unlinked_file(&self.dir)?)),
         };
         let start = self.written.last().map_or(0, |run| run.end);
         let mut end = start;
@@ -113,8 +113,8 @@ impl Sorter {
 }
 
 /// Creates an unlinked temporary file, which the operating system removes even if the process crashes.
-fn nameless(folder: &Path) -> io::Result<File> {
-    let path = folder.join(format!("sort-{:016x}", rand::random::<u64>()));
+fn create_unlinked_file(dir: &Path) -> io::Result<File> {
+    let path = dir.join(format!("sort-{:016x}", rand::random::<u64>()));
     let file = File::options().read(true).write(true).create_new(true).open(&path)?;
     std::fs::remove_file(&path)?;
     Ok(file)
@@ -139,7 +139,7 @@ impl Run {
     fn row(&self, i: usize) -> &[u8] {
         let rest = &self.rows[self.starts[i] as usize..];
         let (key_bytes, value_bytes) = lengths(rest);
-        &rest[..HEAD_BYTES + key_bytes + value_bytes]
+        &rest[..HEADER_BYTES + key_bytes + value_bytes]
     }
 
     fn is_last_of_key(&self, i: usize) -> bool {
@@ -157,12 +157,12 @@ fn lengths(rows: &[u8]) -> (usize, usize) {
 
 fn key_at(rows: &[u8], start: u32) -> &[u8] {
     let row = &rows[start as usize..];
-    &row[HEAD_BYTES..HEAD_BYTES + lengths(row).0]
+    &row[HEADER_BYTES..HEADER_BYTES + lengths(row).0]
 }
 
 /// The output of a [`Sorter`]: rows in key order, without duplicate keys.
 pub struct Sorted {
-    folder: PathBuf,
+    dir: PathBuf,
     source: Source,
 }
 
@@ -189,17 +189,17 @@ impl Sorted {
                 }
             },
             Source::Runs(merge) => {
-                merge.next().map_err(|cause| Error::Sort { folder: self.folder.clone(), cause })?
+                merge.next().map_err(|cause| Error::Sort { folder: self.dir.clone(), cause })?
             }
         };
-        Ok(row.map(|row| row[HEAD_BYTES..].split_at(lengths(row).0)))
+        Ok(row.map(|row| row[HEADER_BYTES..].split_at(lengths(row).0)))
     }
 }
 
 /// A k-way merge of the runs in the temporary file. The heap yields the smallest key, and on a tie the earliest run.
 struct Merge {
     file: File,
-    runs: Vec<Cursor>,
+    runs: Vec<RunReader>,
     next: BinaryHeap<Reverse<(Vec<u8>, usize)>>,
     row: Vec<u8>,
 }
@@ -207,12 +207,12 @@ struct Merge {
 impl Merge {
     fn new(file: File, written: Vec<Range<u64>>) -> io::Result<Self> {
         let ahead = (READ_AHEAD_BYTES / written.len().max(1)).max(MIN_READ_AHEAD_BYTES);
-        let cursor = |left| Cursor { left, ahead, buffer: Vec::new(), start: 0 };
+        let cursor = |left| RunReader { left, ahead, buffer: Vec::new(), start: 0 };
         let runs = written.into_iter().map(cursor).collect();
         let mut merge = Self { file, runs, next: BinaryHeap::new(), row: Vec::new() };
         for i in 0..merge.runs.len() {
             let mut key = Vec::new();
-            if merge.runs[i].look(&merge.file, &mut key)? {
+            if merge.runs[i].peek_key(&merge.file, &mut key)? {
                 merge.next.push(Reverse((key, i)));
             }
         }
@@ -225,12 +225,12 @@ impl Merge {
             let Reverse((key, i)) = &mut *top;
             let run = &mut self.runs[*i];
             run.take(&mut self.row);
-            if !run.look(&self.file, key)? {
+            if !run.peek_key(&self.file, key)? {
                 PeekMut::pop(top);
             } else {
                 drop(top);
             }
-            let key = &self.row[HEAD_BYTES..HEAD_BYTES + lengths(&self.row).0];
+            let key = &self.row[HEADER_BYTES..HEADER_BYTES + lengths(&self.row).0];
             if self.next.peek().is_none_or(|Reverse((next, _))| next != key) {
                 return Ok(Some(&self.row));
             }
@@ -239,25 +239,25 @@ impl Merge {
 }
 
 /// A buffered reader of one sorted run in the temporary file.
-struct Cursor {
+struct RunReader {
     left: Range<u64>,
     ahead: usize,
     buffer: Vec<u8>,
     start: usize,
 }
 
-impl Cursor {
+impl RunReader {
     /// Buffers the run's next row and copies its key into `key`. Returns false at the end of the run.
-    fn look(&mut self, file: &File, key: &mut Vec<u8>) -> io::Result<bool> {
-        if !self.fill(file, HEAD_BYTES)? {
+    fn peek_key(&mut self, file: &File, key: &mut Vec<u8>) -> io::Result<bool> {
+        if !self.fill(file, HEADER_BYTES)? {
             return Ok(false);
         }
         let (key_bytes, value_bytes) = lengths(&self.buffer[self.start..]);
-        if !self.fill(file, HEAD_BYTES + key_bytes + value_bytes)? {
+        if !self.fill(file, HEADER_BYTES + key_bytes + value_bytes)? {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a run is cut short"));
         }
         key.clear();
-        key.extend_from_slice(&self.buffer[self.start + HEAD_BYTES..][..key_bytes]);
+        key.extend_from_slice(&self.buffer[self.start + HEADER_BYTES..][..key_bytes]);
         Ok(true)
     }
 
@@ -266,22 +266,22 @@ impl Cursor {
         let rest = &self.buffer[self.start..];
         let (key_bytes, value_bytes) = lengths(rest);
         row.clear();
-        row.extend_from_slice(&rest[..HEAD_BYTES + key_bytes + value_bytes]);
+        row.extend_from_slice(&rest[..HEADER_BYTES + key_bytes + value_bytes]);
         self.start += row.len();
     }
 
     /// Reads until at least `n_bytes` are buffered. Returns false if the run ends first.
     fn fill(&mut self, file: &File, n_bytes: usize) -> io::Result<bool> {
-        let n_there = self.buffer.len() - self.start;
-        if n_there >= n_bytes {
+        let n_buffered = self.buffer.len() - self.start;
+        if n_buffered >= n_bytes {
             return Ok(true);
         }
         let n_left = usize::try_from(self.left.end - self.left.start).unwrap_or(usize::MAX);
-        let n_more = n_left.min(self.ahead.max(n_bytes - n_there));
+        let n_more = n_left.min(self.ahead.max(n_bytes - n_buffered));
         self.buffer.drain(..self.start);
         self.start = 0;
-        self.buffer.resize(n_there + n_more, 0);
-        file.read_exact_at(&mut self.buffer[n_there..], self.left.start)?;
+        self.buffer.resize(n_buffered + n_more, 0);
+        file.read_exact_at(&mut self.buffer[n_buffered..], self.left.start)?;
         self.left.start += n_more as u64;
         Ok(self.buffer.len() >= n_bytes)
     }
@@ -297,19 +297,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_come_out_in_order_and_the_last_of_a_key_counts_however_small_the_runs() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut chance = StdRng::seed_from_u64(1);
+    fn output_is_sorted_and_last_duplicate_wins_for_any_run_size() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut rng = StdRng::seed_from_u64(1);
         for (n_rows, run_bytes) in [(0, 1), (1, 1), (1, 1000), (500, 1), (3000, 700), (3000, 1 << 20)] {
-            let mut sorter = Sorter::with_runs(folder.path(), run_bytes);
+            let mut sorter = Sorter::with_runs(dir.path(), run_bytes);
             let mut expected = BTreeMap::new();
             for n in 0..n_rows {
-                let key = format!("/{}", chance.random_range(0..n_rows)).into_bytes();
-                let value = vec![n as u8; chance.random_range(0..200)];
+                let key = format!("/{}", rng.random_range(0..n_rows)).into_bytes();
+                let value = vec![n as u8; rng.random_range(0..200)];
                 sorter.push(&key, &value).unwrap();
                 expected.insert(key, value);
             }
-            assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "the temporary file is unlinked");
+            assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "the temporary file is unlinked");
             let mut sorted = sorter.finish().unwrap();
             let mut found = Vec::new();
             while let Some((key, value)) = sorted.next().unwrap() {
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_cannot_be_written_is_an_error_that_names_it() {
+    fn unwritable_directory_is_named_in_the_error() {
         let mut sorter = Sorter::with_runs(Path::new("/nowhere"), 1);
         sorter.push(b"a", b"").unwrap();
         let refused = sorter.push(b"b", b"").unwrap_err().to_string();

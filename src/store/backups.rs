@@ -12,31 +12,31 @@ use std::path::{Path, PathBuf};
 use cluster_compat::file::sync_directory;
 use tracing::{info, warn};
 
-use super::disk::{DATA_FILE, LOCKS_FILE, NEXT};
+use super::disk::{DATA_FILE, LOCKS_FILE, STAGING_DIR};
 use super::{Error, Staged, remove_path, wal};
 
 /// The file name of a Go peer's Raft log. Go: `raft-boltdb`.
-const ORIGINAL_LOG: &str = "raft.db";
+const GO_RAFT_LOG: &str = "raft.db";
 
 /// The files of a CRDT state.
 const CRDT_FILES: &[&str] = &[DATA_FILE, wal::FILE];
 
 /// The files of a Raft state, in the order of their removal. A directory with a Go peer's log counts as that peer's
 /// state, so the log is removed after `data.mdb` and before the snapshots that belong to it.
-const RAFT_FILES: &[&str] = &[DATA_FILE, ORIGINAL_LOG, wal::FILE, "installing", "snapshots"];
+const RAFT_FILES: &[&str] = &[DATA_FILE, GO_RAFT_LOG, wal::FILE, "installing", "snapshots"];
 
 /// Whether a Raft directory holds the state of a Go peer.
-pub fn is_original(folder: &Path) -> bool {
-    folder.join(ORIGINAL_LOG).exists()
+pub fn is_go_state(dir: &Path) -> bool {
+    dir.join(GO_RAFT_LOG).exists()
 }
 
 /// Moves the state in a Raft directory to a new backup, and keeps at most `keep` backups. Returns the backup's path, or
 /// `None` if the directory does not exist.
-pub fn set_aside(folder: &Path, keep: usize) -> io::Result<Option<PathBuf>> {
-    if !folder.exists() {
+pub fn set_aside(dir: &Path, keep: usize) -> io::Result<Option<PathBuf>> {
+    if !dir.exists() {
         return Ok(None);
     }
-    let directory = DataDirectory::raft(folder)?;
+    let directory = DataDirectory::raft(dir)?;
     let backup = directory.back_up(keep)?;
     directory.clear()?;
     Ok(Some(backup))
@@ -62,8 +62,8 @@ impl DataDirectory {
     /// directory, or inside it if the parent is not writable. Returns the backup's path.
     pub fn back_up(&self, keep: usize) -> io::Result<PathBuf> {
         let name = self.path.file_name().unwrap_or("state".as_ref());
-        let beside = self.path.parent().unwrap_or(&self.path).join(name);
-        let backup = self.back_up_as(&beside, keep).or_else(|cause| {
+        let sibling = self.path.parent().unwrap_or(&self.path).join(name);
+        let backup = self.back_up_as(&sibling, keep).or_else(|cause| {
             warn!(target: "service", "cannot keep the old state beside {}: {cause}", self.path.display());
             self.back_up_as(&self.path.join(name), keep)
         })?;
@@ -88,7 +88,7 @@ impl DataDirectory {
 
     /// Durably removes the named files in order, and then the lock file and the staging directory.
     fn remove(&self, names: &[&str]) -> io::Result<()> {
-        for name in names.iter().chain(&[LOCKS_FILE, NEXT]) {
+        for name in names.iter().chain(&[LOCKS_FILE, STAGING_DIR]) {
             let path = self.path.join(name);
             if exists(&path)? {
                 remove_path(&path)?;
@@ -101,7 +101,7 @@ impl DataDirectory {
     fn back_up_as(&self, base: &Path, keep: usize) -> io::Result<PathBuf> {
         let (partial, newest) = (backup(base, "tmp"), backup(base, 0));
         remove_path(&partial)?;
-        let made = link_or_copy_all(&self.path, &partial, self.files).and_then(|()| {
+        let result = link_or_copy_all(&self.path, &partial, self.files).and_then(|()| {
             // If an interrupted attempt already backed up this state, replace that backup instead of rotating out an
             // older one.
             if self.files.iter().take(2).any(|name| is_same_file(&self.path.join(name), &newest.join(name))) {
@@ -111,10 +111,10 @@ impl DataDirectory {
             fs::rename(&partial, &newest)?;
             base.parent().map_or(Ok(()), sync_directory)
         });
-        if made.is_err() {
+        if result.is_err() {
             let _ = remove_path(&partial);
         }
-        made.map(|()| newest)
+        result.map(|()| newest)
     }
 }
 
@@ -176,17 +176,17 @@ mod tests {
     }
 
     #[test]
-    fn backups_move_on_and_the_oldest_goes() {
+    fn backups_rotate_and_the_oldest_is_deleted() {
         let temp = tempfile::tempdir().unwrap();
-        let folder = temp.path().join("raft/");
-        assert_eq!(set_aside(&folder, 3).unwrap(), None);
+        let dir = temp.path().join("raft/");
+        assert_eq!(set_aside(&dir, 3).unwrap(), None);
         for round in 0..5 {
-            fs::create_dir(&folder).unwrap();
-            fs::write(folder.join(DATA_FILE), round.to_string()).unwrap();
+            fs::create_dir(&dir).unwrap();
+            fs::write(dir.join(DATA_FILE), round.to_string()).unwrap();
             // Simulate an attempt that was interrupted after the backup and before the state was removed.
-            DataDirectory::raft(&folder).unwrap().back_up(3).unwrap();
-            assert_eq!(set_aside(&folder, 3).unwrap(), Some(temp.path().join("raft.old.0")));
-            assert!(!folder.exists());
+            DataDirectory::raft(&dir).unwrap().back_up(3).unwrap();
+            assert_eq!(set_aside(&dir, 3).unwrap(), Some(temp.path().join("raft.old.0")));
+            assert!(!dir.exists());
         }
         assert_eq!(names(temp.path()), ["raft.old.0", "raft.old.1", "raft.old.2"]);
         let round =
@@ -195,17 +195,17 @@ mod tests {
     }
 
     #[test]
-    fn a_go_state_is_set_aside_whole_and_other_files_stay() {
+    fn go_state_is_backed_up_and_unrelated_files_stay() {
         let temp = tempfile::tempdir().unwrap();
-        let folder = temp.path().join("raft");
-        fs::create_dir_all(folder.join("snapshots/1")).unwrap();
-        fs::create_dir(folder.join("lost+found")).unwrap();
-        fs::write(folder.join("snapshots/1/state.bin"), "pins").unwrap();
-        assert!(!is_original(&folder));
-        fs::write(folder.join("raft.db"), "").unwrap();
-        assert!(is_original(&folder));
-        let backup = set_aside(&folder, 1).unwrap().unwrap();
-        assert_eq!(names(&folder), ["lost+found"]);
+        let dir = temp.path().join("raft");
+        fs::create_dir_all(dir.join("snapshots/1")).unwrap();
+        fs::create_dir(dir.join("lost+found")).unwrap();
+        fs::write(dir.join("snapshots/1/state.bin"), "pins").unwrap();
+        assert!(!is_go_state(&dir));
+        fs::write(dir.join("raft.db"), "").unwrap();
+        assert!(is_go_state(&dir));
+        let backup = set_aside(&dir, 1).unwrap().unwrap();
+        assert_eq!(names(&dir), ["lost+found"]);
         assert_eq!(names(&backup), ["raft.db", "snapshots"]);
         assert_eq!(fs::read_to_string(backup.join("snapshots/1/state.bin")).unwrap(), "pins");
     }

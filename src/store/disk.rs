@@ -3,9 +3,9 @@
 //! [`view`] implements reads; [`transaction`] and [`commit`] implement writes.
 
 mod commit;
-mod numbers;
+mod filesystem;
+mod index_watermark;
 mod overlay;
-mod place;
 mod space;
 mod staged;
 mod transaction;
@@ -26,7 +26,7 @@ pub(super) use self::space::LOCKS_FILE;
 use self::space::Readers;
 pub use self::staged::Staged;
 use self::view::Published;
-use super::{Error, Table, fatal, kv, pending};
+use super::{Error, Table, fatal, kv, outbox};
 
 /// Version of the layout of all tables, checked when a database is opened.
 pub const FORMAT: &str = "1";
@@ -50,12 +50,12 @@ const MIN_MAP_SIZE_BYTES: u64 = 16 * 1024 * 1024;
 const MAP_UNIT_BYTES: u64 = 64 * 1024;
 
 /// The subdirectory in which a [`Staged`] database is built. Leftovers in it can always be deleted.
-pub(super) const NEXT: &str = "next";
+pub(super) const STAGING_DIR: &str = "next";
 
 /// The name of LMDB's data file.
 pub(super) const DATA_FILE: &str = "data.mdb";
 
-type Rows = Database<'static, Bytes, Bytes>;
+type RawTable = Database<'static, Bytes, Bytes>;
 
 /// A handle to a peer's database. Clones share the database, which closes when the last handle is dropped.
 #[derive(Clone)]
@@ -84,14 +84,14 @@ struct Checkpointer {
 impl Checkpointer {
     fn start(inner: &Arc<Inner>) -> std::io::Result<Self> {
         let (watched, thread) = (Arc::clone(inner), std::thread::Builder::new().name("checkpoints".into()));
-        let thread = (inner.mode == Mode::Logged).then(|| thread.spawn(move || watched.watch_bursts()));
+        let thread = (inner.mode == Mode::Logged).then(|| thread.spawn(move || watched.run_checkpointer()));
         Ok(Self { inner: Arc::clone(inner), thread: thread.transpose()? })
     }
 }
 
 impl Drop for Checkpointer {
     fn drop(&mut self) {
-        self.inner.stop_watching();
+        self.inner.stop_checkpointer();
         // If the thread panicked, the next start replays the write-ahead log.
         let _ = self.thread.take().map(JoinHandle::join);
     }
@@ -106,8 +106,8 @@ struct Inner {
     /// The latest overlay. Readers lock it only to clone it, and the writer only to swap it.
     published: Mutex<Published>,
     env: Env<WithoutTls>,
-    tables: [Rows; Table::ALL.len()],
-    folder: PathBuf,
+    tables: [RawTable; Table::ALL.len()],
+    dir: PathBuf,
     map_size_bytes: u64,
     mode: Mode,
     readers: Readers,
@@ -119,40 +119,39 @@ impl Db {
     /// Opens or creates the database in a directory. A process can have a directory open only once.
     ///
     /// `map_size_bytes` is address space, not disk space. If the system refuses that size, it is halved until accepted.
-    pub fn open(folder: &Path, map_size_bytes: u64) -> Result<Self, Error> {
-        Self::open_for(folder, map_size_bytes, Mode::Logged)
+    pub fn open(dir: &Path, map_size_bytes: u64) -> Result<Self, Error> {
+        Self::open_for(dir, map_size_bytes, Mode::Logged)
     }
 
     /// Like [`Db::open`], but without a write-ahead log, for a writer that batches its writes into large transactions.
-    pub fn open_direct(folder: &Path, map_size_bytes: u64) -> Result<Self, Error> {
-        Self::open_for(folder, map_size_bytes, Mode::Direct)
+    pub fn open_direct(dir: &Path, map_size_bytes: u64) -> Result<Self, Error> {
+        Self::open_for(dir, map_size_bytes, Mode::Direct)
     }
 
-    fn open_for(folder: &Path, map_size_bytes: u64, mode: Mode) -> Result<Self, Error> {
-        let failed = |message: String| Error::Open { folder: folder.to_owned(), message };
+    fn open_for(dir: &Path, map_size_bytes: u64, mode: Mode) -> Result<Self, Error> {
+        let failed = |message: String| Error::Open { folder: dir.to_owned(), message };
         if mode == Mode::Filling {
-            make_folder(folder).map_err(|e| failed(e.to_string()))?;
-        } else if !super::exists(folder) {
+            create_private_dir(dir).map_err(|e| failed(e.to_string()))?;
+        } else if !super::exists(dir) {
             // Staging ensures that a crash during the first start leaves no partial file, so an empty `data.mdb` means
             // damage.
-            Staged::build(folder, map_size_bytes, |_, _| Ok::<_, Error>(()))?.0.commit()?;
-        } else if mode == Mode::Logged && folder.join(DATA_FILE).metadata().is_ok_and(|file| file.len() == 0)
-        {
+            Staged::build(dir, map_size_bytes, |_, _| Ok::<_, Error>(()))?.0.commit()?;
+        } else if mode == Mode::Logged && dir.join(DATA_FILE).metadata().is_ok_and(|file| file.len() == 0) {
             // LMDB would treat an empty file as a new database.
-            return Err(Error::Page { path: folder.join(DATA_FILE), table: "header".into(), page: 0 });
+            return Err(Error::Page { path: dir.join(DATA_FILE), table: "header".into(), page: 0 });
         }
-        space::place_locks(folder);
-        let opened = open_env(folder, map_size_bytes, mode == Mode::Filling);
-        let (env, map_size_bytes) = opened.map_err(|e| place::failed(folder, &e))?;
-        let last = env.read_txn().map_err(|e| place::failed(folder, &e))?.id();
-        let tables = open_tables(&env).map_err(|e| place::failed(folder, &e))?;
+        space::preallocate_lock_file(dir);
+        let opened = open_env(dir, map_size_bytes, mode == Mode::Filling);
+        let (env, map_size_bytes) = opened.map_err(|e| filesystem::failed(dir, &e))?;
+        let last = env.read_txn().map_err(|e| filesystem::failed(dir, &e))?.id();
+        let tables = open_tables(&env).map_err(|e| filesystem::failed(dir, &e))?;
         let inner = Arc::new(Inner {
             writer: Mutex::new(Writer::new()),
             writer_changed: Condvar::new(),
             published: Mutex::default(),
             env,
             tables,
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             map_size_bytes,
             mode,
             readers: Readers::default(),
@@ -162,13 +161,13 @@ impl Db {
         let db = Self { inner, checkpointer };
         db.check_format()?;
         db.inner.recover()?;
-        db.check_number(last as u64)?;
+        db.check_index_watermark(last as u64)?;
         db.checkpoint();
         db.inner.reserve();
         // If the checkpoint above failed, the checkpoint thread retries it.
         db.inner.writer_changed.notify_one();
         if mode != Mode::Filling {
-            place::warn_of_network(folder);
+            filesystem::warn_if_networked(dir);
         }
         Ok(db)
     }
@@ -182,16 +181,16 @@ impl Db {
         self,
         job: impl FnOnce(&Self, &Self, &Path) -> Result<R, E>,
     ) -> Result<R, E> {
-        let (folder, map_size_bytes) = (self.inner.folder.clone(), self.inner.map_size_bytes);
+        let (dir, map_size_bytes) = (self.inner.dir.clone(), self.inner.map_size_bytes);
         let old = self.into_last()?;
-        let (staged, answer) = Staged::build(&folder, map_size_bytes, |db, scratch| {
-            let answer = job(&old, db, scratch)?;
-            pending::note_unpins(db, &pending::unpins(&old)?)?;
-            Ok::<_, E>(answer)
+        let (staged, result) = Staged::build(&dir, map_size_bytes, |db, scratch| {
+            let result = job(&old, db, scratch)?;
+            outbox::enqueue_unpins(db, &outbox::unpins(&old)?)?;
+            Ok::<_, E>(result)
         })?;
         drop(old);
         staged.commit()?;
-        Ok(answer)
+        Ok(result)
     }
 
     /// Returns this handle, or an error if the database has other handles.
@@ -210,7 +209,7 @@ impl Db {
 
     /// Returns the database's directory.
     pub fn folder(&self) -> &Path {
-        &self.inner.folder
+        &self.inner.dir
     }
 
     /// Returns the size of the data file in bytes.
@@ -238,9 +237,9 @@ impl Db {
             let found = String::from_utf8_lossy(found).into_owned();
             // Every release writes a version number before any other row, so anything else is damage.
             match found.starts_with(|c| matches!(c, '1'..='9')) {
-                true => Error::Format { folder: inner.folder.clone(), found },
+                true => Error::Format { folder: inner.dir.clone(), found },
                 false => {
-                    Error::damaged_row(&inner.folder, Table::Meta.name(), format!("the format is {found:?}"))
+                    Error::damaged_row(&inner.dir, Table::Meta.name(), format!("the format is {found:?}"))
                 }
             }
         };
@@ -259,18 +258,18 @@ impl Db {
     }
 }
 
-fn make_folder(folder: &Path) -> std::io::Result<()> {
+fn create_private_dir(dir: &Path) -> std::io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
 #[allow(unsafe_code, reason = "LMDB memory-maps a file that is modified only under LMDB's locks")]
 fn open_env(
-    folder: &Path,
-    asked_bytes: u64,
+    dir: &Path,
+    requested_bytes: u64,
     is_filling: bool,
 ) -> Result<(Env<WithoutTls>, u64), heed::Error> {
-    let mut size = asked_bytes.max(MIN_MAP_SIZE_BYTES) / MAP_UNIT_BYTES * MAP_UNIT_BYTES;
+    let mut size = requested_bytes.max(MIN_MAP_SIZE_BYTES) / MAP_UNIT_BYTES * MAP_UNIT_BYTES;
     loop {
         let mut options = EnvOpenOptions::new().read_txn_without_tls();
         options.max_dbs(MAX_TABLES).max_readers(MAX_READERS);
@@ -280,15 +279,15 @@ fn open_env(
             unsafe { options.flags(EnvFlags::NO_SYNC) };
         }
         // SAFETY: `cluster.lock` reserves the directory for this peer, and no flag that weakens LMDB's locking is set.
-        let opened = unsafe { options.open(folder) };
+        let opened = unsafe { options.open(dir) };
         match opened {
             Ok(env) => {
                 // Free the reader slots of processes that were killed.
                 env.clear_stale_readers()?;
-                if size < asked_bytes / MAP_UNIT_BYTES * MAP_UNIT_BYTES {
+                if size < requested_bytes / MAP_UNIT_BYTES * MAP_UNIT_BYTES {
                     warn!(
                         target: "service",
-                        "the system does not grant a map of {asked_bytes} bytes; using {size} bytes"
+                        "the system does not grant a map of {requested_bytes} bytes; using {size} bytes"
                     );
                 }
                 return Ok((env, size));
@@ -308,7 +307,7 @@ fn is_too_large(cause: &std::io::Error) -> bool {
         .is_some_and(|errno| matches!(errno, Errno::NOMEM | Errno::INVAL | Errno::OVERFLOW | Errno::FBIG))
 }
 
-fn open_tables(env: &Env<WithoutTls>) -> Result<[Rows; Table::ALL.len()], heed::Error> {
+fn open_tables(env: &Env<WithoutTls>) -> Result<[RawTable; Table::ALL.len()], heed::Error> {
     let transaction = env.write_txn()?;
     let opened = env.create_databases_and_commit(transaction, |opener, transaction| {
         let mut open = |table: Table| opener.create_database::<Bytes, Bytes>(transaction, Some(table.name()));
@@ -342,17 +341,17 @@ fn open_tables(env: &Env<WithoutTls>) -> Result<[Rows; Table::ALL.len()], heed::
 }
 
 impl Inner {
-    fn rows(&self, table: Table) -> &Rows {
+    fn rows(&self, table: Table) -> &RawTable {
         &self.tables[table as usize]
     }
 
     fn error(&self, cause: heed::Error) -> Error {
-        if let Some(damage) = place::damage(&self.folder, &cause) {
+        if let Some(damage) = filesystem::damage(&self.dir, &cause) {
             return damage;
         }
         match cause {
             heed::Error::Mdb(heed::MdbError::Panic) => {
-                fatal::report(&self.folder, &cause);
+                fatal::report(&self.dir, &cause);
                 Error::Database(cause.to_string())
             }
             heed::Error::Mdb(heed::MdbError::MapFull) => Error::Full { map_size_bytes: self.map_size_bytes },
@@ -370,7 +369,7 @@ impl Inner {
     /// Like [`Inner::error`], for a failed commit. Only the next transaction reveals whether LMDB's failure was fatal.
     fn commit_error(&self, cause: heed::Error) -> Error {
         if let Err(heed::Error::Mdb(heed::MdbError::Panic)) = self.env.read_txn() {
-            fatal::report(&self.folder, &cause);
+            fatal::report(&self.dir, &cause);
         }
         self.error(cause)
     }

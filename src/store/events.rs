@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use super::{Error, KvRead, KvWrite, Table};
 
 /// Size of an event id in bytes.
-const ID: usize = size_of::<u64>();
+const ID_BYTES: usize = size_of::<u64>();
 
 /// Consecutive events that are stored in one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,7 +76,7 @@ fn id(key: &[u8]) -> Option<u64> {
 
 fn parse(key: &[u8], row: &[u8]) -> Result<Chunk, Error> {
     let damaged = || Error::Damaged { table: Table::Events.name(), message: "it is cut short".into() };
-    let (after, lines) = row.split_first_chunk::<ID>().ok_or_else(damaged)?;
+    let (after, lines) = row.split_first_chunk::<ID_BYTES>().ok_or_else(damaged)?;
     let last = id(key).ok_or_else(damaged)?;
     Ok(Chunk { after: u64::from_be_bytes(*after), last, lines: lines.to_vec() })
 }
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_events_make_room_for_new_ones() {
+    fn oldest_events_are_evicted_at_the_size_limit() {
         let kv = Mem::new();
         let mut n_bytes = 0;
         for n in 0..5 {
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_is_cut_short_is_damaged() {
+    fn truncated_event_row_is_an_error() {
         let kv = Mem::new();
         write(&kv, |t| t.put(Table::Events, &7_u64.to_be_bytes(), b"short")).unwrap();
         assert!(read(&kv, |view| next(view, 0)).is_err());

@@ -11,12 +11,12 @@ use tokio::sync::watch;
 /// The message of the first fatal database failure in this process.
 static FAILURE: LazyLock<watch::Sender<Option<String>>> = LazyLock::new(|| watch::Sender::new(None));
 
-pub(super) fn report(folder: &Path, cause: &dyn std::fmt::Display) {
+pub(super) fn report(dir: &Path, cause: &dyn std::fmt::Display) {
     FAILURE.send_modify(|failure| {
         failure.get_or_insert_with(|| {
             format!(
                 "the database in {} cannot write any more (MDB_PANIC): {cause}; check the disk, then start the program again",
-                folder.display()
+                dir.display()
             )
         });
     });

@@ -33,9 +33,9 @@ pub enum Table {
     RaftState,
     /// Raft: the recently applied batches, for deduplicating retries.
     RaftRecent,
-    /// Tracker: the outbox of pinset changes not yet applied to the IPFS daemon ([`super::pending`]).
+    /// Tracker: the outbox of pinset changes not yet applied to the IPFS daemon ([`super::outbox`]).
     Pending,
-    /// Tracker: pins of a replaced database that the IPFS daemon may still hold ([`super::former`]).
+    /// Tracker: pins of a replaced database that the IPFS daemon may still hold ([`super::orphan_candidates`]).
     Former,
     /// The log of recent events ([`super::events`]).
     Events,
@@ -175,9 +175,9 @@ pub fn read<R, E: From<Error>>(
     job: impl FnOnce(&dyn KvRead) -> Result<R, E>,
 ) -> Result<R, E> {
     let mut job = Some(job);
-    let mut answer = None;
-    kv.with_snapshot(&mut |view| answer = job.take().map(|job| job(view)))?;
-    answer.unwrap_or_else(|| Err(not_run().into()))
+    let mut result = None;
+    kv.with_snapshot(&mut |view| result = job.take().map(|job| job(view)))?;
+    result.unwrap_or_else(|| Err(not_run().into()))
 }
 
 /// Runs `job` in a write transaction, which is committed durably on `Ok` and rolled back on `Err`.
@@ -186,12 +186,12 @@ pub fn write<R, E: From<Error>>(
     job: impl FnOnce(&mut dyn KvWrite) -> Result<R, E>,
 ) -> Result<R, E> {
     let mut job = Some(job);
-    let mut answer = None;
+    let mut result = None;
     kv.with_transaction(&mut |transaction| {
-        answer = job.take().map(|job| job(transaction));
-        if matches!(answer, Some(Ok(_))) { Outcome::Commit } else { Outcome::Abort }
+        result = job.take().map(|job| job(transaction));
+        if matches!(result, Some(Ok(_))) { Outcome::Commit } else { Outcome::Abort }
     })?;
-    answer.unwrap_or_else(|| Err(not_run().into()))
+    result.unwrap_or_else(|| Err(not_run().into()))
 }
 
 fn not_run() -> Error {

@@ -17,13 +17,14 @@ pub mod blocks;
 mod disk;
 pub mod events;
 pub mod fatal;
-pub mod former;
 pub mod kv;
 mod mem;
 pub mod members;
-pub mod orders;
+pub mod move_requests;
+pub mod orphan_candidates;
+pub mod outbox;
 pub mod pages;
-pub mod pending;
+mod released;
 mod rows;
 #[cfg(test)]
 pub(crate) mod suite;
@@ -43,8 +44,8 @@ const AFTER_DAMAGE: &str = "run `ipfs-cluster-service state cleanup`, which keep
 
 /// Whether a directory has a database. An unreadable directory counts as having one, so that opening it reports the
 /// error.
-pub fn exists(folder: &Path) -> bool {
-    folder.join(disk::DATA_FILE).try_exists().unwrap_or(true)
+pub fn exists(dir: &Path) -> bool {
+    dir.join(disk::DATA_FILE).try_exists().unwrap_or(true)
 }
 
 /// Removes a file or a directory tree. A missing path is not an error.
@@ -160,8 +161,8 @@ impl Error {
     }
 
     /// Creates the error for a damaged row, including the data file's path and recovery instructions.
-    pub fn damaged_row(folder: &Path, table: &'static str, cause: impl std::fmt::Display) -> Self {
-        let path = folder.join(disk::DATA_FILE);
+    pub fn damaged_row(dir: &Path, table: &'static str, cause: impl std::fmt::Display) -> Self {
+        let path = dir.join(disk::DATA_FILE);
         Self::Damaged { table, message: format!("{cause} ({}): {AFTER_DAMAGE}", path.display()) }
     }
 

@@ -44,9 +44,9 @@ impl Tables {
     fn set(&mut self, table: Table, key: &[u8], row: Option<Vec<u8>>) -> bool {
         let stored = stored_key(key);
         let before = self.replace(table, &stored, row);
-        let was_there = before.is_some();
+        let existed = before.is_some();
         self.undo.push((table, stored.into_owned(), before));
-        was_there
+        existed
     }
 }
 

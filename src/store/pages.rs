@@ -30,8 +30,8 @@ const META_BYTES: usize = 152;
 /// transaction allocated and freed again.
 const MAX_UNWRITTEN_PAGES: u64 = 1 << 20;
 
-const PAGE_HEAD_BYTES: usize = 16;
-const NODE_HEAD_BYTES: usize = 8;
+const PAGE_HEADER_BYTES: usize = 16;
+const NODE_HEADER_BYTES: usize = 8;
 
 /// LMDB's page type flags.
 const BRANCH: u64 = 1;
@@ -59,21 +59,21 @@ pub enum Scope {
 
 /// Checks the pages of a database that no process is writing to. Skips a file that is missing, or that another LMDB
 /// version or architecture has written. An I/O error is not reported as damage. Performs blocking I/O.
-pub fn check(folder: &Path, scope: Scope) -> Result<(), Error> {
-    let path = folder.join(DATA_FILE);
+pub fn check(dir: &Path, scope: Scope) -> Result<(), Error> {
+    let path = dir.join(DATA_FILE);
     let failed = |table: &str, fault| match fault {
         Fault::Page(page) => Error::Page { path: path.clone(), table: table.to_owned(), page },
-        Fault::Io(cause) => Error::Open { folder: folder.to_owned(), message: cause.to_string() },
+        Fault::Io(cause) => Error::Open { folder: dir.to_owned(), message: cause.to_string() },
     };
-    let opened = Walk::open(&path, scope).map_err(|fault| failed("header", fault))?;
-    let Some((mut walk, free, main)) = opened else { return Ok(()) };
-    walk.tree(&main).map_err(|fault| failed(&main.name, fault))?;
-    let mut trees = std::mem::take(&mut walk.tables);
+    let opened = Checker::open(&path, scope).map_err(|fault| failed("header", fault))?;
+    let Some((mut checker, free, main)) = opened else { return Ok(()) };
+    checker.tree(&main).map_err(|fault| failed(&main.name, fault))?;
+    let mut trees = std::mem::take(&mut checker.tables);
     trees.push(free);
     trees.sort_by_key(|tree| (tree.name != Table::RaftLog.name(), tree.n_pages));
     let mut n_left = START_PAGES;
     for tree in trees {
-        let is_wanted = match walk.scope {
+        let is_wanted = match checker.scope {
             Scope::Start => n_left.checked_sub(tree.n_pages).inspect(|n| n_left = *n).is_some(),
             Scope::Pins => {
                 [Table::Meta, Table::IndexState, Table::Values].map(Table::name).contains(&&*tree.name)
@@ -81,7 +81,7 @@ pub fn check(folder: &Path, scope: Scope) -> Result<(), Error> {
             Scope::All => true,
         };
         if is_wanted {
-            walk.tree(&tree).map_err(|fault| failed(&tree.name, fault))?;
+            checker.tree(&tree).map_err(|fault| failed(&tree.name, fault))?;
         }
     }
     Ok(())
@@ -183,7 +183,7 @@ impl Tree {
     }
 }
 
-struct Walk {
+struct Checker {
     file: File,
     scope: Scope,
     page_bytes: u64,
@@ -194,7 +194,7 @@ struct Walk {
     tables: Vec<Tree>,
 }
 
-impl Walk {
+impl Checker {
     /// Opens the file and returns a checker, the free list tree and the main tree, according to the newer meta page.
     fn open(path: &Path, scope: Scope) -> Result<Option<(Self, Tree, Tree)>, Fault> {
         let file = match File::open(path) {
@@ -253,7 +253,8 @@ impl Walk {
 
     fn overflow(&mut self, at: u64, size: u64) -> Result<(), Fault> {
         let n_pages = number::<4>(&self.page(at, OVERFLOW)?, 12).ok_or(at)?;
-        let fits = PAGE_HEAD_BYTES as u64 + size <= n_pages * self.page_bytes && at + n_pages <= self.n_pages;
+        let fits =
+            PAGE_HEADER_BYTES as u64 + size <= n_pages * self.page_bytes && at + n_pages <= self.n_pages;
         if fits { Ok(()) } else { Err(at.into()) }
     }
 
@@ -264,8 +265,8 @@ impl Walk {
             return Err(at.into());
         }
         let page = read_page(&self.file, at, self.page_bytes, self.page_bytes as usize)?;
-        let is_right = number::<8>(&page, 0) == Some(at) && number::<1>(&page, 10) == Some(kind);
-        if is_right { Ok(page) } else { Err(at.into()) }
+        let is_valid = number::<8>(&page, 0) == Some(at) && number::<1>(&page, 10) == Some(kind);
+        if is_valid { Ok(page) } else { Err(at.into()) }
     }
 }
 
@@ -282,13 +283,14 @@ struct Node<'p> {
 /// Parses the entries of a page. Returns `None` if there are none or if one lies outside the page.
 fn nodes(page: &[u8]) -> Option<Vec<Node<'_>>> {
     let (lower, upper) = (number::<2>(page, 12)? as usize, number::<2>(page, 14)? as usize);
-    let places = page.get(PAGE_HEAD_BYTES..lower).filter(|places| !places.is_empty() && lower <= upper)?;
-    let node = |place: &[u8]| {
-        let node = page.get(number::<2>(place, 0).filter(|at| *at >= upper as u64)? as usize..)?;
-        let (key, rest) = node.get(NODE_HEAD_BYTES..)?.split_at_checked(number::<2>(node, 6)? as usize)?;
+    let offsets =
+        page.get(PAGE_HEADER_BYTES..lower).filter(|offsets| !offsets.is_empty() && lower <= upper)?;
+    let node = |offset: &[u8]| {
+        let node = page.get(number::<2>(offset, 0).filter(|at| *at >= upper as u64)? as usize..)?;
+        let (key, rest) = node.get(NODE_HEADER_BYTES..)?.split_at_checked(number::<2>(node, 6)? as usize)?;
         Some(Node { size: number::<4>(node, 0)?, flags: number::<2>(node, 4)?, key, rest })
     };
-    places.chunks(2).map(node).collect()
+    offsets.chunks(2).map(node).collect()
 }
 
 #[cfg(test)]
@@ -305,8 +307,8 @@ mod tests {
 
     /// Creates a database by writing and deleting rows of many sizes, and checks its pages after each transaction.
     fn filled(n_rounds: usize, chance: &mut Chance) -> tempfile::TempDir {
-        let folder = tempfile::tempdir().unwrap();
-        let db = Db::open_direct(folder.path(), MAP).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open_direct(dir.path(), MAP).unwrap();
         for round in 0..n_rounds {
             kv::write(&db, |t| {
                 (0..200).try_for_each(|_| {
@@ -319,14 +321,14 @@ mod tests {
                 })
             })
             .unwrap();
-            check(folder.path(), Scope::All).unwrap();
+            check(dir.path(), Scope::All).unwrap();
         }
-        db.give_back().unwrap();
-        folder
+        db.punch_holes().unwrap();
+        dir
     }
 
-    fn keys(folder: &Path) -> Vec<Vec<u8>> {
-        let (db, mut keys) = (Db::open_direct(folder, MAP).unwrap(), Vec::new());
+    fn keys(dir: &Path) -> Vec<Vec<u8>> {
+        let (db, mut keys) = (Db::open_direct(dir, MAP).unwrap(), Vec::new());
         let mut visit = |key: &[u8], _: &[u8]| {
             keys.push(key.to_vec());
             ControlFlow::Continue(())
@@ -337,30 +339,30 @@ mod tests {
     }
 
     #[test]
-    fn what_lmdb_writes_is_whole() {
+    fn intact_database_passes_the_page_check() {
         check(filled(120, &mut Chance::new(1)).path(), Scope::Start).unwrap();
     }
 
     #[test]
-    fn a_damaged_page_is_named_or_no_row_depends_on_it() {
+    fn damaged_page_is_reported_unless_unused() {
         let mut chance = Chance::new(2);
-        let folder = filled(3, &mut chance);
-        let (all, path) = (keys(folder.path()), folder.path().join(DATA_FILE));
-        let (whole, mut tables) = (std::fs::read(&path).unwrap(), Vec::new());
-        let page_bytes = Walk::open(&path, Scope::All).unwrap().unwrap().0.page_bytes as usize;
+        let dir = filled(3, &mut chance);
+        let (all, path) = (keys(dir.path()), dir.path().join(DATA_FILE));
+        let (intact, mut tables) = (std::fs::read(&path).unwrap(), Vec::new());
+        let page_bytes = Checker::open(&path, Scope::All).unwrap().unwrap().0.page_bytes as usize;
         let file = File::options().write(true).open(&path).unwrap();
-        for (at, before) in (0..).zip(whole.chunks(page_bytes)).skip(2) {
+        for (at, before) in (0..).zip(intact.chunks(page_bytes)).skip(2) {
             let write = |page: &[u8]| file.write_all_at(page, at * page_bytes as u64).unwrap();
             let noise: Vec<u8> = before.iter().map(|_| chance.below(256) as u8).collect();
             for damaged in [&noise, &vec![0; page_bytes]] {
                 write(damaged);
-                match check(folder.path(), Scope::Start) {
+                match check(dir.path(), Scope::Start) {
                     Err(Error::Page { table, page, .. }) => {
                         assert_eq!(page, at);
-                        assert!(table != "raft log" || check(folder.path(), Scope::Pins).is_ok());
+                        assert!(table != "raft log" || check(dir.path(), Scope::Pins).is_ok());
                         tables.push(table);
                     }
-                    other => assert!(other.is_ok() && keys(folder.path()) == all, "page {at}"),
+                    other => assert!(other.is_ok() && keys(dir.path()) == all, "page {at}"),
                 }
             }
             // The check must terminate without a panic on a page with random corruption.
@@ -371,7 +373,7 @@ mod tests {
                     .map(|(byte, n)| if chance.one_in(50) { *n } else { *byte })
                     .collect::<Vec<_>>(),
             );
-            let _ = check(folder.path(), Scope::All);
+            let _ = check(dir.path(), Scope::All);
             write(before);
         }
         assert!(
@@ -379,7 +381,7 @@ mod tests {
                 .iter()
                 .all(|name| tables.iter().any(|t| t == name))
         );
-        file.set_len(whole.len() as u64 / 2).unwrap();
-        assert!(check(folder.path(), Scope::Start).is_err(), "a truncated file is damaged");
+        file.set_len(intact.len() as u64 / 2).unwrap();
+        assert!(check(dir.path(), Scope::Start).is_err(), "a truncated file is damaged");
     }
 }

@@ -15,7 +15,7 @@ pub(crate) fn run(make: impl Fn() -> (Box<dyn Kv>, Box<dyn Any>)) {
         a_transaction_reads_its_own_writes,
         scans_follow_key_order_and_respect_bounds,
         scans_back_are_scans_in_reverse,
-        long_keys_are_whole_in_every_answer,
+        long_keys_are_returned_in_full,
         clearing_empties_one_table,
         transactions_are_numbered,
     ] {
@@ -121,7 +121,7 @@ fn scans_back_are_scans_in_reverse(kv: &dyn Kv) {
     .unwrap();
 }
 
-fn long_keys_are_whole_in_every_answer(kv: &dyn Kv) {
+fn long_keys_are_returned_in_full(kv: &dyn Kv) {
     let long = |n: usize, end: u8| {
         let mut key = vec![b'x'; n];
         key.push(end);

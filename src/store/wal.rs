@@ -32,7 +32,7 @@ const FILE_BYTES: usize = 2 << 20;
 const PAGE_BYTES: usize = 4096;
 
 /// Size of a record's header: epoch, checksum and length.
-const HEAD_BYTES: usize = 16;
+const HEADER_BYTES: usize = 16;
 
 /// The value length that marks a change as a delete.
 const REMOVED: u32 = u32::MAX;
@@ -93,7 +93,7 @@ pub fn decode(epoch: Epoch, file: &[u8]) -> Result<Vec<Change<'_>>, usize> {
             all.push(change);
             rest = others;
         }
-        at += HEAD_BYTES + record.len();
+        at += HEADER_BYTES + record.len();
     }
     let rest = &file[at..];
     let mut later = memchr::memmem::find_iter(rest, &epoch);
@@ -123,10 +123,10 @@ pub(super) struct Wal {
 
 impl Wal {
     /// Opens and locks the log in a directory. Returns `None` if another process holds the lock.
-    pub(super) fn lock(folder: &Path) -> io::Result<Option<Self>> {
+    pub(super) fn lock(dir: &Path) -> io::Result<Option<Self>> {
         let mut options = File::options();
         options.read(true).write(true).custom_flags(OFlags::DSYNC.bits().cast_signed());
-        let file = options.open(folder.join(FILE))?;
+        let file = options.open(dir.join(FILE))?;
         match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Self { file, next: None })),
             Err(Errno::AGAIN | Errno::ACCESS) => Ok(None),
@@ -136,20 +136,20 @@ impl Wal {
 
     /// Creates the log file at its full size and syncs it, so that appending a record never changes the file's
     /// allocation.
-    pub(super) fn create(folder: &Path) -> io::Result<()> {
+    pub(super) fn create(dir: &Path) -> io::Result<()> {
         // After an interrupted import or cleanup, the file may be hard-linked into the backup of the old state.
-        if folder.join(FILE).metadata().is_ok_and(|file| file.nlink() > 1) {
-            std::fs::remove_file(folder.join(FILE))?;
+        if dir.join(FILE).metadata().is_ok_and(|file| file.nlink() > 1) {
+            std::fs::remove_file(dir.join(FILE))?;
         }
         let mut options = File::options();
-        let file = options.write(true).create(true).truncate(false).mode(0o600).open(folder.join(FILE))?;
+        let file = options.write(true).create(true).truncate(false).mode(0o600).open(dir.join(FILE))?;
         if file.metadata()?.len() < FILE_BYTES as u64 {
             for at in (0..FILE_BYTES as u64).step_by(PAGE_BYTES) {
                 file.write_all_at(&[0; PAGE_BYTES], at)?;
             }
         }
         file.sync_all()?;
-        File::open(folder)?.sync_all()
+        File::open(dir)?.sync_all()
     }
 
     /// Reads the whole log file, which must be newly opened. A truncated file is an error.
@@ -176,8 +176,8 @@ impl Wal {
     }
 
     /// Returns the maximum payload size of the next record, which is 0 if the log is sealed.
-    pub(super) fn room(&self) -> usize {
-        self.next.map_or(0, |(_, at)| FILE_BYTES.saturating_sub(at + HEAD_BYTES))
+    pub(super) fn capacity(&self) -> usize {
+        self.next.map_or(0, |(_, at)| FILE_BYTES.saturating_sub(at + HEADER_BYTES))
     }
 
     /// Appends a record, which must fit into the file and is durable when this returns. A failure seals the log.
@@ -209,13 +209,13 @@ mod tests {
     }
 
     #[test]
-    fn records_of_an_earlier_epoch_do_not_count() {
+    fn records_of_an_earlier_epoch_are_ignored() {
         let file = [record(EPOCH, CHANGES[0]), record(*b"previous", CHANGES[1])].concat();
         assert_eq!(decode(EPOCH, &file).unwrap(), CHANGES[..1]);
     }
 
     #[test]
-    fn a_torn_last_record_is_left_out_and_damage_before_it_is_an_error() {
+    fn torn_last_record_is_ignored_and_earlier_damage_is_an_error() {
         let records = CHANGES.map(|change| record(EPOCH, change));
         let (file, second) = (records.concat(), records[0].len());
         let last = second + records[1].len();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_format_stays() {
+    fn record_encoding_is_stable() {
         assert_eq!(
             hex::encode(record(EPOCH, CHANGES[0])),
             "616e2065706f6368a12769700000000b05000100000003616f6e65"

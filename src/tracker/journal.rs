@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use cluster_compat::types::Cid;
 use parking_lot::{Mutex, MutexGuard};
-use store::pending::Row;
-use store::{Error, Kv, Table, former, kv, pending};
+use store::outbox::Row;
+use store::{Error, Kv, Table, kv, orphan_candidates, outbox};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
@@ -54,12 +54,12 @@ impl Journal {
 
     /// What is on disk of a CID. Takes microseconds.
     pub(super) fn get(&self, cid: &Cid) -> Result<Option<Row>, Error> {
-        kv::read(&*self.kv, |view| pending::get(view, key::of_cid(cid).as_bytes()))
+        kv::read(&*self.kv, |view| outbox::get(view, key::of_cid(cid).as_bytes()))
     }
 
     /// Notes that a CID is to be reconciled, as a write of the pinset does. Performs blocking I/O.
     pub(super) fn note(&self, cid: &Cid) -> Result<(), Error> {
-        kv::write(&*self.kv, |transaction| pending::note(transaction, key::of_cid(cid).as_bytes()))
+        kv::write(&*self.kv, |transaction| outbox::enqueue(transaction, key::of_cid(cid).as_bytes()))
     }
 
     /// Some CIDs that wait, and the key to go on after; `None` at the end. Blocks.
@@ -89,7 +89,7 @@ impl Journal {
         kv::read(&*self.kv, |view| {
             let mut damaged = None;
             view.scan(Table::Pending, b"", after, &mut |key, value| {
-                match (key::to_cid(key), pending::decode(value)) {
+                match (key::to_cid(key), outbox::decode(value)) {
                     (Some(cid), Ok(row)) => rows.push((key.to_vec(), cid, row)),
                     (None, _) => {}
                     (_, Err(cause)) => damaged = Some(cause),
@@ -113,8 +113,8 @@ impl Journal {
         }
         kv::write(&*self.kv, |t| {
             rows.iter().try_for_each(|(key, noted_by)| {
-                former::forget(t, key)?;
-                pending::settle(t, key, *noted_by)
+                orphan_candidates::remove(t, key)?;
+                outbox::ack(t, key, *noted_by)
             })
         })
     }
@@ -168,11 +168,11 @@ impl Journal {
         let written = tokio::task::spawn_blocking(move || {
             let written = kv::write(&*self.kv, |t| {
                 news.iter().try_for_each(|(key, news)| match news {
-                    News::Settled(noted_by) => pending::settle(t, key.as_bytes(), *noted_by),
-                    News::Failed(row) => pending::keep(t, key.as_bytes(), row),
+                    News::Settled(noted_by) => outbox::ack(t, key.as_bytes(), *noted_by),
+                    News::Failed(row) => outbox::update(t, key.as_bytes(), row),
                     News::Gone(noted_by) => {
-                        former::forget(t, key.as_bytes())?;
-                        noted_by.map_or(Ok(()), |noted_by| pending::settle(t, key.as_bytes(), noted_by))
+                        orphan_candidates::remove(t, key.as_bytes())?;
+                        noted_by.map_or(Ok(()), |noted_by| outbox::ack(t, key.as_bytes(), noted_by))
                     }
                 })
             });

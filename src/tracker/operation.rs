@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Pin, TrackerStatus};
-use store::pending;
+use store::outbox;
 
 use super::queue::Place;
 use super::retry::Cause;
@@ -128,8 +128,8 @@ impl Operation {
     }
 
     /// How it is kept on disk.
-    pub(super) fn to_row(&self) -> pending::Row {
-        let failure = self.trouble.as_ref().map(|trouble| pending::Failure {
+    pub(super) fn to_row(&self) -> outbox::Row {
+        let failure = self.trouble.as_ref().map(|trouble| outbox::Failure {
             kind: self.kind.number(),
             cause: trouble.cause.number(),
             is_damaged: self.is_damaged,
@@ -140,13 +140,13 @@ impl Operation {
             next_at: trouble.next_at.map_or(0, Time::unix_nanos),
             reason: trouble.reason.clone(),
         });
-        pending::Row { noted_by: self.noted_by.unwrap_or(0), failure }
+        outbox::Row { noted_by: self.noted_by.unwrap_or(0), failure }
     }
 }
 
 impl Resumed {
     /// The stored state of an earlier run.
-    pub(super) fn new(noted_by: u64, failure: pending::Failure) -> Self {
+    pub(super) fn new(noted_by: u64, failure: outbox::Failure) -> Self {
         let time = |nanos| Time::from_unix_nanos(nanos).local();
         let trouble = Trouble {
             number: 0,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster_compat::types::{Cid, Orphan, Pin, PinType};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use store::{former, kv};
+use store::{kv, orphan_candidates};
 use tracing::{info, warn};
 use wire::orphan::Wanted;
 use wire::{key, pin_pb};
@@ -66,7 +66,7 @@ impl Shared {
         }
         let key = key::of_cid(cid);
         let former = kv::read(&*self.kv, |view| {
-            let value = former::get(view, key.as_bytes())?;
+            let value = orphan_candidates::get(view, key.as_bytes())?;
             // one that cannot be read does not show who pinned it
             Ok::<_, store::Error>(value.and_then(|value| pin_pb::decode_as(*cid, value).ok()))
         });

@@ -7,7 +7,7 @@ use base::task::Tasks;
 use cluster_compat::go::time::{Duration, Time};
 use cluster_compat::types::{Pin, Retention, TrackerStatus};
 use rand::RngExt as _;
-use store::pending::Row;
+use store::outbox::Row;
 use tokio::time::Instant;
 use tracing::{debug, info};
 

@@ -17,26 +17,26 @@ pub fn layer(handler: Handler) -> Handler {
     Arc::new(move |request, peer| {
         HTTP_SERVER.begin(request.method().as_str());
         let header = |name: &str| request.headers().get(name)?.to_str().ok();
-        let mut under_way = UnderWay {
+        let mut in_flight = InFlightRequest {
             began: Instant::now(),
             request_bytes: header(CONTENT_LENGTH.as_str()).and_then(|n| n.parse().ok()).unwrap_or(0),
             status: 0,
             response_bytes: 0,
             span: trace::span(Kind::Server, name(&request), header(TRACEPARENT).and_then(Context::parse)),
         };
-        under_way.span.set("http.request.method", || Value::Text(request.method().to_string()));
-        under_way.span.set("url.path", || {
+        in_flight.span.set("http.request.method", || Value::Text(request.method().to_string()));
+        in_flight.span.set("url.path", || {
             Value::Text(cluster_compat::access::redact(request.uri().path()).into_owned())
         });
-        under_way.span.set("client.address", || Value::Text(peer.to_string()));
-        let answer = handler(request, peer);
+        in_flight.span.set("client.address", || Value::Text(peer.to_string()));
+        let pending_response = handler(request, peer);
         Box::pin(async move {
-            let response = under_way.span.scope(answer).await;
-            under_way.status = response.status().as_u16();
+            let response = in_flight.span.scope(pending_response).await;
+            in_flight.status = response.status().as_u16();
             response.map(|body| {
                 body.on_finish(move |n_bytes| {
-                    under_way.response_bytes = n_bytes;
-                    drop(under_way);
+                    in_flight.response_bytes = n_bytes;
+                    drop(in_flight);
                 })
             })
         })
@@ -52,7 +52,7 @@ fn name(request: &Request) -> String {
 }
 
 /// An HTTP request in flight. Its metrics are recorded on drop, whether the response completed or not.
-struct UnderWay {
+struct InFlightRequest {
     began: Instant,
     request_bytes: u64,
     status: u16,
@@ -60,7 +60,7 @@ struct UnderWay {
     span: Span,
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlightRequest {
     fn drop(&mut self) {
         let Self { status, request_bytes, response_bytes, .. } = *self;
         HTTP_SERVER.end(status, request_bytes, response_bytes, self.began.elapsed());

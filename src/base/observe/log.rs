@@ -54,7 +54,7 @@ pub const FACILITIES: [&str; 23] = [
 ];
 
 /// Log facilities of libraries, with their default levels. Go: `logging.go:40`.
-const EXTRA: [(&str, LevelFilter); 7] = [
+const LIBRARY_FACILITIES: [(&str, LevelFilter); 7] = [
     ("p2p-gorpc", LevelFilter::ERROR),
     ("swarm2", LevelFilter::ERROR),
     ("libp2p-raft", LevelFilter::OFF),
@@ -91,30 +91,30 @@ pub fn init(args: &LogArgs<'_>) -> Result<Vec<String>, Error> {
     let set = |name: &str, alias: &str| {
         (args.env)(name).filter(|v| !v.is_empty()).or_else(|| (args.env)(alias)).filter(|v| !v.is_empty())
     };
-    let mut complaints = Vec::new();
+    let mut warnings = Vec::new();
     let mut levels =
-        Levels::from_env(&set("GOLOG_LOG_LEVEL", "IPFS_LOGGING").unwrap_or_default(), &mut complaints);
+        Levels::from_env(&set("GOLOG_LOG_LEVEL", "IPFS_LOGGING").unwrap_or_default(), &mut warnings);
     let notes = levels.apply(args.program, args.levels, args.debug)?;
-    let output = Output::from_env(args.env, &mut complaints)?;
+    let output = Output::from_env(args.env, &mut warnings)?;
     let format = match set("GOLOG_LOG_FMT", "IPFS_LOGGING_FMT").as_deref() {
         Some("color") => Format::Colour,
         Some("nocolor") => Format::Plain,
         Some("json") => Format::Json,
         other => {
             if let Some(other) = other {
-                complaints.push(format!("ignoring unrecognized log format '{other}'"));
+                warnings.push(format!("ignoring unrecognized log format '{other}'"));
             }
             if output.is_terminal() { Format::Colour } else { Format::Plain }
         }
     };
-    let labels = labels((args.env)("GOLOG_LOG_LABELS").as_deref().unwrap_or_default(), &mut complaints);
-    for complaint in complaints {
+    let labels = labels((args.env)("GOLOG_LOG_LABELS").as_deref().unwrap_or_default(), &mut warnings);
+    for warning in warnings {
         // Logging is not set up yet, so write to stderr directly.
-        let _ = writeln!(io::stderr(), "{complaint}");
+        let _ = writeln!(io::stderr(), "{warning}");
     }
     let layer = tracing_subscriber::fmt::layer()
         .fmt_fields(DefaultFields::new())
-        .event_format(Lines { format, labels })
+        .event_format(LineFormatter { format, labels })
         .with_writer(output)
         .with_filter(levels);
     tracing::subscriber::set_global_default(Registry::default().with(layer))
@@ -131,7 +131,7 @@ struct Levels {
 
 impl Levels {
     /// Parses the value of `GOLOG_LOG_LEVEL`, which has the form `level,name=level,…`.
-    fn from_env(text: &str, complaints: &mut Vec<String>) -> Self {
+    fn from_env(text: &str, warnings: &mut Vec<String>) -> Self {
         let mut levels = Self { default: LevelFilter::ERROR, facilities: HashMap::new() };
         for item in text.split(',').filter(|_| !text.is_empty()) {
             let (name, level) = match item.split_once('=') {
@@ -140,8 +140,7 @@ impl Levels {
             };
             match (parse_level(level), name) {
                 (None, _) => {
-                    complaints
-                        .push(format!("error setting log level {item:?}: unrecognized level: {level:?}"));
+                    warnings.push(format!("error setting log level {item:?}: unrecognized level: {level:?}"));
                 }
                 (Some(level), None) => levels.default = level,
                 (Some(level), Some(name)) => {
@@ -179,7 +178,7 @@ impl Levels {
             }
         }
         let all = chosen.remove("all").unwrap_or("info");
-        for (facility, threshold) in EXTRA {
+        for (facility, threshold) in LIBRARY_FACILITIES {
             self.facilities.insert(facility.to_owned(), threshold);
         }
         for facility in FACILITIES.into_iter().chain(["service", "node"]) {
@@ -245,12 +244,12 @@ fn facility(target: &str) -> &str {
 }
 
 /// Parses the value of `GOLOG_LOG_LABELS`, which has the form `k=v,k2=v2`.
-fn labels(text: &str, complaints: &mut Vec<String>) -> Vec<(String, String)> {
+fn labels(text: &str, warnings: &mut Vec<String>) -> Vec<(String, String)> {
     let mut labels = Vec::new();
     for label in text.split(',').filter(|_| !text.is_empty()) {
         match label.split_once('=') {
             Some((key, value)) if !value.contains('=') => labels.push((key.to_owned(), value.to_owned())),
-            _ => complaints.push(format!("invalid label k=v: {label}")),
+            _ => warnings.push(format!("invalid label k=v: {label}")),
         }
     }
     labels
@@ -266,15 +265,15 @@ struct Output {
 
 impl Output {
     /// Reads `GOLOG_FILE` and `GOLOG_OUTPUT`. A log file replaces stderr unless both are requested.
-    fn from_env(env: &dyn Fn(&str) -> Option<String>, complaints: &mut Vec<String>) -> Result<Self, Error> {
+    fn from_env(env: &dyn Fn(&str) -> Option<String>, warnings: &mut Vec<String>) -> Result<Self, Error> {
         let path = env("GOLOG_FILE").filter(|path| !path.is_empty());
         let wanted = env("GOLOG_OUTPUT").unwrap_or_default();
         let wants = |name: &str| wanted.split('+').any(|part| part == name);
         if wants("file") && path.is_none() {
-            complaints.push("please specify a GOLOG_FILE value to write to".to_owned());
+            warnings.push("please specify a GOLOG_FILE value to write to".to_owned());
         }
         if let Some(url) = env("GOLOG_URL").filter(|url| !url.is_empty()) {
-            complaints.push(format!("GOLOG_URL is not supported: no logs are sent to {url}"));
+            warnings.push(format!("GOLOG_URL is not supported: no logs are sent to {url}"));
         }
         let (is_stdout, is_stderr) = match (wants("stdout"), wants("stderr")) {
             (false, false) => (false, path.is_none()),
@@ -333,12 +332,12 @@ enum Format {
 }
 
 /// Formats `tracing` events as log lines.
-struct Lines {
+struct LineFormatter {
     format: Format,
     labels: Vec<(String, String)>,
 }
 
-impl<S> FormatEvent<S, DefaultFields> for Lines
+impl<S> FormatEvent<S, DefaultFields> for LineFormatter
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {
@@ -349,7 +348,7 @@ where
         event: &Event<'_>,
     ) -> fmt::Result {
         let metadata = event.metadata();
-        let mut parts = Parts::default();
+        let mut parts = EventFields::default();
         event.record(&mut parts);
         let mut line = String::with_capacity(160 + parts.message.len() + parts.fields.len());
         self.line(&mut line, Time::now(), metadata, &parts)?;
@@ -357,8 +356,8 @@ where
     }
 }
 
-impl Lines {
-    fn line(&self, out: &mut String, now: Time, metadata: &Metadata<'_>, parts: &Parts) -> fmt::Result {
+impl LineFormatter {
+    fn line(&self, out: &mut String, now: Time, metadata: &Metadata<'_>, parts: &EventFields) -> fmt::Result {
         let facility = facility(metadata.target());
         let caller = caller(metadata.file().unwrap_or("unknown"), metadata.line().unwrap_or(0));
         if self.format == Format::Json {
@@ -412,13 +411,13 @@ impl Lines {
 
 /// The message of a log event, and its fields as JSON values.
 #[derive(Default)]
-struct Parts {
+struct EventFields {
     message: String,
     is_multiline: bool,
     fields: Vec<(&'static str, String)>,
 }
 
-impl Parts {
+impl EventFields {
     fn quoted(&mut self, field: &Field, value: &str) {
         if field.name() == "message" {
             self.message.push_str(value);
@@ -431,7 +430,7 @@ impl Parts {
     }
 }
 
-impl Visit for Parts {
+impl Visit for EventFields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         self.quoted(field, &format!("{value:?}"));
     }

@@ -135,9 +135,9 @@ impl Latencies {
     /// Records one latency in the histogram.
     pub fn observe(&self, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        let place = LATENCIES.partition_point(|bound| bound * 1000 < nanos);
-        if place < LATENCIES.len() || nanos <= LAST_LATENCY * 1000 {
-            self.buckets[place].fetch_add(1, Ordering::Relaxed);
+        let index = LATENCIES.partition_point(|bound| bound * 1000 < nanos);
+        if index < LATENCIES.len() || nanos <= LAST_LATENCY * 1000 {
+            self.buckets[index].fetch_add(1, Ordering::Relaxed);
         }
         self.sum_nanos.add(nanos);
         self.n.inc();
@@ -271,12 +271,13 @@ pub struct HttpServer {
 impl HttpServer {
     /// Records the arrival of an HTTP request.
     pub fn begin(&self, method: &str) {
-        self.by_method[place(METHODS.iter().position(|known| *known == method), METHODS.len())].inc();
+        self.by_method[index_or_other(METHODS.iter().position(|known| *known == method), METHODS.len())]
+            .inc();
     }
 
     /// Records that an HTTP response was completed or aborted.
     pub fn end(&self, status: u16, request_bytes: u64, response_bytes: u64, took: Duration) {
-        self.by_status[place_of(status)].inc();
+        self.by_status[status_index(status)].inc();
         self.request_bytes.observe(request_bytes);
         self.response_bytes.observe(response_bytes);
         self.latency.observe(took);
@@ -304,17 +305,17 @@ impl HttpClient {
 /// Records a finished request to the IPFS daemon. Pass status 500 if there was no response, as the Go implementation
 /// does.
 pub fn daemon_request(status: u16, sent: u64, received: u64, took: Duration) {
-    let counts = &HTTP_CLIENT[place_of(status)];
+    let counts = &HTTP_CLIENT[status_index(status)];
     counts.sent.observe(sent);
     counts.received.observe(received);
     counts.latency.observe(took);
 }
 
-fn place_of(status: u16) -> usize {
-    place(STATUSES.iter().position(|(known, _)| *known == status), STATUSES.len())
+fn status_index(status: u16) -> usize {
+    index_or_other(STATUSES.iter().position(|(known, _)| *known == status), STATUSES.len())
 }
 
 /// Returns the index that was found, or else the last index, which is the slot for "other".
-fn place(found: Option<usize>, n_places: usize) -> usize {
-    found.unwrap_or(n_places - 1)
+fn index_or_other(found: Option<usize>, n_slots: usize) -> usize {
+    found.unwrap_or(n_slots - 1)
 }

@@ -9,7 +9,7 @@ pub mod http;
 pub mod log;
 pub mod metrics;
 mod otlp;
-pub mod page;
+pub mod prometheus;
 mod span;
 pub mod trace;
 

@@ -2,7 +2,7 @@
 //!
 //! The OpenTelemetry crates are not used: they would add an SDK and generated protobuf code for this one message.
 
-use super::span::{Finished, Kind, Value};
+use super::span::{FinishedSpan, Kind, Value};
 use crate::protobuf::put_varint;
 
 /// The service that the exported spans are attributed to.
@@ -13,7 +13,7 @@ pub(super) struct Service {
 }
 
 /// Encodes spans as an OTLP `ExportTraceServiceRequest`.
-pub(super) fn encode(service: &Service, spans: &[Finished]) -> Vec<u8> {
+pub(super) fn encode(service: &Service, spans: &[FinishedSpan]) -> Vec<u8> {
     let mut out = Vec::with_capacity(256 + spans.len() * 256);
     nested(&mut out, 1, |resource_spans| {
         nested(resource_spans, 1, |resource| {
@@ -30,7 +30,7 @@ pub(super) fn encode(service: &Service, spans: &[Finished]) -> Vec<u8> {
     out
 }
 
-fn span(out: &mut Vec<u8>, span: &Finished) {
+fn span(out: &mut Vec<u8>, span: &FinishedSpan) {
     bytes(out, 1, &span.context.trace_id.to_be_bytes());
     bytes(out, 2, &span.context.span_id.to_be_bytes());
     if let Some(parent) = span.parent {
@@ -93,8 +93,8 @@ mod tests {
     use crate::observe::span::Context;
 
     #[test]
-    fn a_span_is_written_as_the_protocol_specifies() {
-        let finished = Finished {
+    fn span_encoding_matches_otlp() {
+        let finished = FinishedSpan {
             context: Context { trace_id: 0x0102, span_id: 3, is_sampled: true },
             parent: Some(4),
             kind: Kind::Server,

@@ -61,7 +61,7 @@ pub enum Value {
 
 /// A completed span, ready for export.
 #[derive(Debug)]
-pub(super) struct Finished {
+pub(super) struct FinishedSpan {
     pub(super) context: Context,
     pub(super) parent: Option<u64>,
     pub(super) kind: Kind,

@@ -23,18 +23,18 @@ use tracing::{debug, info, warn};
 
 use super::metrics::{TRACE_SPANS_DROPPED, TRACE_SPANS_SENT};
 use super::otlp::{self, Service};
-use super::span::Finished;
+use super::span::FinishedSpan;
 pub use super::span::{Context, Kind, Value};
 use crate::task::Tasks;
 
 /// Capacity of the queue of finished spans, which fills up while the collector is slow or unreachable.
-const MAX_WAITING: usize = 4096;
+const QUEUE_CAPACITY: usize = 4096;
 
 /// Maximum number of spans in one request to the collector.
 const MAX_BATCH: usize = 512;
 
 /// How long the exporter waits for more spans before it sends a batch.
-const GATHER: Duration = Duration::from_secs(1);
+const BATCH_DELAY: Duration = Duration::from_secs(1);
 
 /// Timeout of one request to the collector.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,13 +43,13 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 const LAST_SEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Initial backoff if a busy collector sends no `Retry-After` header. The backoff doubles after each attempt.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How long one batch is retried against a busy collector. New spans wait in the queue meanwhile.
 const MAX_RETRY_TIME: Duration = Duration::from_secs(60);
 
 /// Minimum interval between warnings about failed exports.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The standard port of OTLP over HTTP.
 const OTLP_PORT: u16 = 4318;
@@ -64,7 +64,7 @@ tokio::task_local! {
 }
 
 struct Tracer {
-    queue: mpsc::Sender<Finished>,
+    queue: mpsc::Sender<FinishedSpan>,
     /// Sampling threshold: a new trace is sampled if a random `u64` is below this value.
     sampled_below: u64,
 }
@@ -77,13 +77,13 @@ pub fn is_on() -> bool {
 /// A timed unit of work in a trace. The span ends when it is dropped.
 #[derive(Debug, Default)]
 #[must_use = "the span ends when it is dropped"]
-pub struct Span(Option<Box<Open>>);
+pub struct Span(Option<Box<ActiveSpan>>);
 
 #[derive(Debug)]
-struct Open {
+struct ActiveSpan {
     began: Instant,
     /// The record to export when the span ends. An unsampled span gets no name and no attributes.
-    finished: Finished,
+    finished: FinishedSpan,
 }
 
 /// Starts a span. Its parent is `remote` if given, or else the current span. Without either, it starts a new trace.
@@ -101,7 +101,7 @@ pub fn span(kind: Kind, name: impl Into<Cow<'static, str>>, remote: Option<Conte
     let name = if context.is_sampled { name.into() } else { Cow::Borrowed("") };
     let began_unix_nanos =
         SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64);
-    let finished = Finished {
+    let finished = FinishedSpan {
         context,
         parent: parent.map(|parent| parent.span_id),
         kind,
@@ -111,7 +111,7 @@ pub fn span(kind: Kind, name: impl Into<Cow<'static, str>>, remote: Option<Conte
         attributes: Vec::new(),
         failure: None,
     };
-    Span(Some(Box::new(Open { began: Instant::now(), finished })))
+    Span(Some(Box::new(ActiveSpan { began: Instant::now(), finished })))
 }
 
 fn nonzero() -> u64 {
@@ -216,14 +216,14 @@ pub fn start(args: &TraceArgs<'_>) -> Result<(), Error> {
         .default_headers(headers(args.env))
         .build()
         .map_err(|cause| Error::Endpoint { key, value: url.clone(), cause: cause.to_string() })?;
-    let (queue, waiting) = mpsc::channel(MAX_WAITING);
+    let (queue, waiting) = mpsc::channel(QUEUE_CAPACITY);
     let probability = args.sampling_prob.clamp(0.0, 1.0);
     let sampled_below = if probability >= 1.0 { u64::MAX } else { (probability * u64::MAX as f64) as u64 };
     TRACER.set(Tracer { queue, sampled_below }).map_err(|_| Error::AlreadySet)?;
     info!(target: "service", "tracing enabled: OTLP to {url}");
     let service = Service { name: args.service.clone(), version: env!("CARGO_PKG_VERSION") };
-    let sender = Sender { client, url: parsed, service, complained: None };
-    args.tasks.spawn("traces", sender.run(waiting, args.tasks.token()));
+    let exporter = Exporter { client, url: parsed, service, warned_at: None };
+    args.tasks.spawn("traces", exporter.run(waiting, args.tasks.token()));
     Ok(())
 }
 
@@ -282,15 +282,15 @@ fn headers(env: &dyn Fn(&str) -> Option<String>) -> http::HeaderMap {
     headers
 }
 
-struct Sender {
+struct Exporter {
     client: reqwest::Client,
     url: reqwest::Url,
     service: Service,
-    complained: Option<Instant>,
+    warned_at: Option<Instant>,
 }
 
-impl Sender {
-    async fn run(mut self, mut waiting: mpsc::Receiver<Finished>, stop: CancellationToken) {
+impl Exporter {
+    async fn run(mut self, mut waiting: mpsc::Receiver<FinishedSpan>, stop: CancellationToken) {
         let mut batch = Vec::new();
         loop {
             tokio::select! {
@@ -299,7 +299,7 @@ impl Sender {
                 n = waiting.recv_many(&mut batch, MAX_BATCH) => if n == 0 { break },
             }
             // Wait briefly for more spans, because the spans of one trace tend to finish together.
-            let _ = tokio::time::timeout(GATHER, async {
+            let _ = tokio::time::timeout(BATCH_DELAY, async {
                 while batch.len() < MAX_BATCH && !stop.is_cancelled() {
                     tokio::select! {
                         () = stop.cancelled() => return,
@@ -326,30 +326,30 @@ impl Sender {
 
     /// Sends a batch of spans and clears it, even on failure. A request without a response is not retried, because the
     /// collector may have accepted it. If the collector reports that it is busy, the request is retried with backoff.
-    async fn send(&mut self, batch: &mut Vec<Finished>, limit: Duration, stop: &CancellationToken) {
+    async fn send(&mut self, batch: &mut Vec<FinishedSpan>, limit: Duration, stop: &CancellationToken) {
         let n_spans = batch.len() as u64;
         let body = bytes::Bytes::from(otlp::encode(&self.service, batch));
         batch.clear();
         let began = Instant::now();
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         let sent = loop {
             let request = self.client.post(self.url.clone()).header("content-type", "application/x-protobuf");
-            let answer = match request.body(body.clone()).timeout(limit).send().await {
-                Ok(answer) => answer,
+            let response = match request.body(body.clone()).timeout(limit).send().await {
+                Ok(response) => response,
                 Err(cause) => break Err(cause),
             };
-            let wanted = retry_after(answer.status().as_u16(), answer.headers(), SystemTime::now());
-            let Some(wanted) = wanted.map(|wanted| wanted.unwrap_or(pause)) else {
-                break answer.error_for_status();
+            let wanted = retry_after(response.status().as_u16(), response.headers(), SystemTime::now());
+            let Some(wanted) = wanted.map(|wanted| wanted.unwrap_or(backoff)) else {
+                break response.error_for_status();
             };
             if began.elapsed() + wanted > MAX_RETRY_TIME {
-                break answer.error_for_status();
+                break response.error_for_status();
             }
             debug!(target: "service", "the collector is busy: the next try is in {wanted:?}");
             if stop.run_until_cancelled(tokio::time::sleep(wanted)).await.is_none() {
-                break answer.error_for_status();
+                break response.error_for_status();
             }
-            pause *= 2;
+            backoff *= 2;
         };
         match sent {
             Ok(_) => {
@@ -358,8 +358,8 @@ impl Sender {
             }
             Err(cause) => {
                 TRACE_SPANS_DROPPED.add(n_spans);
-                if self.complained.is_none_or(|at| at.elapsed() >= COMPLAIN_EVERY) {
-                    self.complained = Some(Instant::now());
+                if self.warned_at.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
+                    self.warned_at = Some(Instant::now());
                     warn!(target: "service", "{n_spans} spans are lost: {cause}");
                 }
             }
@@ -385,7 +385,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_traceparent_is_read_and_written_as_w3c_specifies() {
+    fn traceparent_follows_the_w3c_format() {
         let text = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         let context = Context::parse(text).unwrap();
         assert!(context.is_sampled);
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn the_collector_comes_from_the_environment_or_is_beside_the_agent() {
+    fn collector_url_comes_from_environment_or_agent_address() {
         let tasks = Tasks::new();
         let url = |addr: &str, vars: &[(&str, &str)]| {
             let env =
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_for_traces_count_before_those_for_all() {
+    fn trace_headers_override_general_otlp_headers() {
         let all = |name: &str| (name == "OTEL_EXPORTER_OTLP_HEADERS").then(|| "a=1,b=x%20y".to_owned());
         assert_eq!(headers(&all)["b"], "x y");
         let both = |name: &str| match name {
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_collector_sets_the_time_of_the_retry() {
+    fn retry_after_header_sets_the_retry_delay() {
         let wait = |status: u16, text: &str| {
             let mut headers = http::HeaderMap::new();
             if !text.is_empty() {
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn while_tracing_is_off_a_span_is_none() {
+    async fn spans_are_no_ops_while_tracing_is_disabled() {
         let mut span = span(Kind::Server, "x", None);
         span.set("a", || unreachable!("tracing is off"));
         assert_eq!((span.context(), span.scope(async { current() }).await), (None, None));

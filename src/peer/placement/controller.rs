@@ -12,7 +12,7 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, PeerId, Pin, PinInfoShort, TrackerStatus};
 use parking_lot::Mutex;
 use state::consensus::Replacement;
-use store::orders::Move;
+use store::move_requests::Move;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};

@@ -12,7 +12,7 @@ use cluster_compat::types::PeerId;
 use net::rpc;
 use net::rpc::Call;
 use parking_lot::Mutex;
-use store::{Db, KvRead, kv, orders};
+use store::{Db, KvRead, kv, move_requests};
 use tokio::sync::{Semaphore, watch};
 use tracing::error;
 use wire::directives as messages;
@@ -97,7 +97,7 @@ impl Directives {
         let key = |directive: &Directive| [vec![directive.kind as u8], directive.peer.to_bytes()].concat();
         let rows: Vec<_> =
             after.values().map(|directive| (key(directive), messages::encode(directive))).collect();
-        write_store(&self.db, move |t| orders::replace_directives(t, &rows)).await?;
+        write_store(&self.db, move |t| move_requests::replace_directives(t, &rows)).await?;
         *self.registers.lock() = after;
         self.changes.send_replace(());
         Ok(())
@@ -147,16 +147,18 @@ fn read(view: &dyn KvRead, own: PeerId) -> Result<Vec<Directive>, store::Error> 
         since,
     };
     let mut directives = Vec::new();
-    for row in orders::directives(view)? {
+    for row in move_requests::directives(view)? {
         let damaged = |cause| store::Error::Damaged {
             table: store::Table::Meta.name(),
             message: format!("a directive: {cause}"),
         };
         directives.push(messages::decode(&row).map_err(damaged)?);
     }
-    directives.extend(orders::drains(view)?.into_iter().map(|d| converted(d.peer, true, d.to, d.since)));
     directives
-        .extend(orders::drain_ends(view)?.into_iter().map(|end| converted(end.peer, false, None, end.at)));
+        .extend(move_requests::drains(view)?.into_iter().map(|d| converted(d.peer, true, d.to, d.since)));
+    directives.extend(
+        move_requests::drain_ends(view)?.into_iter().map(|end| converted(end.peer, false, None, end.at)),
+    );
     Ok(directives)
 }
 
@@ -192,8 +194,14 @@ mod tests {
         let db = Db::open(directory.path(), 1 << 24).unwrap();
         let [own, drained, successor, undrained] = std::array::from_fn(|_| PeerId::random());
         kv::write(&db, |t| {
-            orders::put_drain(t, &orders::Drain { peer: drained, to: Some(successor), since: 7 })?;
-            orders::put_drain_end(t, &orders::DrainEnd { peer: undrained, at: 8, unaware: vec![undrained] })
+            move_requests::put_drain(
+                t,
+                &move_requests::Drain { peer: drained, to: Some(successor), since: 7 },
+            )?;
+            move_requests::put_drain_end(
+                t,
+                &move_requests::DrainEnd { peer: undrained, at: 8, unaware: vec![undrained] },
+            )
         })
         .unwrap();
         let directives = Directives::load(db.clone(), own);

@@ -7,7 +7,7 @@ use cluster_compat::types::{MoveProgress, PeerId, Pin, PinMove, PinType};
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use net::rpc::Call;
-use store::orders::Move;
+use store::move_requests::Move;
 use wire::moves::MovesRequest;
 
 use super::context::{COMMAND_TIMEOUT, Context};

@@ -4,8 +4,8 @@
 
 use cluster_compat::types::Cid;
 use parking_lot::Mutex;
-use store::orders::Move;
-use store::{Db, kv, orders};
+use store::move_requests::Move;
+use store::{Db, kv, move_requests};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
@@ -39,7 +39,7 @@ pub(super) struct Moves {
 impl Moves {
     /// Performs blocking I/O.
     pub(super) fn load(db: Db) -> Self {
-        let left = kv::read(&db, orders::n_moves).unwrap_or_else(|cause| {
+        let left = kv::read(&db, move_requests::n_moves).unwrap_or_else(|cause| {
             error!(target: "cluster", "reading which pins are to move: {cause}");
             0
         });
@@ -53,12 +53,12 @@ impl Moves {
 
     /// The unfinished move of a pin.
     pub(super) fn of(&self, cid: &Cid) -> Result<Option<Move>, store::Error> {
-        kv::read(&self.db, |view| orders::move_of(view, cid))
+        kv::read(&self.db, |view| move_requests::move_of(view, cid))
     }
 
     /// Up to `limit` unfinished moves, after the one of a CID.
     pub(super) fn page(&self, after: Option<&Cid>, limit: usize) -> Result<Vec<Move>, store::Error> {
-        kv::read(&self.db, |view| orders::moves(view, after, limit))
+        kv::read(&self.db, |view| move_requests::moves(view, after, limit))
     }
 
     /// Starts a command. The token fires if all moves are cancelled while the command is still adding some.
@@ -75,7 +75,7 @@ impl Moves {
         let n_moves = moves.len() as u64;
         self.counts.lock().left += n_moves;
         let written = write_store(&self.db, move |t| {
-            moves.iter().try_fold(0, |n, order| Ok(n + u64::from(orders::put_move(t, order)?)))
+            moves.iter().try_fold(0, |n, order| Ok(n + u64::from(move_requests::put_move(t, order)?)))
         });
         let n_new = written.await;
         self.counts.lock().left -= n_moves - n_new.as_ref().map_or(0, |n| *n);
@@ -86,7 +86,7 @@ impl Moves {
     /// Ends a move, unless it has been replaced or cancelled.
     pub(super) async fn finish(&self, order: Move, failure: Option<String>) -> Result<(), store::Error> {
         let Move { cid, from, to, .. } = order;
-        if !write_store(&self.db, move |t| orders::remove_move(t, &order)).await? {
+        if !write_store(&self.db, move |t| move_requests::remove_move(t, &order)).await? {
             return Ok(());
         }
         let mut counts = self.counts.lock();
@@ -119,7 +119,7 @@ impl Moves {
 
     async fn remove(&self, moves: Vec<Move>) -> Result<u64, store::Error> {
         let removed = write_store(&self.db, move |t| {
-            moves.iter().try_fold(0, |n, order| Ok(n + u64::from(orders::remove_move(t, order)?)))
+            moves.iter().try_fold(0, |n, order| Ok(n + u64::from(move_requests::remove_move(t, order)?)))
         });
         let n_removed = removed.await?;
         let mut counts = self.counts.lock();

@@ -9,7 +9,7 @@ mod tests;
 
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{PeerId, Pin, PinType};
-use store::orders::Move;
+use store::move_requests::Move;
 
 use super::failure_detector::Uptime;
 use super::view::ClusterView;

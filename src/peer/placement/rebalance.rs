@@ -11,7 +11,7 @@ use cluster_compat::api::{Error, Items, Result};
 use cluster_compat::types::{Cid, IpfsRepoStat, PeerId, Pin, PinMove};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use store::orders::Move;
+use store::move_requests::Move;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 

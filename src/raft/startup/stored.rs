@@ -85,7 +85,7 @@ pub(super) fn examine(
     peer: PeerId,
     record: Option<&MemberRecord>,
 ) -> Result<(State, Option<Summary>), store::Error> {
-    if !store::exists(&folder.path) && !backups::is_original(&folder.path) {
+    if !store::exists(&folder.path) && !backups::is_go_state(&folder.path) {
         return Ok((State::Empty, None));
     }
     if folder.is_unreadable() {

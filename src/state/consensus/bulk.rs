@@ -9,22 +9,22 @@ use super::PinsetEvent;
 use crate::index::{Indexer, Suspension};
 
 /// Number of changes at the start of a bulk load that are indexed and announced individually.
-const N_ONE_BY_ONE: u64 = 10_000;
+const MAX_INDIVIDUAL_CHANGES: u64 = 10_000;
 
 /// The index is dropped and rebuilt once the changes exceed the size of the pinset divided by this number.
-const REINDEX_PART: u64 = 4;
+const REINDEX_DIVISOR: u64 = 4;
 
 /// The state of one bulk load.
 pub struct Bulk {
     indexer: Indexer,
     suspension: Option<Suspension>,
     n_changed: u64,
-    has_left_out: bool,
+    has_skipped_events: bool,
 }
 
 impl Bulk {
     pub fn new(indexer: Indexer) -> Self {
-        Self { indexer, suspension: None, n_changed: 0, has_left_out: false }
+        Self { indexer, suspension: None, n_changed: 0, has_skipped_events: false }
     }
 
     /// Returns the number of pins written or removed so far.
@@ -35,7 +35,7 @@ impl Bulk {
     /// Suspends the index if enough pins have changed. Call this at the start of each transaction of the bulk load.
     pub fn prepare(&mut self, t: &mut dyn KvWrite) -> Result<(), Error> {
         if self.suspension.is_none()
-            && self.n_changed > N_ONE_BY_ONE.max(t.len(Table::Values)? / REINDEX_PART)
+            && self.n_changed > MAX_INDIVIDUAL_CHANGES.max(t.len(Table::Values)? / REINDEX_DIVISOR)
         {
             self.suspension = self.indexer.suspend(t)?;
         }
@@ -46,19 +46,19 @@ impl Bulk {
     /// does, because the tracker may have to cancel a request to the IPFS daemon.
     pub fn count(&mut self, is_new_pin: bool) -> bool {
         self.n_changed += 1;
-        let is_left_out = is_new_pin && self.n_changed > N_ONE_BY_ONE;
-        self.has_left_out |= is_left_out;
-        !is_left_out
+        let is_skipped = is_new_pin && self.n_changed > MAX_INDIVIDUAL_CHANGES;
+        self.has_skipped_events |= is_skipped;
+        !is_skipped
     }
 
     /// Returns the summary event to send after each transaction, if individual events were skipped.
     pub fn progress(&self) -> Option<PinsetEvent> {
-        self.has_left_out.then_some(PinsetEvent::ManyPinned { is_over: false })
+        self.has_skipped_events.then_some(PinsetEvent::ManyPinned { is_over: false })
     }
 
     /// Triggers the index rebuild and returns the final summary event. Call this even if the bulk load failed.
     pub fn end(&mut self) -> Option<PinsetEvent> {
         self.suspension = None;
-        self.has_left_out.then_some(PinsetEvent::ManyPinned { is_over: true })
+        self.has_skipped_events.then_some(PinsetEvent::ManyPinned { is_over: true })
     }
 }

@@ -38,7 +38,7 @@ impl Overrides {
 
 /// Encodes the pins and sorts them by key, spilling to the directory `scratch` if necessary. Also returns the number of
 /// pins read.
-pub fn sorted<E: std::fmt::Display>(
+pub fn sort_pins<E: std::fmt::Display>(
     pins: impl IntoIterator<Item = Result<Pin, E>>,
     overrides: &Overrides,
     scratch: &Path,

@@ -25,7 +25,7 @@ pub enum PinsetEvent {
         /// The new allocations, sorted.
         now: Vec<PeerId>,
     },
-    /// A bulk load wrote new pins without individual events. The tracker's outbox ([`store::pending`]) lists them.
+    /// A bulk load wrote new pins without individual events. The tracker's outbox ([`store::outbox`]) lists them.
     ManyPinned {
         /// Whether the bulk load has finished.
         is_over: bool,

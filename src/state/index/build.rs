@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::super::{Error, Sorted, Sorter};
-use super::{LOGGED, PHASE, Phase, apply, clear, decode_logged, phase, put_count, rows, set_phase};
+use super::{LOGGED, PHASE, Phase, apply, clear, decode_logged, phase, put_count, schema, set_phase};
 
 /// Key in [`Table::IndexState`] of the last index row that the build has written, or of [`ALL`] once all are written.
 const WRITTEN: &[u8] = b"written";
@@ -34,7 +34,7 @@ const ROWS_PER_WRITE: usize = 20_000;
 const KEYS_PER_WRITE: usize = 1000;
 
 /// Number of pins that the build reads between checks for cancellation and progress logging.
-const PINS_PER_LOOK: u64 = 8192;
+const PINS_PER_CHECK: u64 = 8192;
 
 /// Interval between progress messages of the index build.
 const LOG_EVERY: Duration = Duration::from_secs(10);
@@ -65,11 +65,11 @@ impl Build {
             return Ok(true);
         }
         let began = Instant::now();
-        let Some(mut begun) = self.begin()? else { return Ok(false) };
-        let n_pins = begun.n_pins;
+        let Some(mut writer) = self.begin()? else { return Ok(false) };
+        let n_pins = writer.n_pins;
         while !self.stop.is_cancelled() {
             let worked = Instant::now();
-            if kv::write(&*self.kv, |t| begun.write_some(ROWS_PER_WRITE, t))? {
+            if kv::write(&*self.kv, |t| writer.write_batch(ROWS_PER_WRITE, t))? {
                 break;
             }
             // Pause so that other writers get the write lock.
@@ -87,19 +87,19 @@ impl Build {
     }
 
     /// Starts a build or resumes an interrupted one. Returns `None` if cancelled.
-    pub(super) fn begin(&self) -> Result<Option<Begun>, Error> {
+    pub(super) fn begin(&self) -> Result<Option<RowWriter>, Error> {
         let written = kv::read(&*self.kv, |view| match phase(view)? {
             Phase::Building => Ok::<_, Error>(view.get(Table::IndexState, WRITTEN)?.map(<[u8]>::to_vec)),
             Phase::Absent | Phase::Ready => Ok(None),
         })?;
         let Some(written) = written else {
             let sorted = self.sort()?;
-            return Ok(sorted.map(|(n_pins, rows)| Begun { n_pins, rows: Some(rows), pending: None }));
+            return Ok(sorted.map(|(n_pins, rows)| RowWriter { n_pins, rows: Some(rows), pending: None }));
         };
         info!(target: "dsstate", "index of the pinset: going on where the last build ended");
         if written == ALL {
             let n_pins = kv::read(&*self.kv, |view| view.len(Table::Values))?;
-            return Ok(Some(Begun { n_pins, rows: None, pending: None }));
+            return Ok(Some(RowWriter { n_pins, rows: None, pending: None }));
         }
         let Some((n_pins, mut rows)) = kv::read(&*self.kv, |view| self.read(view, true))? else {
             return Ok(None);
@@ -112,7 +112,7 @@ impl Build {
                 break;
             }
         }
-        Ok(Some(Begun { n_pins, rows: Some(rows), pending }))
+        Ok(Some(RowWriter { n_pins, rows: Some(rows), pending }))
     }
 
     /// Starts the change log, and returns the pin count and the sorted index rows of a snapshot taken at the same
@@ -131,26 +131,26 @@ impl Build {
                 })
             });
             let reader = reader.map_err(|cause| Error::Aborted(cause.to_string()))?;
-            let begun = kv::write(&*self.kv, |t| {
+            let writer = kv::write(&*self.kv, |t| {
                 clear(t)?;
                 set_phase(t, Phase::Building)?;
                 // Hold the write lock until the snapshot is open, so that no change falls between the snapshot and the
                 // change log.
-                let gone = || store::Error::Database("the pinset could not be read".into());
-                begin.send(()).map_err(|_| gone())?;
-                is_open.recv().map_err(|_| gone())
+                let reader_failed = || store::Error::Database("the pinset could not be read".into());
+                begin.send(()).map_err(|_| reader_failed())?;
+                is_open.recv().map_err(|_| reader_failed())
             });
             drop(begin);
             let read = reader.join().map_err(|_| Error::Aborted("reading the pins panicked".into()))?;
-            begun?;
+            writer?;
             read
         })
     }
 
-    /// Returns the pin count and the sorted index rows of the pinset. With `are_undone`, logged changes are reverted,
+    /// Returns the pin count and the sorted index rows of the pinset. With `undo_logged_changes`, logged changes are reverted,
     /// which yields the pinset as it was when the build first started.
-    fn read(&self, view: &dyn KvRead, are_undone: bool) -> Result<Option<(u64, Sorted)>, Error> {
-        let mut reading = Reading {
+    fn read(&self, view: &dyn KvRead, undo_logged_changes: bool) -> Result<Option<(u64, Sorted)>, Error> {
+        let mut collector = RowCollector {
             build: self,
             sorter: Sorter::new(&self.scratch),
             n_all: view.len(Table::Values)?,
@@ -161,11 +161,11 @@ impl Build {
             failure: None,
         };
         let mut has_logged = false;
-        if are_undone {
+        if undo_logged_changes {
             view.scan(Table::IndexState, LOGGED, None, &mut |log_key, row| {
                 has_logged = true;
                 match decode_logged(row) {
-                    Some(pin) => reading.add(&log_key[LOGGED.len()..], pin),
+                    Some(pin) => collector.add(&log_key[LOGGED.len()..], pin),
                     None => ControlFlow::Continue(()),
                 }
             })?;
@@ -175,18 +175,18 @@ impl Build {
                 match view.has(Table::IndexState, &[LOGGED, key].concat()) {
                     Ok(false) => {}
                     Ok(true) => return ControlFlow::Continue(()),
-                    Err(cause) => return reading.fail(cause.into()),
+                    Err(cause) => return collector.fail(cause.into()),
                 }
             }
             match (self.value_of)(value) {
-                Ok(pin) => reading.add(key, pin),
-                Err(cause) => reading.fail(cause.into()),
+                Ok(pin) => collector.add(key, pin),
+                Err(cause) => collector.fail(cause.into()),
             }
         })?;
-        match reading.failure {
+        match collector.failure {
             Some(cause) => Err(cause),
             None if self.stop.is_cancelled() => Ok(None),
-            None => Ok(Some((reading.n_pins, reading.sorter.finish()?))),
+            None => Ok(Some((collector.n_pins, collector.sorter.finish()?))),
         }
     }
 
@@ -220,7 +220,7 @@ impl Build {
 }
 
 /// Feeds the index rows of a snapshot's pins into the sorter.
-struct Reading<'b> {
+struct RowCollector<'b> {
     build: &'b Build,
     sorter: Sorter,
     n_all: u64,
@@ -231,11 +231,11 @@ struct Reading<'b> {
     failure: Option<Error>,
 }
 
-impl Reading<'_> {
+impl RowCollector<'_> {
     /// Adds the index rows of one pin to the sorter. Breaks on an error or on cancellation.
     fn add(&mut self, key: &[u8], pin: &[u8]) -> ControlFlow<()> {
         let hash = self.hasher.hash_one(key).to_be_bytes();
-        for found in rows::of(key, pin) {
+        for found in schema::of(key, pin) {
             self.row.clear();
             self.row.extend_from_slice(&found);
             self.row.extend_from_slice(&hash);
@@ -244,7 +244,7 @@ impl Reading<'_> {
             }
         }
         self.n_pins += 1;
-        if !self.n_pins.is_multiple_of(PINS_PER_LOOK) {
+        if !self.n_pins.is_multiple_of(PINS_PER_CHECK) {
             return ControlFlow::Continue(());
         }
         if self.logged_at.elapsed() > LOG_EVERY {
@@ -261,7 +261,7 @@ impl Reading<'_> {
 }
 
 /// The phase of an index build that inserts the sorted rows into the database.
-pub(super) struct Begun {
+pub(super) struct RowWriter {
     /// Number of pins in the snapshot.
     n_pins: u64,
     /// The remaining sorted rows; `None` if an earlier build already wrote all of them.
@@ -270,9 +270,9 @@ pub(super) struct Begun {
     pending: Option<(Vec<u8>, u32)>,
 }
 
-impl Begun {
+impl RowWriter {
     /// Writes up to `n_rows` index rows in one transaction. Returns true once all rows are written.
-    pub(super) fn write_some(&mut self, n_rows: usize, t: &mut dyn KvWrite) -> Result<bool, Error> {
+    pub(super) fn write_batch(&mut self, n_rows: usize, t: &mut dyn KvWrite) -> Result<bool, Error> {
         let Some(rows) = &mut self.rows else { return Ok(true) };
         let mut written = None;
         for _ in 0..n_rows {

@@ -11,7 +11,7 @@ use tracing::error;
 use super::{Build, Phase, ValueOf, clear, phase};
 
 /// Delay before a failed index build is retried.
-const FAILURE_PAUSE: Duration = Duration::from_secs(600);
+const RETRY_DELAY: Duration = Duration::from_secs(600);
 
 /// A handle to the task that builds the index. The default handle has no task.
 #[derive(Clone, Default)]
@@ -56,7 +56,7 @@ impl Indexer {
                 Ok(Err(cause)) => {
                     let meanwhile = "queries read the whole pinset meanwhile";
                     error!(target: "dsstate", "building the index of the pinset: {cause}; {meanwhile}");
-                    build.stop.run_until_cancelled(tokio::time::sleep(FAILURE_PAUSE)).await
+                    build.stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await
                 }
                 // The runtime is shutting down, or the build panicked.
                 Err(_) => return,

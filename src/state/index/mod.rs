@@ -15,10 +15,10 @@
 //!   watermark in [`Table::IndexState`], and the index is rebuilt.
 
 mod build;
-mod few;
-mod find;
+mod in_memory_sort;
 mod indexer;
-mod rows;
+mod query;
+mod schema;
 mod text;
 
 use std::collections::BTreeSet;
@@ -26,9 +26,9 @@ use std::collections::BTreeSet;
 use store::{Error, KvRead, KvWrite, Table};
 
 pub use self::build::{Build, ValueOf};
-pub(super) use self::few::by_part_of_name;
-pub(super) use self::find::find;
+pub(super) use self::in_memory_sort::by_name_substring;
 pub use self::indexer::{Indexer, Suspension};
+pub(super) use self::query::find;
 
 /// Key in [`Table::IndexState`] of the index's [`Phase`].
 const PHASE: &[u8] = b"phase";
@@ -100,7 +100,7 @@ pub fn clear(t: &mut dyn KvWrite) -> Result<(), Error> {
 
 fn apply(t: &mut dyn KvWrite, key: &[u8], before: Option<&[u8]>, now: Option<&[u8]>) -> Result<(), Error> {
     let rows = |pin: Option<&[u8]>| -> BTreeSet<Vec<u8>> {
-        pin.map(|pin| rows::of(key, pin)).unwrap_or_default().into_iter().collect()
+        pin.map(|pin| schema::of(key, pin)).unwrap_or_default().into_iter().collect()
     };
     let (old, new) = (rows(before), rows(now));
     for row in old.difference(&new) {

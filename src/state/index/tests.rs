@@ -179,7 +179,7 @@ fn check(db: &Db, random: &mut StdRng, what: &str) {
     // The index must contain exactly the rows of the current pins.
     let expected: BTreeMap<Vec<u8>, u32> = pins.iter().fold(BTreeMap::new(), |mut all, pin| {
         let rows: BTreeSet<_> =
-            rows::of(key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(pin)).into_iter().collect();
+            schema::of(key::of_cid(&pin.cid).as_bytes(), &pin_pb::encode(pin)).into_iter().collect();
         rows.into_iter().for_each(|row| *all.entry(row).or_default() += 1);
         all
     });
@@ -200,11 +200,11 @@ fn check(db: &Db, random: &mut StdRng, what: &str) {
 }
 
 #[test]
-fn the_index_answers_as_a_scan_does_after_any_writes_restarts_and_builds() {
+fn index_matches_full_scan_after_writes_restarts_and_rebuilds() {
     for seed in 0..12 {
         let random = &mut StdRng::seed_from_u64(seed);
-        let folder = tempfile::tempdir().unwrap();
-        let mut db = Db::open(folder.path(), MAP).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let mut db = Db::open(dir.path(), MAP).unwrap();
         let stop = CancellationToken::new();
         (0..random.random_range(0..20)).for_each(|_| write(&db, random));
         assert!(build(&db, &stop).run().unwrap());
@@ -213,7 +213,7 @@ fn the_index_answers_as_a_scan_does_after_any_writes_restarts_and_builds() {
             match random.random_range(0..4) {
                 0 => {
                     drop(db);
-                    db = Db::open(folder.path(), MAP).unwrap();
+                    db = Db::open(dir.path(), MAP).unwrap();
                 }
                 1 => {
                     kv::write(&db, clear).unwrap();
@@ -227,16 +227,16 @@ fn the_index_answers_as_a_scan_does_after_any_writes_restarts_and_builds() {
 }
 
 #[test]
-fn an_index_that_lacks_rows_of_today_is_built_anew() {
+fn index_with_older_schema_is_rebuilt() {
     let random = &mut StdRng::seed_from_u64(3);
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), MAP).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
     (0..20).for_each(|_| write(&db, random));
     assert!(build(&db, &CancellationToken::new()).run().unwrap());
     // Simulate an index of schema version 2, which had no rows for sharded pins.
     kv::write(&db, |t| {
         let mut rows = Vec::new();
-        t.scan(Table::Index, &[rows::SHARDED], None, &mut |row, _| {
+        t.scan(Table::Index, &[schema::SHARDED], None, &mut |row, _| {
             rows.push(row.to_vec());
             std::ops::ControlFlow::Continue(())
         })?;
@@ -253,21 +253,21 @@ fn an_index_that_lacks_rows_of_today_is_built_anew() {
 }
 
 #[test]
-fn a_killed_build_goes_on_behind_its_last_row_whatever_was_written_since() {
-    let mut n_gone_on = 0;
+fn interrupted_build_resumes_despite_concurrent_writes() {
+    let mut n_resumed = 0;
     for seed in 0..10 {
         let random = &mut StdRng::seed_from_u64(seed);
-        let folder = tempfile::tempdir().unwrap();
-        let mut db = Db::open(folder.path(), MAP).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let mut db = Db::open(dir.path(), MAP).unwrap();
         (0..40).for_each(|_| write(&db, random));
         let by_name = PinQuery { name: "zoo".to_owned(), ..PinQuery::default() };
         let mut n_rows_before = 0;
         'builds: loop {
             let building = build(&db, &CancellationToken::new());
-            let mut begun = building.begin().unwrap().unwrap();
+            let mut writer = building.begin().unwrap().unwrap();
             let n_rows = db.len(Table::Index).unwrap();
             assert_eq!(n_rows, n_rows_before, "seed {seed}: no row is written twice");
-            n_gone_on += usize::from(n_rows > 0);
+            n_resumed += usize::from(n_rows > 0);
             let mut is_written = false;
             loop {
                 if random.random_bool(0.5) {
@@ -279,26 +279,26 @@ fn a_killed_build_goes_on_behind_its_last_row_whatever_was_written_since() {
                     break;
                 }
                 if !is_written {
-                    is_written = kv::write(&db, |t| begun.write_some(90, t)).unwrap();
+                    is_written = kv::write(&db, |t| writer.write_batch(90, t)).unwrap();
                 } else if kv::write(&db, |t| building.catch_up(t)).unwrap() {
                     break 'builds;
                 }
             }
             n_rows_before = db.len(Table::Index).unwrap();
-            drop((building, begun));
+            drop((building, writer));
             drop(db);
-            db = Db::open(folder.path(), MAP).unwrap();
+            db = Db::open(dir.path(), MAP).unwrap();
         }
         check(&db, random, &format!("seed {seed}"));
     }
-    assert!(n_gone_on > 10, "{n_gone_on}");
+    assert!(n_resumed > 10, "{n_resumed}");
 }
 
 #[test]
-fn a_page_goes_on_behind_its_last_pin_whatever_was_written_since() {
+fn cursor_survives_deletion_of_its_pin() {
     let random = &mut StdRng::seed_from_u64(5);
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), MAP).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
     assert!(build(&db, &CancellationToken::new()).run().unwrap());
     (0..40).for_each(|_| write(&db, random));
     let pinset = Pinset::new(Arc::new(db.clone()));
@@ -321,10 +321,10 @@ fn a_page_goes_on_behind_its_last_pin_whatever_was_written_since() {
 
 /// Run with `INDEX_PINS=1000000` and `--nocapture` to print the size and timings of a large index.
 #[test]
-fn rows_stay_small_however_often_pins_are_written() {
+fn index_size_stays_bounded_under_rewrites() {
     let n_pins: u64 = std::env::var("INDEX_PINS").ok().and_then(|n| n.parse().ok()).unwrap_or(4000);
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), 1 << 36).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), 1 << 36).unwrap();
     let sample = |n: u64, round: i64| {
         let mut pin = Pin::new(crdt_pb::node_cid(&n.to_be_bytes()));
         pin.options.name = format!("pin number {n}");
@@ -372,8 +372,8 @@ fn rows_stay_small_however_often_pins_are_written() {
 /// A plan that loaded non-matching pins would exhaust its budget and return a cursor, which fails this test.
 #[test]
 fn rare_pins_are_found_in_any_order_without_reading_the_others() {
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), MAP).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
     let late = Time::from_unix(1_800_000_000, 0);
     kv::write(&db, |t| {
         (0..3000_u64).try_for_each(|n| {

@@ -12,8 +12,8 @@ use wire::key;
 
 use super::super::Error;
 use super::super::pinset::read_pin;
-use super::find::{MAX_MISSES, MAX_ROWS};
-use super::rows;
+use super::query::{MAX_MISSES, MAX_ROWS};
+use super::schema;
 
 /// The search passes, in order. The numbers start at 1 because cursors of CID-ordered listings start with the byte 0.
 const CIDS: u8 = 1;
@@ -26,7 +26,7 @@ const ALL_KEYS: &[u8] = &[u8::MAX];
 /// The cursor of a text search: the current pass, the last row visited, and the key of the last pin of that row.
 #[derive(Debug, Clone)]
 pub(super) struct Position {
-    walk: u8,
+    pass: u8,
     row: Vec<u8>,
     key: Vec<u8>,
 }
@@ -34,14 +34,14 @@ pub(super) struct Position {
 impl Position {
     fn encode(&self) -> Vec<u8> {
         let length = u16::try_from(self.row.len()).unwrap_or(u16::MAX).to_be_bytes();
-        [&[self.walk], &length[..], &self.row, &self.key].concat()
+        [&[self.pass], &length[..], &self.row, &self.key].concat()
     }
 
     fn decode(place: &[u8]) -> Option<Self> {
-        let (walk, rest) = place.split_first()?;
+        let (pass, rest) = place.split_first()?;
         let (length, rest) = rest.split_first_chunk::<2>()?;
         let (row, key) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
-        Some(Self { walk: *walk, row: row.to_vec(), key: key.to_vec() })
+        Some(Self { pass: *pass, row: row.to_vec(), key: key.to_vec() })
     }
 }
 
@@ -72,10 +72,10 @@ pub(super) fn search(
         n_rows: 0,
         n_misses: 0,
     };
-    let begins_with = position.as_ref().map_or(CIDS, |position| position.walk);
-    for walk in begins_with..=METADATA {
-        let from = position.as_ref().filter(|position| position.walk == walk);
-        if search.walk(walk, from)?.is_break() {
+    let first_pass = position.as_ref().map_or(CIDS, |position| position.pass);
+    for pass in first_pass..=METADATA {
+        let from = position.as_ref().filter(|position| position.pass == pass);
+        if search.pass(pass, from)?.is_break() {
             break;
         }
     }
@@ -94,16 +94,16 @@ struct Search<'q> {
 
 impl Search<'_> {
     /// Runs one pass of the search. Breaks if the page is full or the scan budget is used up.
-    fn walk(&mut self, walk: u8, from: Option<&Position>) -> Result<ControlFlow<()>, Error> {
-        let (table, prefixes) = match walk {
+    fn pass(&mut self, pass: u8, from: Option<&Position>) -> Result<ControlFlow<()>, Error> {
+        let (table, prefixes) = match pass {
             CIDS => (Table::Values, prefixes_of_cids(&self.query.text)),
-            NAMES => (Table::Index, vec![vec![rows::NAME]]),
-            _ => (Table::Index, vec![vec![rows::METADATA]]),
+            NAMES => (Table::Index, vec![vec![schema::NAME]]),
+            _ => (Table::Index, vec![vec![schema::METADATA]]),
         };
         // Revisit the cursor's own row, because it may refer to further pins.
         if let Some(Position { row, key, .. }) = from
             && key != ALL_KEYS
-            && self.look(walk, row, Some(key))?.is_break()
+            && self.visit_row(pass, row, Some(key))?.is_break()
         {
             return Ok(ControlFlow::Break(()));
         }
@@ -114,7 +114,7 @@ impl Search<'_> {
             }
             let mut flow = Ok(ControlFlow::Continue(()));
             self.view.scan(table, &prefix, after, &mut |row, _| {
-                flow = self.look(walk, row, None);
+                flow = self.visit_row(pass, row, None);
                 if matches!(flow, Ok(ControlFlow::Continue(()))) {
                     ControlFlow::Continue(())
                 } else {
@@ -129,9 +129,9 @@ impl Search<'_> {
     }
 
     /// Adds the matching pins of one row to the page, skipping pins whose keys are not greater than `after`.
-    fn look(&mut self, walk: u8, row: &[u8], after: Option<&[u8]>) -> Result<ControlFlow<()>, Error> {
+    fn visit_row(&mut self, pass: u8, row: &[u8], after: Option<&[u8]>) -> Result<ControlFlow<()>, Error> {
         self.n_rows += 1;
-        for pin in self.pins(walk, row)? {
+        for pin in self.pins(pass, row)? {
             let key = key::of_cid(&pin.cid).into_bytes();
             if after.is_some_and(|after| key.as_slice() <= after) {
                 continue;
@@ -142,11 +142,11 @@ impl Search<'_> {
             }
             self.page.items.push(pin);
             if self.page.items.len() == self.limit {
-                return Ok(self.stop(&Position { walk, row: row.to_vec(), key }));
+                return Ok(self.stop(&Position { pass, row: row.to_vec(), key }));
             }
         }
         if self.n_rows >= MAX_ROWS || self.n_misses >= MAX_MISSES {
-            return Ok(self.stop(&Position { walk, row: row.to_vec(), key: ALL_KEYS.to_vec() }));
+            return Ok(self.stop(&Position { pass, row: row.to_vec(), key: ALL_KEYS.to_vec() }));
         }
         Ok(ControlFlow::Continue(()))
     }
@@ -157,20 +157,20 @@ impl Search<'_> {
     }
 
     /// Loads the pins that a row refers to, unless the row shows that they cannot match the text.
-    fn pins(&self, walk: u8, row: &[u8]) -> Result<Vec<Pin>, Error> {
-        if walk == CIDS {
+    fn pins(&self, pass: u8, row: &[u8]) -> Result<Vec<Pin>, Error> {
+        if pass == CIDS {
             let value = self.view.get(Table::Values, row)?;
             return Ok(value.and_then(|value| read_pin(row, value)).into_iter().collect());
         }
-        let value = rows::value(row);
-        let is_cut = match walk {
+        let value = schema::value(row);
+        let is_cut = match pass {
             NAMES => is_cut(value),
-            _ => value.split(|byte| *byte == 0).any(|text| text.len() == rows::MAX_METADATA_BYTES),
+            _ => value.split(|byte| *byte == 0).any(|text| text.len() == schema::MAX_METADATA_BYTES),
         };
         if !is_cut && self.needle.find(value).is_none() {
             return Ok(Vec::new());
         }
-        let mut pins = rows::pins_of(self.view, &rows::reference_of(row))?;
+        let mut pins = schema::pins_of(self.view, &schema::reference_of(row))?;
         pins.sort_by_cached_key(|pin| key::of_cid(&pin.cid));
         Ok(pins)
     }
@@ -182,13 +182,13 @@ impl Search<'_> {
         }
         let has = |text: &str| PinQuery::has_part(text, &self.query.text);
         let mut row = if has(&pin.options.name) {
-            rows::name(&pin.options.name)
+            schema::name(&pin.options.name)
         } else {
             let pairs = pin.options.metadata.iter().flatten();
             let found = pairs.filter(|(key, value)| has(key) || has(value));
-            found.map(|(key, value)| rows::metadata(key, value)).min()?
+            found.map(|(key, value)| schema::metadata(key, value)).min()?
         };
-        row.extend_from_slice(&rows::reference(key));
+        row.extend_from_slice(&schema::reference(key));
         Some(row)
     }
 }
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_of_a_cids_beginning_are_few_and_none_is_missing() {
+    fn cid_prefix_maps_to_few_key_prefixes_that_cover_it() {
         for n in 0..500_u64 {
             let v1 = wire::crdt_pb::node_cid(&n.to_be_bytes());
             let v0 = cluster_compat::types::Cid::new_v0(*v1.hash()).unwrap();

@@ -38,7 +38,7 @@ const MAX_RECORD_BYTES: usize = 256 << 10;
 const MAX_OVERLAY_ROWS: usize = 16_384;
 
 /// Minimum free space, on disk and in the map, for using the log. Acknowledged writes must fit into LMDB later.
-const MIN_ROOM_BYTES: u64 = 256 << 20;
+const MIN_FREE_BYTES: u64 = 256 << 20;
 
 /// Number of low bits of a transaction number that count log records since the last checkpoint. A full log holds fewer
 /// than 2^20 records.
@@ -94,7 +94,7 @@ impl Writer {
 
     fn warn(&mut self, inner: &Inner, cause: impl std::fmt::Display, consequence: &str) {
         if !std::mem::replace(&mut self.has_warned, true) {
-            warn!(target: "service", "{}: {cause}; {consequence}", inner.folder.join(wal::FILE).display());
+            warn!(target: "service", "{}: {cause}; {consequence}", inner.dir.join(wal::FILE).display());
         }
     }
 }
@@ -123,9 +123,9 @@ impl Inner {
         let lmdb = self.env.write_txn().map_err(|e| self.error(e))?;
         let overlay = Overlay::clone(&self.published.lock().overlay);
         let wal = writer.wal.as_ref().filter(|_| overlay.len() < MAX_OVERLAY_ROWS);
-        let room = wal.map_or(0, |wal| wal.room().min(MAX_RECORD_BYTES));
+        let capacity = wal.map_or(0, |wal| wal.capacity().min(MAX_RECORD_BYTES));
         let number = ((lmdb.id() as u64) << RECORD_BITS) + writer.n_records;
-        Ok(Transaction { inner: self, lmdb, overlay, record: Some(Vec::new()), room, n_bytes: 0, number })
+        Ok(Transaction { inner: self, lmdb, overlay, record: Some(Vec::new()), capacity, n_bytes: 0, number })
     }
 
     fn commit(&self, writer: &mut Writer, transaction: Transaction<'_>) -> Result<(), Error> {
@@ -139,38 +139,39 @@ impl Inner {
             self.publish(transaction.lmdb.id() - 1, transaction.overlay);
             return Ok(());
         }
-        self.checkpoint(writer, transaction, is_burst && self.mode == Mode::Logged && self.has_room())
+        self.checkpoint(writer, transaction, is_burst && self.mode == Mode::Logged && self.has_free_space())
     }
 
-    /// Commits a transaction to LMDB together with all logged writes. If `goes_on` is set, the log restarts in a new
+    /// Commits a transaction to LMDB together with all logged writes. If `keep_logging` is set, the log restarts in a new
     /// epoch.
     pub(super) fn checkpoint(
         &self,
         writer: &mut Writer,
         mut t: Transaction<'_>,
-        goes_on: bool,
+        keep_logging: bool,
     ) -> Result<(), Error> {
         let mut opened = None;
         match &mut writer.wal {
             // Seal the log first. If the commit fails, no further writes are acknowledged that LMDB might not accept.
             Some(wal) => wal.seal(),
             None if t.has(Table::Meta, EPOCH_KEY)? => {
-                return Err(Error::Database(format!("another process writes to {}", self.folder.display())));
+                return Err(Error::Database(format!("another process writes to {}", self.dir.display())));
             }
-            None if goes_on => opened = self.open_log(writer),
+            None if keep_logging => opened = self.open_log(writer),
             None => {}
         }
         t.bypass_log()?;
-        let epoch: Option<Epoch> = (goes_on && (writer.wal.is_some() || opened.is_some())).then(rand::random);
+        let epoch: Option<Epoch> =
+            (keep_logging && (writer.wal.is_some() || opened.is_some())).then(rand::random);
         match epoch {
             Some(epoch) => {
                 t.put(Table::Meta, EPOCH_KEY, &epoch)?;
                 t.put(Table::Meta, FORMAT_KEY, FORMAT_LOGGING.as_bytes())?;
             }
-            None if writer.wal.is_some() => forget_log(&mut t)?,
+            None if writer.wal.is_some() => detach_log(&mut t)?,
             None => {}
         }
-        t.note_number()?;
+        t.write_index_watermark()?;
         let id = t.lmdb.id();
         t.lmdb.commit().map_err(|e| self.commit_error(e))?;
         self.publish(id, Overlay::default());
@@ -187,17 +188,17 @@ impl Inner {
     }
 
     fn open_log(&self, writer: &mut Writer) -> Option<Wal> {
-        Wal::create(&self.folder).and_then(|()| Wal::lock(&self.folder)).unwrap_or_else(|cause| {
+        Wal::create(&self.dir).and_then(|()| Wal::lock(&self.dir)).unwrap_or_else(|cause| {
             writer.warn(self, cause, "writes go to the database one by one");
             writer.burst_ends_at = Instant::now();
             None
         })
     }
 
-    fn has_room(&self) -> bool {
+    fn has_free_space(&self) -> bool {
         let on_disk =
-            rustix::fs::statvfs(&self.folder).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-        on_disk.min(self.map_size_bytes.saturating_sub(self.used_bytes())) >= MIN_ROOM_BYTES
+            rustix::fs::statvfs(&self.dir).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        on_disk.min(self.map_size_bytes.saturating_sub(self.used_bytes())) >= MIN_FREE_BYTES
     }
 
     fn publish(&self, base: usize, overlay: Overlay) {
@@ -216,16 +217,16 @@ impl Inner {
     }
 
     /// The checkpoint thread's loop. Ends each write burst when it times out, and returns after
-    /// [`Inner::stop_watching`].
-    pub(super) fn watch_bursts(&self) {
+    /// [`Inner::stop_checkpointer`].
+    pub(super) fn run_checkpointer(&self) {
         let mut writer = self.writer.lock();
         while !writer.is_closing {
-            self.watch_once(&mut writer);
+            self.checkpoint_when_idle(&mut writer);
         }
         self.end_burst(&mut writer);
     }
 
-    fn watch_once(&self, writer: &mut MutexGuard<'_, Writer>) {
+    fn checkpoint_when_idle(&self, writer: &mut MutexGuard<'_, Writer>) {
         if writer.wal.is_none() {
             return self.writer_changed.wait(writer);
         }
@@ -236,7 +237,7 @@ impl Inner {
         self.writer_changed.wait_for(writer, left.unwrap_or(BURST_SPAN));
     }
 
-    pub(super) fn stop_watching(&self) {
+    pub(super) fn stop_checkpointer(&self) {
         self.writer.lock().is_closing = true;
         self.writer_changed.notify_one();
     }
@@ -248,16 +249,16 @@ impl Inner {
         let mut t = self.begin(&writer)?;
         let Some(epoch) = t.get(Table::Meta, EPOCH_KEY)? else { return Ok(()) };
         let damaged = |cause: &dyn std::fmt::Display| Error::Log {
-            path: self.folder.join(wal::FILE),
+            path: self.dir.join(wal::FILE),
             message: cause.to_string(),
         };
         // A log that cannot be opened or read may be intact, so only truncation counts as damage.
         let unreadable = |cause: std::io::Error| match cause.kind() {
             ErrorKind::UnexpectedEof => damaged(&cause),
-            _ => Error::Open { folder: self.folder.clone(), message: format!("{}: {cause}", wal::FILE) },
+            _ => Error::Open { folder: self.dir.clone(), message: format!("{}: {cause}", wal::FILE) },
         };
         let epoch = Epoch::try_from(epoch).map_err(|_| damaged(&"the database names no epoch of it"));
-        let mut wal = match Wal::lock(&self.folder) {
+        let mut wal = match Wal::lock(&self.dir) {
             Ok(Some(wal)) => wal,
             Ok(None) => return Ok(()),
             Err(cause) if cause.kind() == ErrorKind::NotFound => {
@@ -266,7 +267,7 @@ impl Inner {
                     cause,
                     "the last writes before the database was copied or its peer was killed are missing",
                 );
-                forget_log(&mut t)?;
+                detach_log(&mut t)?;
                 return self.checkpoint(&mut writer, t, false);
             }
             Err(cause) => return Err(unreadable(cause)),
@@ -274,7 +275,7 @@ impl Inner {
         let file = wal.read().map_err(unreadable)?;
         let changes = wal::decode(epoch?, &file)
             .map_err(|at| damaged(&format!("the record at byte {at} is damaged")))?;
-        changes.iter().try_for_each(|change| t.apply_above(*change).map(drop))?;
+        changes.iter().try_for_each(|change| t.apply_to_overlay(*change).map(drop))?;
         (writer.wal, writer.n_records) = (Some(wal), changes.len() as u64);
         self.publish(t.lmdb.id() - 1, t.overlay);
         Ok(())
@@ -282,7 +283,7 @@ impl Inner {
 }
 
 /// Removes the log's epoch and restores the format marker, declaring LMDB's file the complete database.
-fn forget_log(t: &mut Transaction<'_>) -> Result<(), Error> {
+fn detach_log(t: &mut Transaction<'_>) -> Result<(), Error> {
     t.delete(Table::Meta, EPOCH_KEY)?;
     t.put(Table::Meta, FORMAT_KEY, FORMAT.as_bytes())
 }

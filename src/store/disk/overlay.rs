@@ -43,15 +43,15 @@ impl Overlay {
     /// Applies a change to the overlay, and returns whether the row existed before.
     pub(super) fn apply(&mut self, change: Change<'_>, is_in_lmdb: bool) -> bool {
         let Change { table, key, row } = change;
-        let was_there = self.get(table, key).map_or(is_in_lmdb, |row| row.is_some());
+        let existed = self.get(table, key).map_or(is_in_lmdb, |row| row.is_some());
         let layer = &mut self.tables[table as usize];
-        layer.n_added += i64::from(row.is_some()) - i64::from(was_there);
+        layer.n_added += i64::from(row.is_some()) - i64::from(existed);
         if row.is_some() || is_in_lmdb {
             layer.rows.insert_mut(key.into(), row.map(Box::from));
-        } else if was_there {
+        } else if existed {
             layer.rows.remove_mut(key);
         }
-        was_there
+        existed
     }
 
     /// Returns the changes that LMDB lacks, ordered by table and key.

@@ -1,6 +1,6 @@
 //! Disk space management: returns free LMDB pages to the file system, and reserves space for deletes.
 //!
-//! LMDB's file never shrinks; freed pages stay in it for reuse. [`Db::give_back`] punches holes over those pages so
+//! LMDB's file never shrinks; freed pages stay in it for reuse. [`Db::punch_holes`] punches holes over those pages so
 //! that they stop using disk space. It copies nothing, so it also works on a full disk. LMDB is copy-on-write, so even
 //! a delete needs new pages. For that reason the free pages that LMDB will reuse first stay allocated, and some space
 //! is preallocated beyond the end of the file.
@@ -25,17 +25,17 @@ use super::{Db, Error, Inner, Table};
 use crate::KvWrite as _;
 
 /// Bytes of free space that stay allocated, so that deletes succeed on a full disk.
-const KEPT_BYTES: u64 = 8 << 20;
+const RESERVED_BYTES: u64 = 8 << 20;
 /// An upper bound on the size of LMDB's lock file with [`super::MAX_READERS`] reader slots.
 const LOCKS_BYTES: u64 = 256 << 10;
 /// The name of LMDB's lock file.
 pub(crate) const LOCKS_FILE: &str = "lock.mdb";
 /// How long hole punching holds the write lock before it lets other writers run.
-const LONGEST_TURN: Duration = Duration::from_millis(50);
+const MAX_LOCK_TIME: Duration = Duration::from_millis(50);
 /// The handle of LMDB's free list tree (`FREE_DBI` in `mdb.c`).
 const FREE_PAGES: c_uint = 0;
 /// Size of an LMDB page number in bytes.
-const NUMBER: usize = size_of::<usize>();
+const PAGE_NUMBER_BYTES: usize = size_of::<usize>();
 
 /// A registry of the open read transactions, whose pages must not be punched out.
 #[derive(Default)]
@@ -45,12 +45,12 @@ pub(super) struct Readers {
 }
 
 /// A guard that keeps a read transaction registered in [`Readers`].
-pub(super) struct Reading<'a> {
+pub(super) struct ReaderGuard<'a> {
     readers: &'a Readers,
     id: usize,
 }
 
-impl Drop for Reading<'_> {
+impl Drop for ReaderGuard<'_> {
     fn drop(&mut self) {
         self.readers.leave(self.id);
     }
@@ -61,11 +61,11 @@ impl Readers {
     pub(super) fn enter<'e>(
         &self,
         begin: impl FnOnce() -> heed::Result<RoTxn<'e, WithoutTls>>,
-    ) -> heed::Result<(Reading<'_>, RoTxn<'e, WithoutTls>)> {
+    ) -> heed::Result<(ReaderGuard<'_>, RoTxn<'e, WithoutTls>)> {
         let mut readers = self.by_snapshot.lock();
         let snapshot = begin()?;
         *readers.entry(snapshot.id()).or_insert(0) += 1;
-        Ok((Reading { readers: self, id: snapshot.id() }, snapshot))
+        Ok((ReaderGuard { readers: self, id: snapshot.id() }, snapshot))
     }
 
     /// Unregisters one reader of the snapshot `id`.
@@ -107,7 +107,7 @@ impl Db {
 
     /// Returns free pages to the file system, and returns an upper bound on the bytes released. If the file system does
     /// not support holes, the pages stay available for new rows. Writers can run between batches of pages.
-    pub fn give_back(&self) -> Result<u64, Error> {
+    pub fn punch_holes(&self) -> Result<u64, Error> {
         let inner = &*self.inner;
         // Commit once more, because pages that the latest transaction freed cannot be released until another one
         // follows.
@@ -118,7 +118,8 @@ impl Db {
         drop(writer);
         let file = inner.file()?;
         let page_bytes = inner.env.unnamed_database_stat().page_size.into();
-        let mut holes = Holes { file: &file, page_bytes, kept: KEPT_BYTES / page_bytes, n_bytes: 0 };
+        let mut holes =
+            HolePuncher { file: &file, page_bytes, n_to_skip: RESERVED_BYTES / page_bytes, n_bytes: 0 };
         let mut next = Some(0);
         while let Some(from) = next {
             let writing = inner.env.write_txn().map_err(|e| inner.error(e))?;
@@ -126,9 +127,9 @@ impl Db {
             let last = writing.id().saturating_sub(1);
             let oldest = inner.readers.oldest().map_or(last, |reader| reader.min(last));
             let began = Instant::now();
-            let done = visit_free(&inner.folder, from..oldest, &mut |pages| {
-                holes.dig(pages)?;
-                Ok(began.elapsed() < LONGEST_TURN)
+            let done = visit_free_list(&inner.dir, from..oldest, &mut |pages| {
+                holes.punch(pages)?;
+                Ok(began.elapsed() < MAX_LOCK_TIME)
             });
             writing.abort();
             next = match done {
@@ -148,11 +149,11 @@ impl Inner {
         let n_bytes = self.used_bytes();
         let mut reserved = self.reserved_bytes.lock();
         if !self.is_filling()
-            && *reserved < n_bytes + KEPT_BYTES / 2
+            && *reserved < n_bytes + RESERVED_BYTES / 2
             && let Ok(file) = self.file()
-            && fallocate(&file, FallocateFlags::KEEP_SIZE, n_bytes, KEPT_BYTES).is_ok()
+            && fallocate(&file, FallocateFlags::KEEP_SIZE, n_bytes, RESERVED_BYTES).is_ok()
         {
-            *reserved = n_bytes + KEPT_BYTES;
+            *reserved = n_bytes + RESERVED_BYTES;
         }
     }
 
@@ -167,15 +168,15 @@ impl Inner {
     }
 
     fn failed(&self, cause: &io::Error) -> Error {
-        Error::Database(format!("{}: {cause}", self.folder.display()))
+        Error::Database(format!("{}: {cause}", self.dir.display()))
     }
 }
 
 /// Preallocates LMDB's lock file. The file is memory-mapped, and writing to a mapped page on a full disk kills the
 /// process. Call this before opening the database, because closing the file releases the process's locks on it.
-pub(super) fn place_locks(folder: &Path) {
+pub(super) fn preallocate_lock_file(dir: &Path) {
     let mut options = File::options();
-    let opened = options.write(true).create(true).truncate(false).mode(0o600).open(folder.join(LOCKS_FILE));
+    let opened = options.write(true).create(true).truncate(false).mode(0o600).open(dir.join(LOCKS_FILE));
     // A full disk or a file system without `fallocate` must not prevent the start.
     if let Ok(file) = opened {
         let _ = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, LOCKS_BYTES);
@@ -183,34 +184,35 @@ pub(super) fn place_locks(folder: &Path) {
 }
 
 /// Punches holes over free pages of the data file.
-struct Holes<'f> {
+struct HolePuncher<'f> {
     file: &'f File,
     page_bytes: u64,
     /// Number of free pages still to skip. The first free pages stay allocated, because LMDB reuses them first.
-    kept: u64,
+    n_to_skip: u64,
     n_bytes: u64,
 }
 
-impl Holes<'_> {
+impl HolePuncher<'_> {
     /// Punches out the pages of one LMDB free list entry, which holds a count and then page numbers in descending
     /// order.
-    fn dig(&mut self, list: &[u8]) -> io::Result<()> {
+    fn punch(&mut self, list: &[u8]) -> io::Result<()> {
         let mut run = 0..0;
-        for page in list.chunks_exact(NUMBER).skip(1).rev() {
-            let page = page.first_chunk::<NUMBER>().map_or(0, |bytes| usize::from_ne_bytes(*bytes)) as u64;
-            if self.kept > 0 {
-                self.kept -= 1;
+        for page in list.chunks_exact(PAGE_NUMBER_BYTES).skip(1).rev() {
+            let page = page.first_chunk::<PAGE_NUMBER_BYTES>().map_or(0, |bytes| usize::from_ne_bytes(*bytes))
+                as u64;
+            if self.n_to_skip > 0 {
+                self.n_to_skip -= 1;
             } else if page == run.end {
                 run.end += 1;
             } else {
-                self.dig_run(run)?;
+                self.punch_range(run)?;
                 run = page..page + 1;
             }
         }
-        self.dig_run(run)
+        self.punch_range(run)
     }
 
-    fn dig_run(&mut self, pages: Range<u64>) -> io::Result<()> {
+    fn punch_range(&mut self, pages: Range<u64>) -> io::Result<()> {
         let n_bytes = (pages.end - pages.start) * self.page_bytes;
         if n_bytes > 0 {
             let how = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
@@ -222,15 +224,15 @@ impl Holes<'_> {
 }
 
 /// A second, read-only LMDB environment on the same file. It needs no locks because its user holds the write lock.
-struct Look {
+struct FreeListReader {
     env: *mut ffi::MDB_env,
     transaction: *mut ffi::MDB_txn,
 }
 
 #[allow(unsafe_code, reason = "raw LMDB handles must be released through the C API")]
-impl Drop for Look {
+impl Drop for FreeListReader {
     fn drop(&mut self) {
-        // SAFETY: `visit_free` got both pointers from LMDB and shares them with no one. Its cursor is already closed.
+        // SAFETY: `visit_free_list` got both pointers from LMDB and shares them with no one. Its cursor is already closed.
         unsafe {
             if !self.transaction.is_null() {
                 ffi::mdb_txn_abort(self.transaction);
@@ -243,29 +245,29 @@ impl Drop for Look {
 /// Visits the free list entries of a range of transactions until the visitor returns false. Returns the transaction id
 /// to resume from, if any. The caller must hold LMDB's write transaction.
 #[allow(unsafe_code, reason = "heed does not expose LMDB's free list")]
-fn visit_free(
-    folder: &Path,
+fn visit_free_list(
+    dir: &Path,
     transactions: Range<usize>,
     visit: &mut dyn FnMut(&[u8]) -> io::Result<bool>,
 ) -> io::Result<Option<usize>> {
-    let path = CString::new(folder.as_os_str().as_bytes())?;
+    let path = CString::new(dir.as_os_str().as_bytes())?;
     let flags = ffi::MDB_RDONLY | ffi::MDB_NOLOCK | ffi::MDB_NOTLS;
-    let mut look = Look { env: ptr::null_mut(), transaction: ptr::null_mut() };
+    let mut reader = FreeListReader { env: ptr::null_mut(), transaction: ptr::null_mut() };
     // SAFETY: All pointers come from LMDB and are used in the documented order. A reader without locks must not run
     // concurrently with a writer, which the caller's write transaction guarantees. The lock file is neither opened nor
     // closed. Each row is read before the cursor advances.
     unsafe {
-        let created = ffi::mdb_env_create(&mut look.env);
+        let created = ffi::mdb_env_create(&mut reader.env);
         if created != 0 {
-            std::mem::forget(look);
+            std::mem::forget(reader);
             return check(created).map(|()| None);
         }
-        check(ffi::mdb_env_open(look.env, path.as_ptr(), flags, 0o600))?;
-        check(ffi::mdb_txn_begin(look.env, ptr::null_mut(), ffi::MDB_RDONLY, &mut look.transaction))?;
+        check(ffi::mdb_env_open(reader.env, path.as_ptr(), flags, 0o600))?;
+        check(ffi::mdb_txn_begin(reader.env, ptr::null_mut(), ffi::MDB_RDONLY, &mut reader.transaction))?;
         let mut cursor = ptr::null_mut();
-        check(ffi::mdb_cursor_open(look.transaction, FREE_PAGES, &mut cursor))?;
+        check(ffi::mdb_cursor_open(reader.transaction, FREE_PAGES, &mut cursor))?;
         let mut from = transactions.start;
-        let mut key = ffi::MDB_val { mv_size: NUMBER, mv_data: (&raw mut from).cast() };
+        let mut key = ffi::MDB_val { mv_size: PAGE_NUMBER_BYTES, mv_data: (&raw mut from).cast() };
         let mut row = ffi::MDB_val { mv_size: 0, mv_data: ptr::null_mut() };
         let (mut step, mut next) = (ffi::MDB_SET_RANGE, Ok(None));
         loop {
@@ -328,22 +330,22 @@ mod tests {
     }
 
     #[test]
-    fn what_was_removed_is_room_first_and_then_the_file_systems_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let db = Db::open(folder.path(), 1 << 30).unwrap();
+    fn deleted_rows_are_returned_to_the_file_system() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path(), 1 << 30).unwrap();
         fill(&db, 0..200);
         let full = on_disk(&db);
-        assert!(full > 200 * ROW as u64 && db.free_bytes().unwrap() < KEPT_BYTES + (1 << 20));
+        assert!(full > 200 * ROW as u64 && db.free_bytes().unwrap() < RESERVED_BYTES + (1 << 20));
         write(&db, |t| (0..190u32).try_for_each(|i| t.delete(Table::Values, &i.to_be_bytes()).map(drop)))
             .unwrap();
         assert!(db.free_bytes().unwrap() > 190 * ROW as u64, "{}", db.free_bytes().unwrap());
-        assert!(db.give_back().unwrap() > 150 * ROW as u64);
+        assert!(db.punch_holes().unwrap() > 150 * ROW as u64);
         assert!(on_disk(&db) < full / 3, "{} of {full}", on_disk(&db));
-        assert!(db.free_bytes().unwrap() >= KEPT_BYTES, "space stays reserved for deletes");
+        assert!(db.free_bytes().unwrap() >= RESERVED_BYTES, "space stays reserved for deletes");
         // The remaining rows must be intact, and the punched pages must be reusable.
         fill(&db, 200..390);
         drop(db);
-        let db = Db::open(folder.path(), 1 << 30).unwrap();
+        let db = Db::open(dir.path(), 1 << 30).unwrap();
         let mut n_rows = 0;
         read(&db, |view| {
             view.scan(Table::Values, b"", None, &mut |key, row| {
@@ -357,13 +359,13 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_is_being_read_keeps_its_pages() {
-        let folder = tempfile::tempdir().unwrap();
-        let db = Db::open(folder.path(), 1 << 30).unwrap();
+    fn hole_punching_spares_pages_of_open_snapshots() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path(), 1 << 30).unwrap();
         fill(&db, 0..100);
         read(&db, |view| {
             write(&db, |t| t.clear(Table::Values))?;
-            db.give_back()?;
+            db.punch_holes()?;
             for i in 0..100u32 {
                 let row = view.get(Table::Values, &i.to_be_bytes())?.unwrap();
                 assert!(row.iter().all(|byte| *byte == i as u8), "row {i}");
@@ -371,6 +373,6 @@ mod tests {
             Ok::<_, Error>(())
         })
         .unwrap();
-        assert!(db.give_back().unwrap() > 50 * ROW as u64);
+        assert!(db.punch_holes().unwrap() > 50 * ROW as u64);
     }
 }

@@ -13,26 +13,26 @@ const MAP: u64 = 64 * 1024 * 1024;
 #[test]
 fn passes_the_suite() {
     suite::run(|| {
-        let folder = tempfile::tempdir().unwrap();
-        let db = Db::open(folder.path(), MAP).unwrap();
-        (Box::new(db), Box::new(folder))
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path(), MAP).unwrap();
+        (Box::new(db), Box::new(dir))
     });
 }
 
 #[test]
-fn rows_are_there_after_reopening() {
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), MAP).unwrap();
+fn rows_persist_after_reopening() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
     write(&db, |t| t.put(Table::Values, b"a", b"1")).unwrap();
     drop(db);
-    let db = Db::open(folder.path(), MAP).unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
     let value = read(&db, |view| Ok::<_, Error>(view.get(Table::Values, b"a")?.map(<[u8]>::to_vec))).unwrap();
     assert_eq!(value.as_deref(), Some(&b"1"[..]));
 }
 
 /// Opens the database like an older release that knows only the meta and values tables, and writes one value.
-fn open_as_earlier_build(folder: &Path, key: &[u8]) {
-    let (env, _) = open_env(folder, MAP, false).unwrap();
+fn write_as_older_release(dir: &Path, key: &[u8]) {
+    let (env, _) = open_env(dir, MAP, false).unwrap();
     let opened = env.create_databases_and_commit(env.write_txn().unwrap(), |opener, transaction| {
         let mut open = |table: Table| opener.create_database::<Bytes, Bytes>(transaction, Some(table.name()));
         let tables = [open(Table::Meta)?, open(Table::Values)?];
@@ -46,16 +46,16 @@ fn open_as_earlier_build(folder: &Path, key: &[u8]) {
 }
 
 #[test]
-fn builds_with_more_and_fewer_tables_take_turns() {
-    let folder = tempfile::tempdir().unwrap();
-    open_as_earlier_build(folder.path(), b"a");
-    let db = Db::open(folder.path(), MAP).unwrap();
-    write(&db, |t| pending::note(t, b"gone")).unwrap();
+fn older_and_newer_releases_can_alternate() {
+    let dir = tempfile::tempdir().unwrap();
+    write_as_older_release(dir.path(), b"a");
+    let db = Db::open(dir.path(), MAP).unwrap();
+    write(&db, |t| outbox::enqueue(t, b"gone")).unwrap();
     drop(db);
-    open_as_earlier_build(folder.path(), b"b");
-    let db = Db::open(folder.path(), MAP).unwrap();
+    write_as_older_release(dir.path(), b"b");
+    let db = Db::open(dir.path(), MAP).unwrap();
     assert_eq!(values(&db), [(b"a".to_vec(), b"1".to_vec()), (b"b".to_vec(), b"1".to_vec())]);
-    assert_eq!(pending::unpins(&db).unwrap(), [b"gone"]);
+    assert_eq!(outbox::unpins(&db).unwrap(), [b"gone"]);
 }
 
 fn values(db: &Db) -> Vec<(Vec<u8>, Vec<u8>)> {
@@ -71,9 +71,9 @@ fn values(db: &Db) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
-fn a_rebuilt_database_has_what_was_written_in_any_order_and_nothing_else() {
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), MAP).unwrap();
+fn rebuilt_database_has_exactly_the_new_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
     write(&db, |t| t.put(Table::Values, b"old", b"1")).unwrap();
     let keys = ["b", "c", "a", "c"].map(|key| key.as_bytes().to_vec());
     let long = [vec![b'b'; 600], vec![b'b'; 601]];
@@ -82,11 +82,11 @@ fn a_rebuilt_database_has_what_was_written_in_any_order_and_nothing_else() {
         all.iter().try_for_each(|key| write(next, |t| t.put(Table::Values, key, &key[..1])))
     })
     .unwrap();
-    assert!(!folder.path().join(NEXT).exists());
+    assert!(!dir.path().join(STAGING_DIR).exists());
     let mut expected = all.clone();
     expected.sort();
     expected.dedup();
-    let mut found: Vec<_> = values(&Db::open(folder.path(), MAP).unwrap())
+    let mut found: Vec<_> = values(&Db::open(dir.path(), MAP).unwrap())
         .into_iter()
         .inspect(|(key, value)| assert_eq!(&key[..1], value))
         .map(|(key, _)| key)
@@ -96,9 +96,9 @@ fn a_rebuilt_database_has_what_was_written_in_any_order_and_nothing_else() {
 }
 
 #[test]
-fn a_rebuild_that_fails_or_was_killed_leaves_the_old_database() {
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), MAP).unwrap();
+fn failed_or_killed_rebuild_keeps_the_old_database() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
     write(&db, |t| t.put(Table::Values, b"old", b"1")).unwrap();
     let other = db.clone();
     assert!(db.rebuild(|_, _, _| Ok::<_, Error>(())).is_err(), "another handle has it open");
@@ -107,45 +107,45 @@ fn a_rebuild_that_fails_or_was_killed_leaves_the_old_database() {
         Err::<(), _>(Error::Database("enough".into()))
     });
     assert_eq!(refused.unwrap_err().to_string(), "database: enough");
-    assert!(!folder.path().join(NEXT).exists());
+    assert!(!dir.path().join(STAGING_DIR).exists());
     // Simulate the leftovers of a rebuild that was killed.
-    std::fs::create_dir(folder.path().join(NEXT)).unwrap();
-    std::fs::write(folder.path().join(NEXT).join(DATA_FILE), b"half a page").unwrap();
-    let db = Db::open(folder.path(), MAP).unwrap();
+    std::fs::create_dir(dir.path().join(STAGING_DIR)).unwrap();
+    std::fs::write(dir.path().join(STAGING_DIR).join(DATA_FILE), b"half a page").unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
     assert_eq!(values(&db), [(b"old".to_vec(), b"1".to_vec())]);
     db.rebuild(|_, _, _| Ok::<_, Error>(())).unwrap();
-    assert_eq!(values(&Db::open(folder.path(), MAP).unwrap()), []);
+    assert_eq!(values(&Db::open(dir.path(), MAP).unwrap()), []);
 }
 
 #[test]
 fn an_empty_file_is_damage_and_stays_empty() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join(DATA_FILE), "").unwrap();
-    assert!(Db::open(folder.path(), MAP).err().unwrap().is_damage());
-    assert!(std::fs::read(folder.path().join(DATA_FILE)).unwrap().is_empty());
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join(DATA_FILE), "").unwrap();
+    assert!(Db::open(dir.path(), MAP).err().unwrap().is_damage());
+    assert!(std::fs::read(dir.path().join(DATA_FILE)).unwrap().is_empty());
 }
 
 #[test]
-fn another_format_is_refused_by_name() {
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), MAP).unwrap();
+fn unknown_format_is_rejected_and_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
     write(&db, |t| t.put(Table::Meta, FORMAT_KEY, b"99")).unwrap();
     drop(db);
-    let refused = Db::open(folder.path(), MAP).err().unwrap();
+    let refused = Db::open(dir.path(), MAP).err().unwrap();
     assert!(refused.to_string().contains("format \"99\""), "{refused}");
 }
 
 #[test]
-fn a_map_the_system_does_not_grant_is_halved_until_it_does() {
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), 1 << 62).unwrap();
+fn oversized_map_is_halved_until_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), 1 << 62).unwrap();
     write(&db, |t| t.put(Table::Values, b"a", b"1")).unwrap();
 }
 
 #[test]
 fn a_full_map_is_an_error_that_leaves_the_database_usable() {
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), 0).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), 0).unwrap();
     let value = vec![7; 1 << 20];
     let full = write(&db, |t| (0..64u32).try_for_each(|i| t.put(Table::Values, &i.to_be_bytes(), &value)));
     assert!(matches!(full, Err(Error::Full { map_size_bytes: MIN_MAP_SIZE_BYTES })), "{full:?}");
@@ -154,10 +154,10 @@ fn a_full_map_is_an_error_that_leaves_the_database_usable() {
 }
 
 #[test]
-fn an_index_goes_where_another_build_has_written_since_and_stays_where_none_has() {
-    let folder = tempfile::tempdir().unwrap();
+fn index_is_dropped_only_after_writes_by_an_older_release() {
+    let dir = tempfile::tempdir().unwrap();
     let n_rows = |db: &Db| [Table::Index, Table::IndexState].map(|table| db.len(table).unwrap());
-    let db = Db::open(folder.path(), MAP).unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
     write(&db, |t| {
         t.put(Table::Index, b"row", b"")?;
         t.put(Table::IndexState, b"phase", b"ready")
@@ -166,11 +166,11 @@ fn an_index_goes_where_another_build_has_written_since_and_stays_where_none_has(
     write(&db, |t| t.put(Table::Values, b"a", b"1")).unwrap();
     drop(db);
     for _ in 0..2 {
-        let db = Db::open(folder.path(), MAP).unwrap();
+        let db = Db::open(dir.path(), MAP).unwrap();
         assert_eq!(n_rows(&db), [1, 2]);
     }
-    open_as_earlier_build(folder.path(), b"b");
-    let db = Db::open(folder.path(), MAP).unwrap();
+    write_as_older_release(dir.path(), b"b");
+    let db = Db::open(dir.path(), MAP).unwrap();
     assert_eq!(n_rows(&db), [0, 0]);
     // Without an index, commits write no watermark.
     write(&db, |t| t.put(Table::Values, b"c", b"1")).unwrap();
@@ -178,9 +178,9 @@ fn an_index_goes_where_another_build_has_written_since_and_stays_where_none_has(
 }
 
 #[test]
-fn a_folder_is_free_once_the_last_handle_is_gone() {
-    let folder = tempfile::tempdir().unwrap();
-    let db = Db::open(folder.path(), MAP).unwrap();
+fn directory_can_be_reopened_after_the_last_handle_closes() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), MAP).unwrap();
     let other = db.clone();
     assert!(!db.close(Duration::from_millis(1)), "another handle has it open");
     let (closing, waits) = std::sync::mpsc::channel();
@@ -194,5 +194,5 @@ fn a_folder_is_free_once_the_last_handle_is_gone() {
     waits.recv().unwrap();
     drop(other);
     assert!(waiter.join().unwrap());
-    Db::open(folder.path(), MAP).unwrap();
+    Db::open(dir.path(), MAP).unwrap();
 }

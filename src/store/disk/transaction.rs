@@ -11,7 +11,7 @@ use crate::wal::Change;
 use crate::{Error, KvRead, KvWrite, Table, Visit};
 
 /// Size of a change's header in a log record: the table and two lengths.
-const CHANGE_BYTES: usize = 7;
+const CHANGE_HEADER_BYTES: usize = 7;
 
 pub(super) struct Transaction<'a> {
     pub(super) inner: &'a Inner,
@@ -22,7 +22,7 @@ pub(super) struct Transaction<'a> {
     /// The payload of this transaction's log record; `None` once changes go directly to LMDB.
     pub(super) record: Option<Vec<u8>>,
     /// Maximum size of the log record's payload.
-    pub(super) room: usize,
+    pub(super) capacity: usize,
     /// The encoded size of the transaction's changes so far.
     pub(super) n_bytes: usize,
     pub(super) number: u64,
@@ -38,19 +38,19 @@ impl Transaction<'_> {
         if self.record.take().is_some() {
             // If this fails midway, LMDB refuses the commit, so the overlay is never applied partially.
             let overlay = std::mem::take(&mut self.overlay);
-            overlay.changes().try_for_each(|change| self.apply_below(change).map(drop))?;
+            overlay.changes().try_for_each(|change| self.apply_to_lmdb(change).map(drop))?;
         }
         Ok(())
     }
 
     /// Applies a change to the overlay, and returns whether the row existed.
-    pub(super) fn apply_above(&mut self, change: Change<'_>) -> Result<bool, Error> {
-        let is_in_lmdb = self.view().row_below(change.table, change.key)?.is_some();
+    pub(super) fn apply_to_overlay(&mut self, change: Change<'_>) -> Result<bool, Error> {
+        let is_in_lmdb = self.view().lmdb_row(change.table, change.key)?.is_some();
         Ok(self.overlay.apply(change, is_in_lmdb))
     }
 
     /// Applies a change to LMDB. Returns false only for a delete of a missing row.
-    fn apply_below(&mut self, change: Change<'_>) -> Result<bool, Error> {
+    fn apply_to_lmdb(&mut self, change: Change<'_>) -> Result<bool, Error> {
         let (inner, Change { table, key, row }) = (self.inner, change);
         let rows = inner.rows(table);
         let Some(row) = row else { return rows.delete(&mut self.lmdb, key).map_err(|e| inner.error(e)) };
@@ -66,13 +66,14 @@ impl Transaction<'_> {
 
     /// Applies a change to the overlay or to LMDB. Returns false only for a delete of a missing row.
     fn apply(&mut self, change: Change<'_>) -> Result<bool, Error> {
-        let n_bytes = self.n_bytes + CHANGE_BYTES + change.key.len() + change.row.map_or(0, <[u8]>::len);
-        if n_bytes > self.room {
+        let n_bytes =
+            self.n_bytes + CHANGE_HEADER_BYTES + change.key.len() + change.row.map_or(0, <[u8]>::len);
+        if n_bytes > self.capacity {
             self.bypass_log()?;
         }
         let is_change = match self.record {
-            Some(_) => self.apply_above(change)? || change.row.is_some(),
-            None => self.apply_below(change)?,
+            Some(_) => self.apply_to_overlay(change)? || change.row.is_some(),
+            None => self.apply_to_lmdb(change)?,
         };
         if is_change {
             self.n_bytes = n_bytes;
@@ -113,7 +114,7 @@ impl KvWrite for Transaction<'_> {
 
     fn clear(&mut self, table: Table) -> Result<(), Error> {
         self.bypass_log()?;
-        self.n_bytes += CHANGE_BYTES;
+        self.n_bytes += CHANGE_HEADER_BYTES;
         self.inner.rows(table).clear(&mut self.lmdb).map_err(|e| self.inner.error(e))
     }
 

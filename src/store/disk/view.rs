@@ -27,13 +27,13 @@ pub(super) struct Published {
 
 impl<'a> View<'a> {
     /// Looks up a row in LMDB, ignoring the overlay.
-    pub(super) fn row_below(self, table: Table, stored: &[u8]) -> Result<Option<&'a [u8]>, Error> {
+    pub(super) fn lmdb_row(self, table: Table, stored: &[u8]) -> Result<Option<&'a [u8]>, Error> {
         self.inner.rows(table).get(self.lmdb, stored).map_err(|e| self.inner.error(e))
     }
 
     /// Looks up a row in the overlay, and then in LMDB.
     pub(super) fn into_row(self, table: Table, stored: &[u8]) -> Result<Option<&'a [u8]>, Error> {
-        self.overlay.get(table, stored).map_or_else(|| self.row_below(table, stored), Ok)
+        self.overlay.get(table, stored).map_or_else(|| self.lmdb_row(table, stored), Ok)
     }
 }
 
@@ -62,8 +62,8 @@ impl Rows for View<'_> {
     }
 
     fn count(&self, table: Table) -> Result<u64, Error> {
-        let n_below = self.inner.rows(table).len(self.lmdb).map_err(|e| self.inner.error(e))?;
-        Ok(n_below.saturating_add_signed(self.overlay.n_added(table)))
+        let n_in_lmdb = self.inner.rows(table).len(self.lmdb).map_err(|e| self.inner.error(e))?;
+        Ok(n_in_lmdb.saturating_add_signed(self.overlay.n_added(table)))
     }
 }
 

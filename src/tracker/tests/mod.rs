@@ -11,7 +11,7 @@ use std::time::Duration as Span;
 use cluster_compat::go::time::Duration;
 use cluster_compat::testing::wait::eventually_within;
 use futures::StreamExt;
-use store::{KvWrite, Mem, Reads, Table, kv, pending};
+use store::{KvWrite, Mem, Reads, Table, kv, outbox};
 use wire::{key, pin_pb};
 
 use self::daemon::Daemon;
@@ -74,7 +74,7 @@ impl TestPinset {
     fn change(&self, pin: &Pin) {
         let changed = kv::write(&*self.0, |t| {
             put(t, pin)?;
-            pending::note(t, key::of_cid(&pin.cid).as_bytes())
+            outbox::enqueue(t, key::of_cid(&pin.cid).as_bytes())
         });
         changed.unwrap();
     }
@@ -83,7 +83,7 @@ impl TestPinset {
         let key = key::of_cid(cid);
         let removed = kv::write(&*self.0, |t| {
             t.delete(Table::Values, key.as_bytes())?;
-            pending::note(t, key.as_bytes())
+            outbox::enqueue(t, key.as_bytes())
         });
         removed.unwrap();
     }

@@ -11,7 +11,7 @@ fn service(text: &str) -> Result<(Levels, Vec<String>), Error> {
 }
 
 #[test]
-fn a_bare_level_moves_the_clusters_facilities_alone() {
+fn level_without_facility_applies_only_to_cluster_facilities() {
     let (levels, notes) = service("debug,crdt:warn").unwrap();
     assert!(notes.is_empty());
     assert_eq!(levels.facilities["cluster"], LevelFilter::DEBUG);
@@ -22,7 +22,7 @@ fn a_bare_level_moves_the_clusters_facilities_alone() {
 }
 
 #[test]
-fn odd_level_lists_are_answered_as_the_reference_does() {
+fn malformed_level_lists_are_handled_as_in_go() {
     assert!(matches!(service("a:b:c"), Err(Error::LevelFormat)));
     let (levels, notes) = service("crdt:debug,crdt:FATAL,monitor:critical").unwrap();
     assert_eq!(notes, ["overwriting existing crdt log level"]);
@@ -32,18 +32,18 @@ fn odd_level_lists_are_answered_as_the_reference_does() {
 }
 
 #[test]
-fn the_environment_sets_what_the_program_does_not() {
-    let mut complaints = Vec::new();
-    let mut levels = Levels::from_env("warn,pubsub=debug,x=loud", &mut complaints);
+fn environment_sets_levels_of_other_facilities() {
+    let mut warnings = Vec::new();
+    let mut levels = Levels::from_env("warn,pubsub=debug,x=loud", &mut warnings);
     levels.apply(Program::Service, "", false).unwrap();
     assert_eq!(levels.default, LevelFilter::WARN);
     assert_eq!(levels.facilities["pubsub"], LevelFilter::DEBUG);
-    assert_eq!(complaints, ["error setting log level \"x=loud\": unrecognized level: \"loud\""]);
+    assert_eq!(warnings, ["error setting log level \"x=loud\": unrecognized level: \"loud\""]);
     assert_eq!(Filter::<Registry>::max_level_hint(&levels), Some(LevelFilter::DEBUG));
 }
 
 #[test]
-fn module_paths_count_for_the_facility_of_their_part() {
+fn module_paths_map_to_go_facilities() {
     assert_eq!(facility("pintracker"), "pintracker");
     assert_eq!(facility("libp2p_gossipsub::behaviour"), "pubsub");
     assert_eq!(facility("ipfs_cluster::net"), "cluster");
@@ -61,9 +61,9 @@ fn times_are_iso_8601_with_milliseconds() {
 
 /// A writer that captures log output in memory.
 #[derive(Clone, Default)]
-struct Kept(Arc<Mutex<Vec<u8>>>);
+struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
-impl Write for &Kept {
+impl Write for &CapturedLog {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.0.lock().unwrap().extend_from_slice(line);
         Ok(line.len())
@@ -74,7 +74,7 @@ impl Write for &Kept {
     }
 }
 
-impl<'a> MakeWriter<'a> for Kept {
+impl<'a> MakeWriter<'a> for CapturedLog {
     type Writer = &'a Self;
 
     fn make_writer(&'a self) -> Self::Writer {
@@ -84,15 +84,15 @@ impl<'a> MakeWriter<'a> for Kept {
 
 /// Runs `log` and returns the log output that it produces.
 fn logged(format: Format, labels: Vec<(String, String)>, log: impl FnOnce()) -> String {
-    let kept = Kept::default();
+    let captured = CapturedLog::default();
     let (levels, _) = service("").unwrap();
     let layer = tracing_subscriber::fmt::layer()
         .fmt_fields(DefaultFields::new())
-        .event_format(Lines { format, labels })
-        .with_writer(kept.clone())
+        .event_format(LineFormatter { format, labels })
+        .with_writer(captured.clone())
         .with_filter(levels);
     tracing::subscriber::with_default(Registry::default().with(layer), log);
-    let bytes = kept.0.lock().unwrap().clone();
+    let bytes = captured.0.lock().unwrap().clone();
     String::from_utf8(bytes).unwrap()
 }
 
@@ -121,7 +121,7 @@ fn printed(format: Format, labels: Vec<(String, String)>) -> String {
 }
 
 #[test]
-fn text_has_five_columns_and_fields_behind() {
+fn text_format_has_five_columns_followed_by_fields() {
     assert_eq!(
         printed(Format::Plain, vec![]),
         "INFO\tcluster\tlog/tests.rs:L\tIPFS Cluster is ready\n\
@@ -131,7 +131,7 @@ fn text_has_five_columns_and_fields_behind() {
 }
 
 #[test]
-fn json_has_zaps_keys() {
+fn json_format_uses_the_keys_of_zap() {
     assert_eq!(
         printed(Format::Json, vec![("dc".into(), "sjc".into())]),
         "{\"level\":\"info\",TS,\"logger\":\"cluster\",\"caller\":\"log/tests.rs:L\",\"msg\":\"IPFS Cluster is ready\",\"dc\":\"sjc\"}\n\
@@ -140,9 +140,9 @@ fn json_has_zaps_keys() {
 }
 
 #[test]
-fn a_log_file_takes_the_place_of_stderr() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("log").to_string_lossy().into_owned();
+fn log_file_replaces_stderr() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("log").to_string_lossy().into_owned();
     let env = |name: &str| (name == "GOLOG_FILE").then(|| path.clone());
     let output = Output::from_env(&env, &mut Vec::new()).unwrap();
     assert!(!output.is_stderr && !output.is_stdout);

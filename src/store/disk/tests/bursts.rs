@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cluster_compat::testing::chance::{Chance, histories};
+use cluster_compat::testing::rng::{Chance, histories};
 use cluster_compat::testing::wait::eventually;
 use tempfile::TempDir;
 
@@ -13,8 +13,8 @@ use crate::{KvRead, KvWrite, Mem, wal};
 
 const TABLES: [Table; 2] = [Table::Values, Table::Heads];
 
-fn open(folder: &TempDir) -> Result<Db, Error> {
-    Db::open(folder.path(), 1 << 30)
+fn open(dir: &TempDir) -> Result<Db, Error> {
+    Db::open(dir.path(), 1 << 30)
 }
 
 fn format(db: &Db) -> String {
@@ -24,10 +24,10 @@ fn format(db: &Db) -> String {
 
 /// Creates a database in a write burst that does not time out.
 fn in_burst() -> (Db, TempDir) {
-    let folder = tempfile::tempdir().unwrap();
-    let db = open(&folder).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let db = open(&dir).unwrap();
     begin_burst(&db);
-    (db, folder)
+    (db, dir)
 }
 
 fn begin_burst(db: &Db) {
@@ -37,7 +37,7 @@ fn begin_burst(db: &Db) {
 }
 
 /// Copies the database files as they would be after a crash at this moment.
-fn killed(db: &Db) -> TempDir {
+fn crash_copy(db: &Db) -> TempDir {
     let (copy, _writer) = (tempfile::tempdir().unwrap(), db.inner.writer.lock());
     for name in [DATA_FILE, wal::FILE] {
         std::fs::copy(db.folder().join(name), copy.path().join(name)).unwrap();
@@ -54,23 +54,23 @@ fn put_three(db: &Db) {
 #[test]
 fn passes_the_suite_during_a_burst() {
     suite::run(|| {
-        let (db, folder) = in_burst();
-        (Box::new(db), Box::new(folder))
+        let (db, dir) = in_burst();
+        (Box::new(db), Box::new(dir))
     });
 }
 
-fn any_key(chance: &mut Chance) -> Vec<u8> {
-    let mut key = vec![b'a'; if chance.one_in(20) { 510 } else { 0 }];
-    key.extend((0..=chance.below(3)).map(|_| [0, b'a', b'b', 0xff][chance.below(4)]));
+fn random_key(rng: &mut Chance) -> Vec<u8> {
+    let mut key = vec![b'a'; if rng.one_in(20) { 510 } else { 0 }];
+    key.extend((0..=rng.below(3)).map(|_| [0, b'a', b'b', 0xff][rng.below(4)]));
     key
 }
 
 /// Runs random lookups and scans, and returns a digest of the results for comparison with the model.
-fn answers(view: &dyn KvRead, mut chance: Chance) -> Result<Vec<(Vec<u8>, u64)>, Error> {
+fn query_results(view: &dyn KvRead, mut rng: Chance) -> Result<Vec<(Vec<u8>, u64)>, Error> {
     let mut found = Vec::new();
     let short = |row: &[u8]| row.len() as u64 * 256 + u64::from(row.first().copied().unwrap_or(0));
     for table in TABLES {
-        let (key, from) = (any_key(&mut chance), any_key(&mut chance));
+        let (key, from) = (random_key(&mut rng), random_key(&mut rng));
         found.push((Vec::new(), view.len(table)?));
         found.extend(view.get(table, &key)?.map(|row| (key.clone(), short(row))));
         let mut visit = |key: &[u8], row: &[u8]| {
@@ -78,62 +78,62 @@ fn answers(view: &dyn KvRead, mut chance: Chance) -> Result<Vec<(Vec<u8>, u64)>,
             ControlFlow::Continue(())
         };
         view.scan(table, b"", None, &mut visit)?;
-        view.scan(table, &key[..chance.below(2)], Some(&from), &mut visit)?;
-        view.scan_back(table, &key[..chance.below(2)], Some(&from), &mut visit)?;
+        view.scan(table, &key[..rng.below(2)], Some(&from), &mut visit)?;
+        view.scan_back(table, &key[..rng.below(2)], Some(&from), &mut visit)?;
         view.scan_back(table, &key, None, &mut visit)?;
     }
     Ok(found)
 }
 
 /// Makes random changes, some of which fill the log or exceed its record size. Returns the results of the deletes.
-fn change(t: &mut dyn KvWrite, mut chance: Chance) -> Result<Vec<bool>, Error> {
+fn change(t: &mut dyn KvWrite, mut rng: Chance) -> Result<Vec<bool>, Error> {
     let mut removed = Vec::new();
-    for _ in 0..chance.below(6) {
-        let (table, key) = (TABLES[chance.below(2)], any_key(&mut chance));
-        let n_bytes = if chance.one_in(6) { chance.below(200_000) } else { chance.below(4) };
-        match chance.below(300) {
+    for _ in 0..rng.below(6) {
+        let (table, key) = (TABLES[rng.below(2)], random_key(&mut rng));
+        let n_bytes = if rng.one_in(6) { rng.below(200_000) } else { rng.below(4) };
+        match rng.below(300) {
             0 => t.clear(table)?,
             1..120 => removed.push(t.delete(table, &key)?),
             n => t.put(table, &key, &vec![n as u8; n_bytes])?,
         }
     }
-    if chance.one_in(8) { Err(Error::Database("aborted".into())) } else { Ok(removed) }
+    if rng.one_in(8) { Err(Error::Database("aborted".into())) } else { Ok(removed) }
 }
 
 #[test]
-fn log_and_lmdb_together_are_the_tables_in_memory_whenever_the_peer_is_killed() {
+fn log_and_lmdb_match_the_model_across_crashes() {
     histories("STORE", 12, |seed| {
-        let ((mut db, mut _folder), model) = (in_burst(), Mem::new());
-        let (mut chance, mut last_number) = (Chance::new(seed), 0);
+        let ((mut db, mut _dir), model) = (in_burst(), Mem::new());
+        let (mut rng, mut last_number) = (Chance::new(seed), 0);
         for step in 0..300 {
-            let same = Chance::new(chance.below(usize::MAX) as u64);
+            let same = Chance::new(rng.below(usize::MAX) as u64);
             let mut number = 0;
             let mut job = |t: &mut dyn KvWrite| {
                 number = t.number();
                 t.put(Table::Former, b"first", b"")?;
-                Ok::<_, Error>((change(t, same.clone())?, answers(t.as_read(), same.clone())?))
+                Ok::<_, Error>((change(t, same.clone())?, query_results(t.as_read(), same.clone())?))
             };
             let expected = write(&model, &mut job).ok();
             assert_eq!(write(&db, &mut job).ok(), expected, "STORE_SEED={seed}, step {step}");
             assert!(number > last_number, "STORE_SEED={seed}, step {step}");
             last_number = if expected.is_some() { number } else { last_number };
-            if chance.one_in(80) {
-                let folder = killed(&db);
-                db = open(&folder).unwrap();
+            if rng.one_in(80) {
+                let dir = crash_copy(&db);
+                db = open(&dir).unwrap();
                 assert_eq!(format(&db), FORMAT);
                 begin_burst(&db);
-                _folder = folder;
+                _dir = dir;
             }
-            let ask = |view: &dyn KvRead| answers(view, same.clone());
+            let ask = |view: &dyn KvRead| query_results(view, same.clone());
             assert_eq!(read(&db, ask).unwrap(), read(&model, ask).unwrap(), "STORE_SEED={seed}, step {step}");
         }
     });
 }
 
 #[test]
-fn readers_see_whole_transactions_and_all_that_were_acknowledged_while_checkpoints_pass() {
+fn reads_are_atomic_and_current_during_checkpoints() {
     const LAST: u64 = 1500;
-    let ((db, _folder), acknowledged) = (in_burst(), AtomicU64::new(0));
+    let ((db, _dir), acknowledged) = (in_burst(), AtomicU64::new(0));
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for n in 1..=LAST {
@@ -163,11 +163,11 @@ fn readers_see_whole_transactions_and_all_that_were_acknowledged_while_checkpoin
 }
 
 #[tokio::test]
-async fn a_burst_begins_and_ends_by_itself_and_leaves_lmdb_whole() {
-    let folder = tempfile::tempdir().unwrap();
-    let db = open(&folder).unwrap();
+async fn burst_starts_and_ends_automatically_with_a_checkpoint() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = open(&dir).unwrap();
     put_three(&db);
-    assert!(!folder.path().join(wal::FILE).exists(), "a few writes need no log");
+    assert!(!dir.path().join(wal::FILE).exists(), "a few writes need no log");
     let has_begun = async || {
         (0..6).for_each(|_| put_three(&db));
         format(&db) == FORMAT_LOGGING
@@ -175,25 +175,25 @@ async fn a_burst_begins_and_ends_by_itself_and_leaves_lmdb_whole() {
     eventually("a burst begins", has_begun).await.unwrap();
     write(&db, |t| t.put(Table::Values, b"d", b"1")).unwrap();
     eventually("the burst ends", async || format(&db) == FORMAT).await.unwrap();
-    let copy = killed(&db);
+    let copy = crash_copy(&db);
     std::fs::remove_file(copy.path().join(wal::FILE)).unwrap();
     assert_eq!(values(&open(&copy).unwrap()).len(), 4);
 }
 
 #[test]
 fn a_database_that_is_closed_during_a_burst_needs_no_log() {
-    let (db, folder) = in_burst();
+    let (db, dir) = in_burst();
     put_three(&db);
     drop(db);
-    std::fs::remove_file(folder.path().join(wal::FILE)).unwrap();
-    assert_eq!(values(&open(&folder).unwrap()).len(), 3);
+    std::fs::remove_file(dir.path().join(wal::FILE)).unwrap();
+    assert_eq!(values(&open(&dir).unwrap()).len(), 3);
 }
 
 #[test]
-fn a_damaged_log_is_refused_and_without_it_the_last_checkpoint_opens() {
-    let (db, _folder) = in_burst();
+fn damaged_log_is_rejected_and_removing_it_opens_the_last_checkpoint() {
+    let (db, _dir) = in_burst();
     put_three(&db);
-    let copy = killed(&db);
+    let copy = crash_copy(&db);
     let path = copy.path().join(wal::FILE);
     let mut log = std::fs::read(&path).unwrap();
     log[30] ^= 1;
@@ -210,11 +210,11 @@ fn a_damaged_log_is_refused_and_without_it_the_last_checkpoint_opens() {
 }
 
 #[test]
-fn a_log_that_lmdb_has_no_room_for_is_read_and_kept() {
-    let (db, _folder) = in_burst();
+fn log_is_replayed_and_kept_when_lmdb_is_full() {
+    let (db, _dir) = in_burst();
     write(&db, |t| t.put(Table::Blocks, b"large", &vec![1; MIN_MAP_SIZE_BYTES as usize])).unwrap();
     write(&db, |t| t.put(Table::Values, b"logged", &vec![2; 200_000])).unwrap();
-    let copy = killed(&db);
+    let copy = crash_copy(&db);
     let full = Db::open(copy.path(), MIN_MAP_SIZE_BYTES).unwrap();
     assert!(matches!(write(&full, |t| t.put(Table::Values, b"more", b"")), Err(Error::Full { .. })));
     assert_eq!(values(&full), values(&db));
@@ -223,13 +223,13 @@ fn a_log_that_lmdb_has_no_room_for_is_read_and_kept() {
 }
 
 #[test]
-fn the_index_stays_after_a_kill_and_the_log_of_a_replaced_database_does_not_count() {
-    let (db, _folder) = in_burst();
+fn index_survives_a_crash_and_rebuild_ignores_the_old_log() {
+    let (db, _dir) = in_burst();
     write(&db, |t| t.put(Table::IndexState, b"phase", b"ready")).unwrap();
     db.checkpoint();
     begin_burst(&db);
     write(&db, |t| t.put(Table::Index, b"row", b"")).unwrap();
-    let copy = killed(&db);
+    let copy = crash_copy(&db);
     let db = open(&copy).unwrap();
     assert_eq!(db.len(Table::Index).unwrap(), 1);
     db.rebuild(|_, _, _| Ok::<_, Error>(())).unwrap();

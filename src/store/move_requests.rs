@@ -88,9 +88,9 @@ pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
 }
 
 /// Sets or clears the flag that a peer's cancelled drain may have left surplus replicas.
-pub fn note_surplus(transaction: &mut dyn KvWrite, peer: &PeerId, is_any: bool) -> Result<(), Error> {
+pub fn note_surplus(transaction: &mut dyn KvWrite, peer: &PeerId, has_surplus: bool) -> Result<(), Error> {
     let key = [SURPLUS, &peer.to_bytes()].concat();
-    match is_any {
+    match has_surplus {
         true => transaction.put(Table::Meta, &key, b""),
         false => transaction.delete(Table::Meta, &key).map(drop),
     }
@@ -163,11 +163,11 @@ pub fn put_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, Err
 
 /// Deletes a move unless a different move of the same CID has replaced it. Returns whether it was deleted.
 pub fn remove_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, Error> {
-    let is_there = move_of(transaction.as_read(), &order.cid)?.as_ref() == Some(order);
-    if is_there {
+    let is_current = move_of(transaction.as_read(), &order.cid)?.as_ref() == Some(order);
+    if is_current {
         transaction.delete(Table::Meta, &move_key(&order.cid))?;
     }
-    Ok(is_there)
+    Ok(is_current)
 }
 
 /// Returns all placement directives in their wire encoding.
@@ -261,14 +261,14 @@ mod tests {
     }
 
     #[test]
-    fn ends_of_drains_are_read_as_they_were_written() {
+    fn drain_ends_round_trip() {
         let store = Mem::new();
         let (one, other) = (PeerId::random(), PeerId::random());
         let end = DrainEnd { peer: one, at: -5, unaware: vec![one, other] };
-        let write = |end: &DrainEnd, is_any| {
+        let write = |end: &DrainEnd, has_surplus| {
             kv::write(&store, |t| {
                 put_drain_end(t, end)?;
-                note_surplus(t, &other, is_any)
+                note_surplus(t, &other, has_surplus)
             })
             .unwrap();
         };
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn orders_are_read_as_they_were_written() {
+    fn drains_and_moves_round_trip() {
         let store = Mem::new();
         let (one, other) = (PeerId::random(), PeerId::random());
         let drains_in =

@@ -4,7 +4,7 @@
 //! are:
 //!
 //! 1. Sorted by CID: scan the rows of the most selective equality condition (name, metadata pair, peer or pin type).
-//! 2. If a condition is selective and its rows are not in the requested order, sort its pins in memory ([`few`]).
+//! 2. If a condition is selective and its rows are not in the requested order, sort its pins in memory ([`in_memory_sort`]).
 //! 3. Otherwise scan the index of the sort field, or the pinset, and filter.
 //!
 //! Free-text search has its own plan ([`text`]).
@@ -21,8 +21,8 @@ use store::{KvRead, Table};
 
 use super::super::Error;
 use super::super::pinset::read_pin;
-use super::few::{self, FEW};
-use super::rows::{self, Reference, pins_of};
+use super::in_memory_sort::{self, MAX_SORTED_ROWS};
+use super::schema::{self, Reference, pins_of};
 use super::{Phase, phase, text};
 
 /// Maximum number of index or pinset rows that one scan visits, which takes about 50 ms.
@@ -32,10 +32,10 @@ pub(super) const MAX_ROWS: usize = 500_000;
 pub(super) const MAX_MISSES: usize = if cfg!(test) { 50 } else { 20_000 };
 
 /// The result of one scan; `None` if the query needs the index and the index is not ready.
-pub(crate) type Found = Option<Page<Pin>>;
+pub(crate) type ScanResult = Option<Page<Pin>>;
 
 /// Plans a query and runs one bounded scan. The page may be short and still have a cursor.
-pub(crate) fn find(view: &dyn KvRead, query: &PinQuery) -> Result<Found, Error> {
+pub(crate) fn find(view: &dyn KvRead, query: &PinQuery) -> Result<ScanResult, Error> {
     let position = query.position().map_err(Error::Query)?;
     let order = query.order();
     let needs_index = query.finds_by_value() || order != PinSort::Cid;
@@ -53,55 +53,55 @@ pub(crate) fn find(view: &dyn KvRead, query: &PinQuery) -> Result<Found, Error> 
             ));
         }
     }
-    let walk = Walk::new(query, order, position.as_deref());
+    let scan = PageScan::new(query, order, position.as_deref());
     if !is_ready {
-        return walk.through_pinset(view).map(Some);
+        return scan.through_pinset(view).map(Some);
     }
-    let rarest = rarest(view, query)?;
-    let is_rare = rarest.as_ref().is_some_and(|value| value.n_rows < FEW);
-    if !is_rare && let Some(page) = few::by_range(view, query)? {
+    let most_selective = most_selective(view, query)?;
+    let is_selective = most_selective.as_ref().is_some_and(|value| value.n_rows < MAX_SORTED_ROWS);
+    if !is_selective && let Some(page) = in_memory_sort::by_range(view, query)? {
         return Ok(Some(page));
     }
-    match (rarest, rows::tag(order)) {
-        (Some(value), None) => walk.through(view, &value.prefix).map(Some),
-        (Some(value), Some(_)) if is_rare => few::by_prefix(view, query, &value.prefix),
-        (_, Some(tag)) => walk.through(view, &[tag]).map(Some),
-        (None, None) => walk.through_pinset(view).map(Some),
+    match (most_selective, schema::tag(order)) {
+        (Some(value), None) => scan.through_index(view, &value.prefix).map(Some),
+        (Some(value), Some(_)) if is_selective => in_memory_sort::by_prefix(view, query, &value.prefix),
+        (_, Some(tag)) => scan.through_index(view, &[tag]).map(Some),
+        (None, None) => scan.through_pinset(view).map(Some),
     }
 }
 
 /// The index range of one equality condition of a query.
-struct Value {
+struct EqualityRange {
     prefix: Vec<u8>,
-    /// Number of rows in the range, counted only up to [`FEW`].
+    /// Number of rows in the range, counted only up to [`MAX_SORTED_ROWS`].
     n_rows: usize,
 }
 
-fn rarest(view: &dyn KvRead, query: &PinQuery) -> Result<Option<Value>, Error> {
+fn most_selective(view: &dyn KvRead, query: &PinQuery) -> Result<Option<EqualityRange>, Error> {
     let mut prefixes = Vec::new();
     if !query.name.is_empty() && !query.matching.is_partial() {
-        prefixes.push(rows::name(&query.name));
+        prefixes.push(schema::name(&query.name));
     }
-    prefixes.extend(query.metadata.iter().map(|(key, value)| rows::metadata(key, value)));
-    prefixes.extend(query.peer.iter().map(rows::peer));
-    prefixes.extend(query.is_everywhere.then(rows::all_peers));
-    prefixes.extend((!query.types.matches(PinType::Data)).then(|| vec![rows::SHARDED]));
-    let mut rarest: Option<Value> = None;
+    prefixes.extend(query.metadata.iter().map(|(key, value)| schema::metadata(key, value)));
+    prefixes.extend(query.peer.iter().map(schema::peer));
+    prefixes.extend(query.is_everywhere.then(schema::all_peers));
+    prefixes.extend((!query.types.matches(PinType::Data)).then(|| vec![schema::SHARDED]));
+    let mut most_selective: Option<EqualityRange> = None;
     for prefix in prefixes {
         let mut n_rows = 0;
         view.scan(Table::Index, &prefix, None, &mut |_, _| {
             n_rows += 1;
-            if n_rows < FEW { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if n_rows < MAX_SORTED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        if rarest.as_ref().is_none_or(|known| n_rows < known.n_rows) {
-            rarest = Some(Value { prefix, n_rows });
+        if most_selective.as_ref().is_none_or(|known| n_rows < known.n_rows) {
+            most_selective = Some(EqualityRange { prefix, n_rows });
         }
     }
-    Ok(rarest)
+    Ok(most_selective)
 }
 
 /// A bounded scan that fills a result page from rows that are already in the requested order.
-struct Walk<'q> {
+struct PageScan<'q> {
     query: &'q PinQuery,
     order: PinSort,
     position: Option<&'q [u8]>,
@@ -111,7 +111,7 @@ struct Walk<'q> {
     n_misses: usize,
 }
 
-impl<'q> Walk<'q> {
+impl<'q> PageScan<'q> {
     fn new(query: &'q PinQuery, order: PinSort, position: Option<&'q [u8]>) -> Self {
         let limit = query.limit.unwrap_or(MAX_PAGE_PINS);
         let page = Page { items: Vec::new(), next: None };
@@ -119,7 +119,7 @@ impl<'q> Walk<'q> {
     }
 
     /// Whether a sort position comes after the query's cursor, in the direction of the scan.
-    fn is_behind(&self, place: &[u8]) -> bool {
+    fn is_after_cursor(&self, place: &[u8]) -> bool {
         match (self.position, self.query.is_descending) {
             (None, _) => true,
             (Some(position), false) => place > position,
@@ -129,7 +129,7 @@ impl<'q> Walk<'q> {
 
     /// Adds a pin to the page if it matches the query. Breaks if the page is already full.
     fn take(&mut self, pin: Pin) -> ControlFlow<()> {
-        let place = self.order.place(&pin).filter(|place| self.is_behind(place));
+        let place = self.order.place(&pin).filter(|place| self.is_after_cursor(place));
         if place.is_none() || !self.query.matches(&pin) {
             self.n_misses += 1;
             return ControlFlow::Continue(());
@@ -144,13 +144,13 @@ impl<'q> Walk<'q> {
     }
 
     /// Counts a row and returns whether the scan has used up its budget. If so, sets the page's cursor to `place`.
-    fn is_long(&mut self, place: impl FnOnce() -> Vec<u8>) -> bool {
+    fn is_budget_spent(&mut self, place: impl FnOnce() -> Vec<u8>) -> bool {
         self.n_rows += 1;
         if self.n_rows < MAX_ROWS && self.n_misses < MAX_MISSES {
             return false;
         }
         // The cursor's own row is scanned again and may exhaust the budget alone. Stop only after passing the cursor.
-        let place = Some(place()).filter(|place| self.is_behind(place));
+        let place = Some(place()).filter(|place| self.is_after_cursor(place));
         self.page.next = place.map(|place| self.query.cursor_at(&place));
         self.page.next.is_some()
     }
@@ -166,7 +166,7 @@ impl<'q> Walk<'q> {
                 return ControlFlow::Break(());
             }
             let place = || [&[0], key.strip_prefix(b"/").unwrap_or(key)].concat();
-            if self.is_long(place) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if self.is_budget_spent(place) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         match is_descending {
             false => view.scan(Table::Values, b"", start.as_deref(), &mut visit)?,
@@ -176,16 +176,16 @@ impl<'q> Walk<'q> {
     }
 
     /// Scans the index rows that have `prefix`, which must be in the requested order, and loads their pins.
-    fn through(mut self, view: &dyn KvRead, prefix: &[u8]) -> Result<Page<Pin>, Error> {
+    fn through_index(mut self, view: &dyn KvRead, prefix: &[u8]) -> Result<Page<Pin>, Error> {
         let is_descending = self.query.is_descending;
         let start = self.start(prefix);
         let is_narrower = self.order == PinSort::Name && self.query.matching.is_prefix();
-        let prefix = if is_narrower { &rows::names_from(&self.query.name) } else { prefix };
+        let prefix = if is_narrower { &schema::names_from(&self.query.name) } else { prefix };
         let end = self.end();
         let needle = self.needle();
         let mut failure = None;
         let mut visit = |row: &[u8], _: &[u8]| {
-            let value = rows::value(row);
+            let value = schema::value(row);
             let is_over = end.as_ref().is_some_and(|end| match is_descending {
                 false => value > &end[..],
                 true => value < &end[..],
@@ -193,7 +193,7 @@ impl<'q> Walk<'q> {
             if is_over {
                 return ControlFlow::Break(());
             }
-            let reference = rows::reference_of(row);
+            let reference = schema::reference_of(row);
             let may_match =
                 needle.as_ref().is_none_or(|needle| is_cut(value) || needle.find(value).is_some());
             if may_match {
@@ -222,7 +222,7 @@ impl<'q> Walk<'q> {
             }
             let order = self.order;
             let place = || place_of_row(order, row, is_descending);
-            if self.is_long(place) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if self.is_budget_spent(place) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         match is_descending {
             false => view.scan(Table::Index, prefix, start.as_deref(), &mut visit)?,
@@ -236,7 +236,7 @@ impl<'q> Walk<'q> {
         if let Some(position) = self.position {
             let at = position.iter().rposition(|byte| *byte == 0)?;
             let (value, cid) = (&position[..at], &position[at + 1..]);
-            let reference = rows::of_digits(cid);
+            let reference = schema::of_digits(cid);
             let mut row = prefix.to_vec();
             if self.order != PinSort::Cid {
                 row.extend_from_slice(value);
@@ -270,24 +270,24 @@ impl<'q> Walk<'q> {
 
     /// Returns a substring matcher that filters index rows, if the scan is over names and the name match is partial.
     fn needle(&self) -> Option<memmem::Finder<'static>> {
-        let goes_by_name = self.order == PinSort::Name && !self.query.name.is_empty();
+        let scans_names = self.order == PinSort::Name && !self.query.name.is_empty();
         let is_partial = self.query.matching.is_partial();
-        (goes_by_name && is_partial).then(|| memmem::Finder::new(&sorted_text(&self.query.name)).into_owned())
+        (scans_names && is_partial).then(|| memmem::Finder::new(&sorted_text(&self.query.name)).into_owned())
     }
 }
 
 /// Returns a sort position that follows all pins of an index row, in the direction of the scan.
 fn place_of_row(order: PinSort, row: &[u8], is_descending: bool) -> Vec<u8> {
-    let mut place = if order == PinSort::Cid { Vec::new() } else { rows::value(row).to_vec() };
+    let mut place = if order == PinSort::Cid { Vec::new() } else { schema::value(row).to_vec() };
     place.push(0);
-    let reference = rows::reference_of(row);
+    let reference = schema::reference_of(row);
     match is_descending {
         false => {
-            place.extend(rows::digits(&reference));
+            place.extend(schema::digits(&reference));
             // The byte 0x7f sorts after every base32 digit.
             place.push(0x7f);
         }
-        true => place.extend_from_slice(&rows::prefix(&reference)[1..]),
+        true => place.extend_from_slice(&schema::prefix(&reference)[1..]),
     }
     place
 }

@@ -1,4 +1,4 @@
-//! Query plans for selective conditions: if fewer than [`FEW`] index rows match, their pins are sorted in memory.
+//! Query plans for selective conditions: if fewer than [`MAX_SORTED_ROWS`] index rows match, their pins are sorted in memory.
 
 use std::ops::ControlFlow;
 
@@ -7,76 +7,82 @@ use memchr::memmem;
 use store::{KvRead, Table};
 
 use super::super::Error;
-use super::{Phase, phase, rows};
+use super::{Phase, phase, schema};
 
 /// A condition is selective if it matches fewer index rows than this. The planner stops counting at this number.
-pub(super) const FEW: usize = if cfg!(test) { 48 } else { 4096 };
+pub(super) const MAX_SORTED_ROWS: usize = if cfg!(test) { 48 } else { 4096 };
 
 /// A result page, or `None` if the plan does not apply to the query or matches too many rows.
-type Found = Result<Option<Page<Pin>>, Error>;
+type PlanResult = Result<Option<Page<Pin>>, Error>;
 
 /// Answers a query from the index rows that have `prefix`.
-pub(super) fn by_prefix(view: &dyn KvRead, query: &PinQuery, prefix: &[u8]) -> Found {
-    among(view, query, prefix, None, |_| Some(true))
+pub(super) fn by_prefix(view: &dyn KvRead, query: &PinQuery, prefix: &[u8]) -> PlanResult {
+    sort_matching_rows(view, query, prefix, None, |_| Some(true))
 }
 
 /// Answers a query from a name prefix or a creation time range, unless the query is already sorted by that field.
-pub(super) fn by_range(view: &dyn KvRead, query: &PinQuery) -> Found {
+pub(super) fn by_range(view: &dyn KvRead, query: &PinQuery) -> PlanResult {
     if query.matching.is_prefix()
-        && has_name_beside_order(query)
-        && let Some(page) = by_prefix(view, query, &rows::names_from(&query.name))?
+        && filters_by_name_in_other_order(query)
+        && let Some(page) = by_prefix(view, query, &schema::names_from(&query.name))?
     {
         return Ok(Some(page));
     }
     if query.order() == PinSort::Created || (query.after.is_zero() && query.before.is_zero()) {
         return Ok(None);
     }
-    let start = [&[rows::CREATED], &sorted_time(query.after)[..]].concat();
+    let start = [&[schema::CREATED], &sorted_time(query.after)[..]].concat();
     let end = (!query.before.is_zero()).then(|| sorted_time(query.before));
-    among(view, query, &[rows::CREATED], Some(&start), |time| {
+    sort_matching_rows(view, query, &[schema::CREATED], Some(&start), |time| {
         end.is_none_or(|end| time <= &end[..]).then_some(true)
     })
 }
 
 /// Answers a query for a name substring that is not sorted by name. This may scan all names in the index, which is much
 /// faster than loading their pins.
-pub(crate) fn by_part_of_name(view: &dyn KvRead, query: &PinQuery) -> Found {
+pub(crate) fn by_name_substring(view: &dyn KvRead, query: &PinQuery) -> PlanResult {
     let is_part = query.matching.is_partial() && !query.matching.is_prefix();
     // Free-text search has its own cursor format, so this plan cannot continue one.
-    if !is_part || !has_name_beside_order(query) || !query.text.is_empty() || phase(view)? != Phase::Ready {
+    if !is_part
+        || !filters_by_name_in_other_order(query)
+        || !query.text.is_empty()
+        || phase(view)? != Phase::Ready
+    {
         return Ok(None);
     }
     let part = sorted_text(&query.name);
     let part = memmem::Finder::new(&part);
-    among(view, query, &[rows::NAME], None, |name| Some(is_cut(name) || part.find(name).is_some()))
+    sort_matching_rows(view, query, &[schema::NAME], None, |name| {
+        Some(is_cut(name) || part.find(name).is_some())
+    })
 }
 
-fn has_name_beside_order(query: &PinQuery) -> bool {
+fn filters_by_name_in_other_order(query: &PinQuery) -> bool {
     !query.name.is_empty() && query.order() != PinSort::Name
 }
 
 /// Loads and sorts the pins of the index rows whose value `is_wanted` accepts. The scan stops when it returns `None`.
-fn among(
+fn sort_matching_rows(
     view: &dyn KvRead,
     query: &PinQuery,
     prefix: &[u8],
     after: Option<&[u8]>,
     is_wanted: impl Fn(&[u8]) -> Option<bool>,
-) -> Found {
+) -> PlanResult {
     let mut references = Vec::new();
     view.scan(Table::Index, prefix, after, &mut |row, _| {
-        let Some(is_wanted) = is_wanted(rows::value(row)) else { return ControlFlow::Break(()) };
-        references.extend(is_wanted.then(|| rows::reference_of(row)));
-        if references.len() < FEW { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        let Some(is_wanted) = is_wanted(schema::value(row)) else { return ControlFlow::Break(()) };
+        references.extend(is_wanted.then(|| schema::reference_of(row)));
+        if references.len() < MAX_SORTED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
-    if references.len() == FEW {
+    if references.len() == MAX_SORTED_ROWS {
         return Ok(None);
     }
     references.sort_unstable();
     references.dedup();
     let mut shortlist = Shortlist::new(query).map_err(Error::Query)?;
     for reference in references {
-        rows::pins_of(view, &reference)?.into_iter().for_each(|pin| shortlist.push(pin));
+        schema::pins_of(view, &reference)?.into_iter().for_each(|pin| shortlist.push(pin));
     }
     Ok(Some(shortlist.finish()))
 }

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn references_are_in_the_order_of_the_keys_and_lead_back_to_them() {
+    fn references_preserve_key_order_and_resolve_to_their_keys() {
         let mut keys: Vec<String> =
             (0..2000u64).map(|n| key::of_cid(&wire::crdt_pb::node_cid(&n.to_be_bytes()))).collect();
         keys.extend(["/AFKQAAA".to_owned(), "/AFKQAAI2".to_owned()]);

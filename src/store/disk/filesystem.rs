@@ -11,7 +11,7 @@ use tracing::warn;
 use super::Error;
 
 /// Network and cluster file systems, by their `statfs` magic numbers. Linux: `magic.h`, `statfs(2)`.
-const OF_THE_NETWORK: [(u32, &str); 12] = [
+const NETWORK_FILE_SYSTEMS: [(u32, &str); 12] = [
     (0x6969, "NFS"),
     (0x517b, "SMB"),
     (0xff53_4d42, "CIFS"),
@@ -28,52 +28,52 @@ const OF_THE_NETWORK: [(u32, &str); 12] = [
 const FUSE: u32 = 0x6573_5546;
 
 /// Returns the name of a directory's file system if it is FUSE or a network file system.
-fn unusual(folder: &Path) -> Option<&'static str> {
-    let number = rustix::fs::statfs(folder).ok()?.f_type as u32;
+fn non_local_file_system(dir: &Path) -> Option<&'static str> {
+    let number = rustix::fs::statfs(dir).ok()?.f_type as u32;
     if number == FUSE {
         return Some("FUSE");
     }
-    OF_THE_NETWORK.iter().find(|(other, _)| *other == number).map(|(_, name)| *name)
+    NETWORK_FILE_SYSTEMS.iter().find(|(other, _)| *other == number).map(|(_, name)| *name)
 }
 
 /// Logs a warning if the database is on a network file system, where a second machine could open it too.
-pub(super) fn warn_of_network(folder: &Path) {
-    if let Some(name) = unusual(folder).filter(|name| *name != "FUSE") {
+pub(super) fn warn_if_networked(dir: &Path) {
+    if let Some(name) = non_local_file_system(dir).filter(|name| *name != "FUSE") {
         warn!(
             target: "service",
             "the database in {} lies on {name}: LMDB needs a local disk; a lost connection, or a second machine that \
              opens it, can damage it",
-            folder.display()
+            dir.display()
         );
     }
 }
 
 /// Converts an LMDB error into a damage error if it indicates corruption.
-pub(super) fn damage(folder: &Path, cause: &heed::Error) -> Option<Error> {
+pub(super) fn damage(dir: &Path, cause: &heed::Error) -> Option<Error> {
     use heed::MdbError::{Corrupted, Incompatible, PageNotFound};
     matches!(cause, heed::Error::Mdb(Corrupted | PageNotFound | Incompatible))
-        .then(|| Error::damaged_row(folder, "unknown", cause))
+        .then(|| Error::damaged_row(dir, "unknown", cause))
 }
 
 /// Classifies an error from opening a database as damage, an unsuitable file system or another failure.
-pub(super) fn failed(folder: &Path, cause: &heed::Error) -> Error {
-    if let Some(damage) = damage(folder, cause) {
+pub(super) fn failed(dir: &Path, cause: &heed::Error) -> Error {
+    if let Some(damage) = damage(dir, cause) {
         return damage;
     }
-    let (folder, message) = (folder.to_owned(), cause.to_string());
+    let (dir, message) = (dir.to_owned(), cause.to_string());
     let errno = match cause {
         heed::Error::Io(cause) => Errno::from_io_error(cause),
         _ => None,
     };
-    let file_system = unusual(&folder);
+    let file_system = non_local_file_system(&dir);
     match errno {
         // These errors mean that the file system lacks memory maps or locks.
         Some(Errno::NODEV | Errno::NOLCK | Errno::NOSYS | Errno::OPNOTSUPP) => {}
         Some(Errno::INVAL | Errno::IO | Errno::STALE) if file_system.is_some() => {}
-        _ => return Error::Open { folder, message },
+        _ => return Error::Open { folder: dir, message },
     }
     let file_system = file_system.map_or(String::new(), |name| format!(" ({name})"));
-    Error::Unsuitable { folder, message, file_system, setting: String::new() }
+    Error::Unsuitable { folder: dir, message, file_system, setting: String::new() }
 }
 
 #[cfg(test)]
@@ -81,9 +81,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_system_without_maps_is_blamed_with_what_to_set() {
-        let folder = tempfile::tempdir().unwrap();
-        let failed = |errno: Errno| failed(folder.path(), &heed::Error::Io(errno.into()));
+    fn file_system_without_mmap_is_reported_with_the_setting() {
+        let dir = tempfile::tempdir().unwrap();
+        let failed = |errno: Errno| failed(dir.path(), &heed::Error::Io(errno.into()));
         let refused = failed(Errno::NODEV).set_by("datastore.lmdb.folder", "CLUSTER_LMDB_FOLDER").to_string();
         let end = "set datastore.lmdb.folder, or CLUSTER_LMDB_FOLDER, to a folder on a local disk";
         assert!(refused.contains("cannot hold an LMDB database") && refused.ends_with(end), "{refused}");

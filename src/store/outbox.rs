@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use super::{Error, Kv, KvRead, KvWrite, Reads, Table, kv};
 
 /// Size in bytes of each integer field of an outbox row.
-const NUMBER: usize = size_of::<u64>();
+const INTEGER_BYTES: usize = size_of::<u64>();
 
 /// Number of outbox rows written per transaction. LMDB keeps uncommitted writes in memory.
 const KEYS_PER_WRITE: usize = 10_000;
@@ -49,7 +49,7 @@ pub struct Failure {
 }
 
 /// Adds a changed pinset key to the outbox, resetting any retry state that the key had.
-pub fn note(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
+pub fn enqueue(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
     t.put(Table::Pending, key, &t.number().to_be_bytes())
 }
 
@@ -59,7 +59,7 @@ pub fn get(view: &dyn KvRead, key: &[u8]) -> Result<Option<Row>, Error> {
 }
 
 /// Acknowledges the change that transaction `noted_by` made. The entry stays if the pin has changed again since.
-pub fn settle(t: &mut dyn KvWrite, key: &[u8], noted_by: u64) -> Result<(), Error> {
+pub fn ack(t: &mut dyn KvWrite, key: &[u8], noted_by: u64) -> Result<(), Error> {
     if get(t.as_read(), key)?.is_some_and(|row| row.noted_by == noted_by) {
         t.delete(Table::Pending, key)?;
     }
@@ -67,7 +67,7 @@ pub fn settle(t: &mut dyn KvWrite, key: &[u8], noted_by: u64) -> Result<(), Erro
 }
 
 /// Stores an outbox entry with its retry state, unless the pin has changed again since.
-pub fn keep(t: &mut dyn KvWrite, key: &[u8], row: &Row) -> Result<(), Error> {
+pub fn update(t: &mut dyn KvWrite, key: &[u8], row: &Row) -> Result<(), Error> {
     if get(t.as_read(), key)?.is_none_or(|found| found.noted_by == row.noted_by) {
         t.put(Table::Pending, key, &encode(row))?;
     }
@@ -91,9 +91,9 @@ pub fn unpins(kv: &(impl Reads + ?Sized)) -> Result<Vec<Vec<u8>>, Error> {
 }
 
 /// Adds the pending unpins of a replaced database to the outbox of the new database.
-pub fn note_unpins(kv: &(impl Kv + ?Sized), keys: &[Vec<u8>]) -> Result<(), Error> {
+pub fn enqueue_unpins(kv: &(impl Kv + ?Sized), keys: &[Vec<u8>]) -> Result<(), Error> {
     keys.chunks(KEYS_PER_WRITE)
-        .try_for_each(|keys| kv::write(kv, |t| keys.iter().try_for_each(|key| note(t, key))))
+        .try_for_each(|keys| kv::write(kv, |t| keys.iter().try_for_each(|key| enqueue(t, key))))
 }
 
 fn encode(row: &Row) -> Vec<u8> {
@@ -113,14 +113,14 @@ fn encode(row: &Row) -> Vec<u8> {
 /// Decodes the value of an outbox row.
 pub fn decode(bytes: &[u8]) -> Result<Row, Error> {
     let damaged = || Error::Damaged { table: Table::Pending.name(), message: "it is cut short".into() };
-    let (noted_by, rest) = bytes.split_first_chunk::<NUMBER>().ok_or_else(damaged)?;
+    let (noted_by, rest) = bytes.split_first_chunk::<INTEGER_BYTES>().ok_or_else(damaged)?;
     let noted_by = u64::from_be_bytes(*noted_by);
     if rest.is_empty() {
         return Ok(Row { noted_by, failure: None });
     }
     let ([kind, cause, is_damaged], rest) = rest.split_first_chunk().ok_or_else(damaged)?;
-    let (numbers, reason) = rest.split_at_checked(5 * NUMBER).ok_or_else(damaged)?;
-    let (numbers, _) = numbers.as_chunks::<NUMBER>();
+    let (numbers, reason) = rest.split_at_checked(5 * INTEGER_BYTES).ok_or_else(damaged)?;
+    let (numbers, _) = numbers.as_chunks::<INTEGER_BYTES>();
     let [n_attempts, n_failures, since, failed_at, next_at] = numbers else { return Err(damaged()) };
     let failure = Failure {
         kind: *kind,
@@ -162,46 +162,46 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_changes_while_the_daemon_works_on_it_still_waits() {
+    fn stale_ack_keeps_a_newer_entry() {
         let kv = Mem::new();
-        write(&kv, |t| note(t, b"/K")).unwrap();
+        write(&kv, |t| enqueue(t, b"/K")).unwrap();
         let first = row(&kv).unwrap();
         let failure = failure("no");
         let failed = Row { failure: Some(failure), ..first.clone() };
-        write(&kv, |t| keep(t, b"/K", &failed)).unwrap();
+        write(&kv, |t| update(t, b"/K", &failed)).unwrap();
         assert_eq!(row(&kv), Some(failed.clone()));
 
-        write(&kv, |t| note(t, b"/K")).unwrap();
+        write(&kv, |t| enqueue(t, b"/K")).unwrap();
         let second = row(&kv).unwrap();
         assert!(second.noted_by > first.noted_by && second.failure.is_none());
-        write(&kv, |t| settle(t, b"/K", first.noted_by)).unwrap();
-        write(&kv, |t| keep(t, b"/K", &failed)).unwrap();
+        write(&kv, |t| ack(t, b"/K", first.noted_by)).unwrap();
+        write(&kv, |t| update(t, b"/K", &failed)).unwrap();
         assert_eq!(row(&kv), Some(second.clone()));
-        write(&kv, |t| settle(t, b"/K", second.noted_by)).unwrap();
+        write(&kv, |t| ack(t, b"/K", second.noted_by)).unwrap();
         assert_eq!(row(&kv), None);
     }
 
     #[test]
-    fn unpins_are_what_waits_and_has_left_the_pinset() {
+    fn pending_unpins_are_entries_absent_from_the_pinset() {
         let kv = Mem::new();
         write(&kv, |t| {
             t.put(Table::Values, b"/PINNED", b"")?;
-            [&b"/GONE"[..], b"/PINNED", b"/TOO"].into_iter().try_for_each(|key| note(t, key))
+            [&b"/GONE"[..], b"/PINNED", b"/TOO"].into_iter().try_for_each(|key| enqueue(t, key))
         })
         .unwrap();
         let left = unpins(&kv).unwrap();
         assert_eq!(left, [&b"/GONE"[..], b"/TOO"]);
         let next = Mem::new();
-        note_unpins(&next, &left).unwrap();
+        enqueue_unpins(&next, &left).unwrap();
         assert_eq!(unpins(&next).unwrap(), left);
     }
 
     #[test]
-    fn a_row_cut_short_is_damaged() {
-        let whole = encode(&Row { noted_by: 9, failure: Some(failure("")) });
-        for length in 0..whole.len() {
-            assert_eq!(decode(&whole[..length]).is_ok(), length == NUMBER, "{length}");
+    fn truncated_outbox_row_is_an_error() {
+        let encoded = encode(&Row { noted_by: 9, failure: Some(failure("")) });
+        for length in 0..encoded.len() {
+            assert_eq!(decode(&encoded[..length]).is_ok(), length == INTEGER_BYTES, "{length}");
         }
-        assert!(decode(&whole).is_ok());
+        assert!(decode(&encoded).is_ok());
     }
 }

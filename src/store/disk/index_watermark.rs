@@ -11,21 +11,21 @@ use super::transaction::Transaction;
 use crate::{Error, KvRead as _, KvWrite as _, Table};
 
 /// Key in [`Table::IndexState`] of the watermark, a big-endian LMDB transaction id.
-const NUMBER: &[u8] = b"number";
+const WATERMARK_KEY: &[u8] = b"number";
 
 impl Db {
     /// Drops the index unless the watermark equals `last`, the id of the last transaction before the database was
     /// opened.
-    pub(super) fn check_number(&self, last: u64) -> Result<(), Error> {
+    pub(super) fn check_index_watermark(&self, last: u64) -> Result<(), Error> {
         let mut writer = self.inner.writer.lock();
         let mut t = self.inner.begin(&writer)?;
-        let Some(noted) = t.get(Table::IndexState, NUMBER)? else { return Ok(()) };
-        if noted == (t.lmdb.id() as u64 - 1).to_be_bytes() {
+        let Some(watermark) = t.get(Table::IndexState, WATERMARK_KEY)? else { return Ok(()) };
+        if watermark == (t.lmdb.id() as u64 - 1).to_be_bytes() {
             return Ok(());
         }
         // If the watermark equals `last`, opening only created missing tables, and the commit below advances the
         // watermark.
-        if noted != last.to_be_bytes() {
+        if watermark != last.to_be_bytes() {
             info!(target: "dsstate", "another build has written pins since the index of the pinset was: it is built again");
             t.clear(Table::Index)?;
             t.clear(Table::IndexState)?;
@@ -36,11 +36,11 @@ impl Db {
 
 impl Transaction<'_> {
     /// Stores the id of this LMDB transaction as the watermark, if the database has an index.
-    pub(super) fn note_number(&mut self) -> Result<(), Error> {
+    pub(super) fn write_index_watermark(&mut self) -> Result<(), Error> {
         if self.len(Table::IndexState)? == 0 {
             return Ok(());
         }
         let number = self.lmdb.id() as u64;
-        self.put(Table::IndexState, NUMBER, &number.to_be_bytes())
+        self.put(Table::IndexState, WATERMARK_KEY, &number.to_be_bytes())
     }
 }

@@ -12,7 +12,7 @@ const ROWS_PER_PAGE: usize = 8192;
 
 /// Records in the new database `next` the old pins and the old orphan candidates that its pinset lacks. `pinset` reads
 /// the pins of the database `old`.
-pub fn carry(old: &dyn Reads, pinset: &dyn Reads, next: &(impl Kv + ?Sized)) -> Result<(), Error> {
+pub fn carry_over(old: &dyn Reads, pinset: &dyn Reads, next: &(impl Kv + ?Sized)) -> Result<(), Error> {
     for (source, table) in [(old, Table::Former), (pinset, Table::Values)] {
         let mut after = None::<Vec<u8>>;
         loop {
@@ -32,7 +32,7 @@ pub fn carry(old: &dyn Reads, pinset: &dyn Reads, next: &(impl Kv + ?Sized)) -> 
             kv::read(next, |view| {
                 let mut failure = None;
                 rows.retain(|(key, _)| match view.has(Table::Values, key) {
-                    Ok(is_there) => !is_there,
+                    Ok(exists) => !exists,
                     Err(cause) => {
                         failure = Some(cause);
                         false
@@ -56,7 +56,7 @@ pub fn get<'a>(view: &'a dyn KvRead, key: &[u8]) -> Result<Option<&'a [u8]>, Err
 }
 
 /// Removes an orphan candidate once the IPFS daemon no longer holds it.
-pub fn forget(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
+pub fn remove(t: &mut dyn KvWrite, key: &[u8]) -> Result<(), Error> {
     t.delete(Table::Former, key).map(drop)
 }
 
@@ -66,22 +66,22 @@ mod tests {
     use crate::Mem;
 
     #[test]
-    fn pins_that_a_new_database_lacks_are_taken_over_once_and_again() {
+    fn dropped_pins_are_carried_across_successive_replacements() {
         let databases: Vec<Mem> = (0..3).map(|_| Mem::new()).collect();
         let put = |db: &Mem, keys: &[&[u8]]| {
             kv::write(db, |t| keys.iter().try_for_each(|key| t.put(Table::Values, key, b"pin"))).unwrap();
         };
         put(&databases[0], &[b"/A", b"/B"]);
         put(&databases[1], &[b"/B", b"/C"]);
-        carry(&databases[0], &databases[0], &databases[1]).unwrap();
-        carry(&databases[1], &databases[1], &databases[2]).unwrap();
+        carry_over(&databases[0], &databases[0], &databases[1]).unwrap();
+        carry_over(&databases[1], &databases[1], &databases[2]).unwrap();
         let former = |db: &Mem| {
             let has = |key: &[u8]| kv::read(db, |view| Ok::<_, Error>(get(view, key)?.is_some())).unwrap();
             [has(b"/A"), has(b"/B"), has(b"/C")]
         };
         assert_eq!(former(&databases[1]), [true, false, false]);
         assert_eq!(former(&databases[2]), [true, true, true]);
-        kv::write(&databases[2], |t| forget(t, b"/A")).unwrap();
+        kv::write(&databases[2], |t| remove(t, b"/A")).unwrap();
         assert_eq!(former(&databases[2]), [false, true, true]);
     }
 }

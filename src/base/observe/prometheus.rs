@@ -55,7 +55,7 @@ impl Page {
         let mut n_below = 0;
         for (bound, bucket) in BYTES.iter().zip(&sizes.buckets) {
             n_below += bucket.load(Ordering::Relaxed);
-            self.line("_bucket", labels, Some(&Short(*bound as f64)), n_below);
+            self.line("_bucket", labels, Some(&CompactFloat(*bound as f64)), n_below);
         }
         self.end_of_histogram(labels, n_below, sizes.sum.get() as f64, sizes.n.get());
     }
@@ -67,7 +67,7 @@ impl Page {
         for (i, (bound, bucket)) in bounds.zip(&latencies.buckets).enumerate() {
             n_below += bucket.load(Ordering::Relaxed);
             if i >= n_skipped {
-                self.line("_bucket", labels, Some(&Short(*bound as f64 / 1e3)), n_below);
+                self.line("_bucket", labels, Some(&CompactFloat(*bound as f64 / 1e3)), n_below);
             }
         }
         self.end_of_histogram(labels, n_below, latencies.sum_nanos.get() as f64 / 1e6, latencies.n.get());
@@ -77,7 +77,7 @@ impl Page {
         // A concurrent observation may already be in its bucket but not yet in the total count.
         let n = n.max(n_below);
         self.line("_bucket", labels, Some(&"+Inf"), n);
-        self.line("_sum", labels, None, Short(sum));
+        self.line("_sum", labels, None, CompactFloat(sum));
         self.line("_count", labels, None, n);
     }
 
@@ -233,32 +233,32 @@ impl Page {
     }
 
     fn http_client(&mut self) {
-        let answered: Vec<_> =
+        let completed: Vec<_> =
             STATUSES.iter().zip(&HTTP_CLIENT).filter(|(_, counts)| counts.latency.n.get() > 0).collect();
-        if answered.is_empty() {
+        if completed.is_empty() {
             return;
         }
         let name = |end: &str| format!("ipfscluster_opencensus_io_http_client_{end}");
         let of = |status: &'static str| [("http_client_method", "POST"), ("http_client_status", status)];
         let help = "Count of completed requests, by HTTP method and response status";
         self.family(&name("completed_count"), Kind::Counter, help);
-        for ((_, status), counts) in &answered {
+        for ((_, status), counts) in &completed {
             self.sample(&of(status), counts.latency.n.get());
         }
         let help = "End-to-end latency, by HTTP method and response status";
         self.family(&name("roundtrip_latency"), Kind::Histogram, help);
-        for ((_, status), counts) in &answered {
+        for ((_, status), counts) in &completed {
             self.latencies(&of(status), &counts.latency, N_RPC_ONLY);
         }
         let help = "Total bytes received in response bodies (not including headers but including error responses with bodies), by HTTP method and response status";
         self.family(&name("received_bytes"), Kind::Histogram, help);
-        for ((_, status), counts) in &answered {
+        for ((_, status), counts) in &completed {
             self.sizes(&of(status), &counts.received);
         }
         let help =
             "Total bytes sent in request body (not including headers), by HTTP method and response status";
         self.family(&name("sent_bytes"), Kind::Histogram, help);
-        for ((_, status), counts) in &answered {
+        for ((_, status), counts) in &completed {
             self.sizes(&of(status), &counts.sent);
         }
     }
@@ -294,9 +294,9 @@ impl Page {
 }
 
 /// Formats a float in its shortest form, without a fraction if it is a whole number.
-struct Short(f64);
+struct CompactFloat(f64);
 
-impl Display for Short {
+impl Display for CompactFloat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
@@ -327,7 +327,7 @@ mod tests {
     use crate::observe::metrics::daemon_request;
 
     #[test]
-    fn a_histogram_counts_what_is_at_most_its_bound() {
+    fn histogram_buckets_are_cumulative_and_inclusive() {
         let (sizes, latencies) = (Sizes::new(), Latencies::new());
         for n_bytes in [0, 1024, 1025, 5_000_000_000] {
             sizes.observe(n_bytes);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn every_family_has_help_type_and_a_name_without_a_suffix_of_counters() {
+    fn families_have_expected_labels_and_no_total_suffix() {
         let mut page = Page::default();
         page.counted();
         HTTP_SERVER.begin("BREW");
