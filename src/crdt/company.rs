@@ -37,7 +37,7 @@ const FIRST_PING_TIMEOUT: Duration = Duration::from_secs(30);
 const ROUNDS_KEPT: usize = 2;
 
 /// Before the id of a member that was seen to be a peer of ours, in [`Table::Meta`].
-const OURS: &[u8] = b"crdt/ours/";
+const OURS: &[u8] = store::meta::CRDT_RUST_PEER_PREFIX;
 
 /// Free room of the database, as a part of what it holds on disk, that is given back.
 const FREE_PART: u64 = 4;

@@ -20,7 +20,7 @@ use super::{Client, Error};
 
 /// Key prefix in [`Table::Meta`], followed by the root of a keeper. The value lists the CIDs that it waits for: cluster
 /// pins, or another keeper. If the list starts with the keeper's own root, another peer submits those pins.
-const ROW: &[u8] = b"keeper/";
+const ROW: &[u8] = store::meta::TEMP_PIN_PREFIX;
 
 /// How long submitted pins may take to get into the pinset, which takes them in batches.
 const SUBMITTED_FOR: Duration = Duration::from_secs(3600);

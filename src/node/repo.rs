@@ -48,14 +48,14 @@ const DISK_RESERVE_BYTES: u64 = 64 << 20;
 /// Rows read at a time by walks over a whole table.
 const PAGE: usize = 1024;
 
-const N_OBJECTS: &[u8] = b"node/objects";
-const N_BYTES: &[u8] = b"node/bytes";
-const SEQUENCE: &[u8] = b"node/sequence";
-const FILES: &[u8] = b"node/files";
+const N_OBJECTS: &[u8] = store::meta::NODE_BLOCK_COUNT;
+const N_BYTES: &[u8] = store::meta::NODE_BLOCK_BYTES;
+const SEQUENCE: &[u8] = store::meta::NODE_SEQUENCE;
+const FILES: &[u8] = store::meta::NODE_MFS_ROOT;
 /// Before the multihash of a name.
-const NAMES: &[u8] = b"node/ipns/";
+const NAMES: &[u8] = store::meta::NODE_IPNS_RECORD_PREFIX;
 /// The same, for how long its records last.
-const LIFETIMES: &[u8] = b"node/lifetime/";
+const LIFETIMES: &[u8] = store::meta::NODE_IPNS_LIFETIME_PREFIX;
 
 /// How much of a DAG a pin holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -26,7 +26,7 @@ pub(super) use self::space::LOCKS_FILE;
 use self::space::Readers;
 pub use self::staged::Staged;
 use self::view::Published;
-use super::{Error, Table, fatal, kv, outbox};
+use super::{Error, Table, fatal, kv, meta, outbox};
 
 /// Version of the layout of all tables, checked when a database is opened.
 pub const FORMAT: &str = "1";
@@ -34,8 +34,6 @@ pub const FORMAT: &str = "1";
 /// The format marker while the write-ahead log may hold writes that LMDB lacks. It is worded as an instruction, because
 /// releases without a log print it when they refuse the database.
 const FORMAT_LOGGING: &str = "1 with a write-ahead log: start and stop the newer program once";
-
-const FORMAT_KEY: &[u8] = b"format";
 
 /// Maximum number of named LMDB tables, with headroom for future ones.
 const MAX_TABLES: u32 = 64;
@@ -243,7 +241,7 @@ impl Db {
                 }
             }
         };
-        kv::write(self, |transaction| match transaction.get(Table::Meta, FORMAT_KEY)? {
+        kv::write(self, |transaction| match transaction.get(Table::Meta, meta::FORMAT)? {
             Some(found) if found == FORMAT.as_bytes() || found == FORMAT_LOGGING.as_bytes() => Ok(()),
             Some(found) => Err(refused(found)),
             None => {
@@ -252,7 +250,7 @@ impl Db {
                         return Err(refused(b""));
                     }
                 }
-                transaction.put(Table::Meta, FORMAT_KEY, FORMAT.as_bytes())
+                transaction.put(Table::Meta, meta::FORMAT, FORMAT.as_bytes())
             }
         })
     }

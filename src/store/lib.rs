@@ -20,6 +20,7 @@ pub mod fatal;
 pub mod kv;
 mod mem;
 pub mod members;
+pub mod meta;
 pub mod move_requests;
 pub mod orphan_candidates;
 pub mod outbox;

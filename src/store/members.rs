@@ -4,9 +4,7 @@ use std::ops::ControlFlow;
 
 use cluster_compat::types::PeerId;
 
-use super::{Error, KvRead, KvWrite, Table};
-
-const MEMBER: &[u8] = b"member/";
+use super::{Error, KvRead, KvWrite, Table, meta};
 
 /// The stored record of a cluster member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +20,7 @@ pub struct Member {
 /// Returns all stored members, skipping malformed rows.
 pub fn all(view: &dyn KvRead) -> Result<Vec<Member>, Error> {
     let mut members = Vec::new();
-    view.scan(Table::Meta, MEMBER, None, &mut |key, row| {
+    view.scan(Table::Meta, meta::MEMBER_PREFIX, None, &mut |key, row| {
         members.extend(parse(key, row));
         ControlFlow::Continue(())
     })?;
@@ -49,11 +47,11 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
 }
 
 fn key(peer: &PeerId) -> Vec<u8> {
-    [MEMBER, &peer.to_bytes()].concat()
+    [meta::MEMBER_PREFIX, &peer.to_bytes()].concat()
 }
 
 fn parse(key: &[u8], row: &[u8]) -> Option<Member> {
-    let peer = PeerId::from_bytes(key.strip_prefix(MEMBER)?).ok()?;
+    let peer = PeerId::from_bytes(key.strip_prefix(meta::MEMBER_PREFIX)?).ok()?;
     let (seen_at, name) = row.split_first_chunk::<8>()?;
     let name = String::from_utf8_lossy(name).into_owned();
     Some(Member { peer, name, seen_at: i64::from_be_bytes(*seen_at) })

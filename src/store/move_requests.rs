@@ -6,17 +6,7 @@ use std::ops::ControlFlow;
 
 use cluster_compat::types::{Cid, PeerId};
 
-use super::{Error, KvRead, KvWrite, Table};
-
-const DRAIN: &[u8] = b"drain/";
-
-const MOVE: &[u8] = b"move/";
-
-const SURPLUS: &[u8] = b"undrained/";
-
-const END: &[u8] = b"drain end/";
-
-const DIRECTIVE: &[u8] = b"directive/";
+use super::{Error, KvRead, KvWrite, Table, meta};
 
 /// A drained peer, in the format of older releases. Such rows are converted to directives at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +48,7 @@ pub struct DrainEnd {
 /// Returns all drained peers, skipping malformed rows.
 pub fn drains(view: &dyn KvRead) -> Result<Vec<Drain>, Error> {
     let mut drains = Vec::new();
-    view.scan(Table::Meta, DRAIN, None, &mut |key, row| {
+    view.scan(Table::Meta, meta::DRAIN_PREFIX, None, &mut |key, row| {
         drains.extend(parse_drain(key, row));
         ControlFlow::Continue(())
     })?;
@@ -80,8 +70,8 @@ pub fn remove_drain(transaction: &mut dyn KvWrite, peer: &PeerId) -> Result<(), 
 /// Returns the peers whose cancelled drain may have left surplus replicas.
 pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
     let mut peers = Vec::new();
-    view.scan(Table::Meta, SURPLUS, None, &mut |key, _| {
-        peers.extend(key.strip_prefix(SURPLUS).and_then(|id| PeerId::from_bytes(id).ok()));
+    view.scan(Table::Meta, meta::DRAIN_SURPLUS_PREFIX, None, &mut |key, _| {
+        peers.extend(key.strip_prefix(meta::DRAIN_SURPLUS_PREFIX).and_then(|id| PeerId::from_bytes(id).ok()));
         ControlFlow::Continue(())
     })?;
     Ok(peers)
@@ -89,7 +79,7 @@ pub fn surplus(view: &dyn KvRead) -> Result<Vec<PeerId>, Error> {
 
 /// Sets or clears the flag that a peer's cancelled drain may have left surplus replicas.
 pub fn note_surplus(transaction: &mut dyn KvWrite, peer: &PeerId, has_surplus: bool) -> Result<(), Error> {
-    let key = [SURPLUS, &peer.to_bytes()].concat();
+    let key = [meta::DRAIN_SURPLUS_PREFIX, &peer.to_bytes()].concat();
     match has_surplus {
         true => transaction.put(Table::Meta, &key, b""),
         false => transaction.delete(Table::Meta, &key).map(drop),
@@ -99,7 +89,7 @@ pub fn note_surplus(transaction: &mut dyn KvWrite, peer: &PeerId, has_surplus: b
 /// Returns the ended drains that some members have not been told about, skipping malformed rows.
 pub fn drain_ends(view: &dyn KvRead) -> Result<Vec<DrainEnd>, Error> {
     let mut ends = Vec::new();
-    view.scan(Table::Meta, END, None, &mut |key, row| {
+    view.scan(Table::Meta, meta::DRAIN_END_PREFIX, None, &mut |key, row| {
         ends.extend(parse_end(key, row));
         ControlFlow::Continue(())
     })?;
@@ -108,7 +98,7 @@ pub fn drain_ends(view: &dyn KvRead) -> Result<Vec<DrainEnd>, Error> {
 
 /// Stores the end of a drain, or deletes the record if no member remains to be notified.
 pub fn put_drain_end(transaction: &mut dyn KvWrite, end: &DrainEnd) -> Result<(), Error> {
-    let key = [END, &end.peer.to_bytes()].concat();
+    let key = [meta::DRAIN_END_PREFIX, &end.peer.to_bytes()].concat();
     if end.unaware.is_empty() {
         return transaction.delete(Table::Meta, &key).map(drop);
     }
@@ -125,7 +115,7 @@ pub fn put_drain_end(transaction: &mut dyn KvWrite, end: &DrainEnd) -> Result<()
 pub fn moves(view: &dyn KvRead, after: Option<&Cid>, limit: usize) -> Result<Vec<Move>, Error> {
     let mut moves = Vec::new();
     let after = after.map(move_key);
-    view.scan(Table::Meta, MOVE, after.as_deref(), &mut |key, row| {
+    view.scan(Table::Meta, meta::MOVE_PREFIX, after.as_deref(), &mut |key, row| {
         moves.extend(parse_move(key, row));
         if moves.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
@@ -135,7 +125,7 @@ pub fn moves(view: &dyn KvRead, after: Option<&Cid>, limit: usize) -> Result<Vec
 /// Counts the pending moves by scanning them.
 pub fn n_moves(view: &dyn KvRead) -> Result<u64, Error> {
     let mut n = 0;
-    view.scan(Table::Meta, MOVE, None, &mut |_, _| {
+    view.scan(Table::Meta, meta::MOVE_PREFIX, None, &mut |_, _| {
         n += 1;
         ControlFlow::Continue(())
     })?;
@@ -173,7 +163,7 @@ pub fn remove_move(transaction: &mut dyn KvWrite, order: &Move) -> Result<bool, 
 /// Returns all placement directives in their wire encoding.
 pub fn directives(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     let mut rows = Vec::new();
-    view.scan(Table::Meta, DIRECTIVE, None, &mut |_, row| {
+    view.scan(Table::Meta, meta::DIRECTIVE_PREFIX, None, &mut |_, row| {
         rows.push(row.to_vec());
         ControlFlow::Continue(())
     })?;
@@ -182,13 +172,26 @@ pub fn directives(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
 
 /// Replaces all placement directives with the given key-value pairs, and deletes drain records of the older format.
 pub fn replace_directives(transaction: &mut dyn KvWrite, rows: &[(Vec<u8>, Vec<u8>)]) -> Result<(), Error> {
-    remove_prefixes(transaction, &[DIRECTIVE, DRAIN, SURPLUS, END])?;
-    rows.iter().try_for_each(|(key, row)| transaction.put(Table::Meta, &[DIRECTIVE, key].concat(), row))
+    remove_prefixes(
+        transaction,
+        &[meta::DIRECTIVE_PREFIX, meta::DRAIN_PREFIX, meta::DRAIN_SURPLUS_PREFIX, meta::DRAIN_END_PREFIX],
+    )?;
+    rows.iter()
+        .try_for_each(|(key, row)| transaction.put(Table::Meta, &[meta::DIRECTIVE_PREFIX, key].concat(), row))
 }
 
 /// Deletes all moves, drains and directives. The peer may join another cluster next, which must not inherit them.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
-    remove_prefixes(transaction, &[DIRECTIVE, DRAIN, MOVE, SURPLUS, END])
+    remove_prefixes(
+        transaction,
+        &[
+            meta::DIRECTIVE_PREFIX,
+            meta::DRAIN_PREFIX,
+            meta::MOVE_PREFIX,
+            meta::DRAIN_SURPLUS_PREFIX,
+            meta::DRAIN_END_PREFIX,
+        ],
+    )
 }
 
 fn remove_prefixes(transaction: &mut dyn KvWrite, prefixes: &[&[u8]]) -> Result<(), Error> {
@@ -208,22 +211,22 @@ fn length_of(id: &[u8]) -> u8 {
 }
 
 fn drain_key(peer: &PeerId) -> Vec<u8> {
-    [DRAIN, &peer.to_bytes()].concat()
+    [meta::DRAIN_PREFIX, &peer.to_bytes()].concat()
 }
 
 fn move_key(cid: &Cid) -> Vec<u8> {
-    [MOVE, &cid.to_bytes()].concat()
+    [meta::MOVE_PREFIX, &cid.to_bytes()].concat()
 }
 
 fn parse_drain(key: &[u8], row: &[u8]) -> Option<Drain> {
-    let peer = PeerId::from_bytes(key.strip_prefix(DRAIN)?).ok()?;
+    let peer = PeerId::from_bytes(key.strip_prefix(meta::DRAIN_PREFIX)?).ok()?;
     let (since, to) = row.split_first_chunk::<8>()?;
     let to = if to.is_empty() { None } else { Some(PeerId::from_bytes(to).ok()?) };
     Some(Drain { peer, to, since: i64::from_be_bytes(*since) })
 }
 
 fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
-    let cid = Cid::try_from(key.strip_prefix(MOVE)?).ok()?;
+    let cid = Cid::try_from(key.strip_prefix(meta::MOVE_PREFIX)?).ok()?;
     let (n_peers, row) = row.split_first_chunk::<4>()?;
     let (length, ids) = row.split_first()?;
     let (from, to) = ids.split_at_checked(usize::from(*length))?;
@@ -240,7 +243,7 @@ fn parse_move(key: &[u8], row: &[u8]) -> Option<Move> {
 }
 
 fn parse_end(key: &[u8], row: &[u8]) -> Option<DrainEnd> {
-    let peer = PeerId::from_bytes(key.strip_prefix(END)?).ok()?;
+    let peer = PeerId::from_bytes(key.strip_prefix(meta::DRAIN_END_PREFIX)?).ok()?;
     let (at, mut ids) = row.split_first_chunk::<8>()?;
     let mut unaware = Vec::new();
     while let Some((length, rest)) = ids.split_first() {

@@ -2,14 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use super::{Error, KvRead, KvWrite, Table};
-
-const TOKEN: &[u8] = b"token/";
+use super::{Error, KvRead, KvWrite, Table, meta};
 
 /// Returns the JSON records of all API tokens.
 pub fn all(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     let mut rows = Vec::new();
-    view.scan(Table::Meta, TOKEN, None, &mut |_, row| {
+    view.scan(Table::Meta, meta::TOKEN_PREFIX, None, &mut |_, row| {
         rows.push(row.to_vec());
         ControlFlow::Continue(())
     })?;
@@ -18,18 +16,18 @@ pub fn all(view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
 
 /// Inserts or overwrites the record of an API token.
 pub fn put(transaction: &mut dyn KvWrite, id: &str, record: &[u8]) -> Result<(), Error> {
-    transaction.put(Table::Meta, &[TOKEN, id.as_bytes()].concat(), record)
+    transaction.put(Table::Meta, &[meta::TOKEN_PREFIX, id.as_bytes()].concat(), record)
 }
 
 /// Deletes the record of an API token.
 pub fn remove(transaction: &mut dyn KvWrite, id: &str) -> Result<(), Error> {
-    transaction.delete(Table::Meta, &[TOKEN, id.as_bytes()].concat()).map(drop)
+    transaction.delete(Table::Meta, &[meta::TOKEN_PREFIX, id.as_bytes()].concat()).map(drop)
 }
 
 /// Deletes all token records. The peer may join another cluster next, which must not inherit them.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), Error> {
     let mut keys = Vec::new();
-    transaction.scan(Table::Meta, TOKEN, None, &mut |key, _| {
+    transaction.scan(Table::Meta, meta::TOKEN_PREFIX, None, &mut |key, _| {
         keys.push(key.to_vec());
         ControlFlow::Continue(())
     })?;

@@ -33,7 +33,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(50);
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 
 /// Where the place is kept.
-pub(super) const PLACE: &[u8] = b"tracker audit";
+pub(super) const PLACE: &[u8] = store::meta::TRACKER_RECONCILE_CURSOR;
 
 /// Compares whenever that is asked for, until stopped.
 pub(super) async fn run(shared: Arc<Shared>, stop: CancellationToken) {

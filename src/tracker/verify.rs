@@ -20,7 +20,7 @@ use tracing::{debug, error, warn};
 use super::Shared;
 
 /// Where the place of the round is kept.
-const ROUND: &[u8] = b"tracker round";
+const ROUND: &[u8] = store::meta::TRACKER_SCRUB_ROUND;
 
 /// Pins read at a time.
 const N_PER_PAGE: usize = 64;

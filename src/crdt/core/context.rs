@@ -14,10 +14,10 @@ use std::ops::ControlFlow;
 use store::{KvRead, Table, blocks};
 
 /// Number of the last set that was taken whole, in [`Table::Meta`].
-const TAKEN: &[u8] = b"crdt/taken";
+const TAKEN: &[u8] = store::meta::CRDT_LAST_SNAPSHOT;
 
 /// There while a set is being taken or what is left of one is removed, in [`Table::Meta`]. Its number.
-const TAKING: &[u8] = b"crdt/taking";
+const TAKING: &[u8] = store::meta::CRDT_SNAPSHOT_IN_PROGRESS;
 
 /// Bytes of a number.
 const NUMBER: usize = size_of::<u32>();

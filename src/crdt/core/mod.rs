@@ -65,10 +65,10 @@ use self::take::{SplitEntry, Step, Taking};
 use self::walk::Walk;
 
 /// Set while a branch of the DAG is known to be incomplete, in [`Table::Meta`].
-const DIRTY_KEY: &[u8] = b"crdt/dirty";
+const DIRTY_KEY: &[u8] = store::meta::CRDT_DIRTY;
 
 /// Set while the set is lean ([`State::is_lean`]), in [`Table::Meta`].
-const LEAN_KEY: &[u8] = b"crdt/lean";
+const LEAN_KEY: &[u8] = store::meta::CRDT_COMPACTED;
 
 /// The row of [`DIRTY_KEY`] where [`Table::Unfinished`] lists what is missing.
 const UNFINISHED: &[u8] = b"unfinished";

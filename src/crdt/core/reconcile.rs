@@ -23,7 +23,7 @@ use super::root::{self, Checkpoint, ChunkWriter};
 use super::{Effects, Error, Fetch, Row, State, adds, context, keys};
 
 /// The prefix of all rows. The height of the checkpoint and one of the kinds below follow.
-pub(super) const ROWS: &[u8] = b"crdt/reconcile/";
+pub(super) const ROWS: &[u8] = store::meta::CRDT_RECONCILE_PREFIX;
 
 /// A node that is to be visited. Its multihash follows.
 const QUEUED: u8 = b'q';

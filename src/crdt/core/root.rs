@@ -32,22 +32,22 @@ use super::{Effects, Error, MAX_DELTA_BYTES, Row, State, context, keys, set, sha
 pub(super) const MARK: &str = "/ROOT-OF-IPFS-CLUSTER-RS";
 
 /// What all rows of [`Table::Meta`] about roots begin with. They go with the set where another replica takes that.
-pub(super) const ROWS: &[u8] = b"crdt/root/";
+pub(super) const ROWS: &[u8] = store::meta::CRDT_CHECKPOINT_NAMESPACE;
 
 /// There while blocks are missing that no root makes up for.
-const NEEDED: &[u8] = b"crdt/root/needed";
+const NEEDED: &[u8] = store::meta::CRDT_CHECKPOINT_NEEDED;
 
 /// Before the multihash of a chunk. The row: its place.
-const CHUNK: &[u8] = b"crdt/root/chunk/";
+const CHUNK: &[u8] = store::meta::CRDT_CHECKPOINT_CHUNK_PREFIX;
 
 /// Before the places of chunks. A place is the name of the root, the height, and the last key. The row: the multihash.
-const PLACE: &[u8] = b"crdt/root/place/";
+const PLACE: &[u8] = store::meta::CRDT_CHECKPOINT_POSITION_PREFIX;
 
 /// Before the name and the height of a root's chunks.
-const NAME: &[u8] = b"crdt/root/name/";
+const NAME: &[u8] = store::meta::CRDT_CHECKPOINT_NAME_PREFIX;
 
 /// The latest [`Checkpoint`], in [`Table::Meta`]. It is local, and is not part of a snapshot.
-pub(super) const CHECKPOINT: &[u8] = b"crdt/checkpoint";
+pub(super) const CHECKPOINT: &[u8] = store::meta::CRDT_LATEST_CHECKPOINT;
 
 /// Bytes of the elements and tombstones of a chunk. A larger value gets a chunk of its own.
 const CHUNK_BYTES: usize = 600 * 1024;

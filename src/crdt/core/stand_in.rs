@@ -24,10 +24,10 @@ use super::set::{self, Row};
 use super::{Effects, Error, State};
 
 /// Before the key of one whose value may have to be written or deleted again, in [`Table::Meta`].
-const UNSETTLED: &[u8] = b"crdt/unsettled";
+const UNSETTLED: &[u8] = store::meta::CRDT_CONFLICT_PREFIX;
 
 /// Before the key of one whose current value is a stand-in's, in [`Table::Meta`].
-const WINNER: &[u8] = b"crdt/stand-in";
+const WINNER: &[u8] = store::meta::CRDT_CONDITIONAL_WINNER_PREFIX;
 
 /// A value that is written only where the key still has the one that was read.
 #[derive(Debug, Clone, Copy)]

@@ -21,11 +21,9 @@ use tracing::warn;
 use super::overlay::Overlay;
 use super::transaction::Transaction;
 use super::view::Published;
-use super::{Db, FORMAT, FORMAT_KEY, FORMAT_LOGGING, Inner, Mode};
+use super::{Db, FORMAT, FORMAT_LOGGING, Inner, Mode};
 use crate::wal::{Epoch, Wal};
-use crate::{Error, Kv, KvRead as _, KvWrite, Outcome, Table, wal};
-
-const EPOCH_KEY: &[u8] = b"wal epoch";
+use crate::{Error, Kv, KvRead as _, KvWrite, Outcome, Table, meta, wal};
 
 /// This many small transactions within [`BURST_SPAN`] start or extend a write burst.
 const BURST_TRANSACTIONS: u32 = 16;
@@ -154,7 +152,7 @@ impl Inner {
         match &mut writer.wal {
             // Seal the log first. If the commit fails, no further writes are acknowledged that LMDB might not accept.
             Some(wal) => wal.seal(),
-            None if t.has(Table::Meta, EPOCH_KEY)? => {
+            None if t.has(Table::Meta, meta::WAL_EPOCH)? => {
                 return Err(Error::Database(format!("another process writes to {}", self.dir.display())));
             }
             None if keep_logging => opened = self.open_log(writer),
@@ -165,8 +163,8 @@ impl Inner {
             (keep_logging && (writer.wal.is_some() || opened.is_some())).then(rand::random);
         match epoch {
             Some(epoch) => {
-                t.put(Table::Meta, EPOCH_KEY, &epoch)?;
-                t.put(Table::Meta, FORMAT_KEY, FORMAT_LOGGING.as_bytes())?;
+                t.put(Table::Meta, meta::WAL_EPOCH, &epoch)?;
+                t.put(Table::Meta, meta::FORMAT, FORMAT_LOGGING.as_bytes())?;
             }
             None if writer.wal.is_some() => detach_log(&mut t)?,
             None => {}
@@ -247,7 +245,7 @@ impl Inner {
     pub(super) fn recover(&self) -> Result<(), Error> {
         let mut writer = self.writer.lock();
         let mut t = self.begin(&writer)?;
-        let Some(epoch) = t.get(Table::Meta, EPOCH_KEY)? else { return Ok(()) };
+        let Some(epoch) = t.get(Table::Meta, meta::WAL_EPOCH)? else { return Ok(()) };
         let damaged = |cause: &dyn std::fmt::Display| Error::Log {
             path: self.dir.join(wal::FILE),
             message: cause.to_string(),
@@ -284,6 +282,6 @@ impl Inner {
 
 /// Removes the log's epoch and restores the format marker, declaring LMDB's file the complete database.
 fn detach_log(t: &mut Transaction<'_>) -> Result<(), Error> {
-    t.delete(Table::Meta, EPOCH_KEY)?;
-    t.put(Table::Meta, FORMAT_KEY, FORMAT.as_bytes())
+    t.delete(Table::Meta, meta::WAL_EPOCH)?;
+    t.put(Table::Meta, meta::FORMAT, FORMAT.as_bytes())
 }

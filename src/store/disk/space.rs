@@ -113,7 +113,7 @@ impl Db {
         // follows.
         let mut writer = inner.writer.lock();
         let mut transaction = inner.begin(&writer)?;
-        transaction.put(Table::Meta, super::FORMAT_KEY, super::FORMAT.as_bytes())?;
+        transaction.put(Table::Meta, crate::meta::FORMAT, super::FORMAT.as_bytes())?;
         inner.checkpoint(&mut writer, transaction, false)?;
         drop(writer);
         let file = inner.file()?;

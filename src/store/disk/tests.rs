@@ -40,7 +40,7 @@ fn write_as_older_release(dir: &Path, key: &[u8]) {
     });
     let CommitOrAbort::Commit([meta, values]) = opened.unwrap() else { panic!("tables were not made") };
     let mut transaction = env.write_txn().unwrap();
-    meta.put(&mut transaction, FORMAT_KEY, FORMAT.as_bytes()).unwrap();
+    meta.put(&mut transaction, meta::FORMAT, FORMAT.as_bytes()).unwrap();
     values.put(&mut transaction, key, b"1").unwrap();
     transaction.commit().unwrap();
 }
@@ -129,7 +129,7 @@ fn an_empty_file_is_damage_and_stays_empty() {
 fn unknown_format_is_rejected_and_named() {
     let dir = tempfile::tempdir().unwrap();
     let db = Db::open(dir.path(), MAP).unwrap();
-    write(&db, |t| t.put(Table::Meta, FORMAT_KEY, b"99")).unwrap();
+    write(&db, |t| t.put(Table::Meta, meta::FORMAT, b"99")).unwrap();
     drop(db);
     let refused = Db::open(dir.path(), MAP).err().unwrap();
     assert!(refused.to_string().contains("format \"99\""), "{refused}");

@@ -18,7 +18,7 @@ fn open(dir: &TempDir) -> Result<Db, Error> {
 }
 
 fn format(db: &Db) -> String {
-    let found = read(db, |view| Ok::<_, Error>(view.get(Table::Meta, FORMAT_KEY)?.unwrap().to_vec()));
+    let found = read(db, |view| Ok::<_, Error>(view.get(Table::Meta, meta::FORMAT)?.unwrap().to_vec()));
     String::from_utf8(found.unwrap()).unwrap()
 }
 
