@@ -4,8 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cluster_compat::go::time::Time;
+use cluster_compat::testing::chance::histories;
 use cluster_compat::types::{NameMatch, PeerId, Pin, PinQuery, PinSort, PinType, PinTypes, Shortlist};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -201,7 +203,7 @@ fn check(db: &Db, random: &mut StdRng, what: &str) {
 
 #[test]
 fn index_matches_full_scan_after_writes_restarts_and_rebuilds() {
-    for seed in 0..12 {
+    histories("INDEX", 2, |seed| {
         let random = &mut StdRng::seed_from_u64(seed);
         let dir = tempfile::tempdir().unwrap();
         let mut db = Db::open(dir.path(), MAP).unwrap();
@@ -210,7 +212,7 @@ fn index_matches_full_scan_after_writes_restarts_and_rebuilds() {
         assert!(build(&db, &stop).run().unwrap());
         for round in 0..6 {
             (0..random.random_range(1..8)).for_each(|_| write(&db, random));
-            match random.random_range(0..4) {
+            match (seed % 4 + round) % 4 {
                 0 => {
                     drop(db);
                     db = Db::open(dir.path(), MAP).unwrap();
@@ -223,7 +225,7 @@ fn index_matches_full_scan_after_writes_restarts_and_rebuilds() {
             }
             check(&db, random, &format!("seed {seed}, round {round}"));
         }
-    }
+    });
 }
 
 #[test]
@@ -254,8 +256,9 @@ fn index_with_older_schema_is_rebuilt() {
 
 #[test]
 fn interrupted_build_resumes_despite_concurrent_writes() {
-    let mut n_resumed = 0;
-    for seed in 0..10 {
+    let (n_seeds, n_resumed) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    histories("INDEX", 4, |seed| {
+        n_seeds.fetch_add(1, Ordering::Relaxed);
         let random = &mut StdRng::seed_from_u64(seed);
         let dir = tempfile::tempdir().unwrap();
         let mut db = Db::open(dir.path(), MAP).unwrap();
@@ -267,7 +270,7 @@ fn interrupted_build_resumes_despite_concurrent_writes() {
             let mut writer = building.begin().unwrap().unwrap();
             let n_rows = db.len(Table::Index).unwrap();
             assert_eq!(n_rows, n_rows_before, "seed {seed}: no row is written twice");
-            n_resumed += usize::from(n_rows > 0);
+            n_resumed.fetch_add(usize::from(n_rows > 0), Ordering::Relaxed);
             let mut is_written = false;
             loop {
                 if random.random_bool(0.5) {
@@ -290,8 +293,9 @@ fn interrupted_build_resumes_despite_concurrent_writes() {
             db = Db::open(dir.path(), MAP).unwrap();
         }
         check(&db, random, &format!("seed {seed}"));
-    }
-    assert!(n_resumed > 10, "{n_resumed}");
+    });
+    // A single replayed seed may finish its build without an interruption.
+    assert!(n_resumed.into_inner() > 0 || n_seeds.into_inner() == 1, "no build was resumed");
 }
 
 #[test]

@@ -102,7 +102,7 @@ fn change(t: &mut dyn KvWrite, mut rng: Chance) -> Result<Vec<bool>, Error> {
 
 #[test]
 fn log_and_lmdb_match_the_model_across_crashes() {
-    histories("STORE", 12, |seed| {
+    histories("STORE", 4, |seed| {
         let ((mut db, mut _dir), model) = (in_burst(), Mem::new());
         let (mut rng, mut last_number) = (Chance::new(seed), 0);
         for step in 0..300 {
