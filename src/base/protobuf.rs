@@ -56,6 +56,7 @@ impl<'a> Fields<'a> {
     }
 
     /// The next field's number and value, or `None` at the end of the message.
+    #[allow(clippy::should_implement_trait, reason = "`Result<Option<_>>` lets callers use `?` in a loop")]
     pub fn next(&mut self) -> Result<Option<(u32, Value<'a>)>, Error> {
         let Some((number, wire_type)) = self.tag()? else { return Ok(None) };
         Ok(Some((number, self.value(number, wire_type)?)))

@@ -127,6 +127,7 @@ fn count(view: &dyn KvRead, row: &[u8]) -> Result<u32, Error> {
 }
 
 fn put_count(t: &mut dyn KvWrite, row: &[u8], count: u32) -> Result<(), Error> {
+    debug_assert!(count > 0, "a row without pins is deleted");
     let count = count.to_be_bytes();
     t.put(Table::Index, row, if count == [0, 0, 0, 1] { b"" } else { &count })
 }

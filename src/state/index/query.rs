@@ -140,6 +140,7 @@ impl<'q> PageScan<'q> {
             return ControlFlow::Break(());
         }
         self.page.items.push(pin);
+        debug_assert!(self.page.items.len() <= self.limit, "a page never exceeds its limit");
         ControlFlow::Continue(())
     }
 

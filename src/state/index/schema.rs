@@ -64,6 +64,10 @@ fn of_pin(pin: &Pin, reference: &Reference) -> Vec<Vec<u8>> {
         rows.push(vec![SHARDED]);
     }
     rows.iter_mut().for_each(|row| row.extend_from_slice(reference));
+    debug_assert!(
+        rows.iter().all(|row| row.len() < 511),
+        "the store hashes long keys, which breaks their order"
+    );
     rows
 }
 

@@ -352,7 +352,7 @@ fn index_size_stays_bounded_under_rewrites() {
     write_all(0);
     let began = std::time::Instant::now();
     assert!(build(&db, &CancellationToken::new()).run().unwrap());
-    let bytes_per_pin = || db.table_bytes(Table::Index) / n_pins;
+    let bytes_per_pin = || db.bytes_of(Table::Index).unwrap() / n_pins;
     println!("{n_pins} pins: built in {:.1?}, {} bytes a pin", began.elapsed(), bytes_per_pin());
     assert!(bytes_per_pin() < 180, "{}", bytes_per_pin());
     let n_rounds = if n_pins > 100_000 { 2 } else { 10 };

@@ -129,11 +129,13 @@ impl Inner {
     fn commit(&self, writer: &mut Writer, transaction: Transaction<'_>) -> Result<(), Error> {
         let is_burst = writer.count(transaction.n_bytes, Instant::now());
         if let (Some(wal), Some(record)) = (&mut writer.wal, &transaction.record) {
+            debug_assert!(record.len() <= wal.capacity(), "a transaction that does not fit bypasses the log");
             if let Err(cause) = wal.append(record) {
                 writer.warn(self, cause, "writes go to the database one by one");
                 return self.checkpoint(writer, transaction, false);
             }
             (writer.n_records, writer.has_warned) = (writer.n_records + 1, false);
+            debug_assert!(writer.n_records < 1 << RECORD_BITS, "transaction numbers must stay unique");
             self.publish(transaction.lmdb.id() - 1, transaction.overlay);
             return Ok(());
         }
@@ -170,6 +172,7 @@ impl Inner {
             None => {}
         }
         t.write_index_watermark()?;
+        debug_assert!(t.record.is_none() && t.overlay.len() == 0, "a checkpoint includes all logged writes");
         let id = t.lmdb.id();
         t.lmdb.commit().map_err(|e| self.commit_error(e))?;
         self.publish(id, Overlay::default());

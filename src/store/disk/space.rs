@@ -99,12 +99,6 @@ impl Db {
         Ok(on_disk.saturating_sub(used))
     }
 
-    /// Returns the size of a table's pages in bytes. Panics on a database error.
-    pub fn table_bytes(&self, table: Table) -> u64 {
-        let transaction = self.inner.env.read_txn().unwrap();
-        self.inner.rows(table).stat(&transaction).unwrap().non_free_page_size() as u64
-    }
-
     /// Returns free pages to the file system, and returns an upper bound on the bytes released. If the file system does
     /// not support holes, the pages stay available for new rows. Writers can run between batches of pages.
     pub fn punch_holes(&self) -> Result<u64, Error> {

@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cluster_compat::testing::rng::{Chance, histories};
+use cluster_compat::testing::chance::{Chance, histories};
 use cluster_compat::testing::wait::eventually;
 use tempfile::TempDir;
 
