@@ -1,8 +1,8 @@
 //! The registry of all keys in [`Table::Meta`](crate::Table::Meta), each with its owner and value format.
 //!
-//! Many components share this table, so a new key must be declared here, where a test checks it for collisions. The bytes
-//! are part of the database format and must never change. Integers are big-endian, and times are Unix nanoseconds. Peer
-//! ids and CIDs are in binary form.
+//! Many components share this table, so a new key must be declared here, where a test checks it for collisions. The
+//! bytes are part of the database format and must never change. Integers are big-endian, and times are Unix
+//! nanoseconds. Peer ids and CIDs are in binary form.
 
 // The store itself.
 

@@ -1,8 +1,8 @@
 //! For simulations: makes the order in which tasks run depend on a seed alone.
 //!
 //! Tokio's single-threaded scheduler runs tasks in the order in which they were woken. But a `watch` channel wakes its
-//! receivers in a random order, from a generator that only unstable builds of Tokio can seed. So the wake-ups that a task
-//! causes are held back until its poll ends, and are then passed on in an order that the seed decides.
+//! receivers in a random order, from a generator that only unstable builds of Tokio can seed. The wake-ups that a task
+//! causes are therefore deferred until its poll ends, and then delivered in an order that the seed determines.
 
 use std::cell::{Cell, RefCell};
 use std::pin::Pin;

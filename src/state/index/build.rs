@@ -147,8 +147,8 @@ impl Build {
         })
     }
 
-    /// Returns the pin count and the sorted index rows of the pinset. With `undo_logged_changes`, logged changes are reverted,
-    /// which yields the pinset as it was when the build first started.
+    /// Returns the pin count and the sorted index rows of the pinset. With `undo_logged_changes`, the result describes
+    /// the pinset as it was when the build first started.
     fn read(&self, view: &dyn KvRead, undo_logged_changes: bool) -> Result<Option<(u64, Sorted)>, Error> {
         let mut collector = RowCollector {
             build: self,

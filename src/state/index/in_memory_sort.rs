@@ -1,4 +1,4 @@
-//! Query plans for selective conditions: if fewer than [`MAX_SORTED_ROWS`] index rows match, their pins are sorted in memory.
+//! Query plans for selective conditions, which load the few matching pins and sort them in memory.
 
 use std::ops::ControlFlow;
 

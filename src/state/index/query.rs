@@ -4,7 +4,8 @@
 //! are:
 //!
 //! 1. Sorted by CID: scan the rows of the most selective equality condition (name, metadata pair, peer or pin type).
-//! 2. If a condition is selective and its rows are not in the requested order, sort its pins in memory ([`in_memory_sort`]).
+//! 2. If a condition is selective and its rows are not in the requested order, sort its pins in memory
+//!    ([`in_memory_sort`]).
 //! 3. Otherwise scan the index of the sort field, or the pinset, and filter.
 //!
 //! Free-text search has its own plan ([`text`]).
