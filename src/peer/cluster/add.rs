@@ -3,39 +3,91 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_compat::api::{self, Items, Upload};
+use base::memory::Memory;
+use base::task::Tasks;
+use cluster_compat::api;
+use cluster_compat::api::{Items, Upload};
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{AddParams, AddedOutput, Cid, PeerId, Pin, PinOptions, PinType};
+use cluster_compat::types::{AddParams, AddedOutput, Cid, PeerId, Pin, PinOptions, PinType, Token};
 use futures::{StreamExt as _, stream};
 use ipld::adder;
 use ipld::adder::{Batch, Error, Host, import};
 use kubo::AwaitedPins;
-use net::rpc;
+use net::{Network, rpc};
 use state::Pinset;
+use state::consensus::Consensus;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{info, warn};
 use wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
+use super::allocate::PinAllocator;
+use super::blocks::BlockSender;
+use super::callers::add_only_token;
 use super::ingest::Ingest;
-use super::pin::{Source, check_size};
-use super::sharded::larger_factors;
-use super::{Cluster, within};
-
-impl Cluster {
-    /// Imports an upload; blocks go to the allocated peers, the root is pinned at the end.
-    pub(super) fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput> {
-        if let Err(refusal) = check_size(&Pin::with_options(Cid::default(), params.options.clone())) {
-            return stream::iter([Err(refusal)]).boxed();
-        }
-        let cluster = self.clone();
-        within(&self.inner.memory, adder::memory_of(&params), move || {
-            import(params, upload, Arc::new(cluster)).map(|item| item.map_err(Into::into)).boxed()
-        })
-    }
-}
+use super::reader::PinReader;
+use super::sharded::{ShardedPins, larger_factors};
+use super::wiring::Handles;
+use super::within;
+use super::writer::{PinWriter, Source, check_size};
 
 /// Questions about roots that are under way at a time.
 const MAX_ASKED: usize = 16;
+
+/// Imports uploads and pins their roots.
+pub(super) struct Uploads {
+    peer: PeerId,
+    consensus: Arc<dyn Consensus>,
+    network: Network,
+    ipfs: kubo::Client,
+    memory: Memory,
+    tasks: Tasks,
+    reader: Arc<PinReader>,
+    allocator: Arc<PinAllocator>,
+    shards: Arc<ShardedPins>,
+    writer: Arc<PinWriter>,
+    block_sender: Arc<BlockSender>,
+}
+
+impl Uploads {
+    pub(super) fn new(
+        handles: &Handles,
+        reader: &Arc<PinReader>,
+        allocator: &Arc<PinAllocator>,
+        shards: &Arc<ShardedPins>,
+        writer: &Arc<PinWriter>,
+        block_sender: &Arc<BlockSender>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            consensus: Arc::clone(&handles.consensus),
+            network: handles.network.clone(),
+            ipfs: handles.ipfs.clone(),
+            memory: handles.memory.clone(),
+            tasks: handles.tasks.clone(),
+            reader: Arc::clone(reader),
+            allocator: Arc::clone(allocator),
+            shards: Arc::clone(shards),
+            writer: Arc::clone(writer),
+            block_sender: Arc::clone(block_sender),
+        })
+    }
+
+    /// Imports an upload; blocks go to the allocated peers, the root is pinned at the end.
+    pub(super) fn add(
+        self: &Arc<Self>,
+        params: AddParams,
+        upload: Box<dyn Upload>,
+        caller: Option<Arc<Token>>,
+    ) -> Items<AddedOutput> {
+        if let Err(refusal) = check_size(&Pin::with_options(Cid::default(), params.options.clone())) {
+            return stream::iter([Err(refusal)]).boxed();
+        }
+        let host = UploadHost { uploads: Arc::clone(self), caller };
+        within(&self.memory, adder::memory_of(&params), move || {
+            import(params, upload, Arc::new(host)).map(|item| item.map_err(Into::into)).boxed()
+        })
+    }
+}
 
 /// This peer's daemon as a destination.
 struct Held {
@@ -115,14 +167,21 @@ impl adder::Hold for Held {
     }
 }
 
+/// The importer's view of this peer during one upload.
+struct UploadHost {
+    uploads: Arc<Uploads>,
+    /// The scoped token of the request, if any.
+    caller: Option<Arc<Token>>,
+}
+
 #[async_trait]
-impl Host for Cluster {
+impl Host for UploadHost {
     fn local_peer(&self) -> PeerId {
-        self.inner.peer
+        self.uploads.peer
     }
 
     async fn allocate(&self, options: &PinOptions) -> Result<Vec<PeerId>, Error> {
-        Ok(self.allocate_blocks(options).await?)
+        Ok(self.uploads.allocator.allocate_blocks(options).await?)
     }
 
     async fn put_blocks(
@@ -132,45 +191,45 @@ impl Host for Cluster {
         blocks: mpsc::Receiver<Batch>,
     ) -> Result<(), Error> {
         let mut destinations = destinations.to_vec();
-        if hold.is_some() && !destinations.contains(&self.inner.peer) {
-            destinations.push(self.inner.peer);
+        if hold.is_some() && !destinations.contains(&self.uploads.peer) {
+            destinations.push(self.uploads.peer);
         }
-        self.stream_blocks(destinations, hold, blocks).await
+        self.uploads.block_sender.stream_blocks(destinations, hold, blocks).await
     }
 
     fn hold(&self, destinations: &[PeerId]) -> Option<Arc<dyn adder::Hold>> {
         // Go peers do not protect the blocks that they receive. If there is no other destination, this peer keeps a replica
         // until they have pinned it.
-        let network = &self.inner.network;
+        let network = &self.uploads.network;
         let is_go =
             |peer: &PeerId| network.speaks(peer, rpc::PROTOCOL) && !network.speaks(peer, SNAPSHOT_PROTOCOL);
-        let has_only_go_peers = self.inner.consensus.kind() == "crdt"
+        let has_only_go_peers = self.uploads.consensus.kind() == "crdt"
             && !destinations.is_empty()
             && destinations.iter().all(is_go);
-        if !destinations.contains(&self.inner.peer) && !has_only_go_peers {
+        if !destinations.contains(&self.uploads.peer) && !has_only_go_peers {
             return None;
         }
-        let ipfs = self.inner.ipfs.clone();
-        let ingest = Ingest::new(ipfs.clone(), self.inner.tasks.clone());
-        let unchangeable = self.add_only_token().map(|_| self.inner.consensus.pinset());
+        let ipfs = self.uploads.ipfs.clone();
+        let ingest = Ingest::new(ipfs.clone(), self.uploads.tasks.clone());
+        let unchangeable = add_only_token(self.caller.as_deref()).map(|_| self.uploads.consensus.pinset());
         Some(Arc::new(Held { ipfs, ingest, is_alone: destinations.len() == 1, unchangeable }))
     }
 
     fn let_go(&self, roots: Vec<Cid>) {
-        let (cluster, stop) = (self.clone(), self.inner.tasks.token());
-        self.inner.tasks.spawn("letting go what was not pinned", async move {
+        let (uploads, stop) = (Arc::clone(&self.uploads), self.uploads.tasks.token());
+        self.uploads.tasks.spawn("letting go what was not pinned", async move {
             // A pin that failed may still take effect, and this daemon may have its only replica.
             tokio::select! {
                 biased;
-                () = cluster.inner.consensus.wait_for_pending_writes() => {}
+                () = uploads.consensus.wait_for_pending_writes() => {}
                 () = stop.cancelled() => return,
             }
             for root in roots {
-                cluster.inner.ipfs.on_unpinned(&root);
-                if !matches!(cluster.stored(&root), Ok(None)) {
+                uploads.ipfs.on_unpinned(&root);
+                if !matches!(uploads.reader.stored(&root), Ok(None)) {
                     continue;
                 }
-                if let Err(cause) = cluster.inner.ipfs.unpin(&root).await {
+                if let Err(cause) = uploads.ipfs.unpin(&root).await {
                     warn!(target: "adder", "{root} of a failed add stays pinned in the daemon: {cause}");
                 }
             }
@@ -179,10 +238,11 @@ impl Host for Cluster {
 
     async fn pin(&self, mut pin: Pin) -> Result<Pin, Error> {
         if pin.pin_type == PinType::Shard
-            && let Some(shared) = self.stored(&pin.cid)?.filter(|stored| stored.pin_type == PinType::Shard)
+            && let Some(shared) =
+                self.uploads.reader.stored(&pin.cid)?.filter(|stored| stored.pin_type == PinType::Shard)
         {
             // Another sharded pin may have this shard, so it must not lose replicas.
-            self.normalise(&mut pin);
+            self.uploads.allocator.normalise(&mut pin);
             let factors = larger_factors(&pin.options, &shared.options);
             if factors.1 != pin.options.replication_factor_max {
                 pin.allocations = shared.allocations;
@@ -193,12 +253,12 @@ impl Host for Cluster {
             }
         }
         if pin.pin_type != PinType::Meta {
-            return Ok(self.submit(pin, Source::Upload).await?);
+            return Ok(self.uploads.writer.submit(pin, Source::Upload, self.caller.as_deref()).await?);
         }
-        let before = self.stored(&pin.cid)?;
-        let pin = self.submit(pin, Source::Upload).await?;
+        let before = self.uploads.reader.stored(&pin.cid)?;
+        let pin = self.uploads.writer.submit(pin, Source::Upload, self.caller.as_deref()).await?;
         if let Some(before) = before
-            && let Err(cause) = self.replace_meta(&before, &pin).await
+            && let Err(cause) = self.uploads.shards.replace_meta(&before, &pin).await
         {
             warn!(target: "adder", "the old shards of {} stay pinned: {}", pin.cid, cause.message);
         }
@@ -207,26 +267,26 @@ impl Host for Cluster {
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error> {
         // A failed add removes the pins for which this was false.
-        Ok(self.current(cid).await?.is_some())
+        Ok(self.uploads.reader.current(cid).await?.is_some())
     }
 
     fn take_back(&self, cids: Vec<Cid>) -> oneshot::Receiver<()> {
         let (done, end) = oneshot::channel();
-        let cluster = self.clone();
-        self.inner.tasks.spawn("taking back the pins of a failed add", async move {
+        let uploads = Arc::clone(&self.uploads);
+        self.uploads.tasks.spawn("taking back the pins of a failed add", async move {
             let mut done = Some(done);
-            if cluster.inner.consensus.health(false).await.is_some_and(|raft| raft.leader.is_none()) {
+            if uploads.consensus.health(false).await.is_some_and(|raft| raft.leader.is_none()) {
                 // The client gets its error now, instead of after another timeout for each pin.
                 done = None;
             }
             for cid in cids {
                 info!(target: "adder", "unpinning {cid}: its add has failed");
-                let pin = cluster.stored(&cid).ok().flatten().unwrap_or_else(|| Pin::new(cid));
-                if let Err(cause) = cluster.inner.consensus.log_unpin(pin).await {
+                let pin = uploads.reader.stored(&cid).ok().flatten().unwrap_or_else(|| Pin::new(cid));
+                if let Err(cause) = uploads.consensus.log_unpin(pin).await {
                     warn!(target: "adder", "{cid} of a failed add stays pinned: {cause}");
                     done = None;
                 }
-                cluster.inner.ipfs.on_unpinned(&cid);
+                uploads.ipfs.on_unpinned(&cid);
             }
             // an import that was dropped does not wait
             let _ = done.map(|done| done.send(()));

@@ -1,10 +1,18 @@
 //! Alerts: metrics that stopped.
 
+use std::sync::Arc;
+
+use base::task::Tasks;
+use cluster_compat::config;
 use cluster_compat::types::{Alert, Event};
+use parking_lot::Mutex;
+use state::consensus::Consensus;
 use tokio::sync::mpsc;
 use tracing::warn;
 
-use super::Cluster;
+use super::feed::Feed;
+use super::members::MemberClient;
+use super::wiring::Handles;
 
 /// Alerts kept in memory; the next one empties the list. (Go: `cluster.go`, `maxAlerts`)
 const MAX_ALERTS: usize = 1000;
@@ -12,18 +20,40 @@ const MAX_ALERTS: usize = 1000;
 /// Alerts about untrusted peers that are kept besides those. The next one replaces the oldest.
 const MAX_UNTRUSTED_ALERTS: usize = 256;
 
-impl Cluster {
+/// Keeps the recent alerts in memory.
+pub(super) struct Alerts {
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    feed: Feed,
+    tasks: Tasks,
+    members: Arc<MemberClient>,
+    /// Alerts, oldest first. The lock is never held across an await.
+    history: Mutex<Vec<Alert>>,
+}
+
+impl Alerts {
+    pub(super) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            feed: handles.feed.clone(),
+            tasks: handles.tasks.clone(),
+            members: Arc::clone(members),
+            history: Mutex::default(),
+        })
+    }
+
     /// Remembers alerts as they come; a follower ignores them. Repairs do not wait for them ([`super::repair`]).
-    pub(super) fn spawn_alerts(&self, mut alerts: mpsc::Receiver<Alert>) {
-        let cluster = self.clone();
-        let stop = self.inner.tasks.token();
-        self.inner.tasks.spawn("alerts", async move {
+    pub(super) fn spawn_alerts(self: &Arc<Self>, mut alerts: mpsc::Receiver<Alert>) {
+        let this = Arc::clone(self);
+        let stop = self.tasks.token();
+        self.tasks.spawn("alerts", async move {
             loop {
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => return,
                     alert = alerts.recv() => match alert {
-                        Some(alert) => cluster.on_alert(alert),
+                        Some(alert) => this.on_alert(alert),
                         None => return,
                     },
                 }
@@ -32,19 +62,19 @@ impl Cluster {
     }
 
     fn on_alert(&self, alert: Alert) {
-        if self.inner.config.follower_mode {
+        if self.config.follower_mode {
             return;
         }
         let peer = alert.metric.peer.map(|peer| peer.to_string()).unwrap_or_default();
         warn!(target: "cluster", "metric alert for {}: Peer: {peer}.", alert.metric.name);
         let mut event = Event::alert(&alert.metric);
         if let Some(peer) = alert.metric.peer {
-            event = event.of(peer, &self.last_ping(&peer).peer_name);
+            event = event.of(peer, &self.members.last_ping(&peer).peer_name);
         }
-        self.inner.feed.record(event);
+        self.feed.record(event);
         let is_untrusted =
-            |alert: &Alert| alert.metric.peer.is_some_and(|peer| !self.inner.consensus.is_trusted(&peer));
-        let mut alerts = self.inner.alerts.lock();
+            |alert: &Alert| alert.metric.peer.is_some_and(|peer| !self.consensus.is_trusted(&peer));
+        let mut alerts = self.history.lock();
         let n_untrusted = alerts.iter().filter(|alert| is_untrusted(alert)).count();
         if !is_untrusted(&alert) {
             if alerts.len() - n_untrusted > MAX_ALERTS {
@@ -60,6 +90,6 @@ impl Cluster {
 
     /// Newest first.
     pub(super) fn alerts(&self) -> Vec<Alert> {
-        self.inner.alerts.lock().iter().rev().cloned().collect()
+        self.history.lock().iter().rev().cloned().collect()
     }
 }

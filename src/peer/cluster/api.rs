@@ -1,4 +1,4 @@
-//! `ClusterApi` of the peer in this process. Most calls are methods of [`Cluster`] with the same name.
+//! Implements `ClusterApi` for [`Cluster`] by delegating each request to a component.
 
 use std::sync::Arc;
 
@@ -15,14 +15,8 @@ use state::consensus::operation;
 use wire::moves::MovesRequest;
 use wire::orphan::Wanted;
 
-use super::pin::Source;
-use super::{Cluster, VERSION, failed, within};
-
-/// Memory of a list that is being sent, whatever its length.
-pub(super) const LIST_BYTES: u64 = 8 << 20;
-
-/// Lists that are sent at a time if there is no `memory_limit`. Each can hold a stream to every other member.
-pub(super) const MAX_LISTS: u64 = 64;
+use super::writer::Source;
+use super::{Cluster, LIST_BYTES, VERSION, refuse_follower, within};
 
 /// Memory of each pin while their statuses are listed.
 const LISTED_PIN_BYTES: u64 = 4;
@@ -38,7 +32,7 @@ impl Cluster {
 #[async_trait]
 impl ClusterApi for Cluster {
     async fn id(&self) -> Result<Id> {
-        Ok(Cluster::id(self).await)
+        Ok(self.inner.directory.id().await)
     }
 
     async fn version(&self) -> Result<Version> {
@@ -46,104 +40,101 @@ impl ClusterApi for Cluster {
     }
 
     fn peers(&self) -> Items<Id> {
-        Cluster::peers(self)
+        self.inner.directory.peers()
     }
 
     async fn peer_add(&self, peer: PeerId) -> Result<Id> {
-        self.read_barrier().await?;
-        Cluster::peer_add(self, peer).await
+        self.inner.reader.read_barrier().await?;
+        self.inner.directory.peer_add(peer).await
     }
 
     async fn peer_rm(&self, peer: PeerId) -> Result<()> {
-        self.read_barrier().await?;
-        operation(Cluster::peer_rm(self, peer)).await
+        self.inner.reader.read_barrier().await?;
+        operation(self.inner.removal.peer_rm(peer)).await
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin> {
-        operation(Cluster::pin(self, pin)).await
+        operation(self.inner.writer.pin(pin, self.caller.as_deref())).await
     }
 
     async fn pin_stored_block(&self, pin: Pin) -> Result<Pin> {
-        operation(self.submit(pin, Source::LocalBlock)).await
+        operation(self.inner.writer.submit(pin, Source::LocalBlock, self.caller.as_deref())).await
     }
 
     async fn unpin(&self, cid: Cid) -> Result<Pin> {
-        operation(Cluster::unpin(self, cid)).await
+        operation(self.inner.writer.unpin(cid, self.caller.as_deref())).await
     }
 
     async fn pin_path(&self, path: &str, options: PinOptions) -> Result<Pin> {
-        operation(Cluster::pin_path(self, path, options)).await
+        operation(self.inner.writer.pin_path(path, options, self.caller.as_deref())).await
     }
 
     async fn unpin_path(&self, path: &str) -> Result<Pin> {
-        operation(Cluster::unpin_path(self, path)).await
+        operation(self.inner.writer.unpin_path(path, self.caller.as_deref())).await
     }
 
     async fn resolve(&self, path: &str) -> Result<Cid> {
-        Cluster::resolve(self, path).await
+        self.inner.writer.resolve(path).await
     }
 
     fn allocations(&self, types: PinTypes) -> Items<Pin> {
-        let pinset = self.inner.consensus.pinset();
-        within(&self.inner.list_memory, LIST_BYTES, move || {
-            pinset.of_types(types).map(|item| item.map_err(failed)).boxed()
-        })
+        self.inner.reader.allocations(types)
     }
 
     async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
-        Cluster::find_pins(self, query).await
+        self.inner.reader.find_pins(query).await
     }
 
     async fn allocation(&self, cid: Cid) -> Result<Pin> {
-        self.stored(&cid)?.ok_or_else(Error::not_found)
+        self.inner.reader.stored(&cid)?.ok_or_else(Error::not_found)
     }
 
     async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
-        self.found(&cid).await
+        self.inner.reader.found(&cid).await
     }
 
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
-        Cluster::status(self, cid, local).await
+        self.inner.statuses.status(cid, local).await
     }
 
     async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
-        Cluster::statuses(self, cids, local).await
+        self.inner.statuses.statuses(cids, local).await
     }
 
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
         // a list remembers a little of each pin that the daemon lists before its turn
         let n_pins = self.inner.consensus.pinset().len().unwrap_or(0);
         let cluster = self.clone();
-        let make = move || Cluster::status_all(&cluster, filter, local);
+        let make = move || cluster.inner.statuses.status_all(filter, local);
         within(&self.inner.list_memory, LIST_BYTES + n_pins * LISTED_PIN_BYTES, make)
     }
 
     fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
-        self.list(move |cluster| Cluster::differing(cluster, peer))
+        self.list(move |cluster| cluster.inner.statuses.differing(peer))
     }
 
     async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
-        Cluster::recover(self, cid, local).await
+        self.inner.statuses.recover(cid, local).await
     }
 
     fn recover_all(&self, local: bool) -> Items<GlobalPinInfo> {
-        Cluster::recover_all(self, local)
+        self.inner.statuses.recover_all(local)
     }
 
     async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
-        Cluster::repo_gc(self, local).await
+        self.inner.repos.repo_gc(local).await
     }
 
     async fn repo_stat(&self) -> Result<IpfsRepoStat> {
-        Cluster::repo_stat(self).await
+        self.inner.repos.repo_stat().await
     }
 
     async fn connect_graph(&self) -> Result<ConnectGraph> {
-        Cluster::connect_graph(self).await
+        self.inner.directory.connect_graph().await
     }
 
     async fn alerts(&self) -> Result<Vec<Alert>> {
-        Ok(Cluster::alerts(self))
+        Ok(self.inner.alerts.alerts())
     }
 
     async fn bandwidth(&self) -> Result<Bandwidths> {
@@ -161,20 +152,20 @@ impl ClusterApi for Cluster {
     async fn raft_health(&self) -> Result<RaftHealth> {
         let mut health = self.inner.consensus.health(true).await.ok_or_else(Error::not_raft)?;
         for member in &mut health.members {
-            member.peername = match member.peer == self.inner.peer {
+            member.peername = match member.peer == self.peer() {
                 true => self.inner.config.peername.clone(),
-                false => self.last_ping(&member.peer).peer_name,
+                false => self.inner.members.last_ping(&member.peer).peer_name,
             };
         }
         Ok(health)
     }
 
     async fn why(&self, cid: Cid) -> Result<Why> {
-        Cluster::why(self, cid).await
+        self.inner.diagnostics.why(cid).await
     }
 
     async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
-        Cluster::fetching(self, cid).await
+        self.inner.diagnostics.fetching(cid).await
     }
 
     async fn missing_peers(&self) -> Result<Vec<MissingPeer>> {
@@ -182,15 +173,15 @@ impl ClusterApi for Cluster {
     }
 
     async fn summary(&self) -> Result<Summary> {
-        Cluster::summary(self).await
+        self.inner.diagnostics.summary().await
     }
 
     async fn edit(&self, cid: Cid, edit: PinEdit) -> Result<Pin> {
-        operation(Cluster::edit(self, cid, &edit)).await
+        operation(self.inner.editor.edit(cid, &edit)).await
     }
 
     fn activity(&self, peer: String) -> Items<Activity> {
-        Cluster::activity(self, peer)
+        self.inner.diagnostics.activity(peer)
     }
 
     fn orphans(&self, local: bool) -> Items<Orphan> {
@@ -200,24 +191,24 @@ impl ClusterApi for Cluster {
             );
             return futures::stream::iter([Err(refusal)]).boxed();
         }
-        self.list(move |cluster| cluster.orphans_of_members(Wanted::default(), local))
+        self.list(move |cluster| cluster.inner.orphans.orphans_of_members(Wanted::default(), local))
     }
 
     fn remove_orphans(&self, cid: Option<Cid>, local: bool) -> Items<Orphan> {
-        self.orphans_of_members(Wanted { removes: true, cid }, local)
+        self.inner.orphans.orphans_of_members(Wanted { removes: true, cid }, local)
     }
 
     fn audit(&self, is_whole: bool) -> Items<AuditRow> {
-        self.list(move |cluster| Cluster::audit(cluster, is_whole))
+        self.list(move |cluster| cluster.inner.auditor.audit(is_whole))
     }
 
     async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
-        self.refuse_follower()?;
+        refuse_follower(&self.inner.config)?;
         self.inner.placement.peers().drain(peer, to).await
     }
 
     async fn undrain(&self, peer: &str) -> Result<()> {
-        self.refuse_follower()?;
+        refuse_follower(&self.inner.config)?;
         self.inner.placement.peers().undrain(peer).await
     }
 
@@ -226,16 +217,16 @@ impl ClusterApi for Cluster {
     }
 
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
-        self.refuse_follower()?;
-        self.inner.placement.moves().move_pin(self.found(&cid).await?, to, from).await
+        refuse_follower(&self.inner.config)?;
+        self.inner.placement.moves().move_pin(self.inner.reader.found(&cid).await?, to, from).await
     }
 
     fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {
         let cluster = self.clone();
         let moves = async move {
-            cluster.refuse_follower()?;
+            refuse_follower(&cluster.inner.config)?;
             if !is_dry_run {
-                cluster.read_barrier().await?;
+                cluster.inner.reader.read_barrier().await?;
             }
             Ok::<_, Error>(cluster.inner.placement.moves().rebalance(is_dry_run, max_bytes))
         };
@@ -247,7 +238,7 @@ impl ClusterApi for Cluster {
     }
 
     async fn cancel_moves(&self, cid: Option<Cid>) -> Result<Vec<MoveProgress>> {
-        self.refuse_follower()?;
+        refuse_follower(&self.inner.config)?;
         let mut members = self.inner.placement.moves().all_moves(MovesRequest { cancels: true, cid }).await?;
         members.retain(|member| member.cancelled > 0);
         match cid {
@@ -259,7 +250,7 @@ impl ClusterApi for Cluster {
     }
 
     async fn set_maintenance(&self, peer: &str, is_on: bool) -> Result<Maintenance> {
-        self.refuse_follower()?;
+        refuse_follower(&self.inner.config)?;
         self.inner.placement.peers().set_maintenance(peer, is_on).await
     }
 
@@ -268,11 +259,11 @@ impl ClusterApi for Cluster {
     }
 
     fn safe_to_stop(&self, peer: String) -> Items<PinAtRisk> {
-        self.list(move |cluster| Cluster::safe_to_stop(cluster, peer))
+        self.list(move |cluster| cluster.inner.auditor.safe_to_stop(peer))
     }
 
     fn backup(&self) -> Items<cluster_compat::backup::Line> {
-        Cluster::backup(self)
+        self.inner.backups.backup()
     }
 
     async fn events(&self, after: Option<u64>) -> Result<EventFeed> {
@@ -285,7 +276,7 @@ impl ClusterApi for Cluster {
     }
 
     async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken> {
-        self.refuse_follower()?;
+        refuse_follower(&self.inner.config)?;
         self.token_registry()?.create(request).await
     }
 
@@ -294,7 +285,7 @@ impl ClusterApi for Cluster {
     }
 
     async fn revoke_token(&self, name_or_id: &str) -> Result<Revocation> {
-        self.refuse_follower()?;
+        refuse_follower(&self.inner.config)?;
         self.token_registry()?.revoke(name_or_id).await
     }
 
@@ -324,6 +315,6 @@ impl ClusterApi for Cluster {
     }
 
     fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput> {
-        Cluster::add(self, params, upload)
+        self.inner.uploads.add(params, upload, self.caller.clone())
     }
 }

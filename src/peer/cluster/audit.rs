@@ -1,20 +1,29 @@
-//! Which pins lack copies or have too many: the pinset compared with the status on all members.
+//! Replication audits: which pins have too few or too many replicas, and which would have too few if a peer stopped.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use cluster_compat::api::{Error, Items};
+use cluster_compat::config;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{
-    AuditRow, Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinType, TrackerStatus, parse_peer_id,
+    AuditRow, Cid, GlobalPinInfo, MissingPeer, PeerId, Pin, PinAtRisk, PinType, TrackerStatus, parse_peer_id,
 };
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::rpc::Call;
 use parking_lot::Mutex;
+use state::consensus::Consensus;
+use tracker::Tracker;
 use wire::orphan::Wanted;
 
-use super::Cluster;
-use super::members::{ANSWER_LIMIT, WaitBudget};
+use super::members::{ANSWER_LIMIT, MemberClient, WaitBudget};
+use super::orphans::Orphans;
+use super::reader::PinReader;
+use super::refuse_follower;
+use super::sharded::ShardedPins;
+use super::status::StatusQueries;
+use super::wiring::Handles;
+use crate::placement::{ClusterView, Placement};
 
 /// Pins whose replicas on unallocated peers one audit counts, at about 150 bytes each.
 const MAX_STRAYS: usize = 1_000_000;
@@ -22,9 +31,17 @@ const MAX_STRAYS: usize = 1_000_000;
 /// The waiting time that untrusted members earn with each direct pin that they report on.
 const TIME_PER_DIRECT_PIN: std::time::Duration = std::time::Duration::from_millis(100);
 
+/// Statuses of a peer that is known not to have the content.
+const WITHOUT_CONTENT: TrackerStatus = TrackerStatus(
+    TrackerStatus::PIN_QUEUED.0
+        | TrackerStatus::PINNING.0
+        | TrackerStatus::PIN_ERROR.0
+        | TrackerStatus::UNEXPECTEDLY_UNPINNED.0,
+);
+
 /// One run of the audit.
 struct Audit {
-    cluster: Cluster,
+    auditor: Arc<Auditor>,
     missing: Vec<MissingPeer>,
     /// The peers whose daemons pin a CID that is allocated to others.
     strays: HashMap<Cid, Vec<PeerId>>,
@@ -33,27 +50,27 @@ struct Audit {
 }
 
 impl Audit {
-    async fn begin(cluster: Cluster) -> Self {
-        let missing = match cluster.inner.config.follower_mode {
+    async fn begin(auditor: Arc<Auditor>) -> Self {
+        let missing = match auditor.config.follower_mode {
             true => Vec::new(),
-            false => cluster.inner.placement.membership().missing_peers(),
+            false => auditor.placement.membership().missing_peers(),
         };
         let mut strays = HashMap::<Cid, Vec<PeerId>>::new();
         // A member that cannot list its pins is shown as such in the rows.
-        let mut orphans = cluster.orphans_of_members(Wanted::default(), false);
+        let mut orphans = auditor.orphans.orphans_of_members(Wanted::default(), false);
         while let Some(orphan) = orphans.next().await.filter(|_| strays.len() < MAX_STRAYS) {
             if let Ok(orphan) = orphan
-                && let Some(cid) = orphan.cid.filter(|cid| matches!(cluster.stored(cid), Ok(Some(_))))
+                && let Some(cid) = orphan.cid.filter(|cid| matches!(auditor.reader.stored(cid), Ok(Some(_))))
             {
                 strays.entry(cid).or_default().push(orphan.peer);
             }
         }
-        Self { cluster, missing, strays, sharded: Mutex::default() }
+        Self { auditor, missing, strays, sharded: Mutex::default() }
     }
 
     /// The row of a pin. `None` for the root of a sharded pin, whose row comes last.
     fn row(&self, mut pin: Pin, mut info: GlobalPinInfo) -> Option<AuditRow> {
-        let inner = &self.cluster.inner;
+        let auditor = &self.auditor;
         if pin.pin_type == PinType::Meta {
             self.sharded.lock().0.push(pin);
             return None;
@@ -66,17 +83,17 @@ impl Audit {
                 info.add_view(peer, short);
             }
         }
-        if inner.config.follower_mode {
-            keep_own_replica(&mut pin, inner.peer);
+        if auditor.config.follower_mode {
+            keep_own_replica(&mut pin, auditor.peer);
         }
         let mut row = AuditRow::compose(&pin, &info, &self.missing, Time::now());
         for peer in row.peers.iter_mut().filter(|peer| peer.peername.is_empty()) {
-            peer.peername = self.cluster.last_ping(&peer.peer).peer_name;
+            peer.peername = self.auditor.members.last_ping(&peer.peer).peer_name;
         }
         let peers =
             pin.allocations.as_deref().filter(|peers| peers.len() > 1 && peers.len() as u64 <= row.max);
         row.shared_zone =
-            peers.is_some_and(|peers| inner.placement.view().better_spread(&pin.cid, peers).is_some());
+            peers.is_some_and(|peers| auditor.placement.view().better_spread(&pin.cid, peers).is_some());
         if pin.pin_type == PinType::Shard {
             self.sharded.lock().1.insert(pin.cid, row.clone());
         }
@@ -86,7 +103,7 @@ impl Audit {
     /// The row of a sharded pin, which is as safe as its weakest shard.
     async fn sharded_row(&self, meta: Pin) -> AuditRow {
         let mut row = AuditRow::compose(&meta, &GlobalPinInfo::default(), &[], Time::now());
-        let parts = tokio::time::timeout(ANSWER_LIMIT, self.cluster.sharded_parts(&meta)).await;
+        let parts = tokio::time::timeout(ANSWER_LIMIT, self.auditor.shards.sharded_parts(&meta)).await;
         let Ok(Ok(mut parts)) = parts else {
             // Without its cluster DAG, no replica of it can be confirmed.
             return AuditRow { min: 1, max: 1, missing: 1, ..row };
@@ -99,12 +116,48 @@ impl Audit {
     }
 }
 
-impl Cluster {
+/// Compares the pinset with the replicas that the members report.
+pub(super) struct Auditor {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    tracker: Tracker,
+    placement: Placement,
+    members: Arc<MemberClient>,
+    reader: Arc<PinReader>,
+    shards: Arc<ShardedPins>,
+    statuses: Arc<StatusQueries>,
+    orphans: Arc<Orphans>,
+}
+
+impl Auditor {
+    pub(super) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        reader: &Arc<PinReader>,
+        shards: &Arc<ShardedPins>,
+        statuses: &Arc<StatusQueries>,
+        orphans: &Arc<Orphans>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
+            members: Arc::clone(members),
+            reader: Arc::clone(reader),
+            shards: Arc::clone(shards),
+            statuses: Arc::clone(statuses),
+            orphans: Arc::clone(orphans),
+        })
+    }
+
     /// One row for each pin. Without `is_whole`, only the rows of pins that are not as they should be.
-    pub(super) fn audit(&self, is_whole: bool) -> Items<AuditRow> {
-        let rows = stream::once(Audit::begin(self.clone())).flat_map(|audit| {
+    pub(super) fn audit(self: &Arc<Self>, is_whole: bool) -> Items<AuditRow> {
+        let rows = stream::once(Audit::begin(Arc::clone(self))).flat_map(|audit| {
             let audit = Arc::new(audit);
-            let (pins, last) = (audit.cluster.pins_with_statuses(), Arc::clone(&audit));
+            let (pins, last) = (audit.auditor.pins_with_statuses(), Arc::clone(&audit));
             let sharded = stream::once(async move {
                 let metas = std::mem::take(&mut last.sharded.lock().0);
                 stream::iter(metas).then(move |meta| {
@@ -118,10 +171,10 @@ impl Cluster {
     }
 
     /// Every pin of the pinset, with its status on all members.
-    pub(super) fn pins_with_statuses(&self) -> Items<(Pin, GlobalPinInfo)> {
+    pub(super) fn pins_with_statuses(self: &Arc<Self>) -> Items<(Pin, GlobalPinInfo)> {
         // a list that this peer cannot finish would look like the list of a smaller pinset
         let failure = Arc::new(OnceLock::new());
-        let own = self.inner.tracker.status_of_pinset().inspect({
+        let own = self.tracker.status_of_pinset().inspect({
             let failure = Arc::clone(&failure);
             move |item| {
                 if let Err(cause) = item {
@@ -130,18 +183,18 @@ impl Cluster {
             }
         });
         let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
-        let infos = self.gathered_lists(own.boxed(), Call::StatusAll, vec![filter]);
-        let cluster = self.clone();
+        let infos = self.statuses.gathered_lists(own.boxed(), Call::StatusAll, vec![filter]);
+        let auditor = Arc::clone(self);
         let budget = Arc::new(Mutex::new(WaitBudget::new(TIME_PER_DIRECT_PIN)));
         let with_pin = move |mut info: GlobalPinInfo| {
-            let (cluster, budget) = (cluster.clone(), Arc::clone(&budget));
+            let (auditor, budget) = (Arc::clone(&auditor), Arc::clone(&budget));
             async move {
-                let Some(pin) = info.cid.map(|cid| cluster.stored(&cid)).transpose()?.flatten() else {
+                let Some(pin) = info.cid.map(|cid| auditor.reader.stored(&cid)).transpose()?.flatten() else {
                     return Ok(None);
                 };
                 if pin.max_depth == 0 {
                     let mut left = *budget.lock();
-                    cluster.correct_direct_pin(&pin.cid, &mut info, &mut left).await;
+                    auditor.correct_direct_pin(&pin.cid, &mut info, &mut left).await;
                     *budget.lock() = left;
                 }
                 Ok(Some((pin, info)))
@@ -152,21 +205,40 @@ impl Cluster {
     }
 
     /// Go peers list every direct pin as lost, and report it correctly if they are asked for it alone.
-    async fn correct_direct_pin(&self, cid: &Cid, info: &mut GlobalPinInfo, untrusted: &mut WaitBudget) {
+    pub(super) async fn correct_direct_pin(
+        &self,
+        cid: &Cid,
+        info: &mut GlobalPinInfo,
+        untrusted: &mut WaitBudget,
+    ) {
         let lost =
             info.peer_map.iter().filter(|(_, short)| short.status == TrackerStatus::UNEXPECTEDLY_UNPINNED);
         let peers: Vec<PeerId> = lost.filter_map(|(id, _)| parse_peer_id(id).ok()).collect();
-        for peer in peers.into_iter().filter(|peer| *peer != self.inner.peer) {
-            let row = self.row_there(peer, Call::Status, cid);
-            let row = if self.inner.consensus.is_trusted(&peer) {
-                Some(row.await)
-            } else {
-                untrusted.wait(row).await
-            };
+        for peer in peers.into_iter().filter(|peer| *peer != self.peer) {
+            let row = self.statuses.row_there(peer, Call::Status, cid);
+            let row =
+                if self.consensus.is_trusted(&peer) { Some(row.await) } else { untrusted.wait(row).await };
             if let Some(Ok(row)) = row {
                 info.add_view(&peer, row.short);
             }
         }
+    }
+
+    /// The pins at risk if the member with this name or id stops.
+    pub(super) fn safe_to_stop(self: &Arc<Self>, peer: String) -> Items<PinAtRisk> {
+        let auditor = Arc::clone(self);
+        let pins = async move {
+            refuse_follower(&auditor.config)?;
+            Ok::<_, Error>(auditor.pins_at_risk(auditor.placement.peers().known_member(&peer).await?))
+        };
+        stream::once(pins).try_flatten().boxed()
+    }
+
+    pub(super) fn pins_at_risk(self: &Arc<Self>, peer: PeerId) -> Items<PinAtRisk> {
+        let view = self.placement.view();
+        self.pins_with_statuses()
+            .try_filter_map(move |(pin, info)| future::ok(at_risk(&pin, &info, &peer, &view)))
+            .boxed()
     }
 }
 
@@ -179,4 +251,26 @@ fn keep_own_replica(pin: &mut Pin, own: PeerId) {
     pin.allocations = Some(if is_own { vec![own] } else { Vec::new() });
     pin.options.replication_factor_min = i64::from(is_own);
     pin.options.replication_factor_max = i64::from(is_own);
+}
+
+/// Replicas on peers in maintenance do not count, because those may be stopped at any moment.
+fn at_risk(pin: &Pin, info: &GlobalPinInfo, stopping: &PeerId, view: &ClusterView) -> Option<PinAtRisk> {
+    let has_expired = pin.pin_type == PinType::Data && pin.is_expired_at(Time::now());
+    let may_hold = match info.peer_map.get(&stopping.to_string()) {
+        Some(short) if short.retained.is_some() => true,
+        Some(short) if short.status.0 & WITHOUT_CONTENT.0 != 0 => false,
+        _ => !pin.is_remote(stopping),
+    };
+    if !may_hold || has_expired || pin.pin_type == PinType::Meta {
+        return None;
+    }
+    let holders = info.peer_map.iter().filter(|(_, short)| short.status == TrackerStatus::PINNED);
+    let is_counted = |peer: &PeerId| {
+        peer != stopping
+            && !view.is_in_maintenance(peer)
+            && (view.is_trusted(peer) || !view.is_trusted(stopping))
+    };
+    let remaining = holders.filter_map(|(id, _)| parse_peer_id(id).ok()).filter(is_counted).count() as u64;
+    let min = u64::try_from(pin.options.replication_factor_min).unwrap_or(1).max(1);
+    (remaining < min).then(|| PinAtRisk { cid: pin.cid, name: pin.options.name.clone(), min, remaining })
 }

@@ -4,16 +4,21 @@
 //! never keeps LMDB from reusing its pages.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::memory::Memory;
 use cluster_compat::api::{Items, Result};
 use cluster_compat::backup::{Encoder, Line};
 use cluster_compat::go::time::Time;
-use futures::stream::{self, StreamExt as _};
+use cluster_compat::types::PeerId;
+use futures::stream;
+use futures::stream::StreamExt as _;
+use state::consensus::Consensus;
 use tokio::sync::mpsc;
 
-use super::{Cluster, failed, within};
+use super::wiring::Handles;
+use super::{failed, within};
 
 /// Backups that run at a time. Each has a thread, and may have a copy of the pinset on disk.
 const MAX_BACKUPS: u64 = 4;
@@ -27,30 +32,38 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of lines that are handed to the connection at once.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// What the backups of a peer share.
+/// Streams backups of the pinset.
 pub(super) struct Backups {
+    peer: PeerId,
+    consensus: Arc<dyn Consensus>,
+    list_memory: Memory,
+    /// Limits the number of concurrent backups to [`MAX_BACKUPS`].
     slots: Memory,
     /// The directory for copies of the pinset that do not fit into memory.
     scratch: PathBuf,
 }
 
 impl Backups {
-    pub(super) fn new(scratch: PathBuf) -> Self {
-        Self { slots: Memory::new(MAX_BACKUPS * BACKUP_BYTES), scratch }
-    }
-}
-
-impl Cluster {
-    pub(super) fn backup(&self) -> Items<Line> {
-        let cluster = self.clone();
-        within(&self.inner.backups.slots, BACKUP_BYTES, move || {
-            let memory = cluster.inner.list_memory.clone();
-            within(&memory, BACKUP_BYTES, move || stream::once(cluster.start_backup()).flatten().boxed())
+    pub(super) fn new(handles: &Handles, scratch: PathBuf) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            consensus: Arc::clone(&handles.consensus),
+            list_memory: handles.list_memory.clone(),
+            slots: Memory::new(MAX_BACKUPS * BACKUP_BYTES),
+            scratch,
         })
     }
 
-    async fn start_backup(self) -> Items<Line> {
-        let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, self.inner.consensus.prepare_backup()).await;
+    pub(super) fn backup(self: &Arc<Self>) -> Items<Line> {
+        let this = Arc::clone(self);
+        within(&self.slots, BACKUP_BYTES, move || {
+            let memory = this.list_memory.clone();
+            within(&memory, BACKUP_BYTES, move || stream::once(this.start_backup()).flatten().boxed())
+        })
+    }
+
+    async fn start_backup(self: Arc<Self>) -> Items<Line> {
+        let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, self.consensus.prepare_backup()).await;
         let doubt = match confirmed {
             Ok(confirmed) => confirmed.err().map(|cause| cause.to_string()),
             Err(_) => {
@@ -69,9 +82,8 @@ impl Cluster {
 
     /// Performs blocking I/O.
     fn send_backup(&self, doubt: Option<String>, batches: &mpsc::Sender<Vec<Result<Line>>>) -> Result<()> {
-        let (pinset, created_at) = (self.inner.consensus.pinset(), Time::now());
-        let mut snapshot =
-            pinset.snapshot(&self.inner.backups.scratch, || batches.is_closed()).map_err(failed)?;
+        let (pinset, created_at) = (self.consensus.pinset(), Time::now());
+        let mut snapshot = pinset.snapshot(&self.scratch, || batches.is_closed()).map_err(failed)?;
         let mut warnings = Vec::new();
         if let Some(doubt) = doubt {
             warnings.push(format!(
@@ -82,7 +94,7 @@ impl Cluster {
             warnings.push(format!("{} stored pins cannot be read and are left out", snapshot.n_unreadable()));
         }
         let (mut encoder, header) =
-            Encoder::begin(self.inner.peer, created_at, warnings.join("; ")).map_err(failed)?;
+            Encoder::begin(self.peer, created_at, warnings.join("; ")).map_err(failed)?;
         let (mut batch, mut n_bytes) = (vec![Ok(header)], 0);
         while let Some(pin) = snapshot.next_pin().map_err(failed)? {
             let line = encoder.pin(&pin).map_err(failed)?;

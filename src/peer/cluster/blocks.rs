@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::observe::metrics;
+use base::task::Tasks;
 use bytes::Bytes;
+use cluster_compat::config;
 use cluster_compat::types::{PeerId, TrackerStatus};
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -14,12 +16,13 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use ipld::adder::{Batch, Error, Hold};
 use net::rpc;
 use net::rpc::Call;
+use state::consensus::Consensus;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-use super::Cluster;
-use super::members::{ANSWER_LIMIT, WaitBudget};
+use super::members::{ANSWER_LIMIT, MemberClient, WaitBudget};
+use super::wiring::Handles;
 
 /// Batches waiting for one destination: at most this many, of 128 KiB or one block each.
 const BATCHES_AHEAD: usize = 2;
@@ -44,22 +47,45 @@ enum Queue {
     Other(mpsc::Sender<Vec<Bytes>>),
 }
 
-impl Cluster {
+/// Streams the blocks of uploads to their destinations.
+pub(super) struct BlockSender {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    rpc: rpc::Client,
+    ipfs: kubo::Client,
+    tasks: Tasks,
+    members: Arc<MemberClient>,
+}
+
+impl BlockSender {
+    pub(super) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            rpc: handles.rpc.clone(),
+            ipfs: handles.ipfs.clone(),
+            tasks: handles.tasks.clone(),
+            members: Arc::clone(members),
+        })
+    }
+
     /// Sends all blocks to all destinations; one that succeeds suffices. It works beside the task that asks, on a core
     /// of its own; dropping the future ends it.
     pub(super) async fn stream_blocks(
-        &self,
+        self: &Arc<Self>,
         destinations: Vec<PeerId>,
         hold: Option<Arc<dyn Hold>>,
         blocks: mpsc::Receiver<Batch>,
     ) -> Result<(), Error> {
         let (respond_to, answer) = oneshot::channel();
-        let cluster = self.clone();
+        let this = Arc::clone(self);
         let stop = CancellationToken::new();
         let _stop_when_dropped = stop.clone().drop_guard();
-        self.inner.tasks.spawn("blocks of an add", async move {
+        self.tasks.spawn("blocks of an add", async move {
             // a panic ends the add, not the process
-            let work = AssertUnwindSafe(cluster.send_blocks(&destinations, hold, blocks)).catch_unwind();
+            let work = AssertUnwindSafe(this.send_blocks(&destinations, hold, blocks)).catch_unwind();
             if let Some(ended) = stop.run_until_cancelled_owned(work).await {
                 // the caller may have left
                 let _ = respond_to.send(ended.unwrap_or(Err(Error::Interrupted)));
@@ -74,16 +100,16 @@ impl Cluster {
         hold: Option<Arc<dyn Hold>>,
         mut blocks: mpsc::Receiver<Batch>,
     ) -> Result<(), Error> {
-        if destinations == [self.inner.peer] {
+        if destinations == [self.peer] {
             let ended = self.send_to_own(hold, blocks).await;
-            return ended.map_err(|cause| self.no_destination(&[(self.inner.peer, cause)]));
+            return ended.map_err(|cause| self.no_destination(&[(self.peer, cause)]));
         }
-        let is_trusted = |peer: &PeerId| self.inner.consensus.is_trusted(peer);
+        let is_trusted = |peer: &PeerId| self.consensus.is_trusted(peer);
         let mut queues = Vec::new();
         let mut ends = FuturesUnordered::new();
         for peer in destinations {
             let cut = CancellationToken::new();
-            let (queue, end) = if *peer == self.inner.peer {
+            let (queue, end) = if *peer == self.peer {
                 let (tx, rx) = mpsc::channel(BATCHES_AHEAD);
                 (Queue::Own(tx), self.send_to_own(hold.clone(), rx).left_future())
             } else {
@@ -194,9 +220,9 @@ impl Cluster {
     /// The error of an add whose blocks no destination stored, with the reasons.
     fn no_destination(&self, failures: &[(PeerId, String)]) -> Error {
         let named = failures.iter().take(MAX_REASONS).map(|(peer, cause)| {
-            let name = match *peer == self.inner.peer {
-                true => self.inner.config.peername.clone(),
-                false => self.last_known(peer, TrackerStatus::UNDEFINED, String::new()).peername,
+            let name = match *peer == self.peer {
+                true => self.config.peername.clone(),
+                false => self.members.last_known(peer, TrackerStatus::UNDEFINED, String::new()).peername,
             };
             let name = if name.is_empty() { peer.to_string() } else { name };
             format!("{name}: {cause}")
@@ -215,16 +241,16 @@ impl Cluster {
     ) -> Result<(), String> {
         let stored = match hold {
             Some(hold) => hold.store(blocks).await,
-            None => self.inner.ipfs.block_stream(blocks).await.map_err(|cause| cause.to_string()),
+            None => self.ipfs.block_stream(blocks).await.map_err(|cause| cause.to_string()),
         };
-        logged(&self.inner.peer, stored)
+        logged(&self.peer, stored)
     }
 
     async fn send_to(&self, peer: PeerId, blocks: mpsc::Receiver<Vec<Bytes>>) -> Result<(), String> {
         let batches =
             stream::unfold(blocks, |mut blocks| async move { Some((blocks.recv().await?, blocks)) });
         let blocks = batches.flat_map(stream::iter);
-        let mut replies = self.inner.rpc.stream(peer, Call::BlockStream, blocks.boxed());
+        let mut replies = self.rpc.stream(peer, Call::BlockStream, blocks.boxed());
         // a peer that is gone is known by its pings, one that is slow by its queue
         let ended = async {
             while let Some(reply) = replies.next().await {
@@ -234,7 +260,7 @@ impl Cluster {
         };
         let ended = tokio::select! {
             ended = ended => ended,
-            () = self.is_gone(&peer) => Err(rpc::Error::Gone),
+            () = self.members.is_gone(&peer) => Err(rpc::Error::Gone),
         };
         logged(&peer, ended)
     }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use cluster_compat::api::{Error, Result};
-use cluster_compat::types::{Cid, EventKind, Pin, PinType, Token};
+use cluster_compat::types::{Cid, EventKind, Pin, PinType, Scope, Token};
 use parking_lot::Mutex;
 
 /// How long a write may take to show up as an event. A CRDT batch can delay it.
@@ -41,6 +41,11 @@ pub(super) fn check_unchanged(token: &Token, existing: &Pin, wanted: &Pin) -> Re
             existing.cid, token.name
         ))),
     }
+}
+
+/// The caller's token, if it may create pins but not change them.
+pub(super) fn add_only_token(caller: Option<&Token>) -> Option<&Token> {
+    caller.filter(|token| token.scope < Scope::Write)
 }
 
 /// The tokens behind the writes of this peer whose events have not been recorded yet.
@@ -84,7 +89,7 @@ impl Authors {
 mod tests {
     use cluster_compat::go::query::Query;
     use cluster_compat::go::time::Time;
-    use cluster_compat::types::{PinOptions, Scope};
+    use cluster_compat::types::PinOptions;
 
     use super::*;
 

@@ -3,48 +3,86 @@
 //! An edit is a conditional write. Under CRDT that condition is checked on one peer only, so edits are forwarded to a
 //! coordinator: the reachable Rust peer closest to the CID. Connected peers agree on it, and it applies their edits in turn.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::api::{Error, Result};
-use cluster_compat::types::{Cid, Pin, PinEdit, PinType};
-use net::rpc;
+use cluster_compat::config;
+use cluster_compat::types::{Cid, PeerId, Pin, PinEdit, PinType};
 use net::rpc::Call;
-use state::consensus::Replacement;
+use net::{Network, rpc};
+use state::consensus::{Consensus, Replacement};
 use tracing::{debug, info};
 use wire::edit::{EditRequest, Edited};
 use wire::pin_pb;
 
-use super::members::ANSWER_LIMIT;
-use super::pin::check_size;
-use super::sharded::larger_factors;
-use super::{Cluster, failed};
-use crate::placement::n_closer;
+use super::allocate::PinAllocator;
+use super::members::{ANSWER_LIMIT, MemberClient};
+use super::reader::PinReader;
+use super::sharded::{ShardedPins, larger_factors};
+use super::wiring::Handles;
+use super::writer::check_size;
+use super::{failed, refuse_follower};
+use crate::placement::{Placement, n_closer};
 
 /// How often an edit is tried if other writes of the pin keep coming in between.
 const MAX_ATTEMPTS: usize = 64;
 
 /// How long a peer waits for a version of a pin that another peer has, and the pause between two checks.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
+
 const VERSION_POLL_EVERY: Duration = Duration::from_millis(10);
 
-impl Cluster {
+/// Applies edits to pins, or forwards them to their coordinator.
+pub(super) struct PinEditor {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    network: Network,
+    placement: Placement,
+    members: Arc<MemberClient>,
+    reader: Arc<PinReader>,
+    allocator: Arc<PinAllocator>,
+    shards: Arc<ShardedPins>,
+}
+
+impl PinEditor {
+    pub(super) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        reader: &Arc<PinReader>,
+        allocator: &Arc<PinAllocator>,
+        shards: &Arc<ShardedPins>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            network: handles.network.clone(),
+            placement: handles.placement.clone(),
+            members: Arc::clone(members),
+            reader: Arc::clone(reader),
+            allocator: Arc::clone(allocator),
+            shards: Arc::clone(shards),
+        })
+    }
+
     /// Changes options of a pin, and returns it as it stands afterwards.
     pub(super) async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
-        self.refuse_follower()?;
-        let inner = &self.inner;
-        let Some(version) = inner.consensus.version_of(&cid) else { return self.edit_here(cid, edit).await };
+        refuse_follower(&self.config)?;
+        let Some(version) = self.consensus.version_of(&cid) else { return self.edit_here(cid, edit).await };
         // A coordinator checks this too, but its refusal would reach the client as a server error.
-        if let Some(before) = self.stored(&cid)? {
+        if let Some(before) = self.reader.stored(&cid)? {
             apply(&before, edit)?;
         }
         let request = wire::edit::encode_request(&EditRequest { cid, edit: edit.clone(), version });
         let (mut members, connected) =
-            (inner.placement.membership().live_members(), inner.network.connected_peers());
-        members.retain(|peer| *peer == inner.peer || connected.contains(peer));
+            (self.placement.membership().live_members(), self.network.connected_peers());
+        members.retain(|peer| *peer == self.peer || connected.contains(peer));
         let all = members.clone();
         members.sort_by_cached_key(|peer| n_closer(&cid, peer, &all));
-        for coordinator in members.into_iter().take_while(|peer| *peer != inner.peer) {
-            let reply = self.ask(coordinator, Call::Edit, &request, Some(ANSWER_LIMIT)).await;
+        for coordinator in members.into_iter().take_while(|peer| *peer != self.peer) {
+            let reply = self.members.ask(coordinator, Call::Edit, &request, Some(ANSWER_LIMIT)).await;
             match reply.and_then(|reply| Ok(wire::edit::decode_response(&reply)?)) {
                 Ok(Some((pin, version))) => {
                     // The client's next read through this peer should show the edit.
@@ -67,17 +105,17 @@ impl Cluster {
     /// Applies an edit for another member. Declines if this peer cannot write or is behind that member.
     pub(super) async fn coordinate_edit(&self, request: EditRequest) -> Result<Option<Edited>> {
         let EditRequest { cid, edit, version } = request;
-        if self.inner.config.follower_mode || !self.wait_for_version(&cid, version).await {
+        if self.config.follower_mode || !self.wait_for_version(&cid, version).await {
             return Ok(None);
         }
         let pin = self.edit_here(cid, &edit).await?;
-        Ok(Some((pin, self.inner.consensus.version_of(&cid).unwrap_or(0))))
+        Ok(Some((pin, self.consensus.version_of(&cid).unwrap_or(0))))
     }
 
     /// Whether this peer has got at least this version of a pin in time.
     async fn wait_for_version(&self, cid: &Cid, version: u64) -> bool {
         let caught_up = async {
-            while self.inner.consensus.version_of(cid).is_some_and(|own| own < version) {
+            while self.consensus.version_of(cid).is_some_and(|own| own < version) {
                 tokio::time::sleep(VERSION_POLL_EVERY).await;
             }
         };
@@ -85,7 +123,7 @@ impl Cluster {
     }
 
     async fn edit_here(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
-        let pin = self.found(&cid).await?;
+        let pin = self.reader.found(&cid).await?;
         match pin.pin_type {
             PinType::Data => {}
             PinType::Meta => self.edit_parts(&pin, edit).await?,
@@ -97,13 +135,14 @@ impl Cluster {
     /// Applies the edit of a sharded pin to its shards and its cluster DAG. If that fails halfway, it can be repeated.
     async fn edit_parts(&self, meta: &Pin, edit: &PinEdit) -> Result<()> {
         let edited = self.edited(meta, edit).await?.options;
-        let parts = tokio::time::timeout(ANSWER_LIMIT, self.sharded_parts(meta)).await;
+        let parts = tokio::time::timeout(ANSWER_LIMIT, self.shards.sharded_parts(meta)).await;
         let parts =
             parts.map_err(|_| failed(format!("the cluster DAG of {} cannot be read", meta.cid)))??;
-        let shared = self.shards_of_others(meta, None).await?;
+        let shared = self.shards.shards_of_others(meta, None).await?;
         let changes_factors = edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
         for cid in parts {
             let Some(part) = self
+                .reader
                 .stored(&cid)?
                 .filter(|part| matches!(part.pin_type, PinType::Shard | PinType::ClusterDag))
             else {
@@ -127,16 +166,16 @@ impl Cluster {
 
     /// The caller has passed a read barrier, and a conditional write that is refused passes another one.
     async fn write_edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
-        let pinset = self.inner.consensus.pinset();
+        let pinset = self.consensus.pinset();
         for _ in 0..MAX_ATTEMPTS {
             let read = pinset.stored(&cid).map_err(failed)?.ok_or_else(Error::not_found)?;
             let pin = self.edited(&read.pin, edit).await?;
             if pin_pb::encode(&pin) == pin_pb::encode(&read.pin) {
                 return Ok(pin);
             }
-            if self.inner.consensus.edit(Replacement { read, pin: pin.clone() }).await.map_err(failed)? {
+            if self.consensus.edit(Replacement { read, pin: pin.clone() }).await.map_err(failed)? {
                 info!(target: "cluster", "edited the pin of {cid}: {}", edit.to_query().encode());
-                self.inner.placement.finish_handover(&pin);
+                self.placement.finish_handover(&pin);
                 return Ok(pin);
             }
         }
@@ -151,11 +190,12 @@ impl Cluster {
             pin.options.check_expiry().map_err(failed)?;
         }
         if edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some() {
-            self.normalise(&mut pin);
+            self.allocator.normalise(&mut pin);
             pin.options.check_factors().map_err(failed)?;
             let has_replicas = pin.pin_type != PinType::Meta && pin.options.replication_factor_max > 0;
             if has_replicas && factors(&pin) != factors(before) {
-                pin.allocations = Some(self.reallocate(&pin.cid, Some(before), &pin.options).await?);
+                pin.allocations =
+                    Some(self.allocator.reallocate(&pin.cid, Some(before), &pin.options).await?);
             }
         }
         Ok(pin)

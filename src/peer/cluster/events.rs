@@ -1,42 +1,71 @@
 //! Changes of the pinset, passed to the tracker and to the log of events in the order they were applied.
 
+use std::sync::Arc;
+
+use base::task::Tasks;
 use cluster_compat::types::{Event, EventKind};
 use state::consensus::PinsetEvent;
 use tokio::sync::mpsc;
+use tracker::Tracker;
 
-use super::Cluster;
+use super::callers::Authors;
+use super::conflicts::Conflicts;
+use super::feed::Feed;
+use super::wiring::Handles;
+use crate::placement::Placement;
 
-impl Cluster {
-    pub(super) fn spawn_events(&self, mut events: mpsc::Receiver<PinsetEvent>) {
-        let (cluster, tracker) = (self.clone(), self.inner.tracker.clone());
-        let stop = self.inner.tasks.token();
-        self.inner.tasks.spawn("pinset events", async move {
+/// Passes pinset changes to the components that react to them.
+pub(super) struct EventDispatcher {
+    tracker: Tracker,
+    placement: Placement,
+    feed: Feed,
+    authors: Arc<Authors>,
+    tasks: Tasks,
+    conflicts: Conflicts,
+}
+
+impl EventDispatcher {
+    pub(super) fn new(handles: &Handles, conflicts: Conflicts) -> Arc<Self> {
+        Arc::new(Self {
+            tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
+            feed: handles.feed.clone(),
+            authors: Arc::clone(&handles.authors),
+            tasks: handles.tasks.clone(),
+            conflicts,
+        })
+    }
+
+    pub(super) fn spawn_events(self: &Arc<Self>, mut events: mpsc::Receiver<PinsetEvent>) {
+        let (this, tracker) = (Arc::clone(self), self.tracker.clone());
+        let stop = self.tasks.token();
+        self.tasks.spawn("pinset events", async move {
             loop {
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => return,
                     event = events.recv() => match event {
                         Some(PinsetEvent::Pinned(pin)) => {
-                            cluster.inner.placement.on_pinned(Some(&pin));
-                            let token = cluster.inner.authors.take((pin.cid, EventKind::Pinned));
- cluster.inner.feed.record(Event { token, ..Event::pinned(&pin) });
+                            this.placement.on_pinned(Some(&pin));
+                            let token = this.authors.take((pin.cid, EventKind::Pinned));
+ this.feed.record(Event { token, ..Event::pinned(&pin) });
                             tracker.sync_written(*pin);
                         }
                         Some(PinsetEvent::ManyPinned { is_over: false }) => tracker.expect_pending(),
                         Some(PinsetEvent::ManyPinned { is_over: true }) => {
-                            cluster.inner.placement.on_pinned(None);
-                            cluster.inner.feed.record(Event::new(EventKind::Missed));
+                            this.placement.on_pinned(None);
+                            this.feed.record(Event::new(EventKind::Missed));
                             tracker.sync_pending();
                         }
                         Some(PinsetEvent::Unpinned(cid)) => {
-                            let token = cluster.inner.authors.take((cid, EventKind::Unpinned));
- cluster.inner.feed.record(Event { token, ..Event::unpinned(cid) });
+                            let token = this.authors.take((cid, EventKind::Unpinned));
+ this.feed.record(Event { token, ..Event::unpinned(cid) });
                             tracker.sync(&cid);
                         }
                         Some(PinsetEvent::Reallocated { cid, before, now }) => {
-                            cluster.inner.feed.record(Event::reallocated(cid, before, now));
+                            this.feed.record(Event::reallocated(cid, before, now));
                         }
-                        Some(PinsetEvent::Unsettled(cid)) => cluster.inner.conflicts.insert(cid),
+                        Some(PinsetEvent::Unsettled(cid)) => this.conflicts.insert(cid),
                         None => return,
                     },
                 }

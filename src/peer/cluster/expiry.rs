@@ -4,17 +4,23 @@
 //! contact with a majority of the members, has caught up with them, and its clock is not ahead of theirs.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_compat::config;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Cid, PeerId, Pin, PinType};
 use futures::TryStreamExt as _;
+use net::monitor::Monitor;
+use state::consensus::Consensus;
 use tracing::{error, info, warn};
 
 use super::allocate::PING;
 use super::members::ANSWER_LIMIT;
-use super::{Cluster, Inner};
-use crate::placement::n_closer;
+use super::reader::PinReader;
+use super::wiring::Handles;
+use super::writer::PinWriter;
+use crate::placement::{Placement, n_closer};
 
 /// A member that has been offline for this long no longer counts towards the majority.
 const COUNTED_WHILE_OFFLINE: Duration = Duration::from_secs(24 * 3600);
@@ -27,10 +33,33 @@ struct Quorum {
     differing: HashSet<Cid>,
 }
 
-impl Cluster {
+/// Unpins expired pins.
+pub(super) struct Expiry {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    monitor: Monitor,
+    placement: Placement,
+    reader: Arc<PinReader>,
+    writer: Arc<PinWriter>,
+}
+
+impl Expiry {
+    pub(super) fn new(handles: &Handles, reader: &Arc<PinReader>, writer: &Arc<PinWriter>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
+            reader: Arc::clone(reader),
+            writer: Arc::clone(writer),
+        })
+    }
+
     /// Unpins the expired pins that are this peer's to unpin. A follower has none.
     pub(super) async fn unpin_expired(&self) {
-        if !self.inner.config.follower_mode
+        if !self.config.follower_mode
             && let Err(cause) = self.try_unpin_expired(Time::now()).await
         {
             warn!(target: "cluster", "expired pins are kept for now: {cause}");
@@ -38,7 +67,7 @@ impl Cluster {
     }
 
     async fn try_unpin_expired(&self, now: Time) -> Result<(), String> {
-        let (mut pins, mut known) = (self.expired(now), None);
+        let (mut pins, mut known) = (self.reader.expired(now), None);
         while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {
             // The parts of a sharded pin go with its root.
             if matches!(listed.pin_type, PinType::Shard | PinType::ClusterDag) {
@@ -46,20 +75,19 @@ impl Cluster {
             }
             let quorum = match &mut known {
                 Some(quorum) => quorum,
-                None => known.insert(Quorum::gather(&self.inner).await?),
+                None => known.insert(Quorum::gather(self).await?),
             };
-            if !quorum.is_due(&self.inner, &listed, now) {
+            if !quorum.is_due(self, &listed, now) {
                 continue;
             }
             // The pin may have been edited since it was listed, through any member.
-            let current = self.current(&listed.cid).await.map_err(|cause| cause.message)?;
-            let Some(pin) =
-                current.map(|stored| stored.pin).filter(|pin| quorum.is_due(&self.inner, pin, now))
+            let current = self.reader.current(&listed.cid).await.map_err(|cause| cause.message)?;
+            let Some(pin) = current.map(|stored| stored.pin).filter(|pin| quorum.is_due(self, pin, now))
             else {
                 continue;
             };
             info!(target: "cluster", "Unpinning {}: pin expired at {}", pin.cid, pin.options.expire_at);
-            if let Err(cause) = self.remove(pin).await {
+            if let Err(cause) = self.writer.remove(pin, None).await {
                 error!(target: "cluster", "unpinning expired {}: {cause}", listed.cid);
             }
         }
@@ -68,21 +96,21 @@ impl Cluster {
 }
 
 impl Quorum {
-    async fn gather(inner: &Inner) -> Result<Self, String> {
-        let (membership, now) = (inner.placement.membership(), Time::now());
+    async fn gather(expiry: &Expiry) -> Result<Self, String> {
+        let (membership, now) = (expiry.placement.membership(), Time::now());
         membership.refresh().await;
         // A ping carries its expiry by the sender's clock, so a peer whose clock is ahead finds all pings expired.
         let agrees = |peer: &PeerId| {
-            let ping = inner.monitor.latest_of(PING, peer);
+            let ping = expiry.monitor.latest_of(PING, peer);
             !membership.is_missing(peer)
                 && ping.is_some_and(|ping| !ping.value.is_empty() && !ping.is_discarded_at(now))
         };
         let is_counted = |peer: &PeerId| {
             let is_retired = membership.offline_for(peer).is_some_and(|span| span >= COUNTED_WHILE_OFFLINE);
-            !membership.is_missing(peer) || !is_retired && !inner.placement.peers().is_drained(peer)
+            !membership.is_missing(peer) || !is_retired && !expiry.placement.peers().is_drained(peer)
         };
         let mut others = membership.members();
-        others.retain(|peer| *peer != inner.peer && is_counted(peer));
+        others.retain(|peer| *peer != expiry.peer && is_counted(peer));
         let n_members = others.len() + 1;
         others.retain(agrees);
         if (others.len() + 1) * 2 <= n_members {
@@ -92,12 +120,12 @@ impl Quorum {
                 others.len() + 1
             ));
         }
-        if !inner.consensus.is_caught_up().await {
+        if !expiry.consensus.is_caught_up().await {
             return Err("this peer has not caught up with the pinset".into());
         }
         let mut differing = HashSet::new();
         for peer in &others {
-            let compared = tokio::time::timeout(ANSWER_LIMIT, inner.consensus.differing(*peer)).await;
+            let compared = tokio::time::timeout(ANSWER_LIMIT, expiry.consensus.differing(*peer)).await;
             let compared = compared.map_err(|_| format!("{peer} does not respond"))?;
             // Go peers cannot be compared with.
             differing.extend(
@@ -111,9 +139,9 @@ impl Quorum {
     }
 
     /// The member closest to the CID unpins it. The next one takes over if it has not after two rounds.
-    fn is_due(&self, inner: &Inner, pin: &Pin, now: Time) -> bool {
-        let turn = inner.config.state_sync_interval.0.saturating_mul(2);
-        let delay = turn.saturating_mul(i64::from(n_closer(&pin.cid, &inner.peer, &self.others)));
+    fn is_due(&self, expiry: &Expiry, pin: &Pin, now: Time) -> bool {
+        let turn = expiry.config.state_sync_interval.0.saturating_mul(2);
+        let delay = turn.saturating_mul(i64::from(n_closer(&pin.cid, &expiry.peer, &self.others)));
         !self.differing.contains(&pin.cid)
             && pin.is_expired_at(Time::from_unix_nanos(now.unix_nanos().saturating_sub(delay)))
     }

@@ -1,20 +1,24 @@
 //! The other members: asking them, and what is known of those that do not answer.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_compat::api::Result;
+use cluster_compat::config;
 use cluster_compat::go::time::Time;
 use cluster_compat::types::{Multiaddr, PeerId, PinInfoShort, TrackerStatus, parse_multiaddr, parse_peer_id};
 use futures::{StreamExt as _, stream};
+use net::monitor::Monitor;
 use net::rpc;
-pub(super) use net::rpc::NOTHING;
 use net::rpc::{Call, Replies};
 use serde::Deserialize;
+use state::consensus::Consensus;
 use tokio::time::Instant;
 
 use super::allocate::PING;
-use super::{Cluster, failed};
+use super::failed;
+use super::wiring::Handles;
 
 /// How long a member may take to answer a question of one value. (Go: `cluster.go`, 15 s in three places)
 pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(15);
@@ -81,13 +85,32 @@ fn limited(replies: Replies, max_rows: usize) -> Replies {
     .boxed()
 }
 
-impl Cluster {
+/// Sends requests to other members and reads their last pings.
+pub(super) struct MemberClient {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    rpc: rpc::Client,
+    monitor: Monitor,
+}
+
+impl MemberClient {
+    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            rpc: handles.rpc.clone(),
+            monitor: handles.monitor.clone(),
+        })
+    }
+
     /// All members, this peer included; a follower shows itself alone.
     pub(super) async fn shown_members(&self) -> Result<Vec<PeerId>> {
-        if self.inner.config.follower_mode {
-            return Ok(vec![self.inner.peer]);
+        if self.config.follower_mode {
+            return Ok(vec![self.peer]);
         }
-        self.inner.consensus.peers().await.map_err(failed)
+        self.consensus.peers().await.map_err(failed)
     }
 
     /// Asks a member one thing. Without a `limit`, a trusted member may take its time as long as it pings, and an
@@ -99,32 +122,37 @@ impl Cluster {
         argument: &[u8],
         limit: Option<Duration>,
     ) -> Result<Bytes, rpc::Error> {
-        let limit = limit.or_else(|| (!self.inner.consensus.is_trusted(&peer)).then_some(ANSWER_LIMIT));
+        let limit = limit.or_else(|| (!self.consensus.is_trusted(&peer)).then_some(ANSWER_LIMIT));
         tokio::select! {
             biased;
-            reply = self.inner.rpc.call(peer, call, argument.to_vec(), limit) => reply,
+            reply = self.rpc.call(peer, call, argument.to_vec(), limit) => reply,
             () = self.is_gone(&peer), if limit.is_none() => Err(rpc::Error::Gone),
         }
     }
 
     /// Asks a member for a list about its pins. A trusted member may take its time as long as it pings. An untrusted one
     /// must keep within a [`WaitBudget`], and cannot send many more rows than there are pins.
-    pub(super) fn ask_for_list(&self, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Replies {
+    pub(super) fn ask_for_list(
+        self: &Arc<Self>,
+        peer: PeerId,
+        call: Call,
+        arguments: Vec<Vec<u8>>,
+    ) -> Replies {
         let arguments = stream::iter(arguments.into_iter().map(Into::into)).boxed();
-        let replies = self.inner.rpc.stream(peer, call, arguments);
-        if !self.inner.consensus.is_trusted(&peer) {
+        let replies = self.rpc.stream(peer, call, arguments);
+        if !self.consensus.is_trusted(&peer) {
             let n_pins =
-                self.inner.consensus.pinset().len().map_or(0, |n| usize::try_from(n).unwrap_or(usize::MAX));
+                self.consensus.pinset().len().map_or(0, |n| usize::try_from(n).unwrap_or(usize::MAX));
             return limited(replies, n_pins.saturating_add(MAX_EXTRA_ROWS));
         }
-        stream::unfold(Some((self.clone(), replies)), move |state| async move {
-            let (cluster, mut replies) = state?;
+        stream::unfold(Some((Arc::clone(self), replies)), move |state| async move {
+            let (this, mut replies) = state?;
             let reply = tokio::select! {
                 biased;
                 reply = replies.next() => reply?,
-                () = cluster.is_gone(&peer) => return Some((Err(rpc::Error::Gone), None)),
+                () = this.is_gone(&peer) => return Some((Err(rpc::Error::Gone), None)),
             };
-            Some((reply, Some((cluster, replies))))
+            Some((reply, Some((this, replies))))
         })
         .boxed()
     }
@@ -133,11 +161,11 @@ impl Cluster {
     /// ours. Who still pings is slow, and may be.
     pub(super) async fn is_gone(&self, peer: &PeerId) {
         tokio::time::sleep(ANSWER_LIMIT).await;
-        let lifetime = self.inner.config.monitor_ping_interval.to_std() * N_PINGS_OF_LIFE;
+        let lifetime = self.config.monitor_ping_interval.to_std() * N_PINGS_OF_LIFE;
         let lifetime = i64::try_from(lifetime.max(ANSWER_LIMIT).as_nanos()).unwrap_or(i64::MAX);
         loop {
             let now = Time::now();
-            let is_alive = self.inner.monitor.latest_of(PING, peer).is_some_and(|ping| {
+            let is_alive = self.monitor.latest_of(PING, peer).is_some_and(|ping| {
                 !ping.is_discarded_at(now) && now.unix_nanos().saturating_sub(ping.received_at) < lifetime
             });
             if !is_alive {
@@ -165,7 +193,7 @@ impl Cluster {
 
     /// The last ping of a peer, with its name and its daemon.
     pub(super) fn last_ping(&self, peer: &PeerId) -> Ping {
-        let metric = self.inner.monitor.latest_of(PING, peer);
+        let metric = self.monitor.latest_of(PING, peer);
         metric.map(|metric| Ping::parse(&metric.value)).unwrap_or_default()
     }
 }

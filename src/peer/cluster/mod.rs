@@ -1,25 +1,56 @@
-//! The peer: what it does on request, and what it does by itself.
+//! The cluster peer: a facade over the components that serve requests and run background jobs.
 //!
-//! [`Cluster`] implements `ClusterApi` for everything in this process: the HTTP APIs, the shell, the offline
-//! tools. It holds no pins of its own: the pinset is the consensus's, the operations are the tracker's, the
-//! metrics are the monitor's. Each call is a short path through them:
+//! [`Cluster`] implements `ClusterApi` for the HTTP APIs and the other clients in this process. It stores no pins itself:
+//! the consensus owns the pinset, the tracker owns the pin operations, and the monitor owns the metrics.
+//!
+//! `wiring.rs` builds the components. Each holds only the handles that it needs. A component may use the components above
+//! it in this table, and none refers back to [`Cluster`].
+//!
+//! | Component | State it owns | What it does |
+//! | --- | --- | --- |
+//! | `Feed` | event log | Records cluster events and streams them to subscribers. |
+//! | `Conflicts` | unresolved conflicts | Resolves conflicts between repairs and concurrent user writes. |
+//! | `MemberClient` | none | Sends requests to members, with timeouts and limits for untrusted ones. |
+//! | `PinReader` | none | Reads the pinset, with or without a read barrier. |
+//! | `MetricPublisher` | informers | Publishes this peer's pings and metrics. |
+//! | `PinAllocator` | inputs of recent allocations | Chooses the peers for a pin or an upload. |
+//! | `ShardedPins` | none | Finds, unpins and recovers the parts of sharded pins. |
+//! | `PinWriter` | none | Validates and writes pins and unpins. |
+//! | `PinEditor` | none | Changes the options of a pin with a conditional write. |
+//! | `BlockSender` | none | Streams the blocks of an upload to their destinations. |
+//! | `Uploads` | none | Imports an upload, protects its blocks and pins its roots. |
+//! | `StatusQueries` | none | Collects and merges pin statuses, and recovers pins on request. |
+//! | `Orphans` | none | Lists and removes IPFS pins that are not allocated to their peer. |
+//! | `Auditor` | none | Finds pins with too few or too many replicas. |
+//! | `Repos` | none | Runs garbage collection on the IPFS daemons and sums their sizes. |
+//! | `PeerDirectory` | none | Describes, lists and adds members, and builds the connection graph. |
+//! | `PeerRemoval` | none | Removes members. |
+//! | `Expiry` | none | Unpins expired pins if a quorum of members is online. |
+//! | `PinsetWatch` | time of the next recover | Runs recover and expiry periodically. |
+//! | `Diagnostics` | none | Reports on one CID, on the members' activity and on this peer. |
+//! | `Connector` | none | Connects to other members, and connects their IPFS daemons. |
+//! | `Joiner` | none | Joins a cluster through bootstrap addresses. |
+//! | `TempPinReleaser` | none | Releases temporary pins that are no longer needed. |
+//! | `Lifecycle` | startup stage, stop reason | Waits until the peer is ready, then starts the periodic jobs. |
+//! | `Alerts` | recent alerts | Records alerts about expired metrics. |
+//! | `EventDispatcher` | none | Passes pinset changes to the tracker, placement and the event log. |
+//! | `Backups` | concurrency limit | Streams a consistent copy of the pinset. |
+//! | `RpcHandler` | none | Serves the calls of other peers. |
+//!
+//! The main request paths are:
 //!
 //! ```text
-//!   HTTP ─► api ─► pin ──► allocate ─► Consensus::log_pin ─► PinsetEvent ─► events ─► Tracker
-//!                  status ──┬──────────► Tracker, for this peer
-//!                           └─► rpc::Client, for the others ─► merge
-//!                  add ──► adder::import ─► Host ─► blocks ─► this peer's daemon, other peers
-//!   others ─► rpc::Server ─► serve
-//!   jobs: pings, informers, recover, state sync, alerts, join; placement changes allocations
+//!   pin    ─► PinWriter ─► PinAllocator ─► Consensus::log_pin ─► PinsetEvent ─► EventDispatcher ─► Tracker
+//!   status ─► StatusQueries ─► Tracker (this peer) and MemberClient (other members) ─► merge
+//!   add    ─► Uploads ─► adder::import ─► BlockSender ─► IPFS daemon and other peers, then PinWriter
 //! ```
 //!
 //! Invariants:
-//! - No lock is held over an await; the few locks guard plain values.
-//! - A member that is slow, gone or hostile costs its own row: what is gathered from others is bounded, and an answer
-//!   does not wait for a member that shows no sign of life.
-//! - Messages of errors are the reference's wherever a client can see them.
+//! - No lock is held across an await.
+//! - A slow, offline or malicious member affects only its own row of a response. The data collected from other members
+//!   is bounded, and a response does not wait for a member whose pings have stopped.
+//! - Error messages that a client can see match those of the Go implementation.
 
-mod activity;
 mod add;
 mod alerts;
 mod allocate;
@@ -30,35 +61,33 @@ mod blocks;
 mod callers;
 mod choices;
 mod conflicts;
-mod differing;
+mod connector;
+mod diagnostics;
 mod edit;
 mod events;
 mod expiry;
 mod feed;
-mod find;
-mod gc;
-mod graph;
-mod id;
 mod ingest;
-mod jobs;
 mod join;
-mod keepers;
-mod leave;
+mod lifecycle;
 mod members;
 mod merge;
 mod orphans;
-mod path;
 mod peers;
-mod pin;
+mod pinset_watch;
+mod publisher;
+mod reader;
 mod received;
-mod recover;
-mod safe_to_stop;
-mod serve;
+mod removal;
+mod repos;
+mod rpc_handler;
 mod sharded;
 mod status;
-mod why;
+mod temp_pins;
+mod wiring;
+mod writer;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use base::memory::Memory;
 use base::task::Tasks;
@@ -70,11 +99,11 @@ use net::{Network, rpc};
 use parking_lot::Mutex;
 use state::consensus::{Consensus, PinsetEvent};
 use store::Db;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tracker::Tracker;
 
+use self::wiring::Components;
 use crate::informer::Informer;
-use crate::placement::{Placement, PlacementArgs};
 use crate::tokens::Tokens;
 
 /// The version that `/version`, `id` and `Server` headers give, since clients and other peers compare it.
@@ -82,6 +111,12 @@ pub const VERSION: &str = "1.1.6";
 
 /// `cluster.go`: what a follower answers to every write.
 const FOLLOWER: &str = "this peer is configured to be in follower mode. Write operations are disabled";
+
+/// Memory of a list that is being sent, whatever its length.
+const LIST_BYTES: u64 = 8 << 20;
+
+/// Lists that are sent at a time if there is no `memory_limit`. Each can hold a stream to every other member.
+const MAX_LISTS: u64 = 64;
 
 /// Why a peer stops by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -162,122 +197,31 @@ impl DaemonSeen {
 /// A running peer. Clones are handles to the same one.
 #[derive(Clone)]
 pub struct Cluster {
-    inner: Arc<Inner>,
+    inner: Arc<Components>,
     /// The scoped token for which this handle acts.
     caller: Option<Arc<Token>>,
-}
-
-struct Inner {
-    config: config::Cluster,
-    allocate_by: Vec<String>,
-    connect_swarms_delay: std::time::Duration,
-    peer: PeerId,
-    consensus: Arc<dyn Consensus>,
-    network: Network,
-    rpc: rpc::Client,
-    ipfs: kubo::Client,
-    tracker: Tracker,
-    monitor: Monitor,
-    informers: Vec<Arc<Informer>>,
-    daemon_seen: DaemonSeen,
-    memory: Memory,
-    /// What lists may take: `memory`, or a limit of their own if that has none.
-    list_memory: Memory,
-    backups: backup::Backups,
-    /// Alerts by age; taken by the alert job and by the listing, for a push or a copy.
-    alerts: Mutex<Vec<Alert>>,
-    stage: watch::Sender<Stage>,
-    end: watch::Sender<Option<End>>,
-    /// Counts the rounds of informers that published: an add waits for the first.
-    first_metrics: watch::Sender<u64>,
-    closed: &'static [rpc::Call],
-    /// By what the peers of the last pins were chosen.
-    choices: choices::Choices,
-    /// Who is online, and which pins are to move.
-    placement: Placement,
-    /// Pins whose concurrent writes are still to be resolved.
-    conflicts: conflicts::Conflicts,
-    /// When failed pins are tried again.
-    recover_at: why::Due,
-    /// What happens, for those who follow it.
-    feed: feed::Feed,
-    /// Where this peer's own node serves files; set once while the peer is built.
-    gateways: OnceLock<Vec<Multiaddr>>,
-    /// The scoped API tokens; set once while the peer is built.
-    tokens: OnceLock<Tokens>,
-    authors: callers::Authors,
-    tasks: Tasks,
 }
 
 impl Cluster {
     /// Starts the peer's own work. It becomes ready in the background; calls are served at once.
     pub fn start(args: ClusterArgs) -> Self {
-        let peer = args.network.local_peer();
-        let feed = feed::Feed::start(Arc::new(args.db.clone()), &args.tasks);
-        let (rpc, events) = (rpc::Client::new(args.network.clone()), feed.clone());
-        let backups = backup::Backups::new(args.db.folder().to_owned());
-        let placement = Placement::new(PlacementArgs {
-            config: args.config.clone(),
-            allocate_by: args.allocate_by.clone(),
-            peer,
-            db: args.db,
-            consensus: Arc::clone(&args.consensus),
-            monitor: args.monitor.clone(),
-            rpc: rpc.clone(),
-            ipfs: args.ipfs.clone(),
-            tracker: args.tracker.clone(),
-            events: Arc::new(move |event| events.record(event)),
-            tasks: args.tasks.clone(),
-        });
-        let conflicts = conflicts::Conflicts::new(peer, Arc::clone(&args.consensus), placement.clone());
-        let inner = Arc::new(Inner {
-            peer,
-            feed,
-            backups,
-            gateways: OnceLock::new(),
-            tokens: OnceLock::new(),
-            authors: callers::Authors::default(),
-            placement,
-            conflicts,
-            config: args.config,
-            allocate_by: args.allocate_by,
-            connect_swarms_delay: args.connect_swarms_delay,
-            consensus: args.consensus,
-            rpc,
-            network: args.network,
-            ipfs: args.ipfs,
-            tracker: args.tracker,
-            monitor: args.monitor,
-            informers: args.informers.into_iter().map(Arc::new).collect(),
-            daemon_seen: args.daemon_seen,
-            list_memory: args.memory.or_limit(api::MAX_LISTS * api::LIST_BYTES),
-            memory: args.memory,
-            alerts: Mutex::default(),
-            stage: watch::Sender::new(Stage::Joining),
-            end: watch::Sender::new(None),
-            first_metrics: watch::channel(0).0,
-            closed: args.closed,
-            choices: choices::Choices::default(),
-            recover_at: why::Due::default(),
-            tasks: args.tasks,
-        });
-        let cluster = Self { inner, caller: None };
-        cluster.record_from_now_on();
-        cluster.spawn_events(args.events);
-        cluster.spawn_alerts(args.alerts);
-        if !cluster.inner.config.follower_mode {
-            cluster.inner.conflicts.start(&cluster.inner.tasks);
-        }
-        cluster.spawn_ready();
-        let server = rpc::Server::new(Arc::new(cluster.clone()));
-        let stop = cluster.inner.tasks.token();
-        cluster.inner.tasks.spawn("calls of peers", server.run(args.calls, stop));
-        cluster
+        Self { inner: Arc::new(Components::start(args)), caller: None }
+    }
+
+    /// Joins a cluster through each of the addresses in turn, in the background. Failures are logged. They are retried
+    /// only while this peer is not a member of any cluster.
+    pub fn join_in_background(&self, addrs: Vec<Multiaddr>) {
+        self.inner.joiner.join_in_background(addrs);
+    }
+
+    /// Ends the answers that go on for as long as the peer runs: the servers need not wait for them.
+    pub fn end_feeds(&self) {
+        self.inner.feed.close();
     }
 
     /// Resolves when the peer has become ready; never, where its daemon never answers.
     pub async fn ready(&self) {
-        let mut stage = self.inner.stage.subscribe();
+        let mut stage = self.inner.lifecycle.stage();
         // the sender lives in `inner`, which `self` holds
         let _ = stage.wait_for(|stage| *stage == Stage::Ready).await;
     }
@@ -289,12 +233,12 @@ impl Cluster {
 
     /// How far the peer's start is.
     pub fn stage(&self) -> Stage {
-        *self.inner.stage.borrow()
+        *self.inner.lifecycle.stage().borrow()
     }
 
     /// Resolves when the peer has to stop by itself.
     pub async fn ended(&self) -> End {
-        let mut end = self.inner.end.subscribe();
+        let mut end = self.inner.lifecycle.end();
         // the sender lives in `inner`, which `self` holds
         let ended = end.wait_for(Option::is_some).await;
         ended.ok().and_then(|end| *end).unwrap_or(End::Removed)
@@ -302,7 +246,7 @@ impl Cluster {
 
     /// Why the peer has to stop by itself, if it has.
     pub fn end(&self) -> Option<End> {
-        *self.inner.end.borrow()
+        *self.inner.lifecycle.end().borrow()
     }
 
     /// Sets where the node of this peer serves files.
@@ -324,10 +268,11 @@ impl Cluster {
     pub fn peer(&self) -> PeerId {
         self.inner.peer
     }
+}
 
-    fn refuse_follower(&self) -> Result<(), Error> {
-        if self.inner.config.follower_mode { Err(Error::internal(FOLLOWER)) } else { Ok(()) }
-    }
+/// Returns an error if this peer is a follower, which must not write.
+fn refuse_follower(config: &config::Cluster) -> Result<(), Error> {
+    if config.follower_mode { Err(Error::internal(FOLLOWER)) } else { Ok(()) }
 }
 
 /// Items that are made once there is memory for them, and hold it until their end.

@@ -1,34 +1,62 @@
 //! Pins of the members' daemons that the pinset does not have there.
 
+use std::sync::Arc;
+
 use cluster_compat::api::Items;
+use cluster_compat::config;
 use cluster_compat::types::{Orphan, PeerId};
-use futures::stream::{self, BoxStream};
-use futures::{StreamExt as _, TryStreamExt as _, future};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::rpc;
 use net::rpc::Call;
+use tracker::Tracker;
 use wire::orphan::Wanted;
 
-use super::Cluster;
-use super::activity::ORIGINAL;
-use super::members::MAX_ASKED;
+use super::diagnostics::ORIGINAL;
+use super::members::{MAX_ASKED, MemberClient};
+use super::reader::PinReader;
+use super::refuse_follower;
+use super::wiring::Handles;
+use crate::placement::Placement;
 
-impl Cluster {
+/// Lists and removes orphans on this peer and on other members.
+pub(super) struct Orphans {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    tracker: Tracker,
+    placement: Placement,
+    members: Arc<MemberClient>,
+    reader: Arc<PinReader>,
+}
+
+impl Orphans {
+    pub(super) fn new(handles: &Handles, members: &Arc<MemberClient>, reader: &Arc<PinReader>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
+            members: Arc::clone(members),
+            reader: Arc::clone(reader),
+        })
+    }
+
     /// Those of all members, or of this one (`local`): listed, or removed where they come from the cluster.
-    pub(super) fn orphans_of_members(&self, wanted: Wanted, local: bool) -> Items<Orphan> {
+    pub(super) fn orphans_of_members(self: &Arc<Self>, wanted: Wanted, local: bool) -> Items<Orphan> {
         if wanted.removes
-            && let Err(cause) = self.refuse_follower()
+            && let Err(cause) = refuse_follower(&self.config)
         {
             return stream::iter([Err(cause)]).boxed();
         }
-        let cluster = self.clone();
+        let this = Arc::clone(self);
         let rows = async move {
             let members = match local {
-                true => Ok(vec![cluster.inner.peer]),
-                false => cluster.shown_members().await,
+                true => Ok(vec![this.peer]),
+                false => this.members.shown_members().await,
             };
             match members {
                 Ok(members) => {
-                    let of = move |peer| cluster.orphans_of(peer, wanted);
+                    let of = move |peer| this.orphans_of(peer, wanted);
                     stream::iter(members).map(of).flatten_unordered(MAX_ASKED).map(Ok).boxed()
                 }
                 Err(cause) => stream::iter([Err(cause)]).boxed(),
@@ -38,20 +66,23 @@ impl Cluster {
     }
 
     /// Those of this peer. None is removed by an outdated pinset, because the cluster may have pinned it again.
-    pub(super) fn own_orphans(&self, wanted: Wanted) -> BoxStream<'static, Result<Orphan, String>> {
-        let cluster = self.clone();
+    pub(super) fn own_orphans(
+        self: &Arc<Self>,
+        wanted: Wanted,
+    ) -> BoxStream<'static, Result<Orphan, String>> {
+        let this = Arc::clone(self);
         let rows = async move {
             if wanted.removes {
-                cluster.read_barrier().await.map_err(|cause| cause.message)?;
+                this.reader.read_barrier().await.map_err(|cause| cause.message)?;
             }
-            Ok::<_, String>(cluster.inner.tracker.orphans(wanted).map_err(|cause| cause.to_string()))
+            Ok::<_, String>(this.tracker.orphans(wanted).map_err(|cause| cause.to_string()))
         };
         stream::once(rows).try_flatten().boxed()
     }
 
     /// Those of one member; its failure is a row.
-    fn orphans_of(&self, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
-        let peername = self.inner.placement.membership().name_of(&peer);
+    fn orphans_of(self: &Arc<Self>, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
+        let peername = self.placement.membership().name_of(&peer);
         let silent = {
             let peername = peername.clone();
             move |error: String| {
@@ -59,11 +90,14 @@ impl Cluster {
                 Orphan { cid: None, name, peer, peername, from_cluster: false, error }
             }
         };
-        let rows = match peer == self.inner.peer {
+        let rows = match peer == self.peer {
             true => self.own_orphans(wanted).left_stream(),
             false => {
-                let replies =
-                    self.ask_for_list(peer, Call::Orphans, vec![wire::orphan::encode_wanted(&wanted)]);
+                let replies = self.members.ask_for_list(
+                    peer,
+                    Call::Orphans,
+                    vec![wire::orphan::encode_wanted(&wanted)],
+                );
                 // A member that refuses, as followers do, has no rows.
                 let replies =
                     replies.filter(|reply| future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal)));

@@ -4,15 +4,20 @@
 //! another sharded add has too: equal beginnings make equal shards.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_compat::api::{Error, PIN_NOT_FOUND, Result};
 use cluster_compat::types::{Cid, Pin, PinInfo, PinOptions, PinType, PinTypes};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipld::adder::shard_links;
+use state::consensus::Consensus;
 use tracing::{info, warn};
+use tracker::Tracker;
 
-use super::{Cluster, failed};
+use super::failed;
+use super::reader::PinReader;
+use super::wiring::Handles;
 
 /// Cluster DAGs that are requested from the daemon at the same time.
 const MAX_READING: usize = 8;
@@ -29,11 +34,28 @@ pub(super) fn larger_factors(a: &PinOptions, b: &PinOptions) -> (i64, i64) {
     )
 }
 
-impl Cluster {
+/// Operations that span all parts of a sharded pin.
+pub(super) struct ShardedPins {
+    consensus: Arc<dyn Consensus>,
+    ipfs: kubo::Client,
+    tracker: Tracker,
+    reader: Arc<PinReader>,
+}
+
+impl ShardedPins {
+    pub(super) fn new(handles: &Handles, reader: &Arc<PinReader>) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: Arc::clone(&handles.consensus),
+            ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
+            reader: Arc::clone(reader),
+        })
+    }
+
     /// Unpins a sharded add: its shards, its cluster DAG, then the meta pin itself.
     pub(super) async fn remove_meta(&self, meta: &Pin) -> Result<()> {
         self.remove_parts(meta, None).await?;
-        self.inner.consensus.log_unpin(meta.clone()).await.map_err(failed)
+        self.consensus.log_unpin(meta.clone()).await.map_err(failed)
     }
 
     /// After the root of `old` was added again in other shards: unpins those it had.
@@ -49,7 +71,7 @@ impl Cluster {
         let parts = self.sharded_parts(meta).await?;
         let spared = self.shards_of_others(meta, replaced_by).await?;
         for cid in parts {
-            let part = match self.stored(&cid)? {
+            let part = match self.reader.stored(&cid)? {
                 // other CIDs in the DAG are no parts
                 Some(pin) if !matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) => {
                     warn!(target: "cluster", "{cid} in the cluster DAG of {} is no shard and stays", meta.cid);
@@ -62,7 +84,7 @@ impl Cluster {
                 Some(pin) => pin,
                 None => Pin::new(cid),
             };
-            self.inner.consensus.log_unpin(part).await.map_err(failed)?;
+            self.consensus.log_unpin(part).await.map_err(failed)?;
         }
         Ok(())
     }
@@ -70,15 +92,15 @@ impl Cluster {
     /// Recovers every part of a sharded add; the last result stands for all.
     pub(super) async fn recover_meta(&self, meta: &Pin) -> Result<PinInfo> {
         for cid in self.sharded_parts(meta).await? {
-            self.inner.tracker.recover(&cid).await.map_err(failed)?;
+            self.tracker.recover(&cid).await.map_err(failed)?;
         }
-        self.inner.tracker.recover(&meta.cid).await.map_err(failed)
+        self.tracker.recover(&meta.cid).await.map_err(failed)
     }
 
     /// The shards of a meta pin, then its cluster DAG.
     pub(super) async fn sharded_parts(&self, meta: &Pin) -> Result<Vec<Cid>> {
         let index = meta.reference.ok_or_else(|| Error::internal("metaPin.Reference is unset"))?;
-        if self.stored(&index)?.is_none() {
+        if self.reader.stored(&index)?.is_none() {
             return Err(Error::internal(format!(
                 "could not get clusterDAG pin from state. Malformed pin?: {PIN_NOT_FOUND}"
             )));
@@ -93,7 +115,7 @@ impl Cluster {
         let links = self.index_links(index).await?;
         let mut has_shards = links.len() < 2;
         for link in &links {
-            has_shards = has_shards || self.stored(link)?.is_some();
+            has_shards = has_shards || self.reader.stored(link)?.is_some();
         }
         if has_shards {
             return Ok(links);
@@ -108,7 +130,7 @@ impl Cluster {
     }
 
     async fn index_links(&self, index: &Cid) -> Result<Vec<Cid>> {
-        let block = self.inner.ipfs.block_get(index).await;
+        let block = self.ipfs.block_get(index).await;
         let block =
             block.map_err(|cause| failed(format!("error reading clusterDAG block from ipfs: {cause}")))?;
         shard_links(&block).map_err(|cause| failed(format!("error parsing clusterDAG block: {cause}")))
@@ -121,7 +143,7 @@ impl Cluster {
         replaced_by: Option<Cid>,
     ) -> Result<HashSet<Cid>> {
         let mut indexes: HashSet<Cid> = replaced_by.into_iter().collect();
-        let mut pins = self.inner.consensus.pinset().of_types(PinTypes(PinType::Meta.bit()));
+        let mut pins = self.consensus.pinset().of_types(PinTypes(PinType::Meta.bit()));
         while let Some(pin) = pins.next().await {
             let pin = pin.map_err(failed)?;
             if pin.cid != meta.cid {

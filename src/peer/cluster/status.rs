@@ -1,18 +1,29 @@
-//! Status of one CID and of all, over all members. (Go: `cluster.go`, `globalPinInfoCid`)
+//! Pin status across the members: of one CID, of all pins, after a recover, and where two peers disagree.
+//! Go: `cluster.go`, `globalPinInfoCid` and `RecoverAll`.
 
-use cluster_compat::api::{Items, Result};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster_compat::api::{Error, Items, Result};
+use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinInfo, PinInfoShort, TrackerStatus};
+use cluster_compat::types::{Cid, GlobalPinInfo, PeerId, Pin, PinInfo, PinInfoShort, PinType, TrackerStatus};
 use futures::stream::BoxStream;
-use futures::{StreamExt as _, future, stream};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use net::rpc;
 use net::rpc::Call;
+use state::consensus::Consensus;
 use tracing::{debug, error};
+use tracker::Tracker;
 use wire::msgpack::Writer;
 
-use super::members::{ANSWER_LIMIT, MAX_ASKED};
+use super::members::{ANSWER_LIMIT, MAX_ASKED, MemberClient};
 use super::merge::{Ended, Rows, merged};
-use super::{Cluster, failed};
+use super::reader::PinReader;
+use super::sharded::ShardedPins;
+use super::wiring::Handles;
+use super::{DaemonSeen, failed};
+use crate::placement::Placement;
 
 /// How long a status waits to learn whether a member retains a replica.
 const RETAINED_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
@@ -20,13 +31,53 @@ const RETAINED_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 /// What a row in an untrusted member's list may take besides its pin: addresses and an error.
 const MAX_ROW_BYTES: usize = 16 << 10;
 
-impl Cluster {
+/// Statuses of pins that are not where they should be, as far as a peer knows without its daemon.
+const UNSETTLED: TrackerStatus = TrackerStatus(
+    TrackerStatus::ERROR.0 | TrackerStatus::PINNING.0 | TrackerStatus::UNPINNING.0 | TrackerStatus::QUEUED.0,
+);
+
+/// CIDs whose status on the other peer is requested at a time.
+const MAX_CONCURRENT: usize = 32;
+
+/// Collects pin statuses from the members.
+pub(super) struct StatusQueries {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    tracker: Tracker,
+    placement: Placement,
+    daemon_seen: DaemonSeen,
+    members: Arc<MemberClient>,
+    reader: Arc<PinReader>,
+    shards: Arc<ShardedPins>,
+}
+
+impl StatusQueries {
+    pub(super) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        reader: &Arc<PinReader>,
+        shards: &Arc<ShardedPins>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
+            daemon_seen: handles.daemon_seen.clone(),
+            members: Arc::clone(members),
+            reader: Arc::clone(reader),
+            shards: Arc::clone(shards),
+        })
+    }
+
     pub(super) async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
-        self.status_with(cid, local, self.inner.tracker.status(&cid)).await
+        self.status_with(cid, local, self.tracker.status(&cid)).await
     }
 
     pub(super) async fn statuses(&self, cids: &[Cid], local: bool) -> Vec<Result<GlobalPinInfo>> {
-        let own = self.inner.tracker.statuses(cids).await;
+        let own = self.tracker.statuses(cids).await;
         let statuses = own.into_iter().map(|own| self.status_with(own.cid, local, future::ready(own)));
         future::join_all(statuses).await
     }
@@ -41,14 +92,14 @@ impl Cluster {
         if local {
             return Ok(own.await.into_global());
         }
-        match self.stored(&cid)? {
+        match self.reader.stored(&cid)? {
             None => self.unknown(cid).await,
             Some(pin) => self.gathered(&pin, Call::Status, async { Ok(own.await) }).await,
         }
     }
 
-    pub(super) fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
-        let own = self.inner.tracker.status_all(filter);
+    pub(super) fn status_all(self: &Arc<Self>, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
+        let own = self.tracker.status_all(filter);
         if local {
             return own.map(|item| item.map(PinInfo::into_global).map_err(failed)).boxed();
         }
@@ -57,14 +108,14 @@ impl Cluster {
 
     /// The cluster's answer about a stored pin: the rows of the peers that shall hold it, requested with `call`, this
     /// peer's from `own`; a `remote` row for each other member.
-    pub(super) async fn gathered(
+    async fn gathered(
         &self,
         pin: &Pin,
         call: Call,
         own: impl Future<Output = Result<PinInfo>>,
     ) -> Result<GlobalPinInfo> {
-        let members = self.shown_members().await?;
-        let is_everywhere = pin.is_pin_everywhere() || self.inner.config.follower_mode;
+        let members = self.members.shown_members().await?;
+        let is_everywhere = pin.is_pin_everywhere() || self.config.follower_mode;
         let queried =
             if is_everywhere { members.clone() } else { pin.allocations.clone().unwrap_or_default() };
         // CID and name are the pin's, whatever the rows have
@@ -72,13 +123,13 @@ impl Cluster {
             GlobalPinInfo { cid: Some(pin.cid), name: pin.options.name.clone(), ..Default::default() };
         let remote = members.iter().filter(|peer| !queried.contains(peer));
         let remote = future::join_all(remote.map(|peer| self.remote_row(pin, *peer)).collect::<Vec<_>>());
-        let others: Vec<PeerId> = queried.iter().filter(|peer| **peer != self.inner.peer).copied().collect();
+        let others: Vec<PeerId> = queried.iter().filter(|peer| **peer != self.peer).copied().collect();
         let others = stream::iter(others)
             .map(|peer| async move { (peer, self.row_there(peer, call, &pin.cid).await) })
             .buffer_unordered(MAX_ASKED)
             .collect::<Vec<_>>();
         let own = async {
-            match queried.contains(&self.inner.peer) {
+            match queried.contains(&self.peer) {
                 true => Some(own.await.map_err(|cause| cause.message)),
                 false => None,
             }
@@ -88,7 +139,7 @@ impl Cluster {
         // the last one gives the pin's fields: always in the order of the allocations, as the reference has it
         let place = |peer: &PeerId| queried.iter().position(|known| known == peer);
         if let Some(own) = own {
-            answers.push((self.inner.peer, own.map_err(Ended::Failed)));
+            answers.push((self.peer, own.map_err(Ended::Failed)));
         }
         answers.sort_by_key(|(peer, _)| place(peer));
         for (peer, answer) in answers {
@@ -96,7 +147,7 @@ impl Cluster {
                 Ok(row) => global.add(row),
                 Err(Ended::Refused) => {}
                 Err(Ended::Failed(cause)) => {
-                    let own = self.inner.peer;
+                    let own = self.peer;
                     error!(target: "cluster", "{own}: error in broadcast response from {peer}: {cause}");
                     global.add(self.row_of(pin, &peer, TrackerStatus::CLUSTER_ERROR, cause));
                 }
@@ -108,9 +159,9 @@ impl Cluster {
     /// The row of a member that a pin is not allocated to. The member is asked only if it reports retained replicas.
     async fn remote_row(&self, pin: &Pin, peer: PeerId) -> PinInfo {
         let mut row = self.row_of(pin, &peer, TrackerStatus::REMOTE, String::new());
-        if peer == self.inner.peer {
-            row.short.retained = self.inner.tracker.retained(&pin.cid);
-        } else if self.inner.placement.retains_replicas(&peer) {
+        if peer == self.peer {
+            row.short.retained = self.tracker.retained(&pin.cid);
+        } else if self.placement.retains_replicas(&peer) {
             let own =
                 tokio::time::timeout(RETAINED_TIMEOUT, self.row_there(peer, Call::Status, &pin.cid)).await;
             row.short.retained = own.ok().and_then(Result::ok).and_then(|own| own.short.retained);
@@ -120,51 +171,50 @@ impl Cluster {
 
     pub(super) async fn row_there(&self, peer: PeerId, call: Call, cid: &Cid) -> Result<PinInfo, Ended> {
         let argument = Writer::one(|out| out.cid(cid));
-        let reply = self.ask(peer, call, &argument, Some(ANSWER_LIMIT)).await.map_err(ended)?;
+        let reply = self.members.ask(peer, call, &argument, Some(ANSWER_LIMIT)).await.map_err(ended)?;
         wire::status::decode(&reply, peer).map_err(|cause| Ended::Failed(cause.to_string()))
     }
 
     /// The cluster's list: the rows of all members, requested with `call`, this peer's from `own`.
     pub(super) fn gathered_lists(
-        &self,
+        self: &Arc<Self>,
         own: BoxStream<'static, Result<PinInfo, tracker::Error>>,
         call: Call,
         arguments: Vec<Vec<u8>>,
     ) -> Items<GlobalPinInfo> {
-        let cluster = self.clone();
-        let me = self.inner.peer;
+        let this = Arc::clone(self);
+        let me = self.peer;
         let own: Rows = own.map(|item| item.map_err(|cause| Ended::Failed(cause.to_string()))).boxed();
         let list = async move {
-            let members = match cluster.shown_members().await {
+            let members = match this.members.shown_members().await {
                 Ok(members) => members,
                 Err(cause) => return stream::iter([Err(cause)]).boxed(),
             };
             let mut lists = vec![(me, logged(me, me, own))];
             for peer in members.into_iter().filter(|peer| *peer != me) {
-                let rows = cluster.rows_there(peer, call, arguments.clone());
+                let rows = this.rows_there(peer, call, arguments.clone());
                 lists.push((peer, logged(me, peer, rows)));
             }
-            let row_of =
-                move |peer: &PeerId, cause| cluster.short_of(peer, TrackerStatus::CLUSTER_ERROR, cause);
+            let row_of = move |peer: &PeerId, cause| this.short_of(peer, TrackerStatus::CLUSTER_ERROR, cause);
             merged(me, lists, row_of).map(Ok).boxed()
         };
         stream::once(list).flatten().boxed()
     }
 
     /// A member's rows as they come. They end after the first error.
-    pub(super) fn rows_there(&self, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Rows {
-        let replies = self.ask_for_list(peer, call, arguments);
-        stream::unfold(Some((self.clone(), replies)), move |state| async move {
-            let (cluster, mut replies) = state?;
+    fn rows_there(self: &Arc<Self>, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Rows {
+        let replies = self.members.ask_for_list(peer, call, arguments);
+        stream::unfold(Some((Arc::clone(self), replies)), move |state| async move {
+            let (this, mut replies) = state?;
             loop {
                 let reply = replies.next().await?;
                 return match reply.map(|reply| (wire::status::decode(&reply, peer), reply.len())) {
-                    Ok((Ok(row), n_bytes)) if cluster.is_padded(&row, n_bytes) => {
+                    Ok((Ok(row), n_bytes)) if this.is_padded(&row, n_bytes) => {
                         let error =
                             format!("a row of {n_bytes} bytes exceeds its pin by more than {MAX_ROW_BYTES}");
                         Some((Err(Ended::Failed(error)), None))
                     }
-                    Ok((Ok(row), _)) => Some((Ok(row), Some((cluster, replies)))),
+                    Ok((Ok(row), _)) => Some((Ok(row), Some((this, replies)))),
                     // a row about nothing
                     Ok((Err(wire::Error::RowWithoutCid), _)) => continue,
                     Ok((Err(cause), _)) => Some((Err(Ended::Failed(cause.to_string())), None)),
@@ -178,17 +228,17 @@ impl Cluster {
     /// Whether an untrusted member's row is much larger than its pin. Rows wait in memory for those of other members.
     fn is_padded(&self, row: &PinInfo, n_bytes: usize) -> bool {
         let pin_bytes =
-            || self.stored(&row.cid).ok().flatten().map_or(0, |pin| wire::pin::encode(&pin).len());
+            || self.reader.stored(&row.cid).ok().flatten().map_or(0, |pin| wire::pin::encode(&pin).len());
         n_bytes > MAX_ROW_BYTES
-            && !self.inner.consensus.is_trusted(&row.peer)
+            && !self.consensus.is_trusted(&row.peer)
             && n_bytes > MAX_ROW_BYTES + pin_bytes()
     }
 
     /// The cluster's answer for a CID out of the pinset: every member is `unpinned`, without a request.
-    pub(super) async fn unknown(&self, cid: Cid) -> Result<GlobalPinInfo> {
+    async fn unknown(&self, cid: Cid) -> Result<GlobalPinInfo> {
         let pin = Pin { timestamp: Time::now(), allocations: Some(Vec::new()), ..Pin::new(cid) };
         let mut global = GlobalPinInfo::default();
-        for peer in self.shown_members().await? {
+        for peer in self.members.shown_members().await? {
             let row = self.row_of(&pin, &peer, TrackerStatus::UNPINNED, String::new());
             global.add(PinInfo { origins: None, metadata: None, ..row });
         }
@@ -210,12 +260,12 @@ impl Cluster {
     }
 
     fn short_of(&self, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfoShort {
-        if *peer != self.inner.peer {
-            return self.last_known(peer, status, error);
+        if *peer != self.peer {
+            return self.members.last_known(peer, status, error);
         }
-        let (ipfs_peer_id, ipfs_peer_addresses) = self.inner.daemon_seen.get();
+        let (ipfs_peer_id, ipfs_peer_addresses) = self.daemon_seen.get();
         PinInfoShort {
-            peername: self.inner.config.peername.clone(),
+            peername: self.config.peername.clone(),
             ipfs_peer_id,
             ipfs_peer_addresses,
             status,
@@ -225,6 +275,92 @@ impl Cluster {
             priority_pin: false,
             retained: None,
         }
+    }
+
+    pub(super) async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
+        if local {
+            return self.recover_here(&cid).await.map(PinInfo::into_global);
+        }
+        match self.reader.stored(&cid)? {
+            None => self.unknown(cid).await,
+            Some(pin) => self.gathered(&pin, Call::Recover, self.recover_here(&cid)).await,
+        }
+    }
+
+    /// Recovers a stored pin on this peer; of a sharded add every part.
+    pub(super) async fn recover_here(&self, cid: &Cid) -> Result<PinInfo> {
+        let pin = self.reader.stored(cid)?.ok_or_else(Error::not_found)?;
+        if pin.pin_type == PinType::Meta {
+            return self.shards.recover_meta(&pin).await;
+        }
+        self.tracker.recover(cid).await.map_err(failed)
+    }
+
+    /// Every failed CID is queued again, on this peer or on every member; yields those that were.
+    pub(super) fn recover_all(self: &Arc<Self>, local: bool) -> Items<GlobalPinInfo> {
+        let own = self.tracker.recover_all();
+        if local {
+            return own.map(|item| item.map(PinInfo::into_global).map_err(failed)).boxed();
+        }
+        self.gathered_lists(own, Call::RecoverAllLocal, Vec::new())
+    }
+
+    /// The pins with another status there than here, with both rows. Where the pinsets cannot be compared all pins are
+    /// listed.
+    pub(super) fn differing(self: &Arc<Self>, other: PeerId) -> Items<GlobalPinInfo> {
+        let this = Arc::clone(self);
+        let infos = async move {
+            if !this.members.shown_members().await?.contains(&other) {
+                return Err(Error::bad_request(format!("{other} is no member of the cluster")));
+            }
+            let Some(cids) = this.in_question(other).await? else {
+                let (me, other) = (this.peer.to_string(), other.to_string());
+                let all = this.status_all(TrackerStatus::UNDEFINED, false);
+                return Ok(all.try_filter(move |info| future::ready(!info.agree(&me, &other))).boxed());
+            };
+            let infos = stream::iter(cids).map(move |cid| {
+                let this = Arc::clone(&this);
+                async move { this.if_differing(cid, other).await }
+            });
+            Ok::<_, Error>(infos.buffered(MAX_CONCURRENT).try_filter_map(future::ok).boxed())
+        };
+        stream::once(infos).try_flatten().boxed()
+    }
+
+    /// The CIDs on which the peers may disagree: what one of them has to do still, and where the pinsets differ.
+    async fn in_question(self: &Arc<Self>, other: PeerId) -> Result<Option<BTreeSet<Cid>>> {
+        let unreachable = |cause: &dyn std::fmt::Display| Error::internal(format!("{other}: {cause}"));
+        let differing = self.consensus.differing(other).await.map_err(|cause| unreachable(&cause))?;
+        let Some(differing) = differing else { return Ok(None) };
+        let mut cids: BTreeSet<Cid> = differing.into_iter().collect();
+        let mut own = self.tracker.status_all(UNSETTLED);
+        while let Some(info) = own.next().await {
+            cids.insert(info.map_err(failed)?.cid);
+        }
+        let mut theirs =
+            self.rows_there(other, Call::StatusAll, vec![wire::status::encode_filter(UNSETTLED)]);
+        while let Some(info) = theirs.next().await {
+            match info {
+                Ok(info) => _ = cids.insert(info.cid),
+                Err(Ended::Refused) => return Err(unreachable(&"it does not answer this peer")),
+                Err(Ended::Failed(cause)) => return Err(unreachable(&cause)),
+            }
+        }
+        Ok(Some(cids))
+    }
+
+    async fn if_differing(&self, cid: Cid, other: PeerId) -> Result<Option<GlobalPinInfo>> {
+        let (own, theirs) =
+            tokio::join!(self.tracker.status(&cid), self.row_there(other, Call::Status, &cid));
+        let theirs = theirs.map_err(|ended| match ended {
+            Ended::Refused => Error::internal(format!("{other} does not answer this peer")),
+            Ended::Failed(cause) => Error::internal(format!("{other}: {cause}")),
+        })?;
+        let mut info = GlobalPinInfo::default();
+        // the last one gives the pin's fields, and one of them may not know it
+        let rows = if own.name.is_empty() { [own, theirs] } else { [theirs, own] };
+        rows.into_iter().for_each(|row| info.add(row));
+        Ok((!info.agree(&self.peer.to_string(), &other.to_string())).then_some(info))
     }
 }
 

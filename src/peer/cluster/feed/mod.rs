@@ -19,7 +19,7 @@ use std::time::Duration;
 use base::task::Tasks;
 use cluster_compat::api::EventFeed;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Event, EventBatch, EventKind, Pin, TrackerStatus};
+use cluster_compat::types::{Event, EventBatch, EventKind, PeerId, Pin, TrackerStatus};
 use futures::{StreamExt as _, stream};
 use parking_lot::{Mutex, MutexGuard};
 use store::events::Extent;
@@ -28,9 +28,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
+use tracker::Tracker;
 
 use self::ring::{Found, Ring};
-use super::Cluster;
 
 /// How long events are gathered before readers are woken.
 const GATHER: Duration = Duration::from_millis(50);
@@ -161,6 +161,15 @@ impl Feed {
         });
         EventFeed { after, is_gone, batches: batches.take_until(closed.cancelled_owned()).boxed() }
     }
+
+    /// Notes that this peer begins, and from then on what its tracker does.
+    pub(super) fn record_from_now_on(&self, tracker: &Tracker, peer: PeerId, name: String) {
+        let feed = self.clone();
+        feed.record(Event::new(EventKind::Started).of(peer, &name));
+        tracker.report_to(Arc::new(move |pin: &Pin, status: TrackerStatus, error: &str| {
+            feed.record(Event::state(pin, status, error).of(peer, &name));
+        }));
+    }
 }
 
 impl Inner {
@@ -265,21 +274,4 @@ fn next_show(now: Instant, shown_at: Option<Instant>, n_readers: usize) -> Insta
 /// Microseconds since 1970.
 fn micros() -> u64 {
     u64::try_from(Time::now().unix_nanos() / 1000).unwrap_or(0)
-}
-
-impl Cluster {
-    /// Ends the answers that go on for as long as the peer runs: the servers need not wait for them.
-    pub fn end_feeds(&self) {
-        self.inner.feed.close();
-    }
-
-    /// Notes that this peer begins, and from then on what its tracker does.
-    pub(super) fn record_from_now_on(&self) {
-        let inner = &self.inner;
-        let (feed, peer, name) = (inner.feed.clone(), inner.peer, inner.config.peername.clone());
-        feed.record(Event::new(EventKind::Started).of(peer, &name));
-        inner.tracker.report_to(Arc::new(move |pin: &Pin, status: TrackerStatus, error: &str| {
-            feed.record(Event::state(pin, status, error).of(peer, &name));
-        }));
-    }
 }

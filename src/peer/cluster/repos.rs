@@ -1,26 +1,50 @@
 //! Garbage collection and sizes of the daemons. (Go: `cluster.go`, `RepoGC`)
 
+use std::sync::Arc;
+
 use cluster_compat::api::Result;
+use cluster_compat::config;
 use cluster_compat::types::{GlobalRepoGc, IpfsRepoStat, PeerId, RepoGc, TrackerStatus};
 use futures::{StreamExt as _, future, stream};
 use net::rpc;
-use net::rpc::Call;
+use net::rpc::{Call, NOTHING};
+use state::consensus::Consensus;
 use tracing::{debug, error};
 
-use super::members::{MAX_ASKED, NOTHING};
-use super::{Cluster, failed};
+use super::failed;
+use super::members::{MAX_ASKED, MemberClient};
+use super::wiring::Handles;
 
-impl Cluster {
+/// Operations on the repositories of the members' IPFS daemons.
+pub(super) struct Repos {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    ipfs: kubo::Client,
+    members: Arc<MemberClient>,
+}
+
+impl Repos {
+    pub(super) fn new(handles: &Handles, members: &Arc<MemberClient>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            ipfs: handles.ipfs.clone(),
+            members: Arc::clone(members),
+        })
+    }
+
     /// Collects on the daemons of the trusted members one after another, and on the others at the same time.
     /// A member that fails is a row of the answer.
     pub(super) async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
-        let own = self.inner.peer;
+        let own = self.peer;
         if local {
             return Ok(GlobalRepoGc { peer_map: [(own.to_string(), self.collect_here().await?)].into() });
         }
-        let members = self.inner.consensus.peers().await.map_err(failed)?;
+        let members = self.consensus.peers().await.map_err(failed)?;
         let (trusted, untrusted): (Vec<_>, Vec<_>) =
-            members.into_iter().partition(|peer| self.inner.consensus.is_trusted(peer));
+            members.into_iter().partition(|peer| self.consensus.is_trusted(peer));
         let in_turn = async {
             let mut collected = Vec::new();
             for peer in trusted {
@@ -35,9 +59,9 @@ impl Cluster {
             let row = collected.unwrap_or_else(|error| {
                 error!(target: "cluster", "{own}: error in broadcast response from {peer}: {error}");
                 let peername = if peer == own {
-                    self.inner.config.peername.clone()
+                    self.config.peername.clone()
                 } else {
-                    self.last_known(&peer, TrackerStatus::UNDEFINED, String::new()).peername
+                    self.members.last_known(&peer, TrackerStatus::UNDEFINED, String::new()).peername
                 };
                 RepoGc { peer, peername, keys: Some(Vec::new()), error }
             });
@@ -48,7 +72,7 @@ impl Cluster {
 
     /// Collects on the daemon of one member. Returns `None` if the member refuses.
     async fn collect_on(&self, peer: PeerId) -> Option<(PeerId, Result<RepoGc, String>)> {
-        if peer == self.inner.peer {
+        if peer == self.peer {
             return Some((peer, self.collect_here().await.map_err(|cause| cause.message)));
         }
         match self.collect_there(peer).await {
@@ -62,12 +86,12 @@ impl Cluster {
 
     /// Collects on this peer's daemon.
     pub(super) async fn collect_here(&self) -> Result<RepoGc> {
-        let (keys, failure) = self.inner.ipfs.repo_gc().await;
+        let (keys, failure) = self.ipfs.repo_gc().await;
         match failure {
             Some(cause) => Err(failed(cause)),
             None => Ok(RepoGc {
-                peer: self.inner.peer,
-                peername: self.inner.config.peername.clone(),
+                peer: self.peer,
+                peername: self.config.peername.clone(),
                 keys: Some(keys),
                 error: String::new(),
             }),
@@ -75,13 +99,13 @@ impl Cluster {
     }
 
     async fn collect_there(&self, peer: PeerId) -> Result<RepoGc, rpc::Error> {
-        let reply = self.ask(peer, Call::RepoGcLocal, NOTHING, None).await?;
+        let reply = self.members.ask(peer, Call::RepoGcLocal, NOTHING, None).await?;
         Ok(wire::gc::decode(&reply, peer)?)
     }
 
     /// The sizes of all members' repositories together; those that cannot be had count nothing, but one must.
     pub(super) async fn repo_stat(&self) -> Result<IpfsRepoStat> {
-        let members = self.inner.consensus.peers().await.map_err(failed)?;
+        let members = self.consensus.peers().await.map_err(failed)?;
         let requests = members.into_iter().map(|peer| async move { (peer, self.stat_of(peer).await) });
         let answers: Vec<_> = stream::iter(requests).buffer_unordered(MAX_ASKED).collect().await;
         let mut sum = None::<IpfsRepoStat>;
@@ -106,12 +130,12 @@ impl Cluster {
         }
     }
 
-    pub(super) async fn stat_of(&self, peer: PeerId) -> Result<IpfsRepoStat, String> {
-        if peer == self.inner.peer {
-            return self.inner.ipfs.repo_stat().await.map_err(|cause| cause.to_string());
+    async fn stat_of(&self, peer: PeerId) -> Result<IpfsRepoStat, String> {
+        if peer == self.peer {
+            return self.ipfs.repo_stat().await.map_err(|cause| cause.to_string());
         }
         let requests = async {
-            let reply = self.ask(peer, Call::RepoStat, NOTHING, None).await?;
+            let reply = self.members.ask(peer, Call::RepoStat, NOTHING, None).await?;
             Ok(wire::gc::decode_stat(&reply)?)
         };
         requests.await.map_err(|cause: rpc::Error| cause.to_string())

@@ -1,60 +1,94 @@
 //! Answers the calls of other peers: each method of `rpc::methods` is a call of this peer's own rooms.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
+use base::task::Tasks;
 use bytes::Bytes;
+use cluster_compat::config;
 use cluster_compat::types::{Cid, PeerId, PinInfo, TrackerStatus, Version};
-use futures::stream::{self, BoxStream};
-use futures::{FutureExt as _, StreamExt as _};
+use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _, stream};
 use net::rpc::{Arguments, Call, Failure, Handler, Outcome, Outcomes};
+use state::consensus::Consensus;
+use tracker::Tracker;
 use wire::msgpack::{Reader, Writer};
 
-use super::{Cluster, VERSION};
+use super::diagnostics::Diagnostics;
+use super::edit::PinEditor;
+use super::orphans::Orphans;
+use super::peers::PeerDirectory;
+use super::received::store_blocks;
+use super::removal::PeerRemoval;
+use super::repos::Repos;
+use super::status::StatusQueries;
+use super::{VERSION, refuse_follower};
+use crate::placement::Placement;
 
 /// The reply of methods that have none.
 const DONE: &[u8] = b"\x80";
 
+/// Dispatches the calls of other peers to the components of this peer.
+#[derive(Clone)]
+pub(super) struct RpcHandler {
+    /// Calls that no other peer may make.
+    pub(super) closed: &'static [Call],
+    pub(super) config: Arc<config::Cluster>,
+    pub(super) consensus: Arc<dyn Consensus>,
+    pub(super) ipfs: kubo::Client,
+    pub(super) tracker: Tracker,
+    pub(super) placement: Placement,
+    pub(super) tasks: Tasks,
+    pub(super) editor: Arc<PinEditor>,
+    pub(super) statuses: Arc<StatusQueries>,
+    pub(super) orphans: Arc<Orphans>,
+    pub(super) repos: Arc<Repos>,
+    pub(super) directory: Arc<PeerDirectory>,
+    pub(super) removal: Arc<PeerRemoval>,
+    pub(super) diagnostics: Arc<Diagnostics>,
+}
+
 #[async_trait]
-impl Handler for Cluster {
+impl Handler for RpcHandler {
     fn is_trusted(&self, peer: &PeerId) -> bool {
-        self.inner.consensus.is_trusted(peer)
+        self.consensus.is_trusted(peer)
     }
 
     fn is_closed(&self, call: Call) -> bool {
-        self.inner.closed.contains(&call)
+        self.closed.contains(&call)
     }
 
     async fn call(&self, call: Call, argument: Bytes) -> Outcome {
-        let inner = &self.inner;
         match call {
             Call::Id => {
                 nothing(&argument)?;
-                Ok(wire::id::encode(&self.id().await))
+                Ok(wire::id::encode(&self.directory.id().await))
             }
             Call::Version => {
                 nothing(&argument)?;
                 Ok(wire::id::encode_version(&Version { version: VERSION.into() }))
             }
             Call::PeerAdd => {
-                let added = self.peer_add(peer(&argument)?).await.map_err(method)?;
+                let added = self.directory.peer_add(peer(&argument)?).await.map_err(method)?;
                 Ok(wire::id::encode(&added))
             }
             Call::PeerRemove => {
-                self.peer_rm(peer(&argument)?).await.map_err(method)?;
+                self.removal.peer_rm(peer(&argument)?).await.map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::RecoverLocal => {
-                let row = self.recover_here(&cid(&argument)?).await.map_err(method)?;
+                let row = self.statuses.recover_here(&cid(&argument)?).await.map_err(method)?;
                 Ok(wire::status::encode(&row))
             }
             Call::RepoGcLocal => {
                 nothing(&argument)?;
-                Ok(wire::gc::encode(&self.collect_here().await.map_err(method)?))
+                Ok(wire::gc::encode(&self.repos.collect_here().await.map_err(method)?))
             }
-            Call::Status => Ok(wire::status::encode(&inner.tracker.status(&cid(&argument)?).await)),
+            Call::Status => Ok(wire::status::encode(&self.tracker.status(&cid(&argument)?).await)),
             Call::Why => {
-                let mut known = self.known_here(&cid(&argument)?).await;
+                let mut known = self.diagnostics.known_here(&cid(&argument)?).await;
                 // What else a follower's daemon holds is its owner's business.
-                if inner.config.follower_mode
+                if self.config.follower_mode
                     && matches!(known.row.short.status, TrackerStatus::REMOTE | TrackerStatus::UNPINNED)
                 {
                     known.held = None;
@@ -63,19 +97,19 @@ impl Handler for Cluster {
             }
             Call::Activity => {
                 nothing(&argument)?;
-                Ok(wire::activity::encode(&inner.tracker.activity().await))
+                Ok(wire::activity::encode(&self.tracker.activity().await))
             }
             Call::Recover => {
-                let row = inner.tracker.recover(&cid(&argument)?).await.map_err(method)?;
+                let row = self.tracker.recover(&cid(&argument)?).await.map_err(method)?;
                 Ok(wire::status::encode(&row))
             }
             Call::RepoStat => {
                 nothing(&argument)?;
-                Ok(wire::gc::encode_stat(&inner.ipfs.repo_stat().await.map_err(method)?))
+                Ok(wire::gc::encode_stat(&self.ipfs.repo_stat().await.map_err(method)?))
             }
             Call::SwarmPeers => {
                 nothing(&argument)?;
-                let peers = inner.ipfs.swarm_peers().await.map_err(method)?;
+                let peers = self.ipfs.swarm_peers().await.map_err(method)?;
                 Ok(Writer::one(|out| out.peers(&peers)))
             }
             Call::LogPin | Call::LogUnpin => {
@@ -84,16 +118,15 @@ impl Handler for Cluster {
                     cause => cause.into(),
                 })?;
                 let logged = match call {
-                    Call::LogPin => inner.consensus.log_pin(pin).await,
-                    _ => inner.consensus.log_unpin(pin).await,
+                    Call::LogPin => self.consensus.log_pin(pin).await,
+                    _ => self.consensus.log_unpin(pin).await,
                 };
                 logged.map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::Drain => {
-                self.refuse_follower().map_err(method)?;
-                inner
-                    .placement
+                refuse_follower(&self.config).map_err(method)?;
+                self.placement
                     .peers()
                     .on_drain_order(wire::moves::decode_order(&argument)?)
                     .await
@@ -101,32 +134,29 @@ impl Handler for Cluster {
                 Ok(DONE.to_vec())
             }
             Call::Directives => {
-                let own = inner
-                    .placement
-                    .peers()
-                    .on_directives(wire::directives::decode_exchange(&argument)?)
-                    .await;
+                let own =
+                    self.placement.peers().on_directives(wire::directives::decode_exchange(&argument)?).await;
                 Ok(wire::directives::encode_exchange(&own.map_err(method)?))
             }
             Call::Moves => {
                 let progress =
-                    inner.placement.moves().own_moves(wire::moves::decode_request(&argument)?).await;
+                    self.placement.moves().own_moves(wire::moves::decode_request(&argument)?).await;
                 Ok(wire::moves::encode_progress(&progress.map_err(method)?))
             }
             Call::Edit => {
-                let edited = self.coordinate_edit(wire::edit::decode_request(&argument)?).await;
+                let edited = self.editor.coordinate_edit(wire::edit::decode_request(&argument)?).await;
                 Ok(wire::edit::encode_response(edited.map_err(method)?.as_ref()))
             }
             Call::Holds => {
-                let status = inner.tracker.status(&cid(&argument)?).await.short.status;
+                let status = self.tracker.status(&cid(&argument)?).await.short.status;
                 Ok(Writer::one(|out| out.bool(status == TrackerStatus::PINNED)))
             }
             Call::AddPeer => {
-                inner.consensus.add_peer(peer(&argument)?).await.map_err(method)?;
+                self.consensus.add_peer(peer(&argument)?).await.map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::RmPeer => {
-                self.remove_here(peer(&argument)?).await.map_err(method)?;
+                self.removal.remove_here(peer(&argument)?).await.map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::IdStream
@@ -139,20 +169,22 @@ impl Handler for Cluster {
     }
 
     fn stream(&self, call: Call, arguments: Arguments) -> Outcomes {
-        let cluster = self.clone();
+        let this = self.clone();
         match call {
             Call::IdStream => {
-                let id = async move { Ok(wire::id::encode(&cluster.id().await)) };
+                let id = async move { Ok(wire::id::encode(&this.directory.id().await)) };
                 id.into_stream().boxed()
             }
-            Call::Peers => {
-                self.peers().map(|item| item.map(|id| wire::id::encode(&id)).map_err(method)).boxed()
-            }
-            Call::RecoverAllLocal => rows(self.inner.tracker.recover_all()),
+            Call::Peers => self
+                .directory
+                .peers()
+                .map(|item| item.map(|id| wire::id::encode(&id)).map_err(method))
+                .boxed(),
+            Call::RecoverAllLocal => rows(self.tracker.recover_all()),
             Call::StatusAll => {
                 let listed = async move {
                     match first(arguments, wire::status::decode_filter).await {
-                        Ok(filter) => rows(cluster.inner.tracker.status_all(filter)),
+                        Ok(filter) => rows(this.tracker.status_all(filter)),
                         Err(failure) => stream::iter([Err(failure)]).boxed(),
                     }
                 };
@@ -162,7 +194,7 @@ impl Handler for Cluster {
                 let listed = async move {
                     match first(arguments, wire::orphan::decode_wanted).await {
                         Ok(wanted) => {
-                            let orphans = cluster.own_orphans(wanted);
+                            let orphans = this.orphans.own_orphans(wanted);
                             orphans
                                 .map(|row| row.map(|row| wire::orphan::encode(&row)).map_err(method))
                                 .boxed()
@@ -173,7 +205,8 @@ impl Handler for Cluster {
                 listed.into_stream().flatten().boxed()
             }
             Call::BlockStream => {
-                let stored = async move { cluster.store_blocks(arguments).await.err().map(Err) };
+                let stored =
+                    async move { store_blocks(&this.ipfs, &this.tasks, arguments).await.err().map(Err) };
                 stored.into_stream().filter_map(std::future::ready).boxed()
             }
             other => {

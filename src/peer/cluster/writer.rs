@@ -1,15 +1,25 @@
 //! Pin, unpin and update. (Go: `cluster.go`, `pin`, `Unpin`, `PinUpdate`)
 
+use std::sync::Arc;
+
+use base::task::Tasks;
 use cluster_compat::api::{Error, Result};
+use cluster_compat::config;
 use cluster_compat::go::time::Time;
-use cluster_compat::types::{Cid, EventKind, Pin, PinMode, PinOptions, PinType, Scope, Token};
+use cluster_compat::types::{Cid, EventKind, Pin, PinMode, PinOptions, PinType, Token};
 use kubo::LocalContent;
-use state::Stored;
-use tracing::info;
+use state::consensus::Consensus;
+use tracing::{error, info};
+use tracker::Tracker;
 use wire::pin_pb;
 
-use super::callers::check_unchanged;
-use super::{Cluster, Inner, failed};
+use super::allocate::PinAllocator;
+use super::callers::{Authors, add_only_token, check_unchanged};
+use super::reader::PinReader;
+use super::sharded::ShardedPins;
+use super::wiring::Handles;
+use super::{failed, refuse_follower};
+use crate::placement::Placement;
 
 /// Where the content of a new pin comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,29 +32,68 @@ pub(super) enum Source {
     Upload,
 }
 
-impl Cluster {
+/// Validates, allocates and writes pins and unpins. In its methods, `caller` is the scoped token of the request, if any.
+pub(super) struct PinWriter {
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    ipfs: kubo::Client,
+    tracker: Tracker,
+    placement: Placement,
+    authors: Arc<Authors>,
+    tasks: Tasks,
+    reader: Arc<PinReader>,
+    allocator: Arc<PinAllocator>,
+    shards: Arc<ShardedPins>,
+}
+
+impl PinWriter {
+    pub(super) fn new(
+        handles: &Handles,
+        reader: &Arc<PinReader>,
+        allocator: &Arc<PinAllocator>,
+        shards: &Arc<ShardedPins>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
+            authors: Arc::clone(&handles.authors),
+            tasks: handles.tasks.clone(),
+            reader: Arc::clone(reader),
+            allocator: Arc::clone(allocator),
+            shards: Arc::clone(shards),
+        })
+    }
+
     /// Pins content that is in IPFS already. Returns the pin as submitted.
-    pub(super) async fn pin(&self, pin: Pin) -> Result<Pin> {
-        self.submit(pin, Source::Network).await
+    pub(super) async fn pin(self: &Arc<Self>, pin: Pin, caller: Option<&Token>) -> Result<Pin> {
+        self.submit(pin, Source::Network, caller).await
     }
 
     /// The one entry to the pinset: checks, fills in, allocates, writes. Returns the pin as submitted.
-    pub(super) async fn submit(&self, mut pin: Pin, source: Source) -> Result<Pin> {
-        self.refuse_follower()?;
+    pub(super) async fn submit(
+        self: &Arc<Self>,
+        mut pin: Pin,
+        source: Source,
+        caller: Option<&Token>,
+    ) -> Result<Pin> {
+        refuse_follower(&self.config)?;
         if let Some(from) = pin.options.pin_update
             && from != pin.cid
         {
-            return Box::pin(self.update(from, pin.cid, &pin.options)).await;
+            return Box::pin(self.update(from, pin.cid, &pin.options, caller)).await;
         }
-        if let Some(existing) = self.existing_to_keep(&pin, source).await? {
+        if let Some(existing) = self.existing_to_keep(&pin, source, caller).await? {
             return Ok(existing);
         }
         // A new pin needs no read barrier: nothing is answered before its write is committed.
-        let existing = match self.stored(&pin.cid)? {
-            Some(_) => self.current(&pin.cid).await?.map(|stored| stored.pin),
+        let existing = match self.reader.stored(&pin.cid)? {
+            Some(_) => self.reader.current(&pin.cid).await?.map(|stored| stored.pin),
             None => None,
         };
-        self.normalise(&mut pin);
+        self.allocator.normalise(&mut pin);
         pin.options.check_factors().map_err(failed)?;
         pin.options.check_expiry().map_err(failed)?;
         if let Some(existing) = &existing {
@@ -52,11 +101,11 @@ impl Cluster {
         }
         pin.timestamp = Time::now();
         if pin.pin_type != PinType::Meta && pin.allocations.as_ref().is_none_or(Vec::is_empty) {
-            let chosen = self.reallocate(&pin.cid, existing.as_ref(), &pin.options).await?;
+            let chosen = self.allocator.reallocate(&pin.cid, existing.as_ref(), &pin.options).await?;
             pin.allocations = Some(chosen);
         } else if pin.allocations.as_ref().is_some_and(|peers| !peers.is_empty()) {
             // an add has chosen them for the blocks a moment ago
-            self.remember_choice(&pin.cid);
+            self.allocator.remember_choice(&pin.cid);
         }
         match pin.allocations.as_deref() {
             None | Some([]) => info!(target: "cluster", "pinning {} everywhere:", pin.cid),
@@ -65,12 +114,17 @@ impl Cluster {
                 info!(target: "cluster", "pinning {} on [{}]:", pin.cid, peers.join(" "));
             }
         }
-        self.protect_and_write(pin, source).await
+        self.protect_and_write(pin, source, caller).await
     }
 
     /// Protects what this peer's daemon has of the content from its garbage collector, then writes the pin.
-    async fn protect_and_write(&self, pin: Pin, source: Source) -> Result<Pin> {
-        let Inner { tracker, consensus, placement, authors, .. } = &*self.inner;
+    async fn protect_and_write(
+        self: &Arc<Self>,
+        pin: Pin,
+        source: Source,
+        caller: Option<&Token>,
+    ) -> Result<Pin> {
+        let Self { tracker, consensus, placement, authors, .. } = &**self;
         check_size(&pin)?;
         let mut content = match source != Source::Upload && pin.pin_type != PinType::Meta {
             true => tracker.protect(&pin).await,
@@ -87,18 +141,16 @@ impl Cluster {
             )));
         }
         // Another client may have created the pin while peers were chosen and the content was protected.
-        if let Some(existing) = self.existing_to_keep(&pin, Source::Upload).await? {
+        if let Some(existing) = self.existing_to_keep(&pin, Source::Upload, caller).await? {
             return Ok(existing);
         }
         let write = consensus.log_pin(pin.clone());
-        if let Err(cause) =
-            authors.attribute((pin.cid, EventKind::Pinned), self.caller.as_deref(), write).await
-        {
+        if let Err(cause) = authors.attribute((pin.cid, EventKind::Pinned), caller, write).await {
             if content == Some(LocalContent::Pinned) && cause.may_take_effect() {
-                let (cluster, cid) = (self.clone(), pin.cid);
-                self.inner.tasks.spawn_until_stopped("protecting a pin in doubt", async move {
-                    cluster.inner.consensus.wait_for_pending_writes().await;
-                    cluster.inner.tracker.unprotect(&cid).await;
+                let (this, cid) = (Arc::clone(self), pin.cid);
+                self.tasks.spawn_until_stopped("protecting a pin in doubt", async move {
+                    this.consensus.wait_for_pending_writes().await;
+                    this.tracker.unprotect(&cid).await;
                 });
             } else if content == Some(LocalContent::Pinned) {
                 Box::pin(tracker.unprotect(&pin.cid)).await;
@@ -109,26 +161,32 @@ impl Cluster {
         Ok(pin)
     }
 
-    /// The caller's token, if it may create pins but not change them.
-    pub(super) fn add_only_token(&self) -> Option<&Token> {
-        self.caller.as_deref().filter(|token| token.scope < Scope::Write)
-    }
-
     /// For an `add` token: the existing pin of the CID, which must already be what `wanted` asks for.
-    async fn existing_to_keep(&self, wanted: &Pin, source: Source) -> Result<Option<Pin>> {
-        let Some(token) = self.add_only_token() else { return Ok(None) };
-        self.inner.consensus.refresh_pin(&wanted.cid).await.map_err(failed)?;
-        let Some(existing) = self.stored(&wanted.cid)? else { return Ok(None) };
+    async fn existing_to_keep(
+        &self,
+        wanted: &Pin,
+        source: Source,
+        caller: Option<&Token>,
+    ) -> Result<Option<Pin>> {
+        let Some(token) = add_only_token(caller) else { return Ok(None) };
+        self.consensus.refresh_pin(&wanted.cid).await.map_err(failed)?;
+        let Some(existing) = self.reader.stored(&wanted.cid)? else { return Ok(None) };
         if source != Source::Network {
             // The daemon has just received the content, and no write will tell the tracker.
-            Box::pin(self.inner.tracker.resync(existing.cid)).await;
+            Box::pin(self.tracker.resync(existing.cid)).await;
         }
         check_unchanged(token, &existing, wanted).map(|()| Some(existing))
     }
 
     /// Copies the pin of `from` to `to`: only name and expiry are taken from `options`.
-    async fn update(&self, from: Cid, to: Cid, options: &PinOptions) -> Result<Pin> {
-        let mut pin = self.found(&from).await?;
+    async fn update(
+        self: &Arc<Self>,
+        from: Cid,
+        to: Cid,
+        options: &PinOptions,
+        caller: Option<&Token>,
+    ) -> Result<Pin> {
+        let mut pin = self.reader.found(&from).await?;
         if pin.pin_type != PinType::Data {
             return Err(Error::internal("this pin type cannot be updated"));
         }
@@ -141,34 +199,34 @@ impl Cluster {
         if !options.expire_at.is_zero() && options.expire_at > pin.timestamp {
             pin.options.expire_at = options.expire_at;
         }
-        if let Some(existing) = self.existing_to_keep(&pin, Source::Network).await? {
+        if let Some(existing) = self.existing_to_keep(&pin, Source::Network, caller).await? {
             return Ok(existing);
         }
-        if let Some(existing) = self.stored(&to)? {
+        if let Some(existing) = self.reader.stored(&to)? {
             check_repin(&existing, &pin)?;
             if let Some(chosen) = pin.allocations.take_if(|peers| !peers.is_empty()) {
                 let holders =
-                    self.inner.placement.holders_among(&to, &self.possible_holders(&existing)).await;
+                    self.placement.holders_among(&to, &self.allocator.possible_holders(&existing)).await;
                 pin.allocations = Some(holders.kept_after(chosen, existing.is_pin_everywhere()));
             }
         }
-        self.protect_and_write(pin, Source::Network).await
+        self.protect_and_write(pin, Source::Network, caller).await
     }
 
     /// Removes a pin; returns it as it was. The pin of a sharded add goes with its shards.
-    pub(super) async fn unpin(&self, cid: Cid) -> Result<Pin> {
-        self.refuse_follower()?;
+    pub(super) async fn unpin(&self, cid: Cid, caller: Option<&Token>) -> Result<Pin> {
+        refuse_follower(&self.config)?;
         info!(target: "cluster", "unpinning {cid}");
-        self.remove(self.found(&cid).await?).await
+        self.remove(self.reader.found(&cid).await?, caller).await
     }
 
     /// Removes a pin that was just read behind a read barrier.
-    pub(super) async fn remove(&self, pin: Pin) -> Result<Pin> {
+    pub(super) async fn remove(&self, pin: Pin, caller: Option<&Token>) -> Result<Pin> {
         let event = (pin.cid, EventKind::Unpinned);
         match pin.pin_type {
             PinType::Data => {
-                let write = self.inner.consensus.log_unpin(pin.clone());
-                self.inner.authors.attribute(event, self.caller.as_deref(), write).await.map_err(failed)?;
+                let write = self.consensus.log_unpin(pin.clone());
+                self.authors.attribute(event, caller, write).await.map_err(failed)?;
             }
             PinType::Shard => {
                 return Err(Error::internal("cannot unpin a shard directly. Unpin content root CID instead"));
@@ -178,48 +236,33 @@ impl Cluster {
                     "cannot unpin a Cluster DAG directly. Unpin content root CID instead",
                 ));
             }
-            PinType::Meta => {
-                self.inner.authors.attribute(event, self.caller.as_deref(), self.remove_meta(&pin)).await?
-            }
+            PinType::Meta => self.authors.attribute(event, caller, self.shards.remove_meta(&pin)).await?,
             PinType::Bad => return Err(Error::internal("unrecognized pin type")),
         }
         Ok(pin)
     }
 
-    /// Waits until this peer's pinset has every acknowledged write. Under Raft it fails without a quorum.
-    pub(super) async fn read_barrier(&self) -> Result<()> {
-        self.inner.consensus.read_barrier().await.map_err(failed)
+    /// The CID a path leads to, as this peer's daemon resolves it.
+    pub(super) async fn resolve(&self, path: &str) -> Result<Cid> {
+        self.ipfs.resolve(path).await.map_err(|cause| {
+            error!(target: "cluster", "could not resolve {path}: {cause}");
+            failed(cause)
+        })
     }
 
-    /// The pin as the cluster has it. A write must read this, or it could be answered from an outdated pinset.
-    pub(super) async fn current(&self, cid: &Cid) -> Result<Option<Stored>> {
-        self.read_barrier().await?;
-        self.inner.consensus.pinset().stored(cid).map_err(failed)
+    pub(super) async fn pin_path(
+        self: &Arc<Self>,
+        path: &str,
+        options: PinOptions,
+        caller: Option<&Token>,
+    ) -> Result<Pin> {
+        let cid = self.resolve(path).await?;
+        self.pin(Pin::with_options(cid, options), caller).await
     }
 
-    /// As [`Cluster::current`], for a pin that must exist.
-    pub(super) async fn found(&self, cid: &Cid) -> Result<Pin> {
-        Ok(self.current(cid).await?.ok_or_else(Error::not_found)?.pin)
-    }
-
-    /// The pin in this peer's pinset, which may be outdated.
-    pub(super) fn stored(&self, cid: &Cid) -> Result<Option<Pin>> {
-        self.inner.consensus.pinset().get(cid).map_err(failed)
-    }
-
-    /// Fills in this peer's factors; everywhere drops allocations.
-    pub(super) fn normalise(&self, pin: &mut Pin) {
-        let config = &self.inner.config;
-        let options = &mut pin.options;
-        if options.replication_factor_min == 0 {
-            options.replication_factor_min = config.replication_factor_min;
-        }
-        if options.replication_factor_max == 0 {
-            options.replication_factor_max = config.replication_factor_max;
-        }
-        if options.replication_factor_min == -1 && options.replication_factor_max == -1 {
-            pin.allocations = Some(Vec::new());
-        }
+    pub(super) async fn unpin_path(&self, path: &str, caller: Option<&Token>) -> Result<Pin> {
+        let cid = self.resolve(path).await?;
+        self.unpin(cid, caller).await
     }
 }
 

@@ -1,29 +1,63 @@
 //! Removes members for good. If the consensus names its members, their pins move first.
 
+use std::sync::Arc;
+
 use cluster_compat::api::{Error, Result};
+use cluster_compat::config;
 use cluster_compat::types::PeerId;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use net::Network;
+use net::monitor::Monitor;
 use net::rpc::Call;
+use state::consensus::Consensus;
 use tracing::{debug, info, warn};
 use wire::msgpack::Writer;
 
-use super::members::{ANSWER_LIMIT, MAX_ASKED};
-use super::{Cluster, failed};
+use super::audit::Auditor;
+use super::failed;
+use super::members::{ANSWER_LIMIT, MAX_ASKED, MemberClient};
+use super::wiring::Handles;
+use crate::placement::Placement;
 
-impl Cluster {
+/// Removes members from the cluster.
+pub(super) struct PeerRemoval {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    network: Network,
+    monitor: Monitor,
+    placement: Placement,
+    members: Arc<MemberClient>,
+    auditor: Arc<Auditor>,
+}
+
+impl PeerRemoval {
+    pub(super) fn new(handles: &Handles, members: &Arc<MemberClient>, auditor: &Arc<Auditor>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            network: handles.network.clone(),
+            monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
+            members: Arc::clone(members),
+            auditor: Arc::clone(auditor),
+        })
+    }
+
     /// Removes a member: where the consensus names members, from there; else a member that is away is forgotten by all.
     pub(super) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
-        let inner = &self.inner;
-        if !inner.consensus.can_remove() && inner.placement.membership().is_missing(&peer) {
+        if !self.consensus.can_remove() && self.placement.membership().is_missing(&peer) {
             self.forget_member(&peer).await;
             // A connected member whose ping is late must forget it too.
             let mut live: std::collections::BTreeSet<PeerId> =
-                inner.network.connected_peers().into_iter().collect();
-            live.extend(inner.consensus.peers().await.map_err(failed)?);
-            let others = live.into_iter().filter(|other| *other != inner.peer);
+                self.network.connected_peers().into_iter().collect();
+            live.extend(self.consensus.peers().await.map_err(failed)?);
+            let others = live.into_iter().filter(|other| *other != self.peer);
             let requests = stream::iter(others).map(|other| async move {
                 let argument = Writer::one(|out| out.peer(&peer));
-                if let Err(cause) = self.ask(other, Call::RmPeer, &argument, Some(ANSWER_LIMIT)).await {
+                if let Err(cause) = self.members.ask(other, Call::RmPeer, &argument, Some(ANSWER_LIMIT)).await
+                {
                     // originals remember no members
                     debug!(target: "cluster", "{other} does not forget {peer}: {cause}");
                 }
@@ -34,39 +68,39 @@ impl Cluster {
         self.remove_here(peer).await
     }
 
-    /// As [`Cluster::peer_rm`], for a call of another member.
+    /// As [`Self::peer_rm`], for a call of another member.
     pub(super) async fn remove_here(&self, peer: PeerId) -> Result<()> {
-        let inner = &self.inner;
-        if inner.consensus.can_remove() {
-            if inner.config.disable_repinning {
+        if self.consensus.can_remove() {
+            if self.config.disable_repinning {
                 warn!(target: "cluster", "repinning is disabled. Will not re-allocate cids from {peer}");
             } else {
                 info!(target: "cluster", "re-allocating all CIDs directly associated to {peer}");
-                inner.placement.peers().evacuate(peer).await;
+                self.placement.peers().evacuate(peer).await;
                 self.refuse_last_replicas(peer).await?;
             }
-        } else if inner.placement.membership().is_missing(&peer) {
+        } else if self.placement.membership().is_missing(&peer) {
             self.forget_member(&peer).await;
             return Ok(());
         }
-        inner.consensus.rm_peer(peer).await.map_err(failed)?;
-        inner.placement.peers().forget(peer).await;
+        self.consensus.rm_peer(peer).await.map_err(failed)?;
+        self.placement.peers().forget(peer).await;
         Ok(())
     }
 
     async fn forget_member(&self, peer: &PeerId) {
         info!(target: "cluster", "{peer} is no member any more");
-        self.inner.monitor.forget_peer(peer);
-        self.inner.placement.peers().forget(*peer).await;
+        self.monitor.forget_peer(peer);
+        self.placement.peers().forget(*peer).await;
     }
 
     /// Refuses to remove a working member that still has the only replica of a pin.
     async fn refuse_last_replicas(&self, peer: PeerId) -> Result<()> {
-        let membership = self.inner.placement.membership();
+        let membership = self.placement.membership();
         if !membership.is_online(&peer) || membership.members() == [peer] {
             return Ok(());
         }
-        let mut only_there = self.pins_at_risk(peer).try_filter(|pin| future::ready(pin.remaining == 0));
+        let mut only_there =
+            self.auditor.pins_at_risk(peer).try_filter(|pin| future::ready(pin.remaining == 0));
         match only_there.try_next().await? {
             None => Ok(()),
             Some(pin) => Err(Error::internal(format!(

@@ -1,24 +1,48 @@
 //! Keepers in this peer's daemon: when they are no longer needed.
 
-use cluster_compat::types::{Pin, PinType};
+use std::sync::Arc;
+
+use base::task::Tasks;
+use cluster_compat::types::{PeerId, Pin, PinType};
 use kubo::DueKeeper;
+use tracker::Tracker;
 
-use super::{Cluster, Inner};
+use super::reader::PinReader;
+use super::wiring::Handles;
 
-impl Cluster {
+/// Releases temporary pins that are no longer needed.
+pub(super) struct TempPinReleaser {
+    peer: PeerId,
+    ipfs: kubo::Client,
+    tracker: Tracker,
+    tasks: Tasks,
+    reader: Arc<PinReader>,
+}
+
+impl TempPinReleaser {
+    pub(super) fn new(handles: &Handles, reader: &Arc<PinReader>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
+            tasks: handles.tasks.clone(),
+            reader: Arc::clone(reader),
+        })
+    }
+
     /// Dismisses keepers as they have done their work: those of uploads that were given up, those whose pins the daemon
     /// has, and at the start those that a killed peer has left.
-    pub(super) fn spawn_keepers(&self) {
-        let (cluster, stop) = (self.clone(), self.inner.tasks.token());
-        self.inner.tasks.spawn("keepers", async move {
+    pub(super) fn spawn_keepers(self: &Arc<Self>) {
+        let (this, stop) = (Arc::clone(self), self.tasks.token());
+        self.tasks.spawn("keepers", async move {
             stop.run_until_cancelled(async {
                 loop {
-                    for keeper in cluster.inner.ipfs.take_due_keepers(false) {
-                        if !cluster.awaits_any(&keeper).await {
-                            cluster.inner.ipfs.dismiss_keeper(&keeper.root).await;
+                    for keeper in this.ipfs.take_due_keepers(false) {
+                        if !this.awaits_any(&keeper).await {
+                            this.ipfs.dismiss_keeper(&keeper.root).await;
                         }
                     }
-                    cluster.inner.ipfs.keeper_due().await;
+                    this.ipfs.keeper_due().await;
                 }
             })
             .await;
@@ -29,9 +53,9 @@ impl Cluster {
     async fn awaits_any(&self, keeper: &DueKeeper) -> bool {
         let mut has_absent_pins = false;
         for cid in &keeper.pins {
-            match self.stored(cid) {
+            match self.reader.stored(cid) {
                 Ok(Some(pin)) if !self.awaits(&pin).await => {}
-                Ok(None) if !self.inner.ipfs.is_keeper(cid) => has_absent_pins = true,
+                Ok(None) if !self.ipfs.is_keeper(cid) => has_absent_pins = true,
                 _ => return true,
             }
         }
@@ -39,7 +63,7 @@ impl Cluster {
     }
 
     async fn awaits(&self, pin: &Pin) -> bool {
-        let (Inner { ipfs, peer, tracker, .. }, cid) = (&*self.inner, &pin.cid);
+        let (Self { ipfs, peer, tracker, .. }, cid) = (self, &pin.cid);
         if pin.pin_type == PinType::Meta {
             return false;
         }

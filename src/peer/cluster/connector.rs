@@ -1,0 +1,172 @@
+//! Keeps this peer connected to the other members, and its IPFS daemon to their daemons.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::config;
+use cluster_compat::types::{Id, Multiaddr, PeerId, multiaddr_peer};
+use futures::{StreamExt as _, stream};
+use net::Network;
+use net::monitor::Monitor;
+use net::rpc::{Call, NOTHING};
+use state::consensus::Consensus;
+use tracing::{debug, info, warn};
+
+use super::members::{ANSWER_LIMIT, MAX_ASKED, MemberClient};
+use super::peers::PeerDirectory;
+use super::wiring::Handles;
+
+/// How long a peer that was just met counts as a member without a ping of its own. (Go: `cluster.go`, `pstoreman`)
+pub(super) const MET_PEER_LIFETIME: Duration = Duration::from_secs(30);
+
+/// Addresses of an untrusted member's daemon that this peer's daemon is asked to connect to.
+const MAX_UNTRUSTED_ADDRESSES: usize = 32;
+
+/// Trusted members that are asked where others are.
+const MAX_GUIDES: usize = 3;
+
+/// Addresses that are tried, of which a member may have several; others are found in the DHT.
+const MAX_MET: usize = 128;
+
+/// How long a newcomer tries to reach the members before it asks to be one.
+const MEET_LIMIT: std::time::Duration = std::time::Duration::from_secs(5);
+
+/// Opens connections to other members, and between the members' IPFS daemons.
+pub(super) struct Connector {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    connect_swarms_delay: Duration,
+    consensus: Arc<dyn Consensus>,
+    network: Network,
+    ipfs: kubo::Client,
+    monitor: Monitor,
+    tasks: Tasks,
+    members: Arc<MemberClient>,
+    directory: Arc<PeerDirectory>,
+}
+
+impl Connector {
+    pub(super) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        directory: &Arc<PeerDirectory>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            connect_swarms_delay: handles.connect_swarms_delay,
+            consensus: Arc::clone(&handles.consensus),
+            network: handles.network.clone(),
+            ipfs: handles.ipfs.clone(),
+            monitor: handles.monitor.clone(),
+            tasks: handles.tasks.clone(),
+            members: Arc::clone(members),
+            directory: Arc::clone(directory),
+        })
+    }
+
+    pub(super) fn low_water(&self) -> usize {
+        usize::try_from(self.config.connection_manager.low_water).unwrap_or(0)
+    }
+
+    /// Connects to known peers until there are `wanted` connections; those newly met count as members at once.
+    pub(super) async fn meet(&self, wanted: usize) {
+        match self.network.bootstrap(wanted).await {
+            Ok(met) => {
+                for peer in met {
+                    info!(target: "cluster", "reconnected to {peer}");
+                    self.monitor.assume_alive(peer, MET_PEER_LIFETIME);
+                }
+            }
+            Err(cause) => warn!(target: "cluster", "connecting to known peers: {cause}"),
+        }
+    }
+
+    /// Connects to members that a member knows. Two peers that joined by a third could not reach each other before they found
+    /// each other in the DHT; and a leader that takes this peer in has to reach it.
+    pub(super) async fn meet_members_of(&self, peer: PeerId) {
+        self.meet_by(peer, |_| true).await;
+    }
+
+    /// Connects to members whose addresses this peer does not know, by those that it is connected to: two that joined at the same
+    /// moment do not know of each other.
+    pub(super) async fn meet_missing(&self) {
+        let connected = self.network.connected_peers();
+        let members = self.consensus.peers().await.unwrap_or_default();
+        let (known, missing): (Vec<PeerId>, Vec<PeerId>) = members
+            .into_iter()
+            .filter(|member| *member != self.peer)
+            .partition(|member| connected.contains(member));
+        let is_unknown = |member: &PeerId| self.network.addrs_of(&[*member]).is_empty();
+        let missing: Vec<PeerId> = missing.into_iter().filter(is_unknown).collect();
+        if missing.is_empty() {
+            return;
+        }
+        for member in known.into_iter().filter(|member| self.consensus.is_trusted(member)).take(MAX_GUIDES) {
+            self.meet_by(member, |addr| multiaddr_peer(addr).is_some_and(|peer| missing.contains(&peer)))
+                .await;
+        }
+    }
+
+    /// Connects to peers whose addresses a member knows and that are `wanted`.
+    async fn meet_by(&self, peer: PeerId, wanted: impl Fn(&Multiaddr) -> bool) {
+        let met = async {
+            let members = self.seen_by(peer).await?;
+            let known = members.cluster_peers_addresses.unwrap_or_default();
+            let met = stream::iter(known.into_iter().filter(wanted)).take(MAX_MET).map(|addr| async move {
+                let member = self.network.import_addr(&addr).await.ok()?;
+                self.members.ask(member, Call::Id, NOTHING, Some(ANSWER_LIMIT)).await.ok()
+            });
+            Some(met.buffer_unordered(MAX_ASKED).count().await)
+        };
+        // who is not met now may find this peer by itself
+        let _ = tokio::time::timeout(MEET_LIMIT, met).await;
+    }
+
+    /// A peer's own description, with the members that it knows.
+    async fn seen_by(&self, peer: PeerId) -> Option<Id> {
+        let reply = self.members.ask(peer, Call::Id, NOTHING, Some(ANSWER_LIMIT)).await.ok()?;
+        wire::id::decode(&reply).ok()
+    }
+
+    /// Once, `connect_swarms_delay` after ready: asks the daemon to connect to the daemons of the members.
+    pub(super) fn spawn_connect_swarms(self: &Arc<Self>) {
+        let delay = self.connect_swarms_delay;
+        if !delay.is_zero() {
+            self.connect_swarms_after(delay);
+        }
+    }
+
+    pub(super) fn connect_swarms_after(self: &Arc<Self>, delay: Duration) {
+        let this = Arc::clone(self);
+        self.tasks.spawn_until_stopped("connect swarms", async move {
+            tokio::time::sleep(delay).await;
+            this.connect_swarms().await;
+        });
+    }
+
+    /// Connects to the daemons of trusted members first, because an untrusted one may name addresses that never respond.
+    async fn connect_swarms(&self) {
+        let connect = |addr: Multiaddr| async move {
+            if let Err(cause) = self.ipfs.swarm_connect(&addr).await {
+                debug!(target: "ipfshttp", "connecting the daemon to {addr}: {cause}");
+            }
+        };
+        let (mut members, mut untrusted) = (self.directory.peers(), Vec::new());
+        while let Some(member) = members.next().await {
+            let Some(member) = member.ok().filter(|id| id.error.is_empty()) else { continue };
+            let addresses = member.ipfs.addresses.unwrap_or_default();
+            if member.id.is_some_and(|peer| self.consensus.is_trusted(&peer)) {
+                for addr in addresses {
+                    connect(addr).await;
+                }
+            } else {
+                untrusted.extend(addresses.into_iter().take(MAX_UNTRUSTED_ADDRESSES));
+            }
+        }
+        for addr in untrusted {
+            connect(addr).await;
+        }
+    }
+}

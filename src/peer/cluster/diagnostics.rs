@@ -1,0 +1,221 @@
+//! Diagnostic reports: what the members know about one CID, what their IPFS daemons are working on, and a summary.
+
+use std::sync::Arc;
+
+use cluster_compat::api::{Items, Result};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{
+    Activity, Cid, Fetching, PeerId, Pin, PinType, Summary, TrackerStatus, Why, WhyPeer,
+};
+use futures::{StreamExt as _, stream};
+use net::monitor::Monitor;
+use net::rpc;
+use net::rpc::{Call, NOTHING};
+use state::consensus::Consensus;
+use tracker::Tracker;
+use wire::msgpack::Writer;
+use wire::why::Known;
+
+use super::allocate::{PING, PinAllocator};
+use super::failed;
+use super::members::{ANSWER_LIMIT, MAX_ASKED, MemberClient};
+use super::pinset_watch::PinsetWatch;
+use super::reader::PinReader;
+use super::wiring::Handles;
+use crate::placement::Placement;
+
+/// What is shown for original peers.
+pub(super) const ORIGINAL: &str = "it runs the original program, which does not tell";
+
+/// Answers the `why`, `fetching`, `summary` and `activity` requests.
+pub(super) struct Diagnostics {
+    peer: PeerId,
+    allocate_by: Vec<String>,
+    consensus: Arc<dyn Consensus>,
+    ipfs: kubo::Client,
+    tracker: Tracker,
+    monitor: Monitor,
+    placement: Placement,
+    members: Arc<MemberClient>,
+    reader: Arc<PinReader>,
+    allocator: Arc<PinAllocator>,
+    pinset_watch: Arc<PinsetWatch>,
+}
+
+impl Diagnostics {
+    pub(super) fn new(
+        handles: &Handles,
+        members: &Arc<MemberClient>,
+        reader: &Arc<PinReader>,
+        allocator: &Arc<PinAllocator>,
+        pinset_watch: &Arc<PinsetWatch>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            allocate_by: handles.allocate_by.clone(),
+            consensus: Arc::clone(&handles.consensus),
+            ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
+            monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
+            members: Arc::clone(members),
+            reader: Arc::clone(reader),
+            allocator: Arc::clone(allocator),
+            pinset_watch: Arc::clone(pinset_watch),
+        })
+    }
+
+    /// What this peer alone knows of a CID.
+    pub(super) async fn known_here(&self, cid: &Cid) -> Known {
+        let row = self.tracker.status(cid).await;
+        let status = row.short.status;
+        let held = match status {
+            TrackerStatus::PINNED => Some(true),
+            TrackerStatus::UNEXPECTEDLY_UNPINNED => Some(false),
+            // a copy beyond the allocations is worth showing
+            TrackerStatus::REMOTE | TrackerStatus::UNPINNED => {
+                let held = self.ipfs.pin_ls_cid(cid, -1).await;
+                held.ok().map(|held| held.to_tracker_status() == TrackerStatus::PINNED)
+            }
+            _ => None,
+        };
+        let next_try = match status {
+            TrackerStatus::UNEXPECTEDLY_UNPINNED => self.pinset_watch.next_recover_at(),
+            TrackerStatus::PIN_ERROR | TrackerStatus::UNPIN_ERROR => {
+                self.tracker.failure_of(cid).and_then(|failure| failure.next_at)
+            }
+            _ => None,
+        };
+        let blocks = self.tracker.n_blocks(cid);
+        Known { row, next_try, held, blocks, choice: self.allocator.last_choice(cid) }
+    }
+
+    /// What a member knows; of original peers the status alone.
+    async fn known_there(&self, peer: PeerId, cid: &Cid) -> Result<Known, String> {
+        let argument = Writer::one(|out| out.cid(cid));
+        match self.members.ask(peer, Call::Why, &argument, Some(ANSWER_LIMIT)).await {
+            Ok(reply) => wire::why::decode(&reply, peer).map_err(|cause| cause.to_string()),
+            Err(rpc::Error::Server(_)) => {
+                let reply = self.members.ask(peer, Call::Status, &argument, Some(ANSWER_LIMIT)).await;
+                let row = wire::status::decode(&reply.map_err(|cause| cause.to_string())?, peer);
+                let row = row.map_err(|cause| cause.to_string())?;
+                let held = (row.short.status == TrackerStatus::PINNED).then_some(true);
+                Ok(Known { row, next_try: None, held, blocks: None, choice: None })
+            }
+            Err(cause) => Err(cause.to_string()),
+        }
+    }
+
+    /// What each of the peers knows.
+    async fn known_by(&self, peers: Vec<PeerId>, cid: &Cid) -> Vec<(PeerId, Result<Known, String>)> {
+        let answers = stream::iter(peers).map(|peer| async move {
+            let known = match peer == self.peer {
+                true => Ok(self.known_here(cid).await),
+                false => self.known_there(peer, cid).await,
+            };
+            (peer, known)
+        });
+        answers.buffered(MAX_ASKED).collect().await
+    }
+
+    /// How far the members are that fetch a CID; one that cannot be queried is left out.
+    pub(super) async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
+        let answers = self.known_by(self.members.shown_members().await?, &cid).await;
+        let fetching = |(peer, known): (PeerId, Result<Known, String>)| {
+            Some(Fetching { peer, blocks: known.ok()?.blocks? })
+        };
+        Ok(answers.into_iter().filter_map(fetching).collect())
+    }
+
+    /// Asks every member, and every other peer the pin is for.
+    pub(super) async fn why(&self, cid: Cid) -> Result<Why> {
+        let pin = self.reader.stored(&cid)?;
+        let members = self.members.shown_members().await?;
+        let mut queried = members.clone();
+        let allocated = pin.iter().filter_map(|pin| pin.allocations.as_ref()).flatten();
+        queried.extend(allocated.copied().filter(|peer| !members.contains(peer)));
+        let mut answers = self.known_by(queried, &cid).await;
+        let choices = answers.iter_mut().filter_map(|(_, known)| known.as_mut().ok()?.choice.take());
+        let choice = choices.max_by_key(|choice| choice.at.unix_nanos());
+        let peers = answers
+            .into_iter()
+            .map(|(peer, known)| self.line(peer, known, pin.as_ref(), members.contains(&peer)));
+        let peers = peers.collect();
+        let metrics = self.allocate_by.iter().flat_map(|name| self.monitor.latest_valid(name));
+        Ok(Why { cid, pin, peers, choice, metrics: metrics.collect() })
+    }
+
+    fn line(&self, peer: PeerId, known: Result<Known, String>, pin: Option<&Pin>, member: bool) -> WhyPeer {
+        let (short, held, next_try) = match known {
+            Ok(known) => (known.row.short, known.held, known.next_try),
+            Err(cause) => (self.members.last_known(&peer, TrackerStatus::CLUSTER_ERROR, cause), None, None),
+        };
+        let last_seen = self.monitor.latest_of(PING, &peer).map(|ping| ping.received_at);
+        WhyPeer {
+            peer,
+            peername: short.peername,
+            allocated: pin.is_some_and(|pin| pin.pin_type != PinType::Meta && !pin.is_remote(&peer)),
+            member,
+            status: short.status,
+            timestamp: short.timestamp,
+            error: short.error,
+            attempt_count: short.attempt_count,
+            held,
+            next_try,
+            retained: short.retained,
+            last_seen: last_seen.filter(|at| *at > 0).map(Time::from_unix_nanos),
+        }
+    }
+
+    /// This peer and its cluster in a few figures.
+    pub(super) async fn summary(&self) -> Result<Summary> {
+        let counts = self.tracker.counts();
+        Ok(Summary {
+            consensus: self.consensus.kind().to_owned(),
+            members: self.members.shown_members().await?.len() as u64,
+            pins: self.consensus.pinset().len().map_err(failed)?,
+            queued: counts.queued,
+            pinning: counts.pinning,
+            errors: counts.errors,
+            next_recover: self.pinset_watch.next_recover_at(),
+        })
+    }
+
+    /// One answer for each member, or for the one that `of` names, by name or id.
+    pub(super) fn activity(self: &Arc<Self>, of: String) -> Items<Activity> {
+        let this = Arc::clone(self);
+        let answers = async move {
+            let members = match this.asked_for(&of).await {
+                Ok(members) => members,
+                Err(cause) => return stream::iter([Err(cause)]).boxed(),
+            };
+            let request = move |peer| {
+                let this = Arc::clone(&this);
+                async move { Ok(this.activity_of(peer).await) }
+            };
+            stream::iter(members).map(request).buffered(MAX_ASKED).boxed()
+        };
+        stream::once(answers).flatten().boxed()
+    }
+
+    async fn asked_for(&self, name: &str) -> Result<Vec<PeerId>> {
+        if name.is_empty() {
+            self.members.shown_members().await
+        } else {
+            Ok(vec![self.placement.membership().member_named(name).await?])
+        }
+    }
+
+    async fn activity_of(&self, peer: PeerId) -> Activity {
+        if peer == self.peer {
+            return self.tracker.activity().await;
+        }
+        let name = self.placement.membership().name_of(&peer);
+        let read = |reply: bytes::Bytes| wire::activity::decode(&reply, peer, name.clone());
+        match self.members.ask(peer, Call::Activity, NOTHING, Some(ANSWER_LIMIT)).await {
+            Ok(reply) => read(reply).unwrap_or_else(|cause| Activity::silent(peer, name, cause.to_string())),
+            Err(rpc::Error::Server(_)) => Activity::silent(peer, name, ORIGINAL.into()),
+            Err(cause) => Activity::silent(peer, name, cause.to_string()),
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Startup and self-initiated shutdown of a peer.
+//!
+//! The peer waits for its consensus and its IPFS daemon, and then starts the periodic jobs. Each job is a named task.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::config;
+use cluster_compat::types::PeerId;
+use state::consensus::Consensus;
+use tokio::sync::watch;
+use tracing::{error, info};
+
+use super::connector::Connector;
+use super::peers::PeerDirectory;
+use super::pinset_watch::PinsetWatch;
+use super::publisher::MetricPublisher;
+use super::temp_pins::TempPinReleaser;
+use super::wiring::Handles;
+use super::{End, Stage, VERSION};
+use crate::placement::Placement;
+
+/// Connections wanted at the start. (Go: `cluster.go`, `bootstrapCount`)
+const FIRST_PEERS: usize = 3;
+
+/// Pause between looks at the number of connections. (Go: `cluster.go`, `reBootstrapInterval`)
+const RECONNECT_EVERY: Duration = Duration::from_secs(30);
+
+/// What may keep a peer from its cluster. (Go: `cluster.go`)
+const TIPS: &str = "
+**************************************************
+This peer was not able to become part of the cluster.
+This might be due to one or several causes:
+  - Check the logs above this message for errors
+  - Check that there is connectivity to the \"peers\" multiaddresses
+  - Check that all cluster peers are using the same \"secret\"
+  - Check that this peer is reachable on its \"listen_multiaddress\" by all peers
+  - Check that the current cluster is healthy (has a leader). Otherwise make
+    sure to start enough peers so that a leader election can happen.
+  - Check that the peer(s) you are trying to connect to is running the
+    same version of IPFS-cluster.
+**************************************************
+";
+
+/// Tracks the startup stage of the peer and the reason for which it must stop.
+pub(super) struct Lifecycle {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    consensus: Arc<dyn Consensus>,
+    ipfs: kubo::Client,
+    placement: Placement,
+    tasks: Tasks,
+    publisher: Arc<MetricPublisher>,
+    directory: Arc<PeerDirectory>,
+    pinset_watch: Arc<PinsetWatch>,
+    connector: Arc<Connector>,
+    temp_pins: Arc<TempPinReleaser>,
+    stage: watch::Sender<Stage>,
+    end: watch::Sender<Option<End>>,
+}
+
+impl Lifecycle {
+    pub(super) fn new(
+        handles: &Handles,
+        publisher: &Arc<MetricPublisher>,
+        directory: &Arc<PeerDirectory>,
+        pinset_watch: &Arc<PinsetWatch>,
+        connector: &Arc<Connector>,
+        temp_pins: &Arc<TempPinReleaser>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            ipfs: handles.ipfs.clone(),
+            placement: handles.placement.clone(),
+            tasks: handles.tasks.clone(),
+            publisher: Arc::clone(publisher),
+            directory: Arc::clone(directory),
+            pinset_watch: Arc::clone(pinset_watch),
+            connector: Arc::clone(connector),
+            temp_pins: Arc::clone(temp_pins),
+            stage: watch::Sender::new(Stage::Joining),
+            end: watch::Sender::new(None),
+        })
+    }
+
+    /// Returns a receiver of the startup stage.
+    pub(super) fn stage(&self) -> watch::Receiver<Stage> {
+        self.stage.subscribe()
+    }
+
+    /// Returns a receiver of the reason for which the peer must stop.
+    pub(super) fn end(&self) -> watch::Receiver<Option<End>> {
+        self.end.subscribe()
+    }
+
+    /// Logs what the peer is, waits for the daemon, then starts the loops.
+    pub(super) fn spawn_ready(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        self.tasks.spawn_until_stopped("ready", async move { this.become_ready().await });
+    }
+
+    async fn become_ready(self: &Arc<Self>) {
+        self.connector.meet(FIRST_PEERS).await;
+        let mut listening = format!("IPFS Cluster v{VERSION} listening on:\n");
+        for addr in self.directory.own_addrs() {
+            listening.push_str(&format!("        {addr}\n"));
+        }
+        info!(target: "cluster", multiline = true, "{listening}\n");
+        if !self.wait_for_consensus().await {
+            return;
+        }
+        let members = self.consensus.peers().await.unwrap_or_default();
+        info!(target: "cluster", "Cluster Peers (without including ourselves):");
+        let others: Vec<&PeerId> = members.iter().filter(|peer| **peer != self.peer).collect();
+        if others.is_empty() {
+            info!(target: "cluster", "    - No other peers");
+        }
+        for peer in others {
+            info!(target: "cluster", "    - {peer}");
+        }
+        self.stage.send_replace(Stage::Daemon);
+        info!(target: "cluster", "Waiting for IPFS to be ready...");
+        self.ipfs.wait_ready(&self.tasks.token()).await;
+        if let Ok(daemon) = self.ipfs.id().await
+            && let Some(id) = daemon.id
+        {
+            info!(target: "cluster", "IPFS is ready. Peer ID: {id}");
+        }
+        info!(target: "cluster", "** IPFS Cluster is READY **");
+        self.stage.send_replace(Stage::Ready);
+        self.spawn_loops();
+    }
+
+    /// Waits for the consensus; a peer that does not become part of its cluster stops.
+    async fn wait_for_consensus(&self) -> bool {
+        if self.consensus.ready().await {
+            return true;
+        }
+        if let Some(reason) = self.consensus.why_not_ready().await {
+            error!(target: "cluster", "{reason}");
+        } else {
+            error!(target: "cluster", "***** ipfs-cluster consensus start timed out (tips below) *****");
+            error!(target: "cluster", multiline = true, "{TIPS}");
+        }
+        self.end.send_replace(Some(End::NotReady));
+        false
+    }
+
+    /// A peer that was taken out of its cluster stops.
+    fn spawn_peer_watch(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        let every = self.config.peer_watch_interval.to_std();
+        self.tasks.every("peer watch", every, false, move || {
+            let this = Arc::clone(&this);
+            async move {
+                match this.consensus.peers().await {
+                    Ok(peers) if !peers.contains(&this.peer) => {
+                        if this.end.borrow().is_none() {
+                            info!(target: "cluster", "peer no longer in peerset. Initiating shutdown");
+                            this.end.send_replace(Some(End::Removed));
+                        }
+                    }
+                    Ok(_) => {}
+                    Err(cause) => error!(target: "cluster", "{cause}"),
+                }
+            }
+        });
+    }
+
+    fn spawn_loops(self: &Arc<Self>) {
+        self.spawn_peer_watch();
+        let ping_every = self.config.monitor_ping_interval.to_std();
+        let this = Arc::clone(self);
+        self.tasks.every("pings", ping_every, true, move || {
+            let this = Arc::clone(&this);
+            async move { this.publisher.ping().await }
+        });
+        self.publisher.spawn_informers();
+        self.pinset_watch.spawn_pinset_watch();
+        self.placement.start();
+        self.temp_pins.spawn_keepers();
+        self.connector.spawn_connect_swarms();
+        let this = Arc::clone(self);
+        self.tasks.every("missing members", ping_every, false, move || {
+            let this = Arc::clone(&this);
+            async move { this.connector.meet_missing().await }
+        });
+        let this = Arc::clone(self);
+        self.tasks.every("reconnects", RECONNECT_EVERY, false, move || {
+            let this = Arc::clone(&this);
+            async move { this.connector.meet(this.connector.low_water()).await }
+        });
+    }
+}

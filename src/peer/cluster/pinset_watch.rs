@@ -1,0 +1,102 @@
+//! Periodic maintenance of the pinset: recovering lost pins and unpinning expired ones.
+//!
+//! Both jobs run in one loop, so they never overlap.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use base::task::Tasks;
+use cluster_compat::config;
+use cluster_compat::go::time::Time;
+use futures::StreamExt as _;
+use tokio::time::Instant;
+use tracing::error;
+use tracker::Tracker;
+
+use super::expiry::Expiry;
+use super::wiring::Handles;
+
+/// When something is due: Unix nanoseconds, 0 is not known.
+#[derive(Default)]
+struct Due(AtomicI64);
+
+impl Due {
+    fn set(&self, at: Time) {
+        self.0.store(at.unix_nanos(), Ordering::Relaxed);
+    }
+
+    fn get(&self) -> Option<Time> {
+        Some(self.0.load(Ordering::Relaxed)).filter(|at| *at != 0).map(Time::from_unix_nanos)
+    }
+}
+
+/// Schedules the periodic recover and expiry runs.
+pub(super) struct PinsetWatch {
+    config: Arc<config::Cluster>,
+    tracker: Tracker,
+    tasks: Tasks,
+    expiry: Arc<Expiry>,
+    recover_at: Due,
+}
+
+impl PinsetWatch {
+    pub(super) fn new(handles: &Handles, expiry: &Arc<Expiry>) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&handles.config),
+            tracker: handles.tracker.clone(),
+            tasks: handles.tasks.clone(),
+            expiry: Arc::clone(expiry),
+            recover_at: Due::default(),
+        })
+    }
+
+    /// Returns when lost pins are recovered next, or `None` before the first run has finished.
+    pub(super) fn next_recover_at(&self) -> Option<Time> {
+        self.recover_at.get()
+    }
+
+    /// Recovers at once and every `pin_recover_interval`, looks for expired pins every `state_sync_interval`;
+    /// both count from the end of the last run.
+    pub(super) fn spawn_pinset_watch(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        let stop = self.tasks.token();
+        let recover_every = self.config.pin_recover_interval.to_std();
+        let sync_every = self.config.state_sync_interval.to_std();
+        self.tasks.spawn("pinset watch", async move {
+            let mut recover_at = Instant::now();
+            let mut sync_at = Instant::now() + sync_every;
+            loop {
+                tokio::select! {
+                    biased;
+                    () = stop.cancelled() => return,
+                    () = tokio::time::sleep_until(recover_at) => {
+                        tokio::select! {
+                            () = stop.cancelled() => return,
+                            () = this.recover_lost_now() => {}
+                        }
+                        recover_at = Instant::now() + recover_every;
+                        let nanos = i64::try_from(recover_every.as_nanos()).unwrap_or(i64::MAX);
+                        this.recover_at.set(Time::now().add(cluster_compat::go::time::Duration(nanos)));
+                    }
+                    () = tokio::time::sleep_until(sync_at) => {
+                        tokio::select! {
+                            () = stop.cancelled() => return,
+                            () = this.expiry.unpin_expired() => {}
+                        }
+                        sync_at = Instant::now() + sync_every;
+                    }
+                }
+            }
+        });
+    }
+
+    /// Pins again what the daemon lost. What failed the tracker tries again by itself.
+    pub(super) async fn recover_lost_now(&self) {
+        let mut items = self.tracker.recover_lost();
+        while let Some(item) = items.next().await {
+            if let Err(cause) = item {
+                error!(target: "cluster", "recovering pins: {cause}");
+            }
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Publishes this peer's pings and the metrics of its informers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::task::Tasks;
+use cluster_compat::config;
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Metric, Multiaddr, PeerId};
+use libp2p::multiaddr::Protocol;
+use net::monitor::Monitor;
+use serde::Serialize;
+use tokio::sync::watch;
+
+use super::DaemonSeen;
+use super::allocate::PING;
+use super::wiring::Handles;
+use crate::informer::Informer;
+use crate::placement::Placement;
+
+/// A ping counts for this many of its intervals. (Go: `cluster.go`, `pingMetricTTL`)
+const PINGS_PER_TTL: i32 = 2;
+
+/// Pause of an informer that has no valid metric to go by: half of the 30 s that metrics live by default.
+const INFORMER_PAUSE: Duration = Duration::from_secs(15);
+
+/// Shortest pause of an informer: a TTL of nothing must not spin.
+const MIN_INFORMER_PAUSE: Duration = Duration::from_millis(50);
+
+/// Publishes the metrics of this peer.
+pub(super) struct MetricPublisher {
+    peer: PeerId,
+    config: Arc<config::Cluster>,
+    ipfs: kubo::Client,
+    monitor: Monitor,
+    placement: Placement,
+    daemon_seen: DaemonSeen,
+    tasks: Tasks,
+    informers: Vec<Arc<Informer>>,
+    /// Number of publications so far. An upload waits until this peer's first metrics are published.
+    first_metrics: watch::Sender<u64>,
+}
+
+impl MetricPublisher {
+    pub(super) fn new(handles: &Handles, informers: Vec<Informer>) -> Arc<Self> {
+        Arc::new(Self {
+            peer: handles.peer,
+            config: Arc::clone(&handles.config),
+            ipfs: handles.ipfs.clone(),
+            monitor: handles.monitor.clone(),
+            placement: handles.placement.clone(),
+            daemon_seen: handles.daemon_seen.clone(),
+            tasks: handles.tasks.clone(),
+            informers: informers.into_iter().map(Arc::new).collect(),
+            first_metrics: watch::channel(0).0,
+        })
+    }
+
+    /// Returns a receiver that is notified whenever this peer has published metrics.
+    pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
+        self.first_metrics.subscribe()
+    }
+
+    /// Publishes that this peer lives, and what its daemon is. The last good description is repeated while the
+    /// daemon does not answer.
+    pub(super) async fn ping(&self) {
+        if let Ok(daemon) = self.ipfs.id().await
+            && let Some(id) = daemon.id
+        {
+            let shown = daemon.addresses.unwrap_or_default().into_iter().filter(may_be_announced).collect();
+            self.daemon_seen.set(id, shown);
+        }
+        let (ipfs_id, ipfs_addresses) = self.daemon_seen.get();
+        let value = PingValue {
+            peer_name: &self.config.peername,
+            ipfs_id: ipfs_id.map(|id| id.to_string()).unwrap_or_default(),
+            ipfs_addresses: ipfs_addresses.iter().map(Multiaddr::to_string).collect(),
+        };
+        let value = String::from_utf8(cluster_compat::go::json::to_vec(&value)).unwrap_or_default();
+        let ttl = self.config.monitor_ping_interval.0.saturating_mul(i64::from(PINGS_PER_TTL));
+        self.monitor.publish(Metric {
+            name: PING.into(),
+            peer: Some(self.peer),
+            value,
+            expire: Time::now().unix_nanos().saturating_add(ttl),
+            valid: true,
+            weight: 0,
+            partitionable: false,
+            received_at: 0,
+        });
+        self.first_metrics.send_modify(|n| *n += 1);
+    }
+
+    /// Starts one task for each informer, and the task that makes all informers publish early.
+    pub(super) fn spawn_informers(self: &Arc<Self>) {
+        for informer in &self.informers {
+            self.spawn_informer(Arc::clone(informer));
+        }
+        self.spawn_informer_trigger();
+    }
+
+    fn spawn_informer(self: &Arc<Self>, informer: Arc<Informer>) {
+        let this = Arc::clone(self);
+        let stop = self.tasks.token();
+        let name = match informer.as_ref() {
+            Informer::Disk(_) => "informer disk",
+            Informer::Tags(_) => "informer tags",
+            Informer::PinQueue(_) => "informer pinqueue",
+        };
+        self.tasks.spawn(name, async move {
+            loop {
+                let pause = this.inform(&informer).await;
+                tokio::select! {
+                    biased;
+                    () = stop.cancelled() => return,
+                    () = tokio::time::sleep(pause) => {}
+                }
+            }
+        });
+    }
+
+    /// Publishes an informer's metrics; returns the pause until they are due again: half of what the first of
+    /// them to expire has left.
+    async fn inform(&self, informer: &Informer) -> Duration {
+        let metrics = informer.metrics().await;
+        let now = Time::now().unix_nanos();
+        let left = metrics.iter().filter(|metric| metric.valid).map(|metric| metric.expire - now).min();
+        let is_drained = self.placement.peers().is_drained(&self.peer);
+        for metric in metrics {
+            match is_drained {
+                // who goes by it, originals included, gives this peer no pins
+                true => self.monitor.withdraw(&metric.name, self.peer),
+                false => self.monitor.publish(Metric { peer: Some(self.peer), ..metric }),
+            }
+        }
+        self.first_metrics.send_modify(|n| *n += 1);
+        match left {
+            Some(left) => Duration::from_nanos(u64::try_from(left / 2).unwrap_or(0)).max(MIN_INFORMER_PAUSE),
+            None => INFORMER_PAUSE,
+        }
+    }
+
+    /// All informers publish at once when the daemon client has counted
+    /// `informer_trigger_interval` pins and blocks, and when this peer may have been drained or undrained.
+    fn spawn_informer_trigger(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        let trigger = self.ipfs.informer_trigger();
+        let mut directives = self.placement.directive_changes();
+        let stop = self.tasks.token();
+        self.tasks.spawn("informer trigger", async move {
+            loop {
+                tokio::select! {
+                    biased;
+                    () = stop.cancelled() => return,
+                    () = trigger.notified() => {}
+                    Ok(()) = directives.changed() => {}
+                }
+                this.inform_all().await;
+            }
+        });
+    }
+
+    /// All informers publish at once.
+    pub(super) async fn inform_all(&self) {
+        for informer in &self.informers {
+            self.inform(informer).await;
+        }
+    }
+}
+
+/// The value of a `ping` metric. (Go: `api/types.go`, `PingValue`)
+#[derive(Serialize)]
+struct PingValue<'a> {
+    #[serde(skip_serializing_if = "str::is_empty")]
+    peer_name: &'a str,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    ipfs_id: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ipfs_addresses: Vec<String>,
+}
+
+/// Whether an address of the daemon is sent to other peers: DNS names and global unicast in Go's sense (private
+/// ranges included; loopback, link-local, multicast, unspecified and broadcast not).
+fn may_be_announced(addr: &Multiaddr) -> bool {
+    match addr.iter().next() {
+        Some(Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_)) => true,
+        Some(Protocol::Ip4(ip)) => {
+            !(ip.is_unspecified()
+                || ip.is_loopback()
+                || ip.is_link_local()
+                || ip.is_multicast()
+                || ip.is_broadcast())
+        }
+        Some(Protocol::Ip6(ip)) => {
+            !(ip.is_unspecified() || ip.is_loopback() || ip.is_unicast_link_local() || ip.is_multicast())
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn others_are_sent_dns_names_and_global_unicast_addresses_only() {
+        let examples = [
+            ("/ip4/10.1.2.3/tcp/4001", true),
+            ("/ip4/192.168.0.1/tcp/4001", true),
+            ("/ip4/8.8.8.8/udp/4001/quic-v1", true),
+            ("/dns4/example.org/tcp/4001", true),
+            ("/dnsaddr/example.org", true),
+            ("/ip6/2001:db8::1/tcp/4001", true),
+            ("/ip6/fd00::1/tcp/4001", true),
+            ("/ip4/127.0.0.1/tcp/4001", false),
+            ("/ip4/0.0.0.0/tcp/4001", false),
+            ("/ip4/169.254.1.1/tcp/4001", false),
+            ("/ip4/224.0.0.1/tcp/4001", false),
+            ("/ip4/255.255.255.255/tcp/4001", false),
+            ("/ip6/::1/tcp/4001", false),
+            ("/ip6/fe80::1/tcp/4001", false),
+            ("/ip6/ff02::1/tcp/4001", false),
+            ("/unix/api", false),
+        ];
+        for (addr, expected) in examples {
+            assert_eq!(may_be_announced(&addr.parse().unwrap()), expected, "{addr}");
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Reads the pinset: single pins with or without a read barrier, lists, queries and expired pins.
+
+use std::sync::Arc;
+
+use base::memory::Memory;
+use cluster_compat::api::{Error, Items, Result, page_among};
+use cluster_compat::go::time::Time;
+use cluster_compat::types::{Cid, Page, Pin, PinQuery, PinSort, PinTypes};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use state::Stored;
+use state::consensus::Consensus;
+
+use super::wiring::Handles;
+use super::{LIST_BYTES, failed, within};
+
+/// Pins read at a time while expired ones are looked for.
+const PAGE_PINS: usize = 100;
+
+/// Read access to the pinset.
+pub(super) struct PinReader {
+    consensus: Arc<dyn Consensus>,
+    list_memory: Memory,
+}
+
+impl PinReader {
+    pub(super) fn new(handles: &Handles) -> Arc<Self> {
+        Arc::new(Self { consensus: Arc::clone(&handles.consensus), list_memory: handles.list_memory.clone() })
+    }
+
+    /// Waits until this peer's pinset has every acknowledged write. Under Raft it fails without a quorum.
+    pub(super) async fn read_barrier(&self) -> Result<()> {
+        self.consensus.read_barrier().await.map_err(failed)
+    }
+
+    /// The pin as the cluster has it. A write must read this, or it could be answered from an outdated pinset.
+    pub(super) async fn current(&self, cid: &Cid) -> Result<Option<Stored>> {
+        self.read_barrier().await?;
+        self.consensus.pinset().stored(cid).map_err(failed)
+    }
+
+    /// As [`Self::current`], for a pin that must exist.
+    pub(super) async fn found(&self, cid: &Cid) -> Result<Pin> {
+        Ok(self.current(cid).await?.ok_or_else(Error::not_found)?.pin)
+    }
+
+    /// The pin in this peer's pinset, which may be outdated.
+    pub(super) fn stored(&self, cid: &Cid) -> Result<Option<Pin>> {
+        self.consensus.pinset().get(cid).map_err(failed)
+    }
+
+    /// Lists the pins of these types once there is memory for another list.
+    pub(super) fn allocations(&self, types: PinTypes) -> Items<Pin> {
+        let pinset = self.consensus.pinset();
+        within(&self.list_memory, LIST_BYTES, move || {
+            pinset.of_types(types).map(|item| item.map_err(failed)).boxed()
+        })
+    }
+
+    /// A page of a query: of the index, or while that is built of the whole pinset.
+    pub(super) async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
+        match self.indexed(&query).await? {
+            Some(page) => Ok(page),
+            None => page_among(self.allocations(query.types), &query).await,
+        }
+    }
+
+    /// The same; `None` while there is no index.
+    async fn indexed(&self, query: &PinQuery) -> Result<Option<Page<Pin>>> {
+        let (pinset, query) = (self.consensus.pinset(), query.clone());
+        let found = tokio::task::spawn_blocking(move || pinset.find(&query)).await;
+        found.map_err(|cause| Error::internal(cause.to_string()))?.map_err(|cause| match cause {
+            state::Error::Query(cause) => Error::bad_request(cause),
+            cause => failed(cause),
+        })
+    }
+
+    /// The pins that expired before a time, the earliest first; while there is no index in the order of the pinset.
+    pub(super) fn expired(self: &Arc<Self>, now: Time) -> Items<Pin> {
+        let this = Arc::clone(self);
+        let first = PinQuery { sort: Some(PinSort::Expires), limit: Some(PAGE_PINS), ..PinQuery::default() };
+        let pages = stream::try_unfold(Some(first), move |query| {
+            let this = Arc::clone(&this);
+            async move {
+                let Some(query) = query else { return Ok(None) };
+                let Some(page) = this.indexed(&query).await? else {
+                    return Ok(Some((this.allocations(PinTypes::ALL), None)));
+                };
+                let is_over = page.items.last().is_some_and(|pin| !pin.is_expired_at(now));
+                let next = page.next.filter(|_| !is_over).map(|cursor| PinQuery { cursor, ..query });
+                let pins: Items<Pin> = stream::iter(page.items.into_iter().map(Ok)).boxed();
+                Ok::<_, Error>(Some((pins, next)))
+            }
+        });
+        pages.try_flatten().try_filter(move |pin| future::ready(pin.is_expired_at(now))).boxed()
+    }
+}

@@ -1,0 +1,224 @@
+//! Builds the components of a peer in dependency order and starts their tasks.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use base::memory::Memory;
+use base::task::Tasks;
+use cluster_compat::config;
+use cluster_compat::types::{Multiaddr, PeerId};
+use net::monitor::Monitor;
+use net::{Network, rpc};
+use state::consensus::Consensus;
+use tracker::Tracker;
+
+use super::add::Uploads;
+use super::alerts::Alerts;
+use super::allocate::PinAllocator;
+use super::audit::Auditor;
+use super::backup::Backups;
+use super::blocks::BlockSender;
+use super::callers::Authors;
+use super::conflicts::Conflicts;
+use super::connector::Connector;
+use super::diagnostics::Diagnostics;
+use super::edit::PinEditor;
+use super::events::EventDispatcher;
+use super::expiry::Expiry;
+use super::feed::Feed;
+use super::join::Joiner;
+use super::lifecycle::Lifecycle;
+use super::members::MemberClient;
+use super::orphans::Orphans;
+use super::peers::PeerDirectory;
+use super::pinset_watch::PinsetWatch;
+use super::publisher::MetricPublisher;
+use super::reader::PinReader;
+use super::removal::PeerRemoval;
+use super::repos::Repos;
+use super::rpc_handler::RpcHandler;
+use super::sharded::ShardedPins;
+use super::status::StatusQueries;
+use super::temp_pins::TempPinReleaser;
+use super::writer::PinWriter;
+use super::{ClusterArgs, DaemonSeen, LIST_BYTES, MAX_LISTS};
+use crate::placement::{Placement, PlacementArgs};
+use crate::tokens::Tokens;
+
+/// Settings and shared handles from which each component's constructor clones what it needs.
+pub(super) struct Handles {
+    pub(super) peer: PeerId,
+    pub(super) config: Arc<config::Cluster>,
+    pub(super) allocate_by: Vec<String>,
+    pub(super) connect_swarms_delay: Duration,
+    pub(super) consensus: Arc<dyn Consensus>,
+    pub(super) network: Network,
+    pub(super) rpc: rpc::Client,
+    pub(super) ipfs: kubo::Client,
+    pub(super) tracker: Tracker,
+    pub(super) monitor: Monitor,
+    pub(super) placement: Placement,
+    pub(super) feed: Feed,
+    pub(super) authors: Arc<Authors>,
+    pub(super) daemon_seen: DaemonSeen,
+    pub(super) memory: Memory,
+    /// The memory budget for lists: `memory` if that is limited, and otherwise a limit of its own.
+    pub(super) list_memory: Memory,
+    pub(super) tasks: Tasks,
+}
+
+/// The components and handles that [`Cluster`](super::Cluster) delegates to.
+pub(super) struct Components {
+    pub(super) peer: PeerId,
+    pub(super) config: Arc<config::Cluster>,
+    pub(super) consensus: Arc<dyn Consensus>,
+    pub(super) network: Network,
+    pub(super) monitor: Monitor,
+    pub(super) placement: Placement,
+    pub(super) feed: Feed,
+    pub(super) list_memory: Memory,
+    pub(super) members: Arc<MemberClient>,
+    pub(super) reader: Arc<PinReader>,
+    pub(super) writer: Arc<PinWriter>,
+    pub(super) editor: Arc<PinEditor>,
+    pub(super) uploads: Arc<Uploads>,
+    pub(super) statuses: Arc<StatusQueries>,
+    pub(super) orphans: Arc<Orphans>,
+    pub(super) auditor: Arc<Auditor>,
+    pub(super) repos: Arc<Repos>,
+    pub(super) directory: Arc<PeerDirectory>,
+    pub(super) removal: Arc<PeerRemoval>,
+    pub(super) diagnostics: Arc<Diagnostics>,
+    pub(super) joiner: Arc<Joiner>,
+    pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) alerts: Arc<Alerts>,
+    pub(super) backups: Arc<Backups>,
+    /// The gateway addresses of the embedded IPFS node. Set once during startup.
+    pub(super) gateways: OnceLock<Vec<Multiaddr>>,
+    /// The scoped API tokens. Set once during startup.
+    pub(super) tokens: OnceLock<Tokens>,
+}
+
+impl Components {
+    pub(super) fn start(args: ClusterArgs) -> Self {
+        let peer = args.network.local_peer();
+        let feed = Feed::start(Arc::new(args.db.clone()), &args.tasks);
+        let (rpc, events) = (rpc::Client::new(args.network.clone()), feed.clone());
+        let scratch = args.db.folder().to_owned();
+        let placement = Placement::new(PlacementArgs {
+            config: args.config.clone(),
+            allocate_by: args.allocate_by.clone(),
+            peer,
+            db: args.db,
+            consensus: Arc::clone(&args.consensus),
+            monitor: args.monitor.clone(),
+            rpc: rpc.clone(),
+            ipfs: args.ipfs.clone(),
+            tracker: args.tracker.clone(),
+            events: Arc::new(move |event| events.record(event)),
+            tasks: args.tasks.clone(),
+        });
+        let conflicts = Conflicts::new(peer, Arc::clone(&args.consensus), placement.clone());
+        let handles = Handles {
+            peer,
+            config: Arc::new(args.config),
+            allocate_by: args.allocate_by,
+            connect_swarms_delay: args.connect_swarms_delay,
+            consensus: args.consensus,
+            network: args.network,
+            rpc,
+            ipfs: args.ipfs,
+            tracker: args.tracker,
+            monitor: args.monitor,
+            placement,
+            feed,
+            authors: Arc::default(),
+            daemon_seen: args.daemon_seen,
+            list_memory: args.memory.or_limit(MAX_LISTS * LIST_BYTES),
+            memory: args.memory,
+            tasks: args.tasks,
+        };
+
+        let members = MemberClient::new(&handles);
+        let reader = PinReader::new(&handles);
+        let publisher = MetricPublisher::new(&handles, args.informers);
+        let allocator = PinAllocator::new(&handles, &publisher);
+        let shards = ShardedPins::new(&handles, &reader);
+        let writer = PinWriter::new(&handles, &reader, &allocator, &shards);
+        let editor = PinEditor::new(&handles, &members, &reader, &allocator, &shards);
+        let block_sender = BlockSender::new(&handles, &members);
+        let uploads = Uploads::new(&handles, &reader, &allocator, &shards, &writer, &block_sender);
+        let statuses = StatusQueries::new(&handles, &members, &reader, &shards);
+        let orphans = Orphans::new(&handles, &members, &reader);
+        let auditor = Auditor::new(&handles, &members, &reader, &shards, &statuses, &orphans);
+        let repos = Repos::new(&handles, &members);
+        let directory = PeerDirectory::new(&handles, &members);
+        let removal = PeerRemoval::new(&handles, &members, &auditor);
+        let expiry = Expiry::new(&handles, &reader, &writer);
+        let pinset_watch = PinsetWatch::new(&handles, &expiry);
+        let diagnostics = Diagnostics::new(&handles, &members, &reader, &allocator, &pinset_watch);
+        let connector = Connector::new(&handles, &members, &directory);
+        let joiner = Joiner::new(&handles, &members, &publisher, &pinset_watch, &connector);
+        let temp_pins = TempPinReleaser::new(&handles, &reader);
+        let lifecycle =
+            Lifecycle::new(&handles, &publisher, &directory, &pinset_watch, &connector, &temp_pins);
+        let alerts = Alerts::new(&handles, &members);
+        let dispatcher = EventDispatcher::new(&handles, conflicts.clone());
+        let backups = Backups::new(&handles, scratch);
+        let rpc_handler = RpcHandler {
+            closed: args.closed,
+            config: Arc::clone(&handles.config),
+            consensus: Arc::clone(&handles.consensus),
+            ipfs: handles.ipfs.clone(),
+            tracker: handles.tracker.clone(),
+            placement: handles.placement.clone(),
+            tasks: handles.tasks.clone(),
+            editor: Arc::clone(&editor),
+            statuses: Arc::clone(&statuses),
+            orphans: Arc::clone(&orphans),
+            repos: Arc::clone(&repos),
+            directory: Arc::clone(&directory),
+            removal: Arc::clone(&removal),
+            diagnostics: Arc::clone(&diagnostics),
+        };
+
+        handles.feed.record_from_now_on(&handles.tracker, peer, handles.config.peername.clone());
+        dispatcher.spawn_events(args.events);
+        alerts.spawn_alerts(args.alerts);
+        if !handles.config.follower_mode {
+            conflicts.start(&handles.tasks);
+        }
+        lifecycle.spawn_ready();
+        let server = rpc::Server::new(Arc::new(rpc_handler));
+        handles.tasks.spawn("calls of peers", server.run(args.calls, handles.tasks.token()));
+
+        Self {
+            peer,
+            config: handles.config,
+            consensus: handles.consensus,
+            network: handles.network,
+            monitor: handles.monitor,
+            placement: handles.placement,
+            feed: handles.feed,
+            list_memory: handles.list_memory,
+            members,
+            reader,
+            writer,
+            editor,
+            uploads,
+            statuses,
+            orphans,
+            auditor,
+            repos,
+            directory,
+            removal,
+            diagnostics,
+            joiner,
+            lifecycle,
+            alerts,
+            backups,
+            gateways: OnceLock::new(),
+            tokens: OnceLock::new(),
+        }
+    }
+}
