@@ -1,6 +1,7 @@
-//! The cluster peer: it implements `ClusterApi` on top of a consensus, a tracker and the network.
+//! The cluster peer, which implements `ClusterApi` on top of a consensus, a pin tracker and the network.
 //!
-//! It sees the consensus only through the `Consensus` trait, and the IPFS daemon only through Kubo's RPC.
+//! This crate uses the consensus only through the `Consensus` trait, and the IPFS daemon only through Kubo's RPC API.
+//! The header of [`cluster`] lists the components of a peer.
 
 pub mod allocator;
 pub mod cluster;

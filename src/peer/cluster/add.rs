@@ -1,4 +1,4 @@
-//! Adding content: the importer's host is this peer.
+//! Adding content: runs the importer on an upload and implements the importer's `Host` trait for this peer.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ use super::wiring::Handles;
 use super::within;
 use super::writer::{PinWriter, Source, check_size};
 
-/// Questions about roots that are under way at a time.
+/// Maximum number of roots whose pin status is requested from the IPFS daemon concurrently.
 const MAX_ASKED: usize = 16;
 
 /// Imports uploads and pins their roots.
@@ -72,7 +72,7 @@ impl Uploads {
         })
     }
 
-    /// Imports an upload; blocks go to the allocated peers, the root is pinned at the end.
+    /// Imports an upload. The blocks go to the allocated peers, and the root is pinned at the end.
     pub(super) fn add(
         self: &Arc<Self>,
         params: AddParams,
@@ -89,19 +89,20 @@ impl Uploads {
     }
 }
 
-/// This peer's daemon as a destination.
+/// This peer's IPFS daemon as a destination for the blocks of an upload.
 struct Held {
     ipfs: kubo::Client,
     ingest: Ingest,
-    /// No other destination has the blocks.
+    /// Whether this daemon is the only destination of the blocks.
     is_alone: bool,
-    /// For an `add` token: the pins that it must not change, not even in the daemon.
+    /// The pinset, if the upload uses an `add` token. Such a token must not change existing pins, even in the daemon.
     unchangeable: Option<Pinset>,
 }
 
 impl Held {
-    /// Protects the blocks with a temporary pin, then pins those of the `new` roots that are complete. This is for roots
-    /// that may lack blocks, and for roots that are pinned already: Kubo would drop such a pin to recreate it.
+    /// Protects the blocks with a temporary pin, then pins each of the `new` roots whose DAG is complete. This path is
+    /// for roots that may lack blocks, and for roots that are already pinned, because Kubo would drop such a pin to
+    /// recreate it.
     async fn keep_blocks(&self, roots: &[Cid], new: &[Cid]) -> Result<(), kubo::Error> {
         let kept = self.ingest.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?;
         for root in new {
@@ -113,7 +114,8 @@ impl Held {
         Ok(())
     }
 
-    /// What it means that the daemon does not hold what was added.
+    /// Handles a failure to protect the blocks in the local daemon. The upload fails only if it has no other
+    /// destination.
     fn not_held(&self, cause: &kubo::Error) -> Result<(), Error> {
         if self.is_alone {
             let text = format!("the daemon does not hold what was added: {cause}");
@@ -124,7 +126,8 @@ impl Held {
     }
 }
 
-/// A keeper of blocks whose pin has yet to be submitted; `None` where only other destinations have them.
+/// The temporary pin that protects an upload until its cluster pin is submitted. It is `None` if the local daemon
+/// failed and only other destinations have the blocks.
 struct Keeping(Option<kubo::Kept>);
 
 impl adder::Guard for Keeping {
@@ -198,8 +201,8 @@ impl Host for UploadHost {
     }
 
     fn hold(&self, destinations: &[PeerId]) -> Option<Arc<dyn adder::Hold>> {
-        // Go peers do not protect the blocks that they receive. If there is no other destination, this peer keeps a replica
-        // until they have pinned it.
+        // Go peers do not protect received blocks from garbage collection. If all destinations are Go peers, this peer
+        // keeps a replica until they have pinned the content.
         let network = &self.uploads.network;
         let is_go =
             |peer: &PeerId| network.speaks(peer, rpc::PROTOCOL) && !network.speaks(peer, SNAPSHOT_PROTOCOL);
@@ -218,7 +221,7 @@ impl Host for UploadHost {
     fn let_go(&self, roots: Vec<Cid>) {
         let (uploads, stop) = (Arc::clone(&self.uploads), self.uploads.tasks.token());
         self.uploads.tasks.spawn("letting go what was not pinned", async move {
-            // A pin that failed may still take effect, and this daemon may have its only replica.
+            // A write that was reported as failed may still take effect, and this daemon may have the only replica.
             tokio::select! {
                 biased;
                 () = uploads.consensus.wait_for_pending_writes() => {}
@@ -241,7 +244,7 @@ impl Host for UploadHost {
             && let Some(shared) =
                 self.uploads.reader.stored(&pin.cid)?.filter(|stored| stored.pin_type == PinType::Shard)
         {
-            // Another sharded pin may have this shard, so it must not lose replicas.
+            // Another sharded pin may use the same shard, so the shard's replication factors must not decrease.
             self.uploads.allocator.normalise(&mut pin);
             let factors = larger_factors(&pin.options, &shared.options);
             if factors.1 != pin.options.replication_factor_max {
@@ -266,7 +269,7 @@ impl Host for UploadHost {
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error> {
-        // A failed add removes the pins for which this was false.
+        // This read needs a read barrier, because a failed add unpins every CID that was reported as not pinned.
         Ok(self.uploads.reader.current(cid).await?.is_some())
     }
 
@@ -276,7 +279,8 @@ impl Host for UploadHost {
         self.uploads.tasks.spawn("taking back the pins of a failed add", async move {
             let mut done = Some(done);
             if uploads.consensus.health(false).await.is_some_and(|raft| raft.leader.is_none()) {
-                // The client gets its error now, instead of after another timeout for each pin.
+                // Without a leader each unpin would time out, so the client gets its error without waiting for the
+                // unpins.
                 done = None;
             }
             for cid in cids {
@@ -288,7 +292,7 @@ impl Host for UploadHost {
                 }
                 uploads.ipfs.on_unpinned(&cid);
             }
-            // an import that was dropped does not wait
+            // The receiver is closed if the import was cancelled.
             let _ = done.map(|done| done.send(()));
         });
         end

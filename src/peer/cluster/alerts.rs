@@ -1,4 +1,4 @@
-//! Alerts: metrics that stopped.
+//! Alerts about peers whose metrics have expired.
 
 use std::sync::Arc;
 
@@ -14,10 +14,11 @@ use super::feed::Feed;
 use super::members::MemberClient;
 use super::wiring::Handles;
 
-/// Alerts kept in memory; the next one empties the list. (Go: `cluster.go`, `maxAlerts`)
+/// Maximum number of alerts about trusted peers. The whole list is cleared when it is exceeded. Go: `cluster.go`,
+/// `maxAlerts`.
 const MAX_ALERTS: usize = 1000;
 
-/// Alerts about untrusted peers that are kept besides those. The next one replaces the oldest.
+/// Maximum number of additional alerts about untrusted peers. At the limit, a new alert replaces the oldest.
 const MAX_UNTRUSTED_ALERTS: usize = 256;
 
 /// Keeps the recent alerts in memory.
@@ -43,7 +44,8 @@ impl Alerts {
         })
     }
 
-    /// Remembers alerts as they come; a follower ignores them. Repairs do not wait for them ([`super::repair`]).
+    /// Starts the task that records alerts. A follower ignores alerts. Repairs do not depend on them, because
+    /// [`crate::placement`] has its own failure detector.
     pub(super) fn spawn_alerts(self: &Arc<Self>, mut alerts: mpsc::Receiver<Alert>) {
         let this = Arc::clone(self);
         let stop = self.tasks.token();
@@ -88,7 +90,7 @@ impl Alerts {
         alerts.push(alert);
     }
 
-    /// Newest first.
+    /// Returns the recorded alerts, newest first.
     pub(super) fn alerts(&self) -> Vec<Alert> {
         self.history.lock().iter().rev().cloned().collect()
     }

@@ -1,4 +1,4 @@
-//! Which peers get a CID: the metrics of live peers, handed to the allocator. (Go: `allocate.go`)
+//! Allocation of pins and uploads: passes the metrics of live peers to [`crate::allocator`]. Go: `allocate.go`.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use super::{failed, refuse_follower};
 use crate::allocator::{AllocateArgs, allocate};
 use crate::placement::Placement;
 
-/// The metric whose holders are members. (Go: `pubsubmon`, `ping`)
+/// Name of the heartbeat metric that every member publishes. Go: `pubsubmon`, `ping`.
 pub(super) const PING: &str = "ping";
 
-/// How long an add waits right after the start for this peer's own first metrics.
+/// How long an upload waits for this peer's first metrics after startup.
 const OWN_METRICS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Chooses the peers that a pin is allocated to.
@@ -45,8 +45,8 @@ impl PinAllocator {
         })
     }
 
-    /// The peers of a pin that a user writes. A peer that may have the content stays allocated until enough of the
-    /// chosen peers report it as pinned; the placement controller then removes it.
+    /// Chooses the peers for a pin that a user writes. A peer that may have the content stays allocated until enough of
+    /// the chosen peers report it as pinned. The placement controller then removes that peer.
     pub(super) async fn reallocate(
         &self,
         cid: &Cid,
@@ -61,7 +61,8 @@ impl PinAllocator {
             let n_usable = current.iter().filter(|peer| self.is_usable(peer)).count();
             let is_same_factor = options.replication_factor_max == existing.options.replication_factor_max;
             if is_same_factor && current.len() > max && n_usable >= max {
-                // A replica is moving, and the controller decides which one goes.
+                // The pin has extra peers because a replica is being moved. The placement controller decides which one
+                // to drop.
                 return Ok(current);
             }
             if current.len() <= max && n_usable == current.len() {
@@ -74,7 +75,8 @@ impl PinAllocator {
                 self.allocate(cid, &[], options, &[])?
             }
             true => {
-                // Go counts no current holders here, and clients see the numbers in its error.
+                // Go counts no current holders in this case, and its error message shows the counts, so report the same
+                // error.
                 let as_in_go = |cause| self.allocate(cid, &[], options, &[]).err().unwrap_or(cause);
                 self.allocate(cid, &holders.pinned, options, &holders.pinned).map_err(as_in_go)?
             }
@@ -91,7 +93,8 @@ impl PinAllocator {
         Ok(holders.kept_after(chosen, was_everywhere))
     }
 
-    /// The peers that a pin is allocated to. For a pin that is on every peer, these are the trusted members.
+    /// Returns the peers that a pin is allocated to. For a pin that is replicated everywhere, these are the trusted
+    /// members.
     pub(super) fn possible_holders(&self, pin: &Pin) -> Vec<PeerId> {
         match pin.is_pin_everywhere() {
             true => self.placement.membership().members(),
@@ -99,7 +102,7 @@ impl PinAllocator {
         }
     }
 
-    /// Whether the allocator counts a peer without asking it.
+    /// Whether a peer may hold pins and has a valid value for every allocation metric.
     fn is_usable(&self, peer: &PeerId) -> bool {
         let now = Time::now();
         let is_valid = |name: &String| {
@@ -108,7 +111,8 @@ impl PinAllocator {
         self.placement.may_hold(peer) && self.allocate_by.iter().all(is_valid)
     }
 
-    /// The peers for a pin with valid factors; empty means everywhere. `complete` are those known to have its content.
+    /// Chooses the peers for a pin whose replication factors are valid. An empty result means every peer. `complete`
+    /// lists the peers that are known to have the content.
     fn allocate(
         &self,
         cid: &Cid,
@@ -137,13 +141,14 @@ impl PinAllocator {
         Ok(chosen)
     }
 
-    /// Remembers by what the peers of a pin were chosen a moment ago.
+    /// Records the current metrics as the inputs of an allocation that an upload has just made for this CID.
     pub(super) fn remember_choice(&self, cid: &Cid) {
         let metrics = self.allocate_by.iter().map(|name| (name.clone(), self.monitor.latest_valid(name)));
         self.choices.remember(*cid, Time::now(), metrics.collect(), &[]);
     }
 
-    /// Where the blocks of an add go: the allocation of a pin with these options, or every live peer.
+    /// Chooses the destinations for the blocks of an upload: the peers that a pin with these options would get, or all
+    /// live peers if it is pinned everywhere.
     pub(super) async fn allocate_blocks(&self, options: &PinOptions) -> Result<Vec<PeerId>> {
         refuse_follower(&self.config)?;
         let mut pin = Pin::with_options(Cid::default(), options.clone());
@@ -162,8 +167,8 @@ impl PinAllocator {
         self.allocate(&pin.cid, &[], &pin.options, &[])
     }
 
-    /// Waits, up to [`OWN_METRICS_TIMEOUT`], until this peer's first metrics are known. Without them an
-    /// add right after the start would find no peer.
+    /// Waits up to [`OWN_METRICS_TIMEOUT`] for this peer's first metrics. Without them, an upload right after startup
+    /// would find no peer to allocate.
     async fn own_metrics_at_hand(&self) {
         let at_hand = || {
             std::iter::once(PING)
@@ -181,11 +186,13 @@ impl PinAllocator {
                 }
             }
         };
-        // where they never come (a full disk has no freespace), the allocator's error names what is missing
+        // A metric may never appear, such as `freespace` on a full disk. The allocator's error then names the missing
+        // metric.
         let _ = tokio::time::timeout(OWN_METRICS_TIMEOUT, wait).await;
     }
 
-    /// Fills in this peer's factors; everywhere drops allocations.
+    /// Replaces unset replication factors with the configured defaults, and clears the allocations of a pin that is
+    /// replicated everywhere.
     pub(super) fn normalise(&self, pin: &mut Pin) {
         let config = &self.config;
         let options = &mut pin.options;

@@ -18,11 +18,11 @@ use wire::orphan::Wanted;
 use super::writer::Source;
 use super::{Cluster, LIST_BYTES, VERSION, refuse_follower, within};
 
-/// Memory of each pin while their statuses are listed.
+/// Additional memory reserved per pin while the statuses of all pins are listed.
 const LISTED_PIN_BYTES: u64 = 4;
 
 impl Cluster {
-    /// A list that waits for its share of the memory.
+    /// Builds a list response once [`LIST_BYTES`] of memory are available for it.
     fn list<T: Send + 'static>(&self, make: impl FnOnce(&Self) -> Items<T> + Send + 'static) -> Items<T> {
         let cluster = self.clone();
         within(&self.inner.list_memory, LIST_BYTES, move || make(&cluster))
@@ -102,7 +102,7 @@ impl ClusterApi for Cluster {
     }
 
     fn status_all(&self, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
-        // a list remembers a little of each pin that the daemon lists before its turn
+        // The listing keeps a few bytes for each pin that the IPFS daemon reports ahead of the pinset scan.
         let n_pins = self.inner.consensus.pinset().len().unwrap_or(0);
         let cluster = self.clone();
         let make = move || cluster.inner.statuses.status_all(filter, local);
@@ -292,7 +292,8 @@ impl ClusterApi for Cluster {
     async fn authenticate(&self, secret: &str) -> Result<Session> {
         let mut token = self.token_registry()?.verify(secret).await?;
         if self.inner.config.follower_mode {
-            // A follower belongs to a volunteer, not to those who issue the cluster's tokens.
+            // A follower is run by a volunteer, so tokens issued by the cluster's operators only grant read access to
+            // it.
             token.scope = Scope::Read;
         }
         let api = Arc::new(Self { inner: Arc::clone(&self.inner), caller: Some(Arc::new(token.clone())) });

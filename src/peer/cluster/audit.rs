@@ -25,13 +25,13 @@ use super::status::StatusQueries;
 use super::wiring::Handles;
 use crate::placement::{ClusterView, Placement};
 
-/// Pins whose replicas on unallocated peers one audit counts, at about 150 bytes each.
+/// Maximum number of pins for which one audit tracks replicas on unallocated peers. Each takes about 150 bytes.
 const MAX_STRAYS: usize = 1_000_000;
 
-/// The waiting time that untrusted members earn with each direct pin that they report on.
+/// Time added to the wait budget of untrusted members for each direct pin that they report on.
 const TIME_PER_DIRECT_PIN: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// Statuses of a peer that is known not to have the content.
+/// Statuses in which a peer is known not to have the content.
 const WITHOUT_CONTENT: TrackerStatus = TrackerStatus(
     TrackerStatus::PIN_QUEUED.0
         | TrackerStatus::PINNING.0
@@ -39,13 +39,14 @@ const WITHOUT_CONTENT: TrackerStatus = TrackerStatus(
         | TrackerStatus::UNEXPECTEDLY_UNPINNED.0,
 );
 
-/// One run of the audit.
+/// The state of one audit run.
 struct Audit {
     auditor: Arc<Auditor>,
     missing: Vec<MissingPeer>,
-    /// The peers whose daemons pin a CID that is allocated to others.
+    /// For each CID, the peers whose IPFS daemons pin it although it is not allocated to them.
     strays: HashMap<Cid, Vec<PeerId>>,
-    /// The rows of sharded pins, which are completed from those of their shards at the end. Never held across an await.
+    /// The meta pins and shard rows seen so far, from which the rows of sharded pins are computed at the end. The lock
+    /// is never held across an await.
     sharded: Mutex<(Vec<Pin>, HashMap<Cid, AuditRow>)>,
 }
 
@@ -56,7 +57,7 @@ impl Audit {
             false => auditor.placement.membership().missing_peers(),
         };
         let mut strays = HashMap::<Cid, Vec<PeerId>>::new();
-        // A member that cannot list its pins is shown as such in the rows.
+        // Errors are ignored here, because a member that cannot list its pins also appears as failed in the audit rows.
         let mut orphans = auditor.orphans.orphans_of_members(Wanted::default(), false);
         while let Some(orphan) = orphans.next().await.filter(|_| strays.len() < MAX_STRAYS) {
             if let Ok(orphan) = orphan
@@ -68,7 +69,7 @@ impl Audit {
         Self { auditor, missing, strays, sharded: Mutex::default() }
     }
 
-    /// The row of a pin. `None` for the root of a sharded pin, whose row comes last.
+    /// Builds the audit row of a pin. Returns `None` for a meta pin, whose row is built after those of all shards.
     fn row(&self, mut pin: Pin, mut info: GlobalPinInfo) -> Option<AuditRow> {
         let auditor = &self.auditor;
         if pin.pin_type == PinType::Meta {
@@ -100,12 +101,12 @@ impl Audit {
         Some(row)
     }
 
-    /// The row of a sharded pin, which is as safe as its weakest shard.
+    /// Builds the audit row of a sharded pin, which is only as well replicated as its least replicated shard.
     async fn sharded_row(&self, meta: Pin) -> AuditRow {
         let mut row = AuditRow::compose(&meta, &GlobalPinInfo::default(), &[], Time::now());
         let parts = tokio::time::timeout(ANSWER_LIMIT, self.auditor.shards.sharded_parts(&meta)).await;
         let Ok(Ok(mut parts)) = parts else {
-            // Without its cluster DAG, no replica of it can be confirmed.
+            // If the cluster DAG cannot be read, no replica of the sharded pin can be confirmed.
             return AuditRow { min: 1, max: 1, missing: 1, ..row };
         };
         parts.retain(|part| Some(*part) != meta.reference);
@@ -153,7 +154,7 @@ impl Auditor {
         })
     }
 
-    /// One row for each pin. Without `is_whole`, only the rows of pins that are not as they should be.
+    /// Returns one audit row per pin. Pins that are correctly replicated are left out unless `includes_healthy` is set.
     pub(super) fn audit(self: &Arc<Self>, is_whole: bool) -> Items<AuditRow> {
         let rows = stream::once(Audit::begin(Arc::clone(self))).flat_map(|audit| {
             let audit = Arc::new(audit);
@@ -170,9 +171,10 @@ impl Auditor {
         rows.try_filter(move |row| future::ready(is_whole || !row.is_sound())).boxed()
     }
 
-    /// Every pin of the pinset, with its status on all members.
+    /// Lists every pin of the pinset with its status on all members.
     pub(super) fn pins_with_statuses(self: &Arc<Self>) -> Items<(Pin, GlobalPinInfo)> {
-        // a list that this peer cannot finish would look like the list of a smaller pinset
+        // A failure of the local listing must end the stream with an error, or the result would look like a smaller
+        // pinset.
         let failure = Arc::new(OnceLock::new());
         let own = self.tracker.status_of_pinset().inspect({
             let failure = Arc::clone(&failure);
@@ -204,7 +206,8 @@ impl Auditor {
         infos.try_filter_map(with_pin).chain(end.filter_map(future::ready)).boxed()
     }
 
-    /// Go peers list every direct pin as lost, and report it correctly if they are asked for it alone.
+    /// Queries the status of a direct pin again on the members that listed it as lost. Go peers list every direct pin
+    /// as lost, but report it correctly when asked for that CID alone.
     pub(super) async fn correct_direct_pin(
         &self,
         cid: &Cid,
@@ -224,7 +227,7 @@ impl Auditor {
         }
     }
 
-    /// The pins at risk if the member with this name or id stops.
+    /// Lists the pins that would have too few replicas if the member with this name or id stopped.
     pub(super) fn safe_to_stop(self: &Arc<Self>, peer: String) -> Items<PinAtRisk> {
         let auditor = Arc::clone(self);
         let pins = async move {
@@ -242,7 +245,7 @@ impl Auditor {
     }
 }
 
-/// A follower sees no other member, so only its own replica counts.
+/// Restricts a pin's allocations and replication factors to this peer, because a follower sees no other member.
 fn keep_own_replica(pin: &mut Pin, own: PeerId) {
     if pin.is_pin_everywhere() {
         return;
@@ -253,7 +256,8 @@ fn keep_own_replica(pin: &mut Pin, own: PeerId) {
     pin.options.replication_factor_max = i64::from(is_own);
 }
 
-/// Replicas on peers in maintenance do not count, because those may be stopped at any moment.
+/// Returns the pin if it would fall below its minimum number of replicas without `stopping`. Replicas on peers in
+/// maintenance are not counted, because those peers may be stopped at any moment.
 fn at_risk(pin: &Pin, info: &GlobalPinInfo, stopping: &PeerId, view: &ClusterView) -> Option<PinAtRisk> {
     let has_expired = pin.pin_type == PinType::Data && pin.is_expired_at(Time::now());
     let may_hold = match info.peer_map.get(&stopping.to_string()) {

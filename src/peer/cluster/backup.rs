@@ -1,7 +1,7 @@
-//! An online backup: the pinset at one point in time.
+//! Online backups: a point-in-time copy of the pinset.
 //!
-//! The pins are copied out of one read transaction at the speed of the disk, and only then sent. A slow client therefore
-//! never keeps LMDB from reusing its pages.
+//! The pins are first copied out of one read transaction at disk speed, and then sent. A slow client therefore never
+//! keeps LMDB from reusing its pages.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,16 +20,16 @@ use tokio::sync::mpsc;
 use super::wiring::Handles;
 use super::{failed, within};
 
-/// Backups that run at a time. Each has a thread, and may have a copy of the pinset on disk.
+/// Maximum number of concurrent backups. Each uses a thread and may keep a copy of the pinset on disk.
 const MAX_BACKUPS: u64 = 4;
 
-/// The memory of one backup, whatever the size of the pinset.
+/// Memory reserved for one backup, regardless of the size of the pinset.
 const BACKUP_BYTES: u64 = 32 << 20;
 
 /// How long the consensus may take to confirm that this peer has every acknowledged write.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Bytes of lines that are handed to the connection at once.
+/// Number of bytes of backup lines that are passed to the connection in one batch.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// Streams backups of the pinset.
@@ -71,7 +71,8 @@ impl Backups {
             }
         };
         let (batches, mut received) = mpsc::channel(1);
-        // The thread ends when the receiver is dropped. If it panics, the client misses the trailer.
+        // The thread ends when the receiver is dropped. If the thread panics, the client sees a backup without a
+        // trailer.
         drop(tokio::task::spawn_blocking(move || {
             if let Err(cause) = self.send_backup(doubt, &batches) {
                 let _ = batches.blocking_send(vec![Err(cause)]);
@@ -80,7 +81,8 @@ impl Backups {
         stream::poll_fn(move |cx| received.poll_recv(cx)).flat_map(stream::iter).boxed()
     }
 
-    /// Performs blocking I/O.
+    /// Copies the pinset and sends it as batches of lines. `unconfirmed` is the reason why the copy may be outdated, if
+    /// any. Performs blocking I/O.
     fn send_backup(&self, doubt: Option<String>, batches: &mpsc::Sender<Vec<Result<Line>>>) -> Result<()> {
         let (pinset, created_at) = (self.consensus.pinset(), Time::now());
         let mut snapshot = pinset.snapshot(&self.scratch, || batches.is_closed()).map_err(failed)?;

@@ -1,4 +1,5 @@
-//! Blocks on their way to the allocated peers: this peer's go straight to its daemon, others' by a call each.
+//! Sends the blocks of an upload to their destinations: directly to the local IPFS daemon, and by one RPC stream to
+//! each other peer.
 
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
@@ -24,24 +25,24 @@ use tracing::error;
 use super::members::{ANSWER_LIMIT, MemberClient, WaitBudget};
 use super::wiring::Handles;
 
-/// Batches waiting for one destination: at most this many, of 128 KiB or one block each.
+/// Capacity of each destination's queue, in batches. A batch is 128 KiB or a single block.
 const BATCHES_AHEAD: usize = 2;
 
-/// How long a destination may take no block while the others wait for it, and how long it may take to end after
-/// another has.
+/// How long a destination may accept no batch while the others wait, and how long it may take to finish after another
+/// destination has finished.
 const TAKE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The waiting time that an untrusted destination earns with each batch while a trusted one takes the blocks too. One
-/// that is cut off fetches the content through IPFS later.
+/// Time added to an untrusted destination's wait budget per batch, if a trusted destination also receives the blocks. A
+/// destination that is cut off fetches the content through IPFS later.
 const TIME_PER_BATCH: Duration = Duration::from_millis(100);
 
-/// The reason for a destination that was too slow.
+/// The error for a destination that was too slow.
 const TAKES_NO_MORE: &str = "takes no more blocks";
 
-/// Most destinations whose failures the error of an add names.
+/// Maximum number of failed destinations that are named in the error of an upload.
 const MAX_REASONS: usize = 3;
 
-/// The queue of a destination.
+/// The queue of batches for one destination.
 enum Queue {
     Own(mpsc::Sender<Batch>),
     Other(mpsc::Sender<Vec<Bytes>>),
@@ -71,8 +72,8 @@ impl BlockSender {
         })
     }
 
-    /// Sends all blocks to all destinations; one that succeeds suffices. It works beside the task that asks, on a core
-    /// of its own; dropping the future ends it.
+    /// Sends all blocks to all destinations, and succeeds if at least one stores them. The work runs in its own task so
+    /// that it can use another core. Dropping the future cancels it.
     pub(super) async fn stream_blocks(
         self: &Arc<Self>,
         destinations: Vec<PeerId>,
@@ -84,10 +85,10 @@ impl BlockSender {
         let stop = CancellationToken::new();
         let _stop_when_dropped = stop.clone().drop_guard();
         self.tasks.spawn("blocks of an add", async move {
-            // a panic ends the add, not the process
+            // A panic must fail only this upload, not the process.
             let work = AssertUnwindSafe(this.send_blocks(&destinations, hold, blocks)).catch_unwind();
             if let Some(ended) = stop.run_until_cancelled_owned(work).await {
-                // the caller may have left
+                // The caller may have dropped the receiver.
                 let _ = respond_to.send(ended.unwrap_or(Err(Error::Interrupted)));
             }
         });
@@ -122,7 +123,8 @@ impl BlockSender {
                 (*peer, ended.unwrap_or_else(|| Err(TAKES_NO_MORE.to_owned())))
             });
         }
-        // Blocks without a destination are read and thrown away, so that the upload ends in its own time.
+        // If all destinations have failed, the remaining blocks are read and discarded so that the upload ends
+        // normally.
         let feed = async {
             while let Some(batch) = blocks.recv().await {
                 let needs_bytes = queues.iter().any(|(_, queue, ..)| matches!(queue, Queue::Other(_)));
@@ -149,15 +151,16 @@ impl BlockSender {
                     Some(Taken::Yes) => true,
                     Some(Taken::TooLate) => {
                         error!(target: "adder", "{peer} {TAKES_NO_MORE}");
-                        // it would take the end of its queue for the end of the blocks
+                        // Cancel the stream, or the destination would mistake its closed queue for the end of the
+                        // upload.
                         cut.cancel();
                         false
                     }
-                    // the destination's own task reports the reason
+                    // The destination's own future reports why it failed.
                     Some(Taken::No) | None => false,
                 });
             }
-            // a destination that has taken all may succeed
+            // Only the destinations that accepted every batch can succeed.
             queues.into_iter().map(|(peer, ..)| peer).collect::<Vec<PeerId>>()
         };
         let mut feed = pin!(feed);
@@ -186,7 +189,7 @@ impl BlockSender {
             n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
             n_good += count(end);
         }
-        // All untrusted destinations share one deadline, which starts when no trusted one is left.
+        // All untrusted destinations share one deadline, which starts when the last trusted destination has finished.
         let mut deadline = None;
         loop {
             let next = match (n_trusted, n_good) {
@@ -217,7 +220,7 @@ impl BlockSender {
         Ok(())
     }
 
-    /// The error of an add whose blocks no destination stored, with the reasons.
+    /// Builds the error for an upload that no destination stored, including the destinations' reasons.
     fn no_destination(&self, failures: &[(PeerId, String)]) -> Error {
         let named = failures.iter().take(MAX_REASONS).map(|(peer, cause)| {
             let name = match *peer == self.peer {
@@ -251,7 +254,7 @@ impl BlockSender {
             stream::unfold(blocks, |mut blocks| async move { Some((blocks.recv().await?, blocks)) });
         let blocks = batches.flat_map(stream::iter);
         let mut replies = self.rpc.stream(peer, Call::BlockStream, blocks.boxed());
-        // a peer that is gone is known by its pings, one that is slow by its queue
+        // No timeout is needed: expired pings reveal an offline peer, and a full queue reveals a slow one.
         let ended = async {
             while let Some(reply) = replies.next().await {
                 reply?;
@@ -266,7 +269,7 @@ impl BlockSender {
     }
 }
 
-/// What became of a batch at a destination.
+/// The result of pushing a batch into a destination's queue.
 enum Taken {
     Yes,
     No,
@@ -282,7 +285,7 @@ impl Queue {
             }
         };
         let taken = match self {
-            // the daemon's client has a limit of its own, and no other destination waits
+            // The IPFS client has its own timeout, and no other destination is waiting.
             Self::Own(_) if is_alone => Ok(pushed.await),
             Self::Own(_) | Self::Other(_) => tokio::time::timeout(TAKE_TIMEOUT, pushed).await,
         };
@@ -294,7 +297,7 @@ impl Queue {
     }
 }
 
-/// The result with the error as text, which is logged.
+/// Logs the error of a block stream, if any, and converts it to a string.
 fn logged<E: std::fmt::Display>(peer: &PeerId, ended: Result<(), E>) -> Result<(), String> {
     ended.map_err(|cause| {
         error!(target: "adder", "error streaming blocks to {peer}: {cause}");

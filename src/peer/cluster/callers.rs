@@ -1,4 +1,4 @@
-//! Requests that come with a scoped token: what an `add` token may do to an existing pin, and whose write an event is.
+//! Requests with a scoped token: the limits of an `add` token, and the attribution of events to tokens.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -7,16 +7,16 @@ use cluster_compat::api::{Error, Result};
 use cluster_compat::types::{Cid, EventKind, Pin, PinType, Scope, Token};
 use parking_lot::Mutex;
 
-/// How long a write may take to show up as an event. A CRDT batch can delay it.
+/// Maximum delay between a write and its event for the event to be attributed. CRDT batching can delay the event.
 const MAX_EVENT_DELAY: Duration = Duration::from_secs(600);
-/// Most writes that wait for their event.
+/// Maximum number of writes that wait for their event. All are forgotten when the limit is reached.
 const MAX_PENDING: usize = 100_000;
 
-/// Succeeds if `existing` already is what `wanted` asks for, so that an `add` token can repeat an upload without a write.
-/// Options that the request leaves out do not count.
+/// Succeeds if `existing` already has the options that `wanted` asks for, so that an `add` token can repeat an upload
+/// without a write. Options that the request omits are not compared.
 pub(super) fn check_unchanged(token: &Token, existing: &Pin, wanted: &Pin) -> Result<()> {
     let (has, wants) = (&existing.options, &wanted.options);
-    // Shards can be shared with other pins, and have the name and metadata of the first.
+    // A shard can be shared between pins, and has the name and metadata of the pin that created it.
     let is_part = matches!(wanted.pin_type, PinType::Shard | PinType::ClusterDag);
     let keeps_factor = |has: i64, wants: i64| wants == 0 || wants == has;
     let has_entry =
@@ -43,20 +43,20 @@ pub(super) fn check_unchanged(token: &Token, existing: &Pin, wanted: &Pin) -> Re
     }
 }
 
-/// The caller's token, if it may create pins but not change them.
+/// Returns the caller's token if it may create pins but not change them.
 pub(super) fn add_only_token(caller: Option<&Token>) -> Option<&Token> {
     caller.filter(|token| token.scope < Scope::Write)
 }
 
-/// The tokens behind the writes of this peer whose events have not been recorded yet.
+/// Remembers which token made each local write until the write's event is recorded.
 #[derive(Default)]
 pub(super) struct Authors {
-    /// Never held over an await.
+    /// The token name and time of each pending write. The lock is never held across an await.
     pending: Mutex<HashMap<(Cid, EventKind), (String, Instant)>>,
 }
 
 impl Authors {
-    /// Runs `write`, and remembers its token for the event of this kind that it causes.
+    /// Runs `write` and remembers its token for the event that the write will cause.
     pub(super) async fn attribute<T, E>(
         &self,
         key: (Cid, EventKind),
@@ -77,7 +77,7 @@ impl Authors {
         write.await.inspect_err(|_| _ = self.take(key))
     }
 
-    /// The name of the token behind an event, or nothing.
+    /// Removes and returns the name of the token that caused an event. The name is empty if no token is known.
     pub(super) fn take(&self, key: (Cid, EventKind)) -> String {
         let mut pending = self.pending.lock();
         let found = if pending.is_empty() { None } else { pending.remove(&key) };

@@ -1,4 +1,4 @@
-//! By which metrics the peers of the last pins were chosen: for those who ask why.
+//! A log of the metrics on which recent allocations were based, for the `why` report.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,27 +7,27 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Choice, Cid, Metric, PeerId};
 use parking_lot::Mutex;
 
-/// Choices that are remembered. Those made between two changes of the metrics share one copy of them.
+/// Maximum number of allocations in the log. Consecutive allocations with equal metrics share one copy of them.
 const MAX_REMEMBERED: usize = 10_000;
 
-/// Copies of the metrics that are kept: with 100 members some 40 KB each.
+/// Maximum number of distinct copies of the metrics in the log. With 100 members, each takes about 40 KB.
 const MAX_COPIES: usize = 100;
 
-/// The metrics of all candidates, by the names of `allocate_by`.
+/// The metrics of all candidate peers, grouped by the metric names in `allocate_by`.
 type Metrics = Vec<(String, Vec<Metric>)>;
 
-/// A choice: of which pin, when, by what, and which peers the user had requested.
+/// One allocation: the CID, the time, the metrics used, and the peers that the user requested.
 type Made = (Cid, Time, Arc<Metrics>, Vec<PeerId>);
 
-/// The choices this peer made last.
+/// The most recent allocations made by this peer.
 #[derive(Default)]
 pub(super) struct Choices {
-    /// Taken at each pin for a push, and by those who ask.
+    /// Allocations, oldest first. The lock is never held across an await.
     made: Mutex<VecDeque<Made>>,
 }
 
 impl Choices {
-    /// Remembers a choice in place of an older one for the same CID.
+    /// Records an allocation. It supersedes earlier entries for the same CID.
     pub(super) fn remember(&self, cid: Cid, at: Time, metrics: Metrics, preferred: &[PeerId]) {
         let mut made = self.made.lock();
         let shared = made.back().map(|(_, _, last, _)| last).filter(|last| ***last == metrics).cloned();
@@ -41,7 +41,7 @@ impl Choices {
         }
     }
 
-    /// How `by`, this peer, chose the peers of a CID last.
+    /// Returns the most recent allocation of a CID. `by` is the id of this peer.
     pub(super) fn of(&self, cid: &Cid, by: PeerId) -> Option<Choice> {
         let made = self.made.lock();
         let (_, at, metrics, preferred) = made.iter().rev().find(|(known, ..)| known == cid)?;
@@ -50,7 +50,7 @@ impl Choices {
     }
 }
 
-/// Forgets the oldest choices until few enough copies are left.
+/// Drops the entries that share the oldest copy of the metrics if the log has more than [`MAX_COPIES`] copies.
 fn drop_oldest_copies(made: &mut VecDeque<Made>) {
     let changes = |made: &VecDeque<Made>| {
         made.iter().zip(made.iter().skip(1)).filter(|(a, b)| !Arc::ptr_eq(&a.2, &b.2)).count()

@@ -1,7 +1,7 @@
-//! Resolves conflicts between writes of the cluster and concurrent writes of users, in favour of the users.
+//! Resolves conflicts between automatic writes, such as repairs, and concurrent user writes in favour of the user.
 //!
-//! The CRDT reports a pin that a repair may have brought back or whose edit it may have hidden. The peer closest to the CID
-//! resolves it first, and each further one a turn later.
+//! The CRDT reports a pin if a repair may have undone its removal or overwritten an edit. The peer closest to the CID
+//! resolves the conflict first. Each more distant peer waits one more turn before it tries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,20 +15,20 @@ use tracing::warn;
 
 use crate::placement::{Placement, n_closer};
 
-/// Conflicts that are kept in memory. The CRDT reports the others again at the next start.
+/// Maximum number of conflicts kept in memory. The CRDT reports the dropped ones again at the next start.
 const MAX_CONFLICTS: usize = 100_000;
 
-/// Checks for each turn, and the longest pause between two.
+/// Number of checks for due conflicts per turn. Checks are at most [`MAX_PAUSE`] apart.
 const CHECKS_PER_TURN: u32 = 8;
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
-/// Unresolved conflicts. Clones share them.
+/// The unresolved conflicts. Clones share the same set.
 #[derive(Clone)]
 pub(super) struct Conflicts {
     peer: PeerId,
     consensus: Arc<dyn Consensus>,
     placement: Placement,
-    /// The uptime at which each was reported. Never held across an await.
+    /// This peer's uptime when each conflict was reported. The lock is never held across an await.
     reported_at: Arc<Mutex<BTreeMap<Cid, Duration>>>,
 }
 
@@ -56,7 +56,7 @@ impl Conflicts {
         let mut due = self.reported_at.lock().clone();
         due.retain(|cid, at| *at + membership.turn() * n_closer(cid, &self.peer, &live) <= now);
         for cid in due.into_keys() {
-            // It is removed first, because resolving it may reveal another conflict.
+            // Remove the entry first, because resolving the conflict may report a new conflict for the same CID.
             self.reported_at.lock().remove(&cid);
             if let Err(cause) = self.consensus.settle(&cid).await {
                 self.insert(cid);

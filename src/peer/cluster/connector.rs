@@ -17,19 +17,19 @@ use super::members::{ANSWER_LIMIT, MAX_ASKED, MemberClient};
 use super::peers::PeerDirectory;
 use super::wiring::Handles;
 
-/// How long a peer that was just met counts as a member without a ping of its own. (Go: `cluster.go`, `pstoreman`)
+/// How long a newly connected peer counts as a member before its first ping arrives. Go: `cluster.go`, `pstoreman`.
 pub(super) const MET_PEER_LIFETIME: Duration = Duration::from_secs(30);
 
-/// Addresses of an untrusted member's daemon that this peer's daemon is asked to connect to.
+/// Maximum number of addresses of an untrusted member's IPFS daemon that the local daemon is asked to dial.
 const MAX_UNTRUSTED_ADDRESSES: usize = 32;
 
-/// Trusted members that are asked where others are.
+/// Maximum number of trusted members that are asked for the addresses of other members.
 const MAX_GUIDES: usize = 3;
 
-/// Addresses that are tried, of which a member may have several; others are found in the DHT.
+/// Maximum number of addresses that are dialled from one member's list. Other members are found through the DHT.
 const MAX_MET: usize = 128;
 
-/// How long a newcomer tries to reach the members before it asks to be one.
+/// Timeout for connecting to the members that one peer knows.
 const MEET_LIMIT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Opens connections to other members, and between the members' IPFS daemons.
@@ -70,7 +70,7 @@ impl Connector {
         usize::try_from(self.config.connection_manager.low_water).unwrap_or(0)
     }
 
-    /// Connects to known peers until there are `wanted` connections; those newly met count as members at once.
+    /// Dials known peers until there are `wanted` connections. Newly connected peers count as members immediately.
     pub(super) async fn meet(&self, wanted: usize) {
         match self.network.bootstrap(wanted).await {
             Ok(met) => {
@@ -83,14 +83,14 @@ impl Connector {
         }
     }
 
-    /// Connects to members that a member knows. Two peers that joined by a third could not reach each other before they found
-    /// each other in the DHT; and a leader that takes this peer in has to reach it.
+    /// Connects to all members that `peer` knows. Otherwise two peers that joined through the same member could not
+    /// reach each other until the DHT finds them, and the Raft leader could not reach the peer that it is adding.
     pub(super) async fn meet_members_of(&self, peer: PeerId) {
         self.meet_by(peer, |_| true).await;
     }
 
-    /// Connects to members whose addresses this peer does not know, by those that it is connected to: two that joined at the same
-    /// moment do not know of each other.
+    /// Connects to members whose addresses are unknown, by asking connected members for them. Two peers that joined at
+    /// the same time do not know each other's addresses.
     pub(super) async fn meet_missing(&self) {
         let connected = self.network.connected_peers();
         let members = self.consensus.peers().await.unwrap_or_default();
@@ -109,7 +109,7 @@ impl Connector {
         }
     }
 
-    /// Connects to peers whose addresses a member knows and that are `wanted`.
+    /// Asks `peer` for the addresses of its members and connects to those that pass the `wanted` filter.
     async fn meet_by(&self, peer: PeerId, wanted: impl Fn(&Multiaddr) -> bool) {
         let met = async {
             let members = self.seen_by(peer).await?;
@@ -120,17 +120,18 @@ impl Connector {
             });
             Some(met.buffer_unordered(MAX_ASKED).count().await)
         };
-        // who is not met now may find this peer by itself
+        // A timeout is not an error, because the remaining members can still connect to this peer themselves.
         let _ = tokio::time::timeout(MEET_LIMIT, met).await;
     }
 
-    /// A peer's own description, with the members that it knows.
+    /// Requests a peer's description of itself, which includes the members that it knows.
     async fn seen_by(&self, peer: PeerId) -> Option<Id> {
         let reply = self.members.ask(peer, Call::Id, NOTHING, Some(ANSWER_LIMIT)).await.ok()?;
         wire::id::decode(&reply).ok()
     }
 
-    /// Once, `connect_swarms_delay` after ready: asks the daemon to connect to the daemons of the members.
+    /// Connects the local IPFS daemon to the members' daemons once, after `connect_swarms_delay`. A zero delay disables
+    /// this.
     pub(super) fn spawn_connect_swarms(self: &Arc<Self>) {
         let delay = self.connect_swarms_delay;
         if !delay.is_zero() {
@@ -146,7 +147,8 @@ impl Connector {
         });
     }
 
-    /// Connects to the daemons of trusted members first, because an untrusted one may name addresses that never respond.
+    /// Connects the local IPFS daemon to the members' daemons. Trusted members go first, because an untrusted member
+    /// may list addresses that never respond.
     async fn connect_swarms(&self) {
         let connect = |addr: Multiaddr| async move {
             if let Err(cause) = self.ipfs.swarm_connect(&addr).await {

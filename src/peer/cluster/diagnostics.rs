@@ -24,7 +24,7 @@ use super::reader::PinReader;
 use super::wiring::Handles;
 use crate::placement::Placement;
 
-/// What is shown for original peers.
+/// The error shown for a Go peer, which does not implement the call.
 pub(super) const ORIGINAL: &str = "it runs the original program, which does not tell";
 
 /// Answers the `why`, `fetching`, `summary` and `activity` requests.
@@ -65,14 +65,14 @@ impl Diagnostics {
         })
     }
 
-    /// What this peer alone knows of a CID.
+    /// Reports what this peer knows about a CID.
     pub(super) async fn known_here(&self, cid: &Cid) -> Known {
         let row = self.tracker.status(cid).await;
         let status = row.short.status;
         let held = match status {
             TrackerStatus::PINNED => Some(true),
             TrackerStatus::UNEXPECTEDLY_UNPINNED => Some(false),
-            // a copy beyond the allocations is worth showing
+            // Query the IPFS daemon, because the report also shows replicas on peers that the pin is not allocated to.
             TrackerStatus::REMOTE | TrackerStatus::UNPINNED => {
                 let held = self.ipfs.pin_ls_cid(cid, -1).await;
                 held.ok().map(|held| held.to_tracker_status() == TrackerStatus::PINNED)
@@ -90,7 +90,7 @@ impl Diagnostics {
         Known { row, next_try, held, blocks, choice: self.allocator.last_choice(cid) }
     }
 
-    /// What a member knows; of original peers the status alone.
+    /// Requests a member's report about a CID. A Go peer can only provide the pin status.
     async fn known_there(&self, peer: PeerId, cid: &Cid) -> Result<Known, String> {
         let argument = Writer::one(|out| out.cid(cid));
         match self.members.ask(peer, Call::Why, &argument, Some(ANSWER_LIMIT)).await {
@@ -106,7 +106,7 @@ impl Diagnostics {
         }
     }
 
-    /// What each of the peers knows.
+    /// Collects the reports of several peers about a CID.
     async fn known_by(&self, peers: Vec<PeerId>, cid: &Cid) -> Vec<(PeerId, Result<Known, String>)> {
         let answers = stream::iter(peers).map(|peer| async move {
             let known = match peer == self.peer {
@@ -118,7 +118,7 @@ impl Diagnostics {
         answers.buffered(MAX_ASKED).collect().await
     }
 
-    /// How far the members are that fetch a CID; one that cannot be queried is left out.
+    /// Returns the progress of the members that are fetching a CID. Members that do not respond are left out.
     pub(super) async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
         let answers = self.known_by(self.members.shown_members().await?, &cid).await;
         let fetching = |(peer, known): (PeerId, Result<Known, String>)| {
@@ -127,7 +127,7 @@ impl Diagnostics {
         Ok(answers.into_iter().filter_map(fetching).collect())
     }
 
-    /// Asks every member, and every other peer the pin is for.
+    /// Explains the state of a CID by querying every member, and every allocated peer that is no longer a member.
     pub(super) async fn why(&self, cid: Cid) -> Result<Why> {
         let pin = self.reader.stored(&cid)?;
         let members = self.members.shown_members().await?;
@@ -167,7 +167,7 @@ impl Diagnostics {
         }
     }
 
-    /// This peer and its cluster in a few figures.
+    /// Returns the member and pin counts of the cluster, and this peer's operation counts.
     pub(super) async fn summary(&self) -> Result<Summary> {
         let counts = self.tracker.counts();
         Ok(Summary {
@@ -181,7 +181,7 @@ impl Diagnostics {
         })
     }
 
-    /// One answer for each member, or for the one that `of` names, by name or id.
+    /// Returns the activity of every member, or of the one member whose name or id is `of`.
     pub(super) fn activity(self: &Arc<Self>, of: String) -> Items<Activity> {
         let this = Arc::clone(self);
         let answers = async move {

@@ -1,7 +1,8 @@
-//! Edits: changes of a pin that keep the options they do not name.
+//! Edits, which change some options of a pin and keep the rest.
 //!
-//! An edit is a conditional write. Under CRDT that condition is checked on one peer only, so edits are forwarded to a
-//! coordinator: the reachable Rust peer closest to the CID. Connected peers agree on it, and it applies their edits in turn.
+//! An edit is a conditional write. In CRDT mode the condition is checked on one peer only, so edits are forwarded to a
+//! coordinator: the reachable Rust peer closest to the CID. Connected peers choose the same coordinator, which
+//! serializes their edits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,10 +26,10 @@ use super::writer::check_size;
 use super::{failed, refuse_follower};
 use crate::placement::{Placement, n_closer};
 
-/// How often an edit is tried if other writes of the pin keep coming in between.
+/// Maximum number of attempts of an edit that keeps losing to concurrent writes of the same pin.
 const MAX_ATTEMPTS: usize = 64;
 
-/// How long a peer waits for a version of a pin that another peer has, and the pause between two checks.
+/// How long a peer waits to receive a version of a pin that another peer already has.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
 
 const VERSION_POLL_EVERY: Duration = Duration::from_millis(10);
@@ -67,11 +68,11 @@ impl PinEditor {
         })
     }
 
-    /// Changes options of a pin, and returns it as it stands afterwards.
+    /// Changes options of a pin and returns the updated pin.
     pub(super) async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
         refuse_follower(&self.config)?;
         let Some(version) = self.consensus.version_of(&cid) else { return self.edit_here(cid, edit).await };
-        // A coordinator checks this too, but its refusal would reach the client as a server error.
+        // Validate the edit locally, because the coordinator's refusal would reach the client as a server error.
         if let Some(before) = self.reader.stored(&cid)? {
             apply(&before, edit)?;
         }
@@ -85,7 +86,7 @@ impl PinEditor {
             let reply = self.members.ask(coordinator, Call::Edit, &request, Some(ANSWER_LIMIT)).await;
             match reply.and_then(|reply| Ok(wire::edit::decode_response(&reply)?)) {
                 Ok(Some((pin, version))) => {
-                    // The client's next read through this peer should show the edit.
+                    // Wait for the new version so that the client's next read through this peer shows the edit.
                     self.wait_for_version(&cid, version).await;
                     return Ok(pin);
                 }
@@ -93,7 +94,7 @@ impl PinEditor {
                 Ok(None) => {
                     debug!(target: "cluster", "{coordinator} declines to coordinate an edit of {cid}")
                 }
-                // Edits are idempotent, so it does not matter whether this one was applied.
+                // Edits are idempotent, so the next coordinator can be tried even if this one applied the edit.
                 Err(cause) => {
                     debug!(target: "cluster", "{coordinator} does not coordinate an edit of {cid}: {cause}")
                 }
@@ -102,7 +103,7 @@ impl PinEditor {
         self.edit_here(cid, edit).await
     }
 
-    /// Applies an edit for another member. Declines if this peer cannot write or is behind that member.
+    /// Applies an edit for another member. Returns `None` if this peer is a follower or lags behind that member.
     pub(super) async fn coordinate_edit(&self, request: EditRequest) -> Result<Option<Edited>> {
         let EditRequest { cid, edit, version } = request;
         if self.config.follower_mode || !self.wait_for_version(&cid, version).await {
@@ -112,7 +113,7 @@ impl PinEditor {
         Ok(Some((pin, self.consensus.version_of(&cid).unwrap_or(0))))
     }
 
-    /// Whether this peer has got at least this version of a pin in time.
+    /// Waits until this peer has at least this version of a pin. Returns `false` on timeout.
     async fn wait_for_version(&self, cid: &Cid, version: u64) -> bool {
         let caught_up = async {
             while self.consensus.version_of(cid).is_some_and(|own| own < version) {
@@ -132,7 +133,8 @@ impl PinEditor {
         self.write_edit(cid, edit).await
     }
 
-    /// Applies the edit of a sharded pin to its shards and its cluster DAG. If that fails halfway, it can be repeated.
+    /// Applies the edit of a sharded pin to its shards and its cluster DAG. The edit can be repeated after a partial
+    /// failure.
     async fn edit_parts(&self, meta: &Pin, edit: &PinEdit) -> Result<()> {
         let edited = self.edited(meta, edit).await?.options;
         let parts = tokio::time::timeout(ANSWER_LIMIT, self.shards.sharded_parts(meta)).await;
@@ -153,10 +155,10 @@ impl PinEditor {
             let mut factors = (edited.replication_factor_min, edited.replication_factor_max);
             let mut of_part = PinEdit { name, ..edit.clone() };
             if shared.contains(&cid) {
-                // Another sharded pin has this shard too, so it may only gain replicas.
+                // Another sharded pin uses this shard too, so the edit may only raise its replication factors.
                 (factors, of_part) = (larger_factors(&edited, &part.options), PinEdit::default());
             }
-            // The cluster DAG stays on every peer.
+            // The cluster DAG keeps its replication factors, because it is pinned on every peer.
             let factors = (changes_factors && part.pin_type == PinType::Shard).then_some(factors);
             (of_part.replication_factor_min, of_part.replication_factor_max) = factors.unzip();
             self.write_edit(cid, &of_part).await?;
@@ -164,7 +166,8 @@ impl PinEditor {
         Ok(())
     }
 
-    /// The caller has passed a read barrier, and a conditional write that is refused passes another one.
+    /// Applies an edit with a compare-and-swap loop. The reads are current because the caller has passed a read
+    /// barrier, and a rejected conditional write passes another one.
     async fn write_edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
         let pinset = self.consensus.pinset();
         for _ in 0..MAX_ATTEMPTS {
@@ -182,7 +185,7 @@ impl PinEditor {
         Err(Error::internal(format!("the pin of {cid} is being changed by others all the time")))
     }
 
-    /// The pin after the edit, on as many peers as it then needs.
+    /// Returns the pin with the edit applied, and with new allocations if its replication factors changed.
     async fn edited(&self, before: &Pin, edit: &PinEdit) -> Result<Pin> {
         let mut pin = apply(before, edit)?;
         let factors = |pin: &Pin| (pin.options.replication_factor_min, pin.options.replication_factor_max);
@@ -202,7 +205,7 @@ impl PinEditor {
     }
 }
 
-/// The pin with the options of an edit. A pin that is above the size limit already may be edited, but not grow.
+/// Returns the pin with the edit's options. A pin that already exceeds the size limit may be edited, but must not grow.
 fn apply(before: &Pin, edit: &PinEdit) -> Result<Pin> {
     let mut pin = before.clone();
     edit.apply(&mut pin.options);

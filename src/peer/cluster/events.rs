@@ -1,4 +1,4 @@
-//! Changes of the pinset, passed to the tracker and to the log of events in the order they were applied.
+//! Passes pinset changes to the tracker, the placement controller and the event log, in the order they were applied.
 
 use std::sync::Arc;
 

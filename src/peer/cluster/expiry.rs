@@ -1,7 +1,7 @@
-//! Unpins pins that have expired. (Go: `cluster.go`, `StateSync`)
+//! Unpins expired pins. Go: `cluster.go`, `StateSync`.
 //!
-//! Expiry destroys content on the word of one peer's pinset and clock. A peer therefore expires pins only if it is in
-//! contact with a majority of the members, has caught up with them, and its clock is not ahead of theirs.
+//! Expiry deletes content based on one peer's pinset and clock. A peer therefore expires pins only if it is in contact
+//! with a quorum of the members, has caught up with them, and its clock is not ahead of theirs.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -22,14 +22,14 @@ use super::wiring::Handles;
 use super::writer::PinWriter;
 use crate::placement::{Placement, n_closer};
 
-/// A member that has been offline for this long no longer counts towards the majority.
+/// A member that has been offline for this long no longer counts towards the quorum size.
 const COUNTED_WHILE_OFFLINE: Duration = Duration::from_secs(24 * 3600);
 
-/// Evidence that this peer may expire pins.
+/// Proof that this peer is in contact with a majority of the members and may expire pins.
 struct Quorum {
     /// The other members whose clocks agree with this peer's.
     others: Vec<PeerId>,
-    /// Pins of which one of them has another version.
+    /// Pins for which one of the other members has a different version. They are not expired.
     differing: HashSet<Cid>,
 }
 
@@ -57,7 +57,7 @@ impl Expiry {
         })
     }
 
-    /// Unpins the expired pins that are this peer's to unpin. A follower has none.
+    /// Unpins the expired pins that this peer is responsible for. Does nothing on a follower.
     pub(super) async fn unpin_expired(&self) {
         if !self.config.follower_mode
             && let Err(cause) = self.try_unpin_expired(Time::now()).await
@@ -69,7 +69,7 @@ impl Expiry {
     async fn try_unpin_expired(&self, now: Time) -> Result<(), String> {
         let (mut pins, mut known) = (self.reader.expired(now), None);
         while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {
-            // The parts of a sharded pin go with its root.
+            // Shards and cluster DAGs are unpinned together with their meta pin.
             if matches!(listed.pin_type, PinType::Shard | PinType::ClusterDag) {
                 continue;
             }
@@ -80,7 +80,7 @@ impl Expiry {
             if !quorum.is_due(self, &listed, now) {
                 continue;
             }
-            // The pin may have been edited since it was listed, through any member.
+            // Read the pin again behind a read barrier, because any member may have edited it since it was listed.
             let current = self.reader.current(&listed.cid).await.map_err(|cause| cause.message)?;
             let Some(pin) = current.map(|stored| stored.pin).filter(|pin| quorum.is_due(self, pin, now))
             else {
@@ -99,7 +99,7 @@ impl Quorum {
     async fn gather(expiry: &Expiry) -> Result<Self, String> {
         let (membership, now) = (expiry.placement.membership(), Time::now());
         membership.refresh().await;
-        // A ping carries its expiry by the sender's clock, so a peer whose clock is ahead finds all pings expired.
+        // A ping's expiry time comes from the sender's clock, so a peer whose clock is ahead sees all pings as expired.
         let agrees = |peer: &PeerId| {
             let ping = expiry.monitor.latest_of(PING, peer);
             !membership.is_missing(peer)
@@ -127,7 +127,7 @@ impl Quorum {
         for peer in &others {
             let compared = tokio::time::timeout(ANSWER_LIMIT, expiry.consensus.differing(*peer)).await;
             let compared = compared.map_err(|_| format!("{peer} does not respond"))?;
-            // Go peers cannot be compared with.
+            // The comparison yields `None` for a Go peer, which does not support it.
             differing.extend(
                 compared
                     .map_err(|cause| format!("comparing the pinset with {peer}: {cause}"))?
@@ -138,7 +138,8 @@ impl Quorum {
         Ok(Self { others, differing })
     }
 
-    /// The member closest to the CID unpins it. The next one takes over if it has not after two rounds.
+    /// Whether this peer should unpin the pin now. The member closest to the CID goes first, and each more distant
+    /// member waits two more `state_sync_interval`s.
     fn is_due(&self, expiry: &Expiry, pin: &Pin, now: Time) -> bool {
         let turn = expiry.config.state_sync_interval.0.saturating_mul(2);
         let delay = turn.saturating_mul(i64::from(n_closer(&pin.cid, &expiry.peer, &self.others)));

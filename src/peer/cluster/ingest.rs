@@ -23,15 +23,15 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 /// How long one segment holds the GC lock.
 const SEGMENT_DURATION: Duration = Duration::from_secs(3);
 
-/// How long a segment waits for the GC lock. After that its blocks are written without it, and sealing it fails if a
-/// collection has removed one of them or is still running.
+/// How long a segment waits for the GC lock. After this timeout the blocks are written without the lock, and sealing
+/// the segment fails if a garbage collection has removed a block or is still running.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One upload's blocks in this peer's daemon. Dropping it before the pins are made releases the blocks.
+/// The blocks of one upload in this peer's IPFS daemon. Dropping this value before the roots are pinned releases them.
 pub(super) struct Ingest {
     ipfs: kubo::Client,
     tasks: Tasks,
-    /// Never held across an await.
+    /// The lock is never held across an await.
     segments: Mutex<Segments>,
 }
 
@@ -41,11 +41,11 @@ struct Segments {
     sealed: Vec<Kept>,
     /// The segment whose blocks were written last.
     last: Option<ClosedSegment>,
-    /// Why a segment could not be sealed. The upload is incomplete from then on.
+    /// The error with which sealing a segment failed. Once it is set, the upload is incomplete.
     failure: Option<Error>,
 }
 
-/// Blocks that are protected by the GC lock.
+/// A run of an upload's blocks that is protected by the daemon's GC lock.
 struct Segment {
     lock: Hold,
     blocks: Keeper,
@@ -74,11 +74,11 @@ impl Ingest {
             let (tx, rx) = mpsc::channel(1);
             let mut stored = std::pin::pin!(self.ipfs.block_stream(rx));
             tokio::select! {
-                // A daemon that has failed needs no more blocks.
+                // The daemon's request ends early only if it failed, so stop sending blocks.
                 stored = &mut stored => return stored,
                 () = segment.feed(first, &mut blocks, tx) => {}
             }
-            // The previous segment was sealed while this one was written.
+            // The previous segment is sealed concurrently with the end of this segment's write.
             tokio::try_join!(stored, self.seal_last())?;
             self.close(segment);
             next = blocks.recv().await;
@@ -86,7 +86,7 @@ impl Ingest {
         Ok(())
     }
 
-    /// Pins roots that the daemon does not pin yet. It fails if a block below them is missing.
+    /// Pins roots that the IPFS daemon has not pinned yet. Fails if a block of their DAGs is missing.
     pub(super) async fn pin_roots(&self, roots: &[Cid]) -> Result<(), Error> {
         let is_short = self.segments.lock().sealed.is_empty();
         if is_short && let Some(segment) = self.claim_last().await? {
@@ -110,7 +110,8 @@ impl Ingest {
         Ok(())
     }
 
-    /// Keeps all blocks under temporary pins until the daemon has `pins`. What the blocks link to may be missing.
+    /// Keeps all blocks under temporary pins until the IPFS daemon has pinned `pins`. The blocks may link to missing
+    /// blocks.
     pub(super) async fn keep_until(&self, pins: AwaitedPins<'_>) -> Result<Kept, Error> {
         let open = self.claim_last().await?;
         let mut earlier = std::mem::take(&mut self.segments.lock().sealed);
@@ -167,7 +168,7 @@ impl Ingest {
 }
 
 impl Segment {
-    /// Passes blocks on until they end or the segment's deadline is reached.
+    /// Forwards batches to the IPFS daemon until the input ends or the segment's deadline is reached.
     async fn feed(&mut self, first: Batch, blocks: &mut mpsc::Receiver<Batch>, to: mpsc::Sender<Batch>) {
         let mut next = Some(first);
         while let Some(batch) = next {
@@ -176,7 +177,7 @@ impl Segment {
                 self.n_bytes += block.data.len() as u64;
             }
             if to.send(batch).await.is_err() {
-                // The daemon has failed, and its response has the reason.
+                // The daemon has failed. The caller gets the reason from the daemon's response and drops this future.
                 return std::future::pending().await;
             }
             if Instant::now() >= self.deadline {
@@ -186,7 +187,7 @@ impl Segment {
         }
     }
 
-    /// Replaces the GC lock with a temporary pin.
+    /// Protects the segment's blocks with a temporary pin and releases the GC lock.
     async fn seal(self, pins: AwaitedPins<'_>) -> Result<Kept, Error> {
         self.lock.keep_for(self.blocks.into_nodes(), pins, self.n_bytes).await
     }

@@ -1,4 +1,4 @@
-//! Joining a cluster by one of its peers. (Go: `cluster.go`, `Join`)
+//! Joining a cluster through one of its members. Go: `cluster.go`, `Join`.
 
 use std::sync::Arc;
 
@@ -20,13 +20,14 @@ use super::pinset_watch::PinsetWatch;
 use super::publisher::MetricPublisher;
 use super::wiring::Handles;
 
-/// How long after this peer others may have joined that did not know of it.
+/// Delay after a join before this peer looks for members that joined at the same time.
 const TOGETHER: std::time::Duration = std::time::Duration::from_secs(3);
 
-/// Pause before a peer without a cluster tries again to join one.
+/// Delay between join attempts of a peer that is not yet a member of any cluster.
 const PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// How long the peer that we join by may take to ask us back; it may have to wait for its daemon meanwhile.
+/// Timeout of the join request. The member calls back before it responds, and that call may have to wait for an IPFS
+/// daemon.
 const JOIN_LIMIT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// Joins a cluster through bootstrap addresses.
@@ -65,8 +66,7 @@ impl Joiner {
         })
     }
 
-    /// Joins by each of the addresses, one after another, in the background. Failures are logged and no more, unless this
-    /// peer is no member of any cluster yet: then it tries again.
+    /// Starts the task that joins through each address in turn. It retries after failures until this peer is a member.
     pub(super) fn join_in_background(self: &Arc<Self>, addrs: Vec<Multiaddr>) {
         if addrs.is_empty() {
             return;
@@ -100,12 +100,13 @@ impl Joiner {
             return Ok(());
         }
         self.connector.meet_members_of(peer).await;
-        // it asks back who we are, by the address it sees us come from
+        // The member calls back for this peer's identity, using the address that this connection comes from.
         let own = Writer::one(|out| out.peer(&self.peer));
         self.members.ask(peer, Call::PeerAdd, &own, Some(JOIN_LIMIT)).await.map_err(failed)?;
         self.monitor.assume_alive(peer, MET_PEER_LIFETIME);
         if self.consensus.can_remove() {
-            // A member that was added just before this one may be needed for the quorum at any moment.
+            // A member that joined just before this peer may be needed for the quorum at any moment, so connect to it
+            // now.
             self.connector.meet_missing().await;
         }
         self.publisher.inform_all().await;

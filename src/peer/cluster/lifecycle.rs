@@ -21,13 +21,13 @@ use super::wiring::Handles;
 use super::{End, Stage, VERSION};
 use crate::placement::Placement;
 
-/// Connections wanted at the start. (Go: `cluster.go`, `bootstrapCount`)
+/// Number of known peers to connect to at startup. Go: `cluster.go`, `bootstrapCount`.
 const FIRST_PEERS: usize = 3;
 
-/// Pause between looks at the number of connections. (Go: `cluster.go`, `reBootstrapInterval`)
+/// Interval at which a peer with too few connections dials known peers. Go: `cluster.go`, `reBootstrapInterval`.
 const RECONNECT_EVERY: Duration = Duration::from_secs(30);
 
-/// What may keep a peer from its cluster. (Go: `cluster.go`)
+/// Troubleshooting advice that is logged if the peer fails to join its cluster. Go: `cluster.go`.
 const TIPS: &str = "
 **************************************************
 This peer was not able to become part of the cluster.
@@ -96,7 +96,7 @@ impl Lifecycle {
         self.end.subscribe()
     }
 
-    /// Logs what the peer is, waits for the daemon, then starts the loops.
+    /// Starts the task that waits for the consensus and the IPFS daemon and then starts the periodic jobs.
     pub(super) fn spawn_ready(self: &Arc<Self>) {
         let this = Arc::clone(self);
         self.tasks.spawn_until_stopped("ready", async move { this.become_ready().await });
@@ -134,7 +134,7 @@ impl Lifecycle {
         self.spawn_loops();
     }
 
-    /// Waits for the consensus; a peer that does not become part of its cluster stops.
+    /// Waits until the consensus is ready. If that fails, logs the reason, requests a shutdown and returns `false`.
     async fn wait_for_consensus(&self) -> bool {
         if self.consensus.ready().await {
             return true;
@@ -149,7 +149,7 @@ impl Lifecycle {
         false
     }
 
-    /// A peer that was taken out of its cluster stops.
+    /// Starts the job that requests a shutdown when this peer has been removed from the cluster.
     fn spawn_peer_watch(self: &Arc<Self>) {
         let this = Arc::clone(self);
         let every = self.config.peer_watch_interval.to_std();

@@ -1,4 +1,4 @@
-//! The other members: asking them, and what is known of those that do not answer.
+//! Requests to other members, and the information from their last pings that describes members that do not respond.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,28 +20,28 @@ use super::allocate::PING;
 use super::failed;
 use super::wiring::Handles;
 
-/// How long a member may take to answer a question of one value. (Go: `cluster.go`, 15 s in three places)
+/// Timeout for a request to a member that returns a single value. Go: `cluster.go` uses 15 s in three places.
 pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(15);
 
-/// Intervals of our own pings within which one of another peer must have arrived, if its clock were so far ahead that
-/// its pings never run out.
+/// A peer counts as offline if no ping from it has arrived within this many local ping intervals. This covers a peer
+/// whose clock is so far ahead that its pings never expire.
 const N_PINGS_OF_LIFE: u32 = 4;
 
-/// Pause between looks at the pings of a peer that owes an answer.
+/// Interval at which the pings of a peer are checked while a response from it is outstanding.
 const LIFE_CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Members that are queried at once. Untrusted members cannot fill this, so their deadlines run at the same time and no
-/// trusted member waits for them.
+/// Maximum number of members that are queried concurrently. It exceeds the number of untrusted members, so their
+/// timeouts run in parallel and no request to a trusted member waits for them.
 pub(super) const MAX_ASKED: usize = 256 + net::monitor::MAX_UNTRUSTED_PEERS;
 
-/// Rows that an untrusted member may list beyond the number of pins.
+/// Number of rows by which an untrusted member's list may exceed the number of pins.
 const MAX_EXTRA_ROWS: usize = 4096;
 
-/// The waiting time that an untrusted member earns with each row.
+/// Time added to an untrusted member's wait budget for each row that it sends.
 const TIME_PER_ROW: Duration = Duration::from_millis(2);
 
-/// How long this peer still waits for an untrusted member. The member starts with [`ANSWER_LIMIT`] and earns a little
-/// back with each step, so it can neither stall nor trickle.
+/// The remaining time that this peer will wait for an untrusted member. The budget starts at [`ANSWER_LIMIT`] and each
+/// completed step refills it a little, so the member can neither stall nor respond arbitrarily slowly.
 #[derive(Clone, Copy)]
 pub(super) struct WaitBudget {
     left: Duration,
@@ -63,7 +63,8 @@ impl WaitBudget {
             self.left = Duration::ZERO;
             return None;
         };
-        // If much more time has passed than was left, this peer was not polling because its own client was slow.
+        // If much more time has passed than the budget allowed, this peer's own client was slow and the future was not
+        // being polled. That time is not charged to the member.
         let was_polling = begun.elapsed() < self.left + Duration::from_secs(1);
         let left = if was_polling { self.left.saturating_sub(begun.elapsed()) } else { self.left };
         self.left = (left + self.per_step).min(ANSWER_LIMIT);
@@ -71,7 +72,7 @@ impl WaitBudget {
     }
 }
 
-/// The replies of an untrusted member. They end with an error if they are too slow or too many.
+/// Wraps the replies of an untrusted member so that they end with an error if they are too slow or too many.
 fn limited(replies: Replies, max_rows: usize) -> Replies {
     let start = Some((replies, WaitBudget::new(TIME_PER_ROW), 0));
     stream::unfold(start, move |state| async move {
@@ -105,7 +106,7 @@ impl MemberClient {
         })
     }
 
-    /// All members, this peer included; a follower shows itself alone.
+    /// Returns the members that requests fan out to, including this peer. A follower returns only itself.
     pub(super) async fn shown_members(&self) -> Result<Vec<PeerId>> {
         if self.config.follower_mode {
             return Ok(vec![self.peer]);
@@ -113,8 +114,8 @@ impl MemberClient {
         self.consensus.peers().await.map_err(failed)
     }
 
-    /// Asks a member one thing. Without a `limit`, a trusted member may take its time as long as it pings, and an
-    /// untrusted one has [`ANSWER_LIMIT`].
+    /// Makes one call to a member. If `limit` is `None`, a trusted member has no timeout as long as its pings arrive,
+    /// and an untrusted member has [`ANSWER_LIMIT`].
     pub(super) async fn ask(
         &self,
         peer: PeerId,
@@ -130,8 +131,8 @@ impl MemberClient {
         }
     }
 
-    /// Asks a member for a list about its pins. A trusted member may take its time as long as it pings. An untrusted one
-    /// must keep within a [`WaitBudget`], and cannot send many more rows than there are pins.
+    /// Requests a list with one row per pin from a member. A trusted member has no timeout as long as its pings arrive.
+    /// An untrusted member must stay within a [`WaitBudget`], and cannot send many more rows than there are pins.
     pub(super) fn ask_for_list(
         self: &Arc<Self>,
         peer: PeerId,
@@ -157,8 +158,8 @@ impl MemberClient {
         .boxed()
     }
 
-    /// Resolves when a peer that owes an answer has given no sign of life: its pings have run out, by its clock or by
-    /// ours. Who still pings is slow, and may be.
+    /// Resolves when a peer's last ping has expired, by its clock or by the local one, but not before [`ANSWER_LIMIT`]
+    /// has passed. A peer that still sends pings is only slow, and is waited for.
     pub(super) async fn is_gone(&self, peer: &PeerId) {
         tokio::time::sleep(ANSWER_LIMIT).await;
         let lifetime = self.config.monitor_ping_interval.to_std() * N_PINGS_OF_LIFE;
@@ -175,7 +176,8 @@ impl MemberClient {
         }
     }
 
-    /// A member's part of a status that it did not give itself: its last ping, even an expired one, names it.
+    /// Builds a status entry on behalf of a member that did not report one. The member's name and IPFS daemon come from
+    /// its last ping, even if that has expired.
     pub(super) fn last_known(&self, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfoShort {
         let ping = self.last_ping(peer);
         PinInfoShort {
@@ -191,14 +193,14 @@ impl MemberClient {
         }
     }
 
-    /// The last ping of a peer, with its name and its daemon.
+    /// Returns the contents of a peer's last ping, or empty values if there is none.
     pub(super) fn last_ping(&self, peer: &PeerId) -> Ping {
         let metric = self.monitor.latest_of(PING, peer);
         metric.map(|metric| Ping::parse(&metric.value)).unwrap_or_default()
     }
 }
 
-/// The value of a `ping`, read.
+/// The parsed value of a `ping` metric.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Ping {
     pub(super) peer_name: String,
@@ -207,7 +209,7 @@ pub(super) struct Ping {
 }
 
 impl Ping {
-    /// What cannot be read is left out.
+    /// Parses the JSON value of a ping. Invalid fields are left empty.
     fn parse(value: &str) -> Self {
         #[derive(Deserialize, Default)]
         #[serde(default)]

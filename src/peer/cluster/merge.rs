@@ -1,8 +1,8 @@
-//! Rows of many members, gathered into one answer for each CID. (Go: `cluster.go`, `globalPinInfoStream`)
+//! Merges the status rows of several members into one `GlobalPinInfo` per CID. Go: `cluster.go`, `globalPinInfoStream`.
 //!
-//! An answer leaves as soon as every member that is still sending has sent its CID: members list their pins in one
-//! order as a rule, so few answers are unfinished at a time. A member that fails has an error in every answer that
-//! leaves without a row of its own.
+//! The entry for a CID is emitted as soon as every member that is still sending has sent its row. Members usually list
+//! their pins in the same order, so few entries are incomplete at a time. After a member has failed, it gets an error
+//! row in every entry that lacks its own row.
 
 use std::collections::{HashMap, VecDeque};
 use std::task::{Context, Poll};
@@ -12,39 +12,42 @@ use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use tracing::error;
 
-/// Why a member sends no more.
+/// The reason why a member's rows ended early.
 #[derive(Debug)]
 pub(super) enum Ended {
-    /// It does not let us ask: it has no rows, and that is no failure.
+    /// The member does not authorize the call. It has no rows, and this is not reported as a failure.
     Refused,
-    /// It failed.
+    /// The request failed with this error.
     Failed(String),
 }
 
-/// The rows of a member.
+/// The stream of status rows from one member.
 pub(super) type Rows = BoxStream<'static, Result<PinInfo, Ended>>;
 
-/// Unfinished answers above which only members are listened to that owe a row to the oldest.
+/// Backpressure threshold: with more incomplete entries than this, only the members that have not sent their row for
+/// the oldest entry are polled.
 const MAX_UNFINISHED: usize = 65_536;
 
-/// Rows taken from one member before the others have their turn.
+/// Maximum number of rows read from one member before the next member is polled.
 const ROWS_PER_TURN: usize = 64;
 
-/// Rows after which a member is sending for ever, unless we have as many ourselves: original peers queue a million.
+/// Maximum number of rows from one member, unless this peer has sent more than half as many. It stops endless lists. A
+/// Go peer can queue a million operations.
 const MAX_ROWS: usize = if cfg!(test) { 1024 } else { 1 << 24 };
 
-/// Members whose rows are tracked one by one while they come; with more, answers leave when all have sent everything.
+/// Maximum number of members for which the bit sets can track who has sent a row. With more members, no entry is
+/// emitted until all lists have ended.
 const MAX_EARLY: usize = 128;
 
-/// Gathers the rows of `members`. The pin's fields come from the rows of `own` before those of others. `row_of`
-/// describes a member that failed.
+/// Merges the rows of `members`. The pin's fields are taken from the row of `own` if it has one. `row_of` builds the
+/// error row for a member that failed.
 pub(super) fn merged(
     own: PeerId,
     members: Vec<(PeerId, Rows)>,
     row_of: impl Fn(&PeerId, String) -> PinInfoShort + Send + 'static,
 ) -> BoxStream<'static, GlobalPinInfo> {
     if members.len() == 1 {
-        // alone there is no other member to wait for, and no row beside which its failure could stand
+        // A single list needs no merging, and there is no other member's entry to attach an error row to.
         let rows =
             members.into_iter().map(|(_, rows)| rows).next().unwrap_or_else(|| stream::empty().boxed());
         let rows = rows.scan((), |(), row| std::future::ready(row.ok()));
@@ -72,7 +75,7 @@ pub(super) fn merged(
 
 struct Member {
     peer: PeerId,
-    /// `None` when there is nothing more.
+    /// The member's remaining rows, or `None` once its list has ended.
     rows: Option<Rows>,
     n_rows: usize,
 }
@@ -80,14 +83,14 @@ struct Member {
 struct Merge<F> {
     own: PeerId,
     members: Vec<Member>,
-    /// One bit for each member that still sends.
+    /// Bit set of the members whose lists have not ended.
     active: u128,
     n_active: usize,
     n_own_rows: usize,
     is_early: bool,
     failed: Vec<(usize, PeerId, String)>,
     unfinished: HashMap<Cid, Answer>,
-    /// CIDs by the age of their answers; some have left meanwhile.
+    /// The CIDs of incomplete entries, oldest first. It may still contain CIDs that were already emitted.
     oldest: VecDeque<Cid>,
     finished: VecDeque<GlobalPinInfo>,
     row_of: F,
@@ -96,7 +99,7 @@ struct Merge<F> {
 #[derive(Default)]
 struct Answer {
     info: GlobalPinInfo,
-    /// One bit for each member that has sent its row.
+    /// Bit set of the members that have sent their row for this CID.
     sent_by: u128,
     has_own: bool,
 }
@@ -114,7 +117,7 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         }
     }
 
-    /// Takes in what is at hand; ready when there was something.
+    /// Reads the rows that are available without waiting. Returns `Ready` if any member made progress.
     fn listen(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let owing = if self.unfinished.len() > MAX_UNFINISHED { self.owing() } else { u128::MAX };
         let mut progress = Poll::Pending;
@@ -136,7 +139,7 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
         progress
     }
 
-    /// The members whose row for the oldest unfinished CID is missing.
+    /// Returns the bit set of the members that have not sent their row for the oldest incomplete entry.
     fn owing(&mut self) -> u128 {
         while let Some(cid) = self.oldest.front() {
             if let Some(answer) = self.unfinished.get(cid) {
@@ -276,7 +279,7 @@ mod tests {
         merged(peer(0), members, |_, error| short(TrackerStatus::CLUSTER_ERROR, error))
     }
 
-    /// Each answer as `name:` and a letter for each peer: `.` no row, `p` pinned, `e` an error.
+    /// Formats an entry as `name:` and one character per peer: `.` for no row, `p` for pinned, `e` for an error.
     fn shown(info: &GlobalPinInfo) -> String {
         let rows = (0..3).map(|n| match info.peer_map.get(&peer(n).to_string()) {
             None => '.',

@@ -106,85 +106,87 @@ use self::wiring::Components;
 use crate::informer::Informer;
 use crate::tokens::Tokens;
 
-/// The version that `/version`, `id` and `Server` headers give, since clients and other peers compare it.
+/// The version reported by `/version`, `id` and the `Server` header. Clients and other peers compare it with their own.
 pub const VERSION: &str = "1.1.6";
 
-/// `cluster.go`: what a follower answers to every write.
+/// The error that a follower returns for every write. Go: `cluster.go`.
 const FOLLOWER: &str = "this peer is configured to be in follower mode. Write operations are disabled";
 
-/// Memory of a list that is being sent, whatever its length.
+/// Memory reserved for one streamed list response, regardless of its length.
 const LIST_BYTES: u64 = 8 << 20;
 
-/// Lists that are sent at a time if there is no `memory_limit`. Each can hold a stream to every other member.
+/// Maximum number of concurrent list responses if no `memory_limit` is set. Each can hold a stream to every other
+/// member.
 const MAX_LISTS: u64 = 64;
 
-/// Why a peer stops by itself.
+/// The reason why a peer shuts itself down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// It did not become part of its cluster in time.
+    /// The peer did not join its cluster in time.
     NotReady,
-    /// It is no member any more.
+    /// The peer was removed from the cluster.
     Removed,
 }
 
-/// How far the start of a peer is.
+/// The startup stage of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// It waits for its cluster.
+    /// The peer is waiting for its consensus to become ready.
     Joining,
-    /// It waits for its daemon.
+    /// The peer is waiting for its IPFS daemon.
     Daemon,
-    /// It works.
+    /// The peer has started and runs its periodic jobs.
     Ready,
 }
 
-/// Everything a peer is built from.
+/// The configuration and dependencies of a peer.
 pub struct ClusterArgs {
-    /// The `cluster` section.
+    /// The `cluster` section of the configuration.
     pub config: config::Cluster,
-    /// `allocator.balanced.allocate_by`.
+    /// Names of the metrics used for allocation, from `allocator.balanced.allocate_by`.
     pub allocate_by: Vec<String>,
-    /// Pause between ready and connecting the daemon with those of the members; zero is never.
+    /// Delay after startup before the IPFS daemon is connected to the members' daemons. Zero disables this.
     pub connect_swarms_delay: std::time::Duration,
-    /// The peer's database, for the members it knows.
+    /// The peer's database, which stores the known members and the event log.
     pub db: Db,
-    /// The agreed pinset.
+    /// The consensus that replicates the pinset.
     pub consensus: Arc<dyn Consensus>,
-    /// Changes of the pinset, in order.
+    /// Changes of the pinset, in the order they were applied.
     pub events: mpsc::Receiver<PinsetEvent>,
-    /// The swarm.
+    /// The libp2p network that connects the cluster peers.
     pub network: Network,
-    /// The daemon.
+    /// The client of this peer's IPFS daemon.
     pub ipfs: kubo::Client,
-    /// This peer's pins against the pinset.
+    /// The tracker that applies the pinset to this peer's IPFS daemon.
     pub tracker: Tracker,
-    /// Metrics of all peers.
+    /// The monitor that holds the metrics of all peers.
     pub monitor: Monitor,
-    /// Alerts, as the monitor notices them.
+    /// The monitor's alerts about expired metrics.
     pub alerts: mpsc::Receiver<Alert>,
-    /// What this peer reports about itself.
+    /// The sources of the metrics that this peer publishes.
     pub informers: Vec<Informer>,
-    /// The daemon as this peer's pings last described it.
+    /// The last known identity of the IPFS daemon, which the ping job updates.
     pub daemon_seen: DaemonSeen,
-    /// What uploads and lists may take.
+    /// The memory budget for uploads and list responses.
     pub memory: Memory,
-    /// Calls of other peers, as they open their streams.
+    /// Incoming RPC streams from other peers.
     pub calls: mpsc::Receiver<(PeerId, net::Stream)>,
-    /// What no other peer may call, trusted or not, beside what is never offered.
+    /// RPC methods that no other peer may call, even a trusted one, in addition to the methods that are never served.
     pub closed: &'static [rpc::Call],
-    /// Owner of the periodic jobs.
+    /// The owner of the peer's background tasks.
     pub tasks: Tasks,
 }
 
-/// This peer's daemon as its last good ping described it; shared with the tracker, which prints it in statuses.
+/// The last known identity of this peer's IPFS daemon. It is shared with the tracker, which includes it in pin
+/// statuses.
 #[derive(Clone, Default)]
 pub struct DaemonSeen {
-    /// Written by the ping job, read by statuses; held for a copy only.
+    /// The daemon's id and addresses. The ping job writes them, and the lock is held only to copy them.
     seen: Arc<Mutex<(Option<PeerId>, Vec<Multiaddr>)>>,
 }
 
 impl DaemonSeen {
-    /// Its id and the addresses that other peers may get; nothing before the first good ping.
+    /// Returns the daemon's id and announced addresses. Both are empty until the daemon has responded once.
     pub fn get(&self) -> (Option<PeerId>, Vec<Multiaddr>) {
         self.seen.lock().clone()
     }
@@ -194,16 +196,16 @@ impl DaemonSeen {
     }
 }
 
-/// A running peer. Clones are handles to the same one.
+/// A handle to a running peer. Clones refer to the same peer.
 #[derive(Clone)]
 pub struct Cluster {
     inner: Arc<Components>,
-    /// The scoped token for which this handle acts.
+    /// The scoped token on whose behalf this handle makes requests, if any.
     caller: Option<Arc<Token>>,
 }
 
 impl Cluster {
-    /// Starts the peer's own work. It becomes ready in the background; calls are served at once.
+    /// Starts a peer. It serves calls immediately and becomes ready in the background.
     pub fn start(args: ClusterArgs) -> Self {
         Self { inner: Arc::new(Components::start(args)), caller: None }
     }
@@ -214,15 +216,15 @@ impl Cluster {
         self.inner.joiner.join_in_background(addrs);
     }
 
-    /// Ends the answers that go on for as long as the peer runs: the servers need not wait for them.
+    /// Ends all event streams, so that the HTTP servers do not wait for them during shutdown.
     pub fn end_feeds(&self) {
         self.inner.feed.close();
     }
 
-    /// Resolves when the peer has become ready; never, where its daemon never answers.
+    /// Waits until the peer is ready. This never resolves if the IPFS daemon never responds.
     pub async fn ready(&self) {
         let mut stage = self.inner.lifecycle.stage();
-        // the sender lives in `inner`, which `self` holds
+        // The wait cannot fail, because `self` keeps the sender alive.
         let _ = stage.wait_for(|stage| *stage == Stage::Ready).await;
     }
 
@@ -231,31 +233,30 @@ impl Cluster {
         self.stage() == Stage::Ready
     }
 
-    /// How far the peer's start is.
+    /// Returns the peer's startup stage.
     pub fn stage(&self) -> Stage {
         *self.inner.lifecycle.stage().borrow()
     }
 
-    /// Resolves when the peer has to stop by itself.
+    /// Waits until the peer must shut itself down, and returns the reason.
     pub async fn ended(&self) -> End {
         let mut end = self.inner.lifecycle.end();
-        // the sender lives in `inner`, which `self` holds
+        // The wait cannot fail, because `self` keeps the sender alive.
         let ended = end.wait_for(Option::is_some).await;
         ended.ok().and_then(|end| *end).unwrap_or(End::Removed)
     }
 
-    /// Why the peer has to stop by itself, if it has.
+    /// Returns the reason why the peer must shut itself down, if there is one.
     pub fn end(&self) -> Option<End> {
         *self.inner.lifecycle.end().borrow()
     }
 
-    /// Sets where the node of this peer serves files.
+    /// Sets the gateway addresses of the embedded IPFS node. Only the first call has an effect.
     pub fn set_gateways(&self, gateways: &[Multiaddr]) {
-        // it is set once
         let _ = self.inner.gateways.set(gateways.to_vec());
     }
 
-    /// Sets the tokens that the APIs accept. The first call counts.
+    /// Sets the scoped tokens that the APIs accept. Only the first call has an effect.
     pub fn set_tokens(&self, tokens: Tokens) {
         let _ = self.inner.tokens.set(tokens);
     }
@@ -264,7 +265,7 @@ impl Cluster {
         self.inner.tokens.get().ok_or_else(|| Error::internal("scoped tokens are not offered by this peer"))
     }
 
-    /// Who this peer is.
+    /// Returns the id of this peer.
     pub fn peer(&self) -> PeerId {
         self.inner.peer
     }
@@ -275,7 +276,7 @@ fn refuse_follower(config: &config::Cluster) -> Result<(), Error> {
     if config.follower_mode { Err(Error::internal(FOLLOWER)) } else { Ok(()) }
 }
 
-/// Items that are made once there is memory for them, and hold it until their end.
+/// Builds a stream once `n_bytes` of `memory` are available, and keeps them reserved until the stream ends.
 fn within<T: Send + 'static>(
     memory: &Memory,
     n_bytes: u64,
@@ -286,7 +287,7 @@ fn within<T: Send + 'static>(
     memory.stream(n_bytes, make, stalled)
 }
 
-/// A failure of a room below, as clients read it.
+/// Converts an error of a lower layer into an internal API error with the same message.
 fn failed(error: impl std::fmt::Display) -> Error {
     Error::internal(error.to_string())
 }

@@ -1,4 +1,4 @@
-//! Pins of the members' daemons that the pinset does not have there.
+//! Orphans: pins on a member's IPFS daemon that the pinset does not allocate to that member.
 
 use std::sync::Arc;
 
@@ -41,7 +41,8 @@ impl Orphans {
         })
     }
 
-    /// Those of all members, or of this one (`local`): listed, or removed where they come from the cluster.
+    /// Lists the orphans of all members, or of this peer if `local` is set. If `wanted` asks for removal, the orphans
+    /// that the cluster itself pinned are removed.
     pub(super) fn orphans_of_members(self: &Arc<Self>, wanted: Wanted, local: bool) -> Items<Orphan> {
         if wanted.removes
             && let Err(cause) = refuse_follower(&self.config)
@@ -65,7 +66,8 @@ impl Orphans {
         stream::once(rows).flatten().boxed()
     }
 
-    /// Those of this peer. None is removed by an outdated pinset, because the cluster may have pinned it again.
+    /// Lists or removes this peer's orphans. Removal waits for a read barrier, because an outdated pinset could lack a
+    /// CID that the cluster has pinned again.
     pub(super) fn own_orphans(
         self: &Arc<Self>,
         wanted: Wanted,
@@ -80,7 +82,7 @@ impl Orphans {
         stream::once(rows).try_flatten().boxed()
     }
 
-    /// Those of one member; its failure is a row.
+    /// Lists or removes the orphans of one member. A failure is returned as a row with an error.
     fn orphans_of(self: &Arc<Self>, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
         let peername = self.placement.membership().name_of(&peer);
         let silent = {
@@ -98,7 +100,7 @@ impl Orphans {
                     Call::Orphans,
                     vec![wire::orphan::encode_wanted(&wanted)],
                 );
-                // A member that refuses, as followers do, has no rows.
+                // A member that refuses the call, as followers do, contributes no rows.
                 let replies =
                     replies.filter(|reply| future::ready(!reply.as_ref().is_err_and(rpc::Error::is_refusal)));
                 let rows = replies.map(move |reply| match reply {

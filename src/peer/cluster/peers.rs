@@ -18,13 +18,13 @@ use super::members::{ANSWER_LIMIT, MAX_ASKED, MemberClient};
 use super::wiring::Handles;
 use super::{VERSION, failed};
 
-/// Longest that a member may look for its own members, each of which has [`ANSWER_LIMIT`].
+/// Timeout for a member to list its own peers, each of which may take [`ANSWER_LIMIT`].
 const PEERS_LIMIT: std::time::Duration = std::time::Duration::from_secs(30);
 
-/// Most peers in one member's answer.
+/// Maximum size of one member's list of peers.
 const MAX_LINKS_BYTES: usize = 64 << 20;
 
-/// Members that one member is believed to have.
+/// Maximum number of peers that are read from one member's list.
 const MAX_LINKS: usize = 10_000;
 
 /// Describes this peer and the other members, and adds members.
@@ -51,7 +51,7 @@ impl PeerDirectory {
         })
     }
 
-    /// Never fails: where the daemon does not answer, `ipfs.error` has the reason.
+    /// Describes this peer and its IPFS daemon. If the daemon does not respond, `ipfs.error` has the reason.
     pub(super) async fn id(&self) -> Id {
         let ipfs = match self.ipfs.id().await {
             Ok(id) => id,
@@ -78,14 +78,14 @@ impl PeerDirectory {
         }
     }
 
-    /// This peer's listen addresses with its id.
+    /// Returns this peer's listen addresses, each with the peer id appended.
     pub(super) fn own_addrs(&self) -> Vec<Multiaddr> {
         let own = libp2p_suffix(self.peer);
         self.network.listen_addrs().into_iter().map(|addr| addr.with(own.clone())).collect()
     }
 
-    /// Every member as it describes itself, in the order of their answers. One that does not answer has a row with
-    /// the reason; one that refuses calls has none.
+    /// Lists every member's description of itself, in the order the responses arrive. A member that does not respond
+    /// gets a row with the error, and a member that refuses the call is left out.
     pub(super) fn peers(self: &Arc<Self>) -> Items<Id> {
         let this = Arc::clone(self);
         let answers = async move {
@@ -111,7 +111,7 @@ impl PeerDirectory {
         let requests = async {
             let reply = replies.next().await.unwrap_or(Err(rpc::Error::NoAnswer))?;
             let id = wire::id::decode(&reply)?;
-            // lets the stream end as it should
+            // Read the end of the stream so that it is closed cleanly.
             let _ = replies.next().await;
             Ok(id)
         };
@@ -126,7 +126,7 @@ impl PeerDirectory {
         }
     }
 
-    /// Takes a peer for a member and asks it who it is.
+    /// Adds a peer to the cluster and returns its description of itself.
     pub(super) async fn peer_add(&self, peer: PeerId) -> Result<Id> {
         self.consensus.add_peer(peer).await.map_err(failed)?;
         info!(target: "cluster", "Peer added {peer}");
@@ -142,7 +142,7 @@ impl PeerDirectory {
             failed(cause)
         })?;
         id.id = Some(peer);
-        // it may not know of this peer yet
+        // The new member may not list this peer yet.
         let members = id.cluster_peers.get_or_insert_default();
         if !members.contains(&self.peer) {
             members.push(self.peer);
@@ -150,7 +150,8 @@ impl PeerDirectory {
         Ok(id)
     }
 
-    /// Every member's own list of members, and the swarm peers of the daemons of those that list themselves.
+    /// Builds the connection graph from each member's list of peers and the swarm peers of its IPFS daemon. The daemon
+    /// is included only if the member lists itself.
     pub(super) async fn connect_graph(self: &Arc<Self>) -> Result<ConnectGraph> {
         let mut graph = ConnectGraph {
             cluster_id: self.peer,
@@ -204,7 +205,7 @@ impl PeerDirectory {
         Ok(graph)
     }
 
-    /// The members a member reaches, itself included.
+    /// Returns the members that `peer` can reach, including itself.
     async fn links_of(self: &Arc<Self>, peer: PeerId) -> Result<Vec<Id>, String> {
         let ids: Vec<Id> = if peer == self.peer {
             self.peers().filter_map(|id| std::future::ready(id.ok())).collect().await
@@ -230,7 +231,7 @@ impl PeerDirectory {
         Ok(ids.into_iter().filter(|id| id.error.is_empty()).collect())
     }
 
-    /// The peers of a member's daemon; none where they cannot be had.
+    /// Returns the swarm peers of a member's IPFS daemon, or an empty list if the request fails.
     async fn swarm_of(&self, peer: PeerId) -> Vec<PeerId> {
         if peer == self.peer {
             return self.ipfs.swarm_peers().await.unwrap_or_default();

@@ -16,7 +16,7 @@ use tracker::Tracker;
 use super::expiry::Expiry;
 use super::wiring::Handles;
 
-/// When something is due: Unix nanoseconds, 0 is not known.
+/// The time at which a job runs next, in Unix nanoseconds. Zero means unknown.
 #[derive(Default)]
 struct Due(AtomicI64);
 
@@ -55,8 +55,8 @@ impl PinsetWatch {
         self.recover_at.get()
     }
 
-    /// Recovers at once and every `pin_recover_interval`, looks for expired pins every `state_sync_interval`;
-    /// both count from the end of the last run.
+    /// Starts the loop that recovers lost pins immediately and then every `pin_recover_interval`, and unpins expired
+    /// pins every `state_sync_interval`. Each interval starts when the previous run ends.
     pub(super) fn spawn_pinset_watch(self: &Arc<Self>) {
         let this = Arc::clone(self);
         let stop = self.tasks.token();
@@ -90,7 +90,7 @@ impl PinsetWatch {
         });
     }
 
-    /// Pins again what the daemon lost. What failed the tracker tries again by itself.
+    /// Pins again the content that the IPFS daemon has lost. Failed operations are retried by the tracker itself.
     pub(super) async fn recover_lost_now(&self) {
         let mut items = self.tracker.recover_lost();
         while let Some(item) = items.next().await {

@@ -18,13 +18,13 @@ use super::wiring::Handles;
 use crate::informer::Informer;
 use crate::placement::Placement;
 
-/// A ping counts for this many of its intervals. (Go: `cluster.go`, `pingMetricTTL`)
+/// The TTL of a ping, in ping intervals. Go: `cluster.go`, `pingMetricTTL`.
 const PINGS_PER_TTL: i32 = 2;
 
-/// Pause of an informer that has no valid metric to go by: half of the 30 s that metrics live by default.
+/// Publishing interval of an informer that has no valid metric: half of the default metric TTL of 30 s.
 const INFORMER_PAUSE: Duration = Duration::from_secs(15);
 
-/// Shortest pause of an informer: a TTL of nothing must not spin.
+/// Minimum publishing interval of an informer, so that a TTL of zero does not cause a busy loop.
 const MIN_INFORMER_PAUSE: Duration = Duration::from_millis(50);
 
 /// Publishes the metrics of this peer.
@@ -61,8 +61,8 @@ impl MetricPublisher {
         self.first_metrics.subscribe()
     }
 
-    /// Publishes that this peer lives, and what its daemon is. The last good description is repeated while the
-    /// daemon does not answer.
+    /// Publishes this peer's heartbeat, which includes the identity of its IPFS daemon. While the daemon does not
+    /// respond, its last known identity is repeated.
     pub(super) async fn ping(&self) {
         if let Ok(daemon) = self.ipfs.id().await
             && let Some(id) = daemon.id
@@ -119,8 +119,8 @@ impl MetricPublisher {
         });
     }
 
-    /// Publishes an informer's metrics; returns the pause until they are due again: half of what the first of
-    /// them to expire has left.
+    /// Publishes an informer's metrics. Returns the delay until the next publication, which is half of the shortest
+    /// remaining TTL.
     async fn inform(&self, informer: &Informer) -> Duration {
         let metrics = informer.metrics().await;
         let now = Time::now().unix_nanos();
@@ -128,7 +128,7 @@ impl MetricPublisher {
         let is_drained = self.placement.peers().is_drained(&self.peer);
         for metric in metrics {
             match is_drained {
-                // who goes by it, originals included, gives this peer no pins
+                // A drained peer withdraws its metrics, so that no allocator, including Go's, gives it new pins.
                 true => self.monitor.withdraw(&metric.name, self.peer),
                 false => self.monitor.publish(Metric { peer: Some(self.peer), ..metric }),
             }
@@ -140,8 +140,8 @@ impl MetricPublisher {
         }
     }
 
-    /// All informers publish at once when the daemon client has counted
-    /// `informer_trigger_interval` pins and blocks, and when this peer may have been drained or undrained.
+    /// Starts the task that publishes all informers' metrics early: after every `informer_trigger_interval` pins and
+    /// blocks, and when this peer may have been drained or undrained.
     fn spawn_informer_trigger(self: &Arc<Self>) {
         let this = Arc::clone(self);
         let trigger = self.ipfs.informer_trigger();
@@ -160,7 +160,7 @@ impl MetricPublisher {
         });
     }
 
-    /// All informers publish at once.
+    /// Publishes the metrics of all informers now.
     pub(super) async fn inform_all(&self) {
         for informer in &self.informers {
             self.inform(informer).await;
@@ -168,7 +168,7 @@ impl MetricPublisher {
     }
 }
 
-/// The value of a `ping` metric. (Go: `api/types.go`, `PingValue`)
+/// The JSON value of a `ping` metric. Go: `api/types.go`, `PingValue`.
 #[derive(Serialize)]
 struct PingValue<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -179,8 +179,9 @@ struct PingValue<'a> {
     ipfs_addresses: Vec<String>,
 }
 
-/// Whether an address of the daemon is sent to other peers: DNS names and global unicast in Go's sense (private
-/// ranges included; loopback, link-local, multicast, unspecified and broadcast not).
+/// Whether an address of the IPFS daemon is announced to other peers. DNS names and global unicast addresses are. As in
+/// Go, global unicast includes private ranges and excludes loopback, link-local, multicast, unspecified and broadcast
+/// addresses.
 fn may_be_announced(addr: &Multiaddr) -> bool {
     match addr.iter().next() {
         Some(Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_)) => true,

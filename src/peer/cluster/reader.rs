@@ -13,7 +13,7 @@ use state::consensus::Consensus;
 use super::wiring::Handles;
 use super::{LIST_BYTES, failed, within};
 
-/// Pins read at a time while expired ones are looked for.
+/// Page size of the query for expired pins.
 const PAGE_PINS: usize = 100;
 
 /// Read access to the pinset.
@@ -27,23 +27,23 @@ impl PinReader {
         Arc::new(Self { consensus: Arc::clone(&handles.consensus), list_memory: handles.list_memory.clone() })
     }
 
-    /// Waits until this peer's pinset has every acknowledged write. Under Raft it fails without a quorum.
+    /// Waits until this peer's pinset has every acknowledged write. In Raft mode this fails without a quorum.
     pub(super) async fn read_barrier(&self) -> Result<()> {
         self.consensus.read_barrier().await.map_err(failed)
     }
 
-    /// The pin as the cluster has it. A write must read this, or it could be answered from an outdated pinset.
+    /// Reads a pin behind a read barrier. Writes must use this method, or they could act on an outdated pinset.
     pub(super) async fn current(&self, cid: &Cid) -> Result<Option<Stored>> {
         self.read_barrier().await?;
         self.consensus.pinset().stored(cid).map_err(failed)
     }
 
-    /// As [`Self::current`], for a pin that must exist.
+    /// Reads a pin like [`Self::current`], but fails if the pin does not exist.
     pub(super) async fn found(&self, cid: &Cid) -> Result<Pin> {
         Ok(self.current(cid).await?.ok_or_else(Error::not_found)?.pin)
     }
 
-    /// The pin in this peer's pinset, which may be outdated.
+    /// Reads a pin from this peer's copy of the pinset, which may be outdated.
     pub(super) fn stored(&self, cid: &Cid) -> Result<Option<Pin>> {
         self.consensus.pinset().get(cid).map_err(failed)
     }
@@ -56,7 +56,8 @@ impl PinReader {
         })
     }
 
-    /// A page of a query: of the index, or while that is built of the whole pinset.
+    /// Returns one page of a query's results. It uses the index, or scans the whole pinset while the index is being
+    /// built.
     pub(super) async fn find_pins(&self, query: PinQuery) -> Result<Page<Pin>> {
         match self.indexed(&query).await? {
             Some(page) => Ok(page),
@@ -64,7 +65,7 @@ impl PinReader {
         }
     }
 
-    /// The same; `None` while there is no index.
+    /// Returns one page of a query's results from the index, or `None` if the index is not available yet.
     async fn indexed(&self, query: &PinQuery) -> Result<Option<Page<Pin>>> {
         let (pinset, query) = (self.consensus.pinset(), query.clone());
         let found = tokio::task::spawn_blocking(move || pinset.find(&query)).await;
@@ -74,7 +75,8 @@ impl PinReader {
         })
     }
 
-    /// The pins that expired before a time, the earliest first; while there is no index in the order of the pinset.
+    /// Lists the pins that expired before `now`: the earliest first, or in pinset order while the index is not
+    /// available.
     pub(super) fn expired(self: &Arc<Self>, now: Time) -> Items<Pin> {
         let this = Arc::clone(self);
         let first = PinQuery { sort: Some(PinSort::Expires), limit: Some(PAGE_PINS), ..PinQuery::default() };

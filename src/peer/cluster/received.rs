@@ -1,5 +1,7 @@
-//! Blocks that another peer sends during an add. They are under a temporary pin before the sender gets its response,
-//! and stay so until the pins of their roots have arrived.
+//! Stores the blocks that another peer sends during an upload.
+//!
+//! The blocks get a temporary pin before the sender gets its response. The temporary pin stays until the cluster pins
+//! of their roots have arrived.
 
 use base::task::Tasks;
 use futures::StreamExt as _;
@@ -10,10 +12,10 @@ use tokio::sync::mpsc;
 
 use super::ingest::Ingest;
 
-/// Blocks from another peer that wait for the daemon, each of up to 2 MiB.
+/// Number of received blocks that can be queued for the IPFS daemon. Each is at most 2 MiB.
 const BLOCKS_AHEAD: usize = 8;
 
-/// Gives the blocks that come to the daemon, which checks that they are what they are called.
+/// Writes a stream of blocks to the IPFS daemon, which verifies that each block matches its CID.
 pub(super) async fn store_blocks(
     ipfs: &kubo::Client,
     tasks: &Tasks,
@@ -37,7 +39,7 @@ pub(super) async fn store_blocks(
     {
         let mut stored = std::pin::pin!(ingest.store(rx));
         tokio::select! {
-            // a daemon that has failed needs no more blocks
+            // The write ends early only if the daemon failed, so stop reading blocks.
             stored = &mut stored => return stored.map_err(failed),
             fed = feed => fed?,
         }

@@ -1,4 +1,5 @@
-//! Removes members for good. If the consensus names its members, their pins move first.
+//! Permanent removal of members. If the consensus has an explicit membership, as Raft does, the member's pins are moved
+//! to other peers first.
 
 use std::sync::Arc;
 
@@ -45,11 +46,12 @@ impl PeerRemoval {
         })
     }
 
-    /// Removes a member: where the consensus names members, from there; else a member that is away is forgotten by all.
+    /// Removes a member. With an explicit membership, the consensus removes it. Otherwise only an offline member can be
+    /// removed, and all peers are told to forget it.
     pub(super) async fn peer_rm(&self, peer: PeerId) -> Result<()> {
         if !self.consensus.can_remove() && self.placement.membership().is_missing(&peer) {
             self.forget_member(&peer).await;
-            // A connected member whose ping is late must forget it too.
+            // Include all connected peers, because a member whose ping is late must also forget the removed peer.
             let mut live: std::collections::BTreeSet<PeerId> =
                 self.network.connected_peers().into_iter().collect();
             live.extend(self.consensus.peers().await.map_err(failed)?);
@@ -58,7 +60,7 @@ impl PeerRemoval {
                 let argument = Writer::one(|out| out.peer(&peer));
                 if let Err(cause) = self.members.ask(other, Call::RmPeer, &argument, Some(ANSWER_LIMIT)).await
                 {
-                    // originals remember no members
+                    // Go peers reject the call, but they do not remember offline members anyway.
                     debug!(target: "cluster", "{other} does not forget {peer}: {cause}");
                 }
             });
@@ -68,7 +70,8 @@ impl PeerRemoval {
         self.remove_here(peer).await
     }
 
-    /// As [`Self::peer_rm`], for a call of another member.
+    /// Removes a member like [`Self::peer_rm`], but without notifying other peers. It also serves their `RmPeer`
+    /// calls.
     pub(super) async fn remove_here(&self, peer: PeerId) -> Result<()> {
         if self.consensus.can_remove() {
             if self.config.disable_repinning {
@@ -93,7 +96,7 @@ impl PeerRemoval {
         self.placement.peers().forget(*peer).await;
     }
 
-    /// Refuses to remove a working member that still has the only replica of a pin.
+    /// Fails if an online member that is about to be removed still has the only replica of a pin.
     async fn refuse_last_replicas(&self, peer: PeerId) -> Result<()> {
         let membership = self.placement.membership();
         if !membership.is_online(&peer) || membership.members() == [peer] {

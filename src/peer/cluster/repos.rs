@@ -1,4 +1,4 @@
-//! Garbage collection and sizes of the daemons. (Go: `cluster.go`, `RepoGC`)
+//! Garbage collection and repository sizes of the members' IPFS daemons. Go: `cluster.go`, `RepoGC`.
 
 use std::sync::Arc;
 
@@ -35,8 +35,8 @@ impl Repos {
         })
     }
 
-    /// Collects on the daemons of the trusted members one after another, and on the others at the same time.
-    /// A member that fails is a row of the answer.
+    /// Runs garbage collection on the daemons of the trusted members one at a time, and on those of untrusted members
+    /// in parallel. A member's failure is reported in its row of the response.
     pub(super) async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
         let own = self.peer;
         if local {
@@ -70,7 +70,7 @@ impl Repos {
         Ok(all)
     }
 
-    /// Collects on the daemon of one member. Returns `None` if the member refuses.
+    /// Runs garbage collection on one member's IPFS daemon. Returns `None` if the member refuses the call.
     async fn collect_on(&self, peer: PeerId) -> Option<(PeerId, Result<RepoGc, String>)> {
         if peer == self.peer {
             return Some((peer, self.collect_here().await.map_err(|cause| cause.message)));
@@ -84,7 +84,7 @@ impl Repos {
         }
     }
 
-    /// Collects on this peer's daemon.
+    /// Runs garbage collection on this peer's IPFS daemon.
     pub(super) async fn collect_here(&self) -> Result<RepoGc> {
         let (keys, failure) = self.ipfs.repo_gc().await;
         match failure {
@@ -103,7 +103,8 @@ impl Repos {
         Ok(wire::gc::decode(&reply, peer)?)
     }
 
-    /// The sizes of all members' repositories together; those that cannot be had count nothing, but one must.
+    /// Sums the repository sizes of all members. Members that fail are skipped, and the call fails only if all of them
+    /// do.
     pub(super) async fn repo_stat(&self) -> Result<IpfsRepoStat> {
         let members = self.consensus.peers().await.map_err(failed)?;
         let requests = members.into_iter().map(|peer| async move { (peer, self.stat_of(peer).await) });
@@ -114,7 +115,7 @@ impl Repos {
             match answer {
                 Ok(stat) => {
                     let sum = sum.get_or_insert_default();
-                    // "no limit" is the largest number there is
+                    // An unlimited repository reports the maximum value, so the sum must saturate.
                     sum.repo_size = sum.repo_size.saturating_add(stat.repo_size);
                     sum.storage_max = sum.storage_max.saturating_add(stat.storage_max);
                 }

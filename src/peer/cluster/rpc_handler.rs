@@ -1,4 +1,4 @@
-//! Answers the calls of other peers: each method of `rpc::methods` is a call of this peer's own rooms.
+//! Serves the RPC calls of other peers by dispatching each method of `rpc::methods` to a local component.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use super::status::StatusQueries;
 use super::{VERSION, refuse_follower};
 use crate::placement::Placement;
 
-/// The reply of methods that have none.
+/// The reply of a method without a result: an empty MessagePack map.
 const DONE: &[u8] = b"\x80";
 
 /// Dispatches the calls of other peers to the components of this peer.
@@ -87,7 +87,8 @@ impl Handler for RpcHandler {
             Call::Status => Ok(wire::status::encode(&self.tracker.status(&cid(&argument)?).await)),
             Call::Why => {
                 let mut known = self.diagnostics.known_here(&cid(&argument)?).await;
-                // What else a follower's daemon holds is its owner's business.
+                // A follower does not reveal whether its IPFS daemon has content that the cluster did not allocate to
+                // it.
                 if self.config.follower_mode
                     && matches!(known.row.short.status, TrackerStatus::REMOTE | TrackerStatus::UNPINNED)
                 {
@@ -225,7 +226,7 @@ fn rows(items: BoxStream<'static, Result<PinInfo, tracker::Error>>) -> Outcomes 
     items.map(|item| item.map(|row| wire::status::encode(&row)).map_err(method)).boxed()
 }
 
-/// The filter of a list: the first argument, or nothing in particular.
+/// Decodes the first argument of a streaming call, or returns the default value if there is no argument.
 async fn first<T: Default>(
     mut arguments: Arguments,
     decode: fn(&[u8]) -> Result<T, wire::Error>,

@@ -1,7 +1,7 @@
-//! Sharded adds: what a meta pin stands for. (Go: `cluster.go`, `cidsFromMetaPin`)
+//! Sharded pins. Go: `cluster.go`, `cidsFromMetaPin`.
 //!
-//! A meta pin names its cluster DAG, and that its shards. Removing the one removes the others, but for shards that
-//! another sharded add has too: equal beginnings make equal shards.
+//! A meta pin references a cluster DAG, which links to the shards. Unpinning the meta pin also unpins the cluster DAG
+//! and the shards, except for shards that another sharded pin uses. Uploads that start with the same data share shards.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -19,13 +19,14 @@ use super::failed;
 use super::reader::PinReader;
 use super::wiring::Handles;
 
-/// Cluster DAGs that are requested from the daemon at the same time.
+/// Maximum number of cluster DAG blocks that are read from the IPFS daemon concurrently.
 const MAX_READING: usize = 8;
 
-/// How long an unpin looks into the cluster DAGs of others; what is not known by then is not spared.
+/// Timeout for reading several cluster DAG blocks. A shard that is not known to be shared by then is treated as
+/// unshared.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The minimum and maximum that satisfy two pins which share a shard. -1 means every peer.
+/// Returns the minimum and maximum replication factors that satisfy two pins which share a shard. -1 means every peer.
 pub(super) fn larger_factors(a: &PinOptions, b: &PinOptions) -> (i64, i64) {
     let larger = |a: i64, b: i64| if a < 0 || b < 0 { -1 } else { a.max(b) };
     (
@@ -52,13 +53,13 @@ impl ShardedPins {
         })
     }
 
-    /// Unpins a sharded add: its shards, its cluster DAG, then the meta pin itself.
+    /// Unpins a sharded pin: first its shards, then its cluster DAG, then the meta pin itself.
     pub(super) async fn remove_meta(&self, meta: &Pin) -> Result<()> {
         self.remove_parts(meta, None).await?;
         self.consensus.log_unpin(meta.clone()).await.map_err(failed)
     }
 
-    /// After the root of `old` was added again in other shards: unpins those it had.
+    /// Unpins the old shards and cluster DAG after the same root was added again with different shards.
     pub(super) async fn replace_meta(&self, old: &Pin, new: &Pin) -> Result<()> {
         if old.pin_type != PinType::Meta || old.reference == new.reference {
             return Ok(());
@@ -72,7 +73,7 @@ impl ShardedPins {
         let spared = self.shards_of_others(meta, replaced_by).await?;
         for cid in parts {
             let part = match self.reader.stored(&cid)? {
-                // other CIDs in the DAG are no parts
+                // The cluster DAG may link to an ordinary pin, which must not be removed.
                 Some(pin) if !matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) => {
                     warn!(target: "cluster", "{cid} in the cluster DAG of {} is no shard and stays", meta.cid);
                     continue;
@@ -89,7 +90,7 @@ impl ShardedPins {
         Ok(())
     }
 
-    /// Recovers every part of a sharded add; the last result stands for all.
+    /// Recovers every part of a sharded pin, and returns the status of the meta pin.
     pub(super) async fn recover_meta(&self, meta: &Pin) -> Result<PinInfo> {
         for cid in self.sharded_parts(meta).await? {
             self.tracker.recover(&cid).await.map_err(failed)?;
@@ -97,7 +98,7 @@ impl ShardedPins {
         self.tracker.recover(&meta.cid).await.map_err(failed)
     }
 
-    /// The shards of a meta pin, then its cluster DAG.
+    /// Returns the CIDs of a meta pin's shards, followed by the CID of its cluster DAG.
     pub(super) async fn sharded_parts(&self, meta: &Pin) -> Result<Vec<Cid>> {
         let index = meta.reference.ok_or_else(|| Error::internal("metaPin.Reference is unset"))?;
         if self.reader.stored(&index)?.is_none() {
@@ -110,7 +111,8 @@ impl ShardedPins {
         Ok(parts)
     }
 
-    /// The shards a cluster DAG links to, read from the daemon; through its leaves, if it has any.
+    /// Reads the CIDs of the shards in a cluster DAG from the IPFS daemon, following one level of intermediate nodes if
+    /// needed.
     async fn shards_in(&self, index: &Cid) -> Result<Vec<Cid>> {
         let links = self.index_links(index).await?;
         let mut has_shards = links.len() < 2;
@@ -120,7 +122,8 @@ impl ShardedPins {
         if has_shards {
             return Ok(links);
         }
-        // Either its shards are gone, or these are leaves, which nothing pins.
+        // No link is in the pinset, so either the shards were unpinned or the links are intermediate nodes, which have
+        // no pins.
         let leaves = stream::iter(links.clone()).map(|leaf| async move { self.index_links(&leaf).await });
         let shards = leaves.buffered(MAX_READING).try_concat();
         match tokio::time::timeout(OTHERS_TIMEOUT, shards).await {
@@ -136,7 +139,7 @@ impl ShardedPins {
         shard_links(&block).map_err(|cause| failed(format!("error parsing clusterDAG block: {cause}")))
     }
 
-    /// Shards of all sharded adds but `meta`, and those of the cluster DAG that takes the place of its own.
+    /// Returns the shards of all sharded pins other than `meta`, and those of the cluster DAG `replaced_by`.
     pub(super) async fn shards_of_others(
         &self,
         meta: &Pin,

@@ -25,18 +25,18 @@ use super::wiring::Handles;
 use super::{DaemonSeen, failed};
 use crate::placement::Placement;
 
-/// How long a status waits to learn whether a member retains a replica.
+/// Timeout for asking an unallocated member whether it retains a replica of a pin.
 const RETAINED_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// What a row in an untrusted member's list may take besides its pin: addresses and an error.
+/// Number of bytes by which a row from an untrusted member may exceed the size of its pin, for addresses and an error.
 const MAX_ROW_BYTES: usize = 16 << 10;
 
-/// Statuses of pins that are not where they should be, as far as a peer knows without its daemon.
+/// Statuses of pins with a pending or failed operation. A peer can list these without querying its IPFS daemon.
 const UNSETTLED: TrackerStatus = TrackerStatus(
     TrackerStatus::ERROR.0 | TrackerStatus::PINNING.0 | TrackerStatus::UNPINNING.0 | TrackerStatus::QUEUED.0,
 );
 
-/// CIDs whose status on the other peer is requested at a time.
+/// Maximum number of CIDs whose status is requested from the other peer concurrently.
 const MAX_CONCURRENT: usize = 32;
 
 /// Collects pin statuses from the members.
@@ -82,7 +82,7 @@ impl StatusQueries {
         future::join_all(statuses).await
     }
 
-    /// The status of a CID, with this peer's row from `own`.
+    /// Returns the status of a CID, using `own` as this peer's row.
     async fn status_with(
         &self,
         cid: Cid,
@@ -106,8 +106,8 @@ impl StatusQueries {
         self.gathered_lists(own, Call::StatusAll, vec![wire::status::encode_filter(filter)])
     }
 
-    /// The cluster's answer about a stored pin: the rows of the peers that shall hold it, requested with `call`, this
-    /// peer's from `own`; a `remote` row for each other member.
+    /// Collects the status of a pin from the members. Allocated peers are queried with `call`, and this peer's row
+    /// comes from `own`. Every other member gets a `remote` row.
     async fn gathered(
         &self,
         pin: &Pin,
@@ -118,7 +118,7 @@ impl StatusQueries {
         let is_everywhere = pin.is_pin_everywhere() || self.config.follower_mode;
         let queried =
             if is_everywhere { members.clone() } else { pin.allocations.clone().unwrap_or_default() };
-        // CID and name are the pin's, whatever the rows have
+        // The CID and the name are initialized from the pinset, so they are set even if no member returns a row.
         let mut global =
             GlobalPinInfo { cid: Some(pin.cid), name: pin.options.name.clone(), ..Default::default() };
         let remote = members.iter().filter(|peer| !queried.contains(peer));
@@ -136,7 +136,8 @@ impl StatusQueries {
         };
         let (mut answers, own, remote) = tokio::join!(others, own, remote);
         remote.into_iter().for_each(|row| global.add(row));
-        // the last one gives the pin's fields: always in the order of the allocations, as the reference has it
+        // The row added last supplies the pin's fields, so rows are added in allocation order as in the Go
+        // implementation.
         let place = |peer: &PeerId| queried.iter().position(|known| known == peer);
         if let Some(own) = own {
             answers.push((self.peer, own.map_err(Ended::Failed)));
@@ -156,7 +157,8 @@ impl StatusQueries {
         Ok(global)
     }
 
-    /// The row of a member that a pin is not allocated to. The member is asked only if it reports retained replicas.
+    /// Builds the row of a member that a pin is not allocated to. The member is queried only if it reports retained
+    /// replicas.
     async fn remote_row(&self, pin: &Pin, peer: PeerId) -> PinInfo {
         let mut row = self.row_of(pin, &peer, TrackerStatus::REMOTE, String::new());
         if peer == self.peer {
@@ -175,7 +177,7 @@ impl StatusQueries {
         wire::status::decode(&reply, peer).map_err(|cause| Ended::Failed(cause.to_string()))
     }
 
-    /// The cluster's list: the rows of all members, requested with `call`, this peer's from `own`.
+    /// Requests a status list from every other member with `call`, and merges the lists with this peer's list `own`.
     pub(super) fn gathered_lists(
         self: &Arc<Self>,
         own: BoxStream<'static, Result<PinInfo, tracker::Error>>,
@@ -201,7 +203,7 @@ impl StatusQueries {
         stream::once(list).flatten().boxed()
     }
 
-    /// A member's rows as they come. They end after the first error.
+    /// Streams a member's status rows. The stream ends after the first error.
     fn rows_there(self: &Arc<Self>, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Rows {
         let replies = self.members.ask_for_list(peer, call, arguments);
         stream::unfold(Some((Arc::clone(self), replies)), move |state| async move {
@@ -215,7 +217,7 @@ impl StatusQueries {
                         Some((Err(Ended::Failed(error)), None))
                     }
                     Ok((Ok(row), _)) => Some((Ok(row), Some((this, replies)))),
-                    // a row about nothing
+                    // A row without a CID is skipped.
                     Ok((Err(wire::Error::RowWithoutCid), _)) => continue,
                     Ok((Err(cause), _)) => Some((Err(Ended::Failed(cause.to_string())), None)),
                     Err(cause) => Some((Err(ended(cause)), None)),
@@ -225,7 +227,8 @@ impl StatusQueries {
         .boxed()
     }
 
-    /// Whether an untrusted member's row is much larger than its pin. Rows wait in memory for those of other members.
+    /// Whether an untrusted member's row is much larger than its pin. Such rows are rejected, because rows are buffered
+    /// in memory until the other members' rows arrive.
     fn is_padded(&self, row: &PinInfo, n_bytes: usize) -> bool {
         let pin_bytes =
             || self.reader.stored(&row.cid).ok().flatten().map_or(0, |pin| wire::pin::encode(&pin).len());
@@ -234,7 +237,8 @@ impl StatusQueries {
             && n_bytes > MAX_ROW_BYTES + pin_bytes()
     }
 
-    /// The cluster's answer for a CID out of the pinset: every member is `unpinned`, without a request.
+    /// Builds the status of a CID that is not in the pinset. Every member is reported as `unpinned` without being
+    /// queried.
     async fn unknown(&self, cid: Cid) -> Result<GlobalPinInfo> {
         let pin = Pin { timestamp: Time::now(), allocations: Some(Vec::new()), ..Pin::new(cid) };
         let mut global = GlobalPinInfo::default();
@@ -245,7 +249,7 @@ impl StatusQueries {
         Ok(global)
     }
 
-    /// A member's row that it did not give itself.
+    /// Builds a status row on behalf of a member that did not report one.
     fn row_of(&self, pin: &Pin, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfo {
         PinInfo {
             cid: pin.cid,
@@ -287,7 +291,7 @@ impl StatusQueries {
         }
     }
 
-    /// Recovers a stored pin on this peer; of a sharded add every part.
+    /// Recovers a pin on this peer. For a sharded pin, every part is recovered.
     pub(super) async fn recover_here(&self, cid: &Cid) -> Result<PinInfo> {
         let pin = self.reader.stored(cid)?.ok_or_else(Error::not_found)?;
         if pin.pin_type == PinType::Meta {
@@ -296,7 +300,7 @@ impl StatusQueries {
         self.tracker.recover(cid).await.map_err(failed)
     }
 
-    /// Every failed CID is queued again, on this peer or on every member; yields those that were.
+    /// Queues every failed operation again, on this peer or on all members, and lists the affected pins.
     pub(super) fn recover_all(self: &Arc<Self>, local: bool) -> Items<GlobalPinInfo> {
         let own = self.tracker.recover_all();
         if local {
@@ -305,8 +309,8 @@ impl StatusQueries {
         self.gathered_lists(own, Call::RecoverAllLocal, Vec::new())
     }
 
-    /// The pins with another status there than here, with both rows. Where the pinsets cannot be compared all pins are
-    /// listed.
+    /// Lists the pins whose status differs between this peer and `other`, with the rows of both. If the consensus
+    /// cannot compare the two pinsets, the statuses of all pins are scanned.
     pub(super) fn differing(self: &Arc<Self>, other: PeerId) -> Items<GlobalPinInfo> {
         let this = Arc::clone(self);
         let infos = async move {
@@ -327,7 +331,8 @@ impl StatusQueries {
         stream::once(infos).try_flatten().boxed()
     }
 
-    /// The CIDs on which the peers may disagree: what one of them has to do still, and where the pinsets differ.
+    /// Returns the CIDs on which two peers may disagree: pinset differences and the pending or failed operations of
+    /// either peer. Returns `None` if the pinsets cannot be compared.
     async fn in_question(self: &Arc<Self>, other: PeerId) -> Result<Option<BTreeSet<Cid>>> {
         let unreachable = |cause: &dyn std::fmt::Display| Error::internal(format!("{other}: {cause}"));
         let differing = self.consensus.differing(other).await.map_err(|cause| unreachable(&cause))?;
@@ -357,7 +362,7 @@ impl StatusQueries {
             Ended::Failed(cause) => Error::internal(format!("{other}: {cause}")),
         })?;
         let mut info = GlobalPinInfo::default();
-        // the last one gives the pin's fields, and one of them may not know it
+        // The row added last supplies the pin's fields, and one of the two peers may not know the pin.
         let rows = if own.name.is_empty() { [own, theirs] } else { [theirs, own] };
         rows.into_iter().for_each(|row| info.add(row));
         Ok((!info.agree(&self.peer.to_string(), &other.to_string())).then_some(info))
@@ -373,7 +378,7 @@ fn ended(cause: rpc::Error) -> Ended {
     }
 }
 
-/// Logs a list that fails.
+/// Wraps a member's rows so that a failure is logged.
 fn logged(me: PeerId, peer: PeerId, lists: Rows) -> Rows {
     lists
         .inspect(move |item| {

@@ -1,4 +1,4 @@
-//! Keepers in this peer's daemon: when they are no longer needed.
+//! Releases the temporary pins in this peer's IPFS daemon when they are no longer needed.
 
 use std::sync::Arc;
 
@@ -30,8 +30,8 @@ impl TempPinReleaser {
         })
     }
 
-    /// Dismisses keepers as they have done their work: those of uploads that were given up, those whose pins the daemon
-    /// has, and at the start those that a killed peer has left.
+    /// Starts the task that releases temporary pins: those of abandoned uploads, those whose content the IPFS daemon
+    /// has pinned, and at startup those left behind by a crash.
     pub(super) fn spawn_keepers(self: &Arc<Self>) {
         let (this, stop) = (Arc::clone(self), self.tasks.token());
         self.tasks.spawn("keepers", async move {
@@ -49,7 +49,7 @@ impl TempPinReleaser {
         });
     }
 
-    /// Whether the daemon shall pin something that a keeper stands in for, and has not.
+    /// Whether a temporary pin is still needed, because one of the pins that it protects is not safely stored yet.
     async fn awaits_any(&self, keeper: &DueKeeper) -> bool {
         let mut has_absent_pins = false;
         for cid in &keeper.pins {
@@ -69,7 +69,8 @@ impl TempPinReleaser {
         }
         let depth = if pin.max_depth == 0 { 0 } else { -1 };
         let is_safe = match pin.is_remote(peer) {
-            // The temporary pin may protect the only replica, so the handover rule applies to it too.
+            // The temporary pin may protect the only replica, so it stays until the allocated peers have confirmed
+            // theirs.
             true => tracker.retention_of(pin).await.is_none(),
             false => ipfs.pin_ls_cid(cid, depth).await.is_ok_and(|status| status.is_pinned(depth)),
         };

@@ -1,4 +1,4 @@
-//! Pin, unpin and update. (Go: `cluster.go`, `pin`, `Unpin`, `PinUpdate`)
+//! Pin, unpin and pin update. Go: `cluster.go`, `pin`, `Unpin`, `PinUpdate`.
 
 use std::sync::Arc;
 
@@ -24,11 +24,11 @@ use crate::placement::Placement;
 /// Where the content of a new pin comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
-    /// Anywhere in IPFS, possibly this peer's daemon alone.
+    /// The content is somewhere in IPFS, possibly only in this peer's daemon.
     Network,
-    /// A client has just stored its root block in this peer's daemon.
+    /// A client has just stored the root block in this peer's IPFS daemon.
     LocalBlock,
-    /// An add, which has protected the blocks already.
+    /// The content comes from an upload, which has already protected its blocks from garbage collection.
     Upload,
 }
 
@@ -67,12 +67,13 @@ impl PinWriter {
         })
     }
 
-    /// Pins content that is in IPFS already. Returns the pin as submitted.
+    /// Pins content that is already in IPFS. Returns the pin as submitted.
     pub(super) async fn pin(self: &Arc<Self>, pin: Pin, caller: Option<&Token>) -> Result<Pin> {
         self.submit(pin, Source::Network, caller).await
     }
 
-    /// The one entry to the pinset: checks, fills in, allocates, writes. Returns the pin as submitted.
+    /// Validates a pin, fills in defaults, allocates it and writes it. Every pin request goes through this method.
+    /// Returns the pin as submitted.
     pub(super) async fn submit(
         self: &Arc<Self>,
         mut pin: Pin,
@@ -88,7 +89,7 @@ impl PinWriter {
         if let Some(existing) = self.existing_to_keep(&pin, source, caller).await? {
             return Ok(existing);
         }
-        // A new pin needs no read barrier: nothing is answered before its write is committed.
+        // A new pin needs no read barrier, because the client gets no response before the write is committed.
         let existing = match self.reader.stored(&pin.cid)? {
             Some(_) => self.reader.current(&pin.cid).await?.map(|stored| stored.pin),
             None => None,
@@ -104,7 +105,7 @@ impl PinWriter {
             let chosen = self.allocator.reallocate(&pin.cid, existing.as_ref(), &pin.options).await?;
             pin.allocations = Some(chosen);
         } else if pin.allocations.as_ref().is_some_and(|peers| !peers.is_empty()) {
-            // an add has chosen them for the blocks a moment ago
+            // An upload has just chosen these peers as the destinations of its blocks.
             self.allocator.remember_choice(&pin.cid);
         }
         match pin.allocations.as_deref() {
@@ -117,7 +118,7 @@ impl PinWriter {
         self.protect_and_write(pin, source, caller).await
     }
 
-    /// Protects what this peer's daemon has of the content from its garbage collector, then writes the pin.
+    /// Protects the local copy of the content from the IPFS daemon's garbage collector, then writes the pin.
     async fn protect_and_write(
         self: &Arc<Self>,
         pin: Pin,
@@ -161,7 +162,8 @@ impl PinWriter {
         Ok(pin)
     }
 
-    /// For an `add` token: the existing pin of the CID, which must already be what `wanted` asks for.
+    /// For an `add` token, returns the existing pin of the CID, or fails if `wanted` would change it. Returns `None`
+    /// for other callers and for new pins.
     async fn existing_to_keep(
         &self,
         wanted: &Pin,
@@ -172,13 +174,13 @@ impl PinWriter {
         self.consensus.refresh_pin(&wanted.cid).await.map_err(failed)?;
         let Some(existing) = self.reader.stored(&wanted.cid)? else { return Ok(None) };
         if source != Source::Network {
-            // The daemon has just received the content, and no write will tell the tracker.
+            // The IPFS daemon has just received the content, and no pinset write will notify the tracker.
             Box::pin(self.tracker.resync(existing.cid)).await;
         }
         check_unchanged(token, &existing, wanted).map(|()| Some(existing))
     }
 
-    /// Copies the pin of `from` to `to`: only name and expiry are taken from `options`.
+    /// Copies the pin of `from` to `to`. Only the name and the expiry time are taken from `options`.
     async fn update(
         self: &Arc<Self>,
         from: Cid,
@@ -213,14 +215,14 @@ impl PinWriter {
         self.protect_and_write(pin, Source::Network, caller).await
     }
 
-    /// Removes a pin; returns it as it was. The pin of a sharded add goes with its shards.
+    /// Unpins a CID and returns the removed pin. A sharded pin is removed together with its shards.
     pub(super) async fn unpin(&self, cid: Cid, caller: Option<&Token>) -> Result<Pin> {
         refuse_follower(&self.config)?;
         info!(target: "cluster", "unpinning {cid}");
         self.remove(self.reader.found(&cid).await?, caller).await
     }
 
-    /// Removes a pin that was just read behind a read barrier.
+    /// Unpins a pin that the caller has just read behind a read barrier.
     pub(super) async fn remove(&self, pin: Pin, caller: Option<&Token>) -> Result<Pin> {
         let event = (pin.cid, EventKind::Unpinned);
         match pin.pin_type {
@@ -242,7 +244,7 @@ impl PinWriter {
         Ok(pin)
     }
 
-    /// The CID a path leads to, as this peer's daemon resolves it.
+    /// Resolves an IPFS path to a CID through this peer's IPFS daemon.
     pub(super) async fn resolve(&self, path: &str) -> Result<Cid> {
         self.ipfs.resolve(path).await.map_err(|cause| {
             error!(target: "cluster", "could not resolve {path}: {cause}");
@@ -266,13 +268,13 @@ impl PinWriter {
     }
 }
 
-/// Refuses a pin that is too large to replicate.
+/// Rejects a pin that is too large to replicate.
 pub(super) fn check_size(pin: &Pin) -> Result<()> {
     pin_pb::check_size(pin).map_err(Error::bad_request)
 }
 
-/// Refuses another type or a weaker mode than the existing pin has, and fields that do not fit the type. (Go:
-/// `cluster.go`, `setupPin`)
+/// Rejects a repin that changes the pin's type or turns a recursive pin into a direct one, or whose fields are invalid
+/// for its type. Go: `cluster.go`, `setupPin`.
 fn check_repin(existing: &Pin, pin: &Pin) -> Result<()> {
     if existing.pin_type != pin.pin_type {
         return Err(Error::internal(format!(

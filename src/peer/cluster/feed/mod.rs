@@ -1,13 +1,15 @@
-//! What happens in the cluster as this peer sees it, for all who want to follow it.
+//! The event log: records the cluster events that this peer observes and streams them to subscribers.
 //!
 //! ```text
-//!   pinset, tracker, members, alerts ─► record ─► ring ─┬─► readers: each has its own place, the others do not wait for it
-//!                                                       └─► disk: some time of it, for those who come back
+//!   pinset, tracker, members, alerts ─► record ─► ring ─┬─► readers, each with its own cursor
+//!                                                       └─► disk, for readers that resume later
 //! ```
 //!
-//! Recording an event costs a push; once a moment all that came is encoded, once, and the readers are woken. A reader takes
-//! from memory what it has not seen, from the disk what memory has no more, and an event where neither has it. Events
-//! of the last second are lost when the peer is killed: the event `started` stands for them.
+//! Recording an event only appends it to a buffer. A task periodically encodes the buffered events as one batch and
+//! wakes the readers. A reader gets recent events from memory and older ones from disk, and a `missed` event if neither
+//! has them. A slow reader does not delay the others.
+//!
+//! If the peer is killed, the events of its last second are lost. The next `started` event marks that gap.
 
 mod ring;
 #[cfg(test)]
@@ -32,34 +34,34 @@ use tracker::Tracker;
 
 use self::ring::{Found, Ring};
 
-/// How long events are gathered before readers are woken.
+/// How long events are batched before readers are woken.
 const GATHER: Duration = Duration::from_millis(50);
 
-/// Readers that are woken in a second: while events keep coming, a crowd of readers gets more of them at once, which costs
-/// little more than one. The first event after a pause does not wait for that.
+/// Maximum number of reader wake-ups per second. With many readers and a steady flow of events, batches get larger
+/// instead. The first event after an idle period is not delayed by this limit.
 const WAKES_PER_SECOND: u32 = 2_000;
 
-/// Longest that an event waits because there are many readers.
+/// Upper bound of the delay that a large number of readers can add to an event.
 const MAX_GATHER: Duration = Duration::from_secs(1);
 
-/// Pause after the store refused a write.
+/// Backoff after a failed write to the store.
 const STORE_PAUSE: Duration = Duration::from_secs(30);
 
-/// How much is kept, and how soon it is written.
+/// Size limits and write interval of the event log.
 #[derive(Debug, Clone, Copy)]
 struct Limits {
-    /// Lines in memory, in bytes.
+    /// Maximum bytes of encoded events in memory.
     memory: usize,
-    /// Lines on disk, in bytes.
+    /// Maximum bytes of encoded events on disk.
     disk: u64,
-    /// How long events are gathered before they are written.
+    /// How long events are batched before they are written to disk.
     write_every: Duration,
 }
 
-/// Some 4,000 events in memory and 130,000 on disk.
+/// The default limits hold about 4,000 events in memory and 130,000 on disk.
 const LIMITS: Limits = Limits { memory: 1 << 20, disk: 32 << 20, write_every: Duration::from_secs(1) };
 
-/// A log of events. Clones are handles to the same one.
+/// A handle to the event log. Clones share the same log.
 #[derive(Clone)]
 pub(super) struct Feed {
     inner: Arc<Inner>,
@@ -68,32 +70,32 @@ pub(super) struct Feed {
 struct Inner {
     kv: Arc<dyn Kv>,
     limits: Limits,
-    /// Taken for a push, a look, and once a moment to encode what came; never over an await.
+    /// The recent events. The lock is never held across an await.
     ring: Mutex<Ring>,
     /// Id of the last event that readers can see.
     newest: watch::Sender<u64>,
     has_news: Notify,
     has_unsaved: Notify,
-    /// Bytes on disk; for the writer alone.
+    /// Bytes of events on disk. Only the writer task uses this.
     n_disk_bytes: Mutex<u64>,
     stop: CancellationToken,
-    /// Ends all readers, before the log itself stops.
+    /// Cancelled to end the streams of all readers, which can happen before the log itself stops.
     closed: CancellationToken,
 }
 
-/// What comes after an event.
+/// The result of looking up the events after a given event id.
 enum Next {
     Events {
         batch: Arc<EventBatch>,
         last: u64,
     },
-    /// It is kept nowhere any more.
+    /// The next events are neither in memory nor on disk.
     Lost,
     Nothing,
 }
 
 impl Feed {
-    /// Goes on with the log on disk.
+    /// Starts the event log, continuing after the events that are on disk.
     pub(super) fn start(kv: Arc<dyn Kv>, tasks: &Tasks) -> Self {
         Self::start_with(kv, tasks, LIMITS)
     }
@@ -121,18 +123,18 @@ impl Feed {
         Self { inner }
     }
 
-    /// Notes what has happened.
+    /// Appends an event to the log.
     pub(super) fn record(&self, event: Event) {
         self.inner.ring().add(event, micros());
         self.inner.has_news.notify_one();
     }
 
-    /// Ends the streams of all readers, and those that are requested from now on.
+    /// Ends the streams of all current and future readers. Events are still recorded.
     pub(super) fn close(&self) {
         self.inner.closed.cancel();
     }
 
-    /// What happens after the event with an id, or from now on.
+    /// Subscribes to the events after the id `after`, or to new events if `after` is `None`.
     pub(super) async fn follow(&self, after: Option<u64>) -> EventFeed {
         let mut news = self.inner.newest.subscribe();
         let newest = *news.borrow_and_update();
@@ -162,7 +164,7 @@ impl Feed {
         EventFeed { after, is_gone, batches: batches.take_until(closed.cancelled_owned()).boxed() }
     }
 
-    /// Notes that this peer begins, and from then on what its tracker does.
+    /// Records a `started` event, and from then on every pin status change that the tracker reports.
     pub(super) fn record_from_now_on(&self, tracker: &Tracker, peer: PeerId, name: String) {
         let feed = self.clone();
         feed.record(Event::new(EventKind::Started).of(peer, &name));
@@ -203,7 +205,7 @@ impl Inner {
         }
     }
 
-    /// Shows readers what has come, once a moment.
+    /// Publishes batches of new events to the readers until the log is stopped.
     async fn show(self: Arc<Self>) {
         let mut shown_at = None;
         while self.stop.run_until_cancelled(self.has_news.notified()).await.is_some() {
@@ -222,7 +224,7 @@ impl Inner {
         }
     }
 
-    /// Writes what comes until stopped, and then the rest.
+    /// Writes new events to disk periodically, and once more when the log is stopped.
     async fn save(self: Arc<Self>) {
         while self.stop.run_until_cancelled(self.has_unsaved.notified()).await.is_some() {
             self.stop.run_until_cancelled(tokio::time::sleep(self.limits.write_every)).await;
@@ -235,7 +237,7 @@ impl Inner {
         self.write().await;
     }
 
-    /// Writes what there is; false where the store refused it.
+    /// Writes the published events to disk. Returns `false` if the write failed.
     async fn write(self: Arc<Self>) -> bool {
         let written = tokio::task::spawn_blocking(move || {
             let appended = self.append();
@@ -243,11 +245,11 @@ impl Inner {
                 .inspect_err(|cause| error!(target: "cluster", "writing the log of events: {cause}"))
                 .is_ok()
         });
-        // a runtime that is shut down writes no more
+        // The blocking task is cancelled if the runtime is shutting down.
         written.await.unwrap_or(false)
     }
 
-    /// Writes the events that readers can see, in one transaction. Blocks.
+    /// Writes the published events in one transaction. Performs blocking I/O.
     fn append(&self) -> Result<(), Error> {
         let mut n_disk_bytes = self.n_disk_bytes.lock();
         let (mut n_bytes, mut last, until) = (*n_disk_bytes, 0, self.ring().sealed());
@@ -264,14 +266,14 @@ impl Inner {
     }
 }
 
-/// When readers are to see an event that has come now.
+/// Returns when an event that arrives at `now` should be published to the readers.
 fn next_show(now: Instant, shown_at: Option<Instant>, n_readers: usize) -> Instant {
     let n_readers = u32::try_from(n_readers).unwrap_or(u32::MAX);
     let pause = (Duration::from_secs(1) / WAKES_PER_SECOND).saturating_mul(n_readers).min(MAX_GATHER);
     shown_at.map_or(now, |at| at + pause).max(now + GATHER)
 }
 
-/// Microseconds since 1970.
+/// Returns the current Unix time in microseconds.
 fn micros() -> u64 {
     u64::try_from(Time::now().unix_nanos() / 1000).unwrap_or(0)
 }

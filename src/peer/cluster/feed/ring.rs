@@ -1,12 +1,12 @@
-//! The latest events in memory, and how much of them is on disk. Pure: the time is an argument.
+//! An in-memory buffer of the latest events that tracks which of them are on disk. It does no I/O and reads no clock.
 //!
 //! ```text
 //!   add ─► open ─► seal ─► parts ─► readers
 //!                            └────► disk, in larger chunks
 //! ```
 //!
-//! Readers see an event once it is sealed, with all that came in the same moment: they are woken once for all of them, and
-//! share what is encoded.
+//! Events become visible to readers when they are sealed into a part. Readers are woken once per part and share its
+//! encoded form.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,39 +14,39 @@ use std::sync::Arc;
 use cluster_compat::types::{Event, EventBatch};
 use store::events::Chunk;
 
-/// Events that one part holds at most: some 60 KiB.
+/// Maximum number of events in one part, which is about 60 KiB.
 const MAX_PART_EVENTS: usize = 256;
 
-/// So many times as much as memory holds otherwise waits for a disk that is slow or full.
+/// Factor by which the buffer may exceed its size limit to keep unsaved events while the disk is slow or full.
 const MAX_UNSAVED: usize = 8;
 
-/// Most bytes of one row on disk.
+/// Maximum size of one chunk of events on disk.
 const MAX_CHUNK_BYTES: usize = 256 << 10;
 
-/// Events that came together.
+/// A batch of consecutive events that were sealed together.
 #[derive(Debug)]
 pub(super) struct Part {
-    /// Id of the event before the first one.
+    /// Id of the event that precedes this part.
     pub(super) after: u64,
-    /// Id of the last one.
+    /// Id of the last event in this part.
     pub(super) last: u64,
     pub(super) batch: Arc<EventBatch>,
 }
 
-/// What there is after an event.
+/// The result of looking up the events after a given event id in memory.
 #[derive(Debug)]
 pub(super) enum Found {
-    /// Some events.
+    /// The part that contains the next event.
     Part(Arc<Part>),
-    /// More than memory holds: the disk has the next ones, if anything has.
+    /// The next event is not in memory, but may be on disk.
     NotHere,
-    /// Nothing yet.
+    /// No later event has been sealed yet.
     Nothing,
 }
 
 #[derive(Debug)]
 pub(super) struct Ring {
-    /// Most bytes of lines in memory.
+    /// Size limit for the encoded events in memory.
     max_bytes: usize,
     /// Id of the last event.
     last: u64,
@@ -60,16 +60,18 @@ pub(super) struct Ring {
 }
 
 impl Ring {
-    /// Goes on after the last event on disk; 0 is none. `now` is in microseconds since 1970.
+    /// Creates a buffer that continues after `stored`, the id of the last event on disk or 0 if there is none. `now` is
+    /// the Unix time in microseconds.
     pub(super) fn new(stored: u64, now: u64, max_bytes: usize) -> Self {
-        // without a log, a reader that comes with an id has missed something
+        // An empty log starts at the current time, so a reader that resumes from an older id learns that it missed
+        // events.
         let last = if stored == 0 { now } else { stored };
         let (open, parts) = (Vec::new(), VecDeque::new());
         Self { max_bytes, last, sealed: last, saved: last, open, parts, n_bytes: 0 }
     }
 
-    /// Gives an event its id. Ids are times, so that those of a peer that was killed before it wrote the last ones down are
-    /// not given again.
+    /// Assigns an id to an event and appends it. Ids are timestamps, so the ids of events that were lost in a crash are
+    /// not reused.
     pub(super) fn add(&mut self, event: Event, now: u64) {
         self.last = now.max(self.last + 1);
         self.open.push(Event { id: self.last, ..event });
@@ -78,7 +80,7 @@ impl Ring {
         }
     }
 
-    /// Shows readers what has come. Returns the id of the last event that they can see.
+    /// Makes the appended events visible to readers. Returns the id of the last visible event.
     pub(super) fn seal(&mut self) -> u64 {
         if !self.open.is_empty() {
             let batch = Arc::new(EventBatch::new(std::mem::take(&mut self.open)));
@@ -90,7 +92,8 @@ impl Ring {
         self.sealed
     }
 
-    /// Forgets what the disk has, and more only where that would be too much.
+    /// Evicts the oldest parts while the buffer is too large. Unsaved parts are evicted only at [`MAX_UNSAVED`] times
+    /// the limit.
     fn trim(&mut self) {
         let is_old = |ring: &Self, part: &Part| {
             let max_bytes = ring.max_bytes * if part.last <= ring.saved { 1 } else { MAX_UNSAVED };
@@ -102,12 +105,12 @@ impl Ring {
         }
     }
 
-    /// Id of the last event that readers can see.
+    /// Returns the id of the last event that readers can see.
     pub(super) fn sealed(&self) -> u64 {
         self.sealed
     }
 
-    /// What comes after an event.
+    /// Looks up the events that follow the id `after`.
     pub(super) fn find(&self, after: u64) -> Found {
         if after == self.sealed {
             return Found::Nothing;
@@ -120,7 +123,7 @@ impl Ring {
         }
     }
 
-    /// Some events after an id that are to be written to disk.
+    /// Returns the next chunk of unsaved events that follow the id `after`.
     pub(super) fn unsaved(&self, after: u64) -> Option<Chunk> {
         let mut parts = self.parts.iter().skip_while(|part| part.last <= self.saved.max(after));
         let first = parts.next()?;
@@ -135,7 +138,7 @@ impl Ring {
         Some(chunk)
     }
 
-    /// Events up to this one are on disk.
+    /// Marks all events up to the id `last` as written to disk.
     pub(super) fn set_saved(&mut self, last: u64) {
         self.saved = self.saved.max(last);
         self.trim();
@@ -173,7 +176,7 @@ mod tests {
             (ids(100), ids(201), ids(202), ids(203)),
             (vec![200, 201, 202], vec![200, 201, 202], vec![203], vec![])
         );
-        // an id of another time, and one that was never given
+        // Id 99 is older than the log, and id 204 was never assigned.
         assert!(matches!(ring.find(99), Found::NotHere) && matches!(ring.find(204), Found::NotHere));
     }
 
@@ -189,10 +192,10 @@ mod tests {
         assert!(ring.unsaved(0).is_none());
         add(&mut ring, 40, 100);
         assert!(matches!(ring.find(70), Found::NotHere));
-        // the last one stays, however large
+        // The newest part stays in memory regardless of its size.
         assert!(matches!(ring.find(102), Found::Part(_)));
         assert_eq!(ring.unsaved(0).unwrap().after, 102);
-        // what no disk takes is kept for longer, and not for ever
+        // Unsaved events are kept beyond the size limit, but only up to a larger limit.
         add(&mut ring, 40, 100);
         assert!(matches!(ring.find(102), Found::Part(_)));
         add(&mut ring, 200, 100);

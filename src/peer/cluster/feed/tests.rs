@@ -1,4 +1,4 @@
-//! Readers of a log that is small, with what is in memory, on disk and nowhere.
+//! Tests of the event log with events that are in memory, on disk only, or evicted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +13,17 @@ use tokio::time::Instant;
 
 use super::{Feed, GATHER, Limits, MAX_GATHER, next_show};
 
-/// How long events may take to come.
+/// Timeout for an expected event.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Records so many events, each named by its number.
+/// Records one event for each number, with the number as its name.
 fn record(feed: &Feed, numbers: std::ops::Range<usize>) {
     for n in numbers {
         feed.record(Event { name: n.to_string(), ..Event::new(EventKind::State) });
     }
 }
 
-/// The names of events up to one, and the id of the last; `missed` where some are lost.
+/// Reads up to the event named `last`. Returns the names read, with `missed` for a gap, and the id of the last event.
 async fn read_to(feed: &mut EventFeed, last: &str) -> (Vec<String>, u64) {
     let mut names = Vec::new();
     loop {
@@ -45,7 +45,7 @@ fn names(numbers: std::ops::Range<usize>) -> Vec<String> {
     numbers.map(|n| n.to_string()).collect()
 }
 
-/// Waits until the disk holds an event with an id.
+/// Waits until the event with this id is on disk.
 async fn saved(feed: &Feed, id: u64) {
     let last = || kv::read(&*feed.inner.kv, |view| store::events::extent(view)).unwrap().last;
     eventually("the events are written", async || last() >= id).await.unwrap();
@@ -84,7 +84,7 @@ async fn what_memory_has_no_more_comes_from_disk_and_what_nothing_has_is_reporte
     let mut quick = feed.follow(Some(begin)).await;
     let (_, last) = read_to(&mut quick, "299").await;
     saved(&feed, last).await;
-    // memory has forgotten the first ones by now
+    // The first events have been evicted from memory, so the slow reader gets them from disk.
     assert_eq!(read_to(&mut slow, "299").await.0, names(0..300));
     for n in 1..10 {
         record(&feed, n * 300..n * 300 + 300);
@@ -121,7 +121,7 @@ async fn a_restart_keeps_the_log_and_its_ids_grow_on() {
     second.stop();
     second.join(LIMIT).await;
 
-    // another pinset was put in the place of this one
+    // Replacing the pinset clears the event log, which invalidates earlier ids.
     kv::write(&*kv, |t| t.clear(Table::Events)).unwrap();
     let third = Tasks::new();
     assert!(Feed::start(kv, &third).follow(Some(last)).await.is_gone);
