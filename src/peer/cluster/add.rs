@@ -27,11 +27,11 @@ use super::ingest::Ingest;
 use super::reader::PinReader;
 use super::sharded::{ShardedPins, larger_factors};
 use super::wiring::Handles;
-use super::within;
+use super::with_memory;
 use super::writer::{PinWriter, Source, check_size};
 
 /// Maximum number of roots whose pin status is requested from the IPFS daemon concurrently.
-const MAX_ASKED: usize = 16;
+const MAX_CONCURRENT_PIN_CHECKS: usize = 16;
 
 /// Imports uploads and pins their roots.
 pub(super) struct Uploads {
@@ -83,40 +83,40 @@ impl Uploads {
             return stream::iter([Err(refusal)]).boxed();
         }
         let host = UploadHost { uploads: Arc::clone(self), caller };
-        within(&self.memory, adder::memory_of(&params), move || {
+        with_memory(&self.memory, adder::memory_of(&params), move || {
             import(params, upload, Arc::new(host)).map(|item| item.map_err(Into::into)).boxed()
         })
     }
 }
 
 /// This peer's IPFS daemon as a destination for the blocks of an upload.
-struct Held {
+struct LocalDestination {
     ipfs: kubo::Client,
     ingest: Ingest,
     /// Whether this daemon is the only destination of the blocks.
     is_alone: bool,
     /// The pinset, if the upload uses an `add` token. Such a token must not change existing pins, even in the daemon.
-    unchangeable: Option<Pinset>,
+    read_only_pinset: Option<Pinset>,
 }
 
-impl Held {
+impl LocalDestination {
     /// Protects the blocks with a temporary pin, then pins each of the `new` roots whose DAG is complete. This path is
     /// for roots that may lack blocks, and for roots that are already pinned, because Kubo would drop such a pin to
     /// recreate it.
-    async fn keep_blocks(&self, roots: &[Cid], new: &[Cid]) -> Result<(), kubo::Error> {
-        let kept = self.ingest.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?;
+    async fn protect_blocks(&self, roots: &[Cid], new: &[Cid]) -> Result<(), kubo::Error> {
+        let protected = self.ingest.keep_until(AwaitedPins { cids: roots, is_remote: false }).await?;
         for root in new {
             if let Err(cause) = self.ipfs.pin_offline(root, -1).await {
                 info!(target: "adder", "{root} is incomplete, and the missing blocks will be fetched: {cause}");
             }
         }
-        kept.submitted();
+        protected.submitted();
         Ok(())
     }
 
     /// Handles a failure to protect the blocks in the local daemon. The upload fails only if it has no other
     /// destination.
-    fn not_held(&self, cause: &kubo::Error) -> Result<(), Error> {
+    fn on_protection_failure(&self, cause: &kubo::Error) -> Result<(), Error> {
         if self.is_alone {
             let text = format!("the daemon does not hold what was added: {cause}");
             return Err(Error::Api(api::Error::internal(text)));
@@ -128,18 +128,18 @@ impl Held {
 
 /// The temporary pin that protects an upload until its cluster pin is submitted. It is `None` if the local daemon
 /// failed and only other destinations have the blocks.
-struct Keeping(Option<kubo::Kept>);
+struct TempPinGuard(Option<kubo::Kept>);
 
-impl adder::Guard for Keeping {
+impl adder::Guard for TempPinGuard {
     fn submitted(self: Box<Self>) {
-        if let Some(kept) = self.0 {
-            kept.submitted();
+        if let Some(protected) = self.0 {
+            protected.submitted();
         }
     }
 }
 
 #[async_trait]
-impl adder::Hold for Held {
+impl adder::Hold for LocalDestination {
     async fn store(&self, blocks: mpsc::Receiver<Batch>) -> Result<(), String> {
         self.ingest.store(blocks).await.map_err(|cause| cause.to_string())
     }
@@ -147,25 +147,30 @@ impl adder::Hold for Held {
     async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error> {
         let ipfs = &self.ipfs;
         let new = stream::iter(roots.to_vec()).map(|root| async move {
-            let exists =
-                self.unchangeable.as_ref().is_some_and(|pinset| !matches!(pinset.contains(&root), Ok(false)));
+            let exists = self
+                .read_only_pinset
+                .as_ref()
+                .is_some_and(|pinset| !matches!(pinset.contains(&root), Ok(false)));
             let is_pinned =
                 exists || ipfs.pin_ls_cid(&root, -1).await.is_ok_and(|status| status.is_pinned(-1));
             (!is_pinned).then_some(root)
         });
-        let new: Vec<Cid> = new.buffered(MAX_ASKED).filter_map(std::future::ready).collect().await;
-        let kept = match may_lack || new.len() < roots.len() {
-            true => self.keep_blocks(roots, &new).await,
+        let new: Vec<Cid> =
+            new.buffered(MAX_CONCURRENT_PIN_CHECKS).filter_map(std::future::ready).collect().await;
+        let protected = match may_lack || new.len() < roots.len() {
+            true => self.protect_blocks(roots, &new).await,
             false => self.ingest.pin_roots(roots).await,
         };
-        kept.or_else(|cause| self.not_held(&cause))?;
+        protected.or_else(|cause| self.on_protection_failure(&cause))?;
         Ok(new)
     }
 
     async fn keep_until(&self, pin: Cid) -> Result<Box<dyn adder::Guard>, Error> {
         match self.ingest.keep_until(AwaitedPins { cids: &[pin], is_remote: false }).await {
-            Ok(kept) => Ok(Box::new(Keeping(Some(kept)))),
-            Err(cause) => self.not_held(&cause).map(|()| Box::new(Keeping(None)) as Box<dyn adder::Guard>),
+            Ok(protected) => Ok(Box::new(TempPinGuard(Some(protected)))),
+            Err(cause) => self
+                .on_protection_failure(&cause)
+                .map(|()| Box::new(TempPinGuard(None)) as Box<dyn adder::Guard>),
         }
     }
 }
@@ -214,8 +219,9 @@ impl Host for UploadHost {
         }
         let ipfs = self.uploads.ipfs.clone();
         let ingest = Ingest::new(ipfs.clone(), self.uploads.tasks.clone());
-        let unchangeable = add_only_token(self.caller.as_deref()).map(|_| self.uploads.consensus.pinset());
-        Some(Arc::new(Held { ipfs, ingest, is_alone: destinations.len() == 1, unchangeable }))
+        let read_only_pinset =
+            add_only_token(self.caller.as_deref()).map(|_| self.uploads.consensus.pinset());
+        Some(Arc::new(LocalDestination { ipfs, ingest, is_alone: destinations.len() == 1, read_only_pinset }))
     }
 
     fn let_go(&self, roots: Vec<Cid>) {
@@ -229,7 +235,7 @@ impl Host for UploadHost {
             }
             for root in roots {
                 uploads.ipfs.on_unpinned(&root);
-                if !matches!(uploads.reader.stored(&root), Ok(None)) {
+                if !matches!(uploads.reader.get_local(&root), Ok(None)) {
                     continue;
                 }
                 if let Err(cause) = uploads.ipfs.unpin(&root).await {
@@ -242,10 +248,10 @@ impl Host for UploadHost {
     async fn pin(&self, mut pin: Pin) -> Result<Pin, Error> {
         if pin.pin_type == PinType::Shard
             && let Some(shared) =
-                self.uploads.reader.stored(&pin.cid)?.filter(|stored| stored.pin_type == PinType::Shard)
+                self.uploads.reader.get_local(&pin.cid)?.filter(|stored| stored.pin_type == PinType::Shard)
         {
             // Another sharded pin may use the same shard, so the shard's replication factors must not decrease.
-            self.uploads.allocator.normalise(&mut pin);
+            self.uploads.allocator.apply_default_factors(&mut pin);
             let factors = larger_factors(&pin.options, &shared.options);
             if factors.1 != pin.options.replication_factor_max {
                 pin.allocations = shared.allocations;
@@ -258,7 +264,7 @@ impl Host for UploadHost {
         if pin.pin_type != PinType::Meta {
             return Ok(self.uploads.writer.submit(pin, Source::Upload, self.caller.as_deref()).await?);
         }
-        let before = self.uploads.reader.stored(&pin.cid)?;
+        let before = self.uploads.reader.get_local(&pin.cid)?;
         let pin = self.uploads.writer.submit(pin, Source::Upload, self.caller.as_deref()).await?;
         if let Some(before) = before
             && let Err(cause) = self.uploads.shards.replace_meta(&before, &pin).await
@@ -270,7 +276,7 @@ impl Host for UploadHost {
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error> {
         // This read needs a read barrier, because a failed add unpins every CID that was reported as not pinned.
-        Ok(self.uploads.reader.current(cid).await?.is_some())
+        Ok(self.uploads.reader.get_current(cid).await?.is_some())
     }
 
     fn take_back(&self, cids: Vec<Cid>) -> oneshot::Receiver<()> {
@@ -285,7 +291,7 @@ impl Host for UploadHost {
             }
             for cid in cids {
                 info!(target: "adder", "unpinning {cid}: its add has failed");
-                let pin = uploads.reader.stored(&cid).ok().flatten().unwrap_or_else(|| Pin::new(cid));
+                let pin = uploads.reader.get_local(&cid).ok().flatten().unwrap_or_else(|| Pin::new(cid));
                 if let Err(cause) = uploads.consensus.log_unpin(pin).await {
                     warn!(target: "adder", "{cid} of a failed add stays pinned: {cause}");
                     done = None;

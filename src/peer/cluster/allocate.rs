@@ -8,10 +8,10 @@ use cluster_compat::go::time::Time;
 use cluster_compat::types::{Choice, Cid, PeerId, Pin, PinOptions};
 use net::monitor::Monitor;
 
-use super::choices::Choices;
+use super::choices::ChoiceLog;
 use super::publisher::MetricPublisher;
 use super::wiring::Handles;
-use super::{failed, refuse_follower};
+use super::{internal_error, refuse_follower};
 use crate::allocator::{AllocateArgs, allocate};
 use crate::placement::Placement;
 
@@ -29,7 +29,7 @@ pub(super) struct PinAllocator {
     monitor: Monitor,
     placement: Placement,
     publisher: Arc<MetricPublisher>,
-    choices: Choices,
+    choices: ChoiceLog,
 }
 
 impl PinAllocator {
@@ -41,7 +41,7 @@ impl PinAllocator {
             monitor: handles.monitor.clone(),
             placement: handles.placement.clone(),
             publisher: Arc::clone(publisher),
-            choices: Choices::default(),
+            choices: ChoiceLog::default(),
         })
     }
 
@@ -77,8 +77,8 @@ impl PinAllocator {
             true => {
                 // Go counts no current holders in this case, and its error message shows the counts, so report the same
                 // error.
-                let as_in_go = |cause| self.allocate(cid, &[], options, &[]).err().unwrap_or(cause);
-                self.allocate(cid, &holders.pinned, options, &holders.pinned).map_err(as_in_go)?
+                let go_error = |cause| self.allocate(cid, &[], options, &[]).err().unwrap_or(cause);
+                self.allocate(cid, &holders.pinned, options, &holders.pinned).map_err(go_error)?
             }
             false => {
                 let view = self.placement.view();
@@ -133,18 +133,18 @@ impl PinAllocator {
             metrics: &metrics,
             is_eligible: &|peer| self.placement.may_hold(peer),
         })
-        .map_err(failed)?;
+        .map_err(internal_error)?;
         if !chosen.is_empty() && *cid != Cid::default() {
             let preferred = options.user_allocations.as_deref().unwrap_or_default();
-            self.choices.remember(*cid, Time::now(), metrics, preferred);
+            self.choices.record(*cid, Time::now(), metrics, preferred);
         }
         Ok(chosen)
     }
 
     /// Records the current metrics as the inputs of an allocation that an upload has just made for this CID.
-    pub(super) fn remember_choice(&self, cid: &Cid) {
+    pub(super) fn record_choice(&self, cid: &Cid) {
         let metrics = self.allocate_by.iter().map(|name| (name.clone(), self.monitor.latest_valid(name)));
-        self.choices.remember(*cid, Time::now(), metrics.collect(), &[]);
+        self.choices.record(*cid, Time::now(), metrics.collect(), &[]);
     }
 
     /// Chooses the destinations for the blocks of an upload: the peers that a pin with these options would get, or all
@@ -152,10 +152,10 @@ impl PinAllocator {
     pub(super) async fn allocate_blocks(&self, options: &PinOptions) -> Result<Vec<PeerId>> {
         refuse_follower(&self.config)?;
         let mut pin = Pin::with_options(Cid::default(), options.clone());
-        self.normalise(&mut pin);
-        pin.options.check_factors().map_err(failed)?;
-        pin.options.check_expiry().map_err(failed)?;
-        self.own_metrics_at_hand().await;
+        self.apply_default_factors(&mut pin);
+        pin.options.check_factors().map_err(internal_error)?;
+        pin.options.check_expiry().map_err(internal_error)?;
+        self.wait_for_own_metrics().await;
         if pin.options.replication_factor_min < 0 {
             let mut live: Vec<PeerId> =
                 self.monitor.latest_valid(PING).into_iter().filter_map(|metric| metric.peer).collect();
@@ -169,18 +169,18 @@ impl PinAllocator {
 
     /// Waits up to [`OWN_METRICS_TIMEOUT`] for this peer's first metrics. Without them, an upload right after startup
     /// would find no peer to allocate.
-    async fn own_metrics_at_hand(&self) {
-        let at_hand = || {
+    async fn wait_for_own_metrics(&self) {
+        let has_metrics = || {
             std::iter::once(PING)
                 .chain(self.allocate_by.iter().map(String::as_str))
                 .all(|name| self.monitor.latest_of(name, &self.peer).is_some())
         };
-        if at_hand() {
+        if has_metrics() {
             return;
         }
         let wait = async {
             let mut changes = self.publisher.subscribe();
-            while !at_hand() {
+            while !has_metrics() {
                 if changes.changed().await.is_err() {
                     break;
                 }
@@ -193,7 +193,7 @@ impl PinAllocator {
 
     /// Replaces unset replication factors with the configured defaults, and clears the allocations of a pin that is
     /// replicated everywhere.
-    pub(super) fn normalise(&self, pin: &mut Pin) {
+    pub(super) fn apply_default_factors(&self, pin: &mut Pin) {
         let config = &self.config;
         let options = &mut pin.options;
         if options.replication_factor_min == 0 {
@@ -209,6 +209,6 @@ impl PinAllocator {
 
     /// Returns the inputs of the most recent allocation that this peer made for a CID.
     pub(super) fn last_choice(&self, cid: &Cid) -> Option<Choice> {
-        self.choices.of(cid, self.peer)
+        self.choices.latest(cid, self.peer)
     }
 }

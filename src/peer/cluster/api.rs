@@ -16,7 +16,7 @@ use wire::moves::MovesRequest;
 use wire::orphan::Wanted;
 
 use super::writer::Source;
-use super::{Cluster, LIST_BYTES, VERSION, refuse_follower, within};
+use super::{Cluster, LIST_BYTES, VERSION, refuse_follower, with_memory};
 
 /// Additional memory reserved per pin while the statuses of all pins are listed.
 const LISTED_PIN_BYTES: u64 = 4;
@@ -25,7 +25,7 @@ impl Cluster {
     /// Builds a list response once [`LIST_BYTES`] of memory are available for it.
     fn list<T: Send + 'static>(&self, make: impl FnOnce(&Self) -> Items<T> + Send + 'static) -> Items<T> {
         let cluster = self.clone();
-        within(&self.inner.list_memory, LIST_BYTES, move || make(&cluster))
+        with_memory(&self.inner.list_memory, LIST_BYTES, move || make(&cluster))
     }
 }
 
@@ -86,11 +86,11 @@ impl ClusterApi for Cluster {
     }
 
     async fn allocation(&self, cid: Cid) -> Result<Pin> {
-        self.inner.reader.stored(&cid)?.ok_or_else(Error::not_found)
+        self.inner.reader.get_local(&cid)?.ok_or_else(Error::not_found)
     }
 
     async fn allocation_for_write(&self, cid: Cid) -> Result<Pin> {
-        self.inner.reader.found(&cid).await
+        self.inner.reader.get_existing(&cid).await
     }
 
     async fn status(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
@@ -106,7 +106,7 @@ impl ClusterApi for Cluster {
         let n_pins = self.inner.consensus.pinset().len().unwrap_or(0);
         let cluster = self.clone();
         let make = move || cluster.inner.statuses.status_all(filter, local);
-        within(&self.inner.list_memory, LIST_BYTES + n_pins * LISTED_PIN_BYTES, make)
+        with_memory(&self.inner.list_memory, LIST_BYTES + n_pins * LISTED_PIN_BYTES, make)
     }
 
     fn differing(&self, peer: PeerId) -> Items<GlobalPinInfo> {
@@ -198,8 +198,8 @@ impl ClusterApi for Cluster {
         self.inner.orphans.orphans_of_members(Wanted { removes: true, cid }, local)
     }
 
-    fn audit(&self, is_whole: bool) -> Items<AuditRow> {
-        self.list(move |cluster| cluster.inner.auditor.audit(is_whole))
+    fn audit(&self, includes_healthy: bool) -> Items<AuditRow> {
+        self.list(move |cluster| cluster.inner.auditor.audit(includes_healthy))
     }
 
     async fn drain(&self, peer: &str, to: Option<&str>) -> Result<Drain> {
@@ -218,7 +218,7 @@ impl ClusterApi for Cluster {
 
     async fn move_pin(&self, cid: Cid, to: &str, from: Option<&str>) -> Result<PinMove> {
         refuse_follower(&self.inner.config)?;
-        self.inner.placement.moves().move_pin(self.inner.reader.found(&cid).await?, to, from).await
+        self.inner.placement.moves().move_pin(self.inner.reader.get_existing(&cid).await?, to, from).await
     }
 
     fn rebalance(&self, is_dry_run: bool, max_bytes: Option<u64>) -> Items<PinMove> {

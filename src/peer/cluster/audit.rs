@@ -16,7 +16,7 @@ use state::consensus::Consensus;
 use tracker::Tracker;
 use wire::orphan::Wanted;
 
-use super::members::{ANSWER_LIMIT, MemberClient, WaitBudget};
+use super::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
 use super::orphans::Orphans;
 use super::reader::PinReader;
 use super::refuse_follower;
@@ -61,7 +61,8 @@ impl Audit {
         let mut orphans = auditor.orphans.orphans_of_members(Wanted::default(), false);
         while let Some(orphan) = orphans.next().await.filter(|_| strays.len() < MAX_STRAYS) {
             if let Ok(orphan) = orphan
-                && let Some(cid) = orphan.cid.filter(|cid| matches!(auditor.reader.stored(cid), Ok(Some(_))))
+                && let Some(cid) =
+                    orphan.cid.filter(|cid| matches!(auditor.reader.get_local(cid), Ok(Some(_))))
             {
                 strays.entry(cid).or_default().push(orphan.peer);
             }
@@ -104,7 +105,7 @@ impl Audit {
     /// Builds the audit row of a sharded pin, which is only as well replicated as its least replicated shard.
     async fn sharded_row(&self, meta: Pin) -> AuditRow {
         let mut row = AuditRow::compose(&meta, &GlobalPinInfo::default(), &[], Time::now());
-        let parts = tokio::time::timeout(ANSWER_LIMIT, self.auditor.shards.sharded_parts(&meta)).await;
+        let parts = tokio::time::timeout(REQUEST_TIMEOUT, self.auditor.shards.sharded_parts(&meta)).await;
         let Ok(Ok(mut parts)) = parts else {
             // If the cluster DAG cannot be read, no replica of the sharded pin can be confirmed.
             return AuditRow { min: 1, max: 1, missing: 1, ..row };
@@ -155,7 +156,7 @@ impl Auditor {
     }
 
     /// Returns one audit row per pin. Pins that are correctly replicated are left out unless `includes_healthy` is set.
-    pub(super) fn audit(self: &Arc<Self>, is_whole: bool) -> Items<AuditRow> {
+    pub(super) fn audit(self: &Arc<Self>, includes_healthy: bool) -> Items<AuditRow> {
         let rows = stream::once(Audit::begin(Arc::clone(self))).flat_map(|audit| {
             let audit = Arc::new(audit);
             let (pins, last) = (audit.auditor.pins_with_statuses(), Arc::clone(&audit));
@@ -168,7 +169,7 @@ impl Auditor {
             });
             pins.try_filter_map(move |(pin, info)| future::ok(audit.row(pin, info))).chain(sharded.flatten())
         });
-        rows.try_filter(move |row| future::ready(is_whole || !row.is_sound())).boxed()
+        rows.try_filter(move |row| future::ready(includes_healthy || !row.is_sound())).boxed()
     }
 
     /// Lists every pin of the pinset with its status on all members.
@@ -185,13 +186,14 @@ impl Auditor {
             }
         });
         let filter = wire::status::encode_filter(TrackerStatus::UNDEFINED);
-        let infos = self.statuses.gathered_lists(own.boxed(), Call::StatusAll, vec![filter]);
+        let infos = self.statuses.gather_lists(own.boxed(), Call::StatusAll, vec![filter]);
         let auditor = Arc::clone(self);
         let budget = Arc::new(Mutex::new(WaitBudget::new(TIME_PER_DIRECT_PIN)));
         let with_pin = move |mut info: GlobalPinInfo| {
             let (auditor, budget) = (Arc::clone(&auditor), Arc::clone(&budget));
             async move {
-                let Some(pin) = info.cid.map(|cid| auditor.reader.stored(&cid)).transpose()?.flatten() else {
+                let Some(pin) = info.cid.map(|cid| auditor.reader.get_local(&cid)).transpose()?.flatten()
+                else {
                     return Ok(None);
                 };
                 if pin.max_depth == 0 {
@@ -218,7 +220,7 @@ impl Auditor {
             info.peer_map.iter().filter(|(_, short)| short.status == TrackerStatus::UNEXPECTEDLY_UNPINNED);
         let peers: Vec<PeerId> = lost.filter_map(|(id, _)| parse_peer_id(id).ok()).collect();
         for peer in peers.into_iter().filter(|peer| *peer != self.peer) {
-            let row = self.statuses.row_there(peer, Call::Status, cid);
+            let row = self.statuses.request_row(peer, Call::Status, cid);
             let row =
                 if self.consensus.is_trusted(&peer) { Some(row.await) } else { untrusted.wait(row).await };
             if let Some(Ok(row)) = row {

@@ -18,7 +18,7 @@ use state::consensus::Consensus;
 use tokio::sync::mpsc;
 
 use super::wiring::Handles;
-use super::{failed, within};
+use super::{internal_error, with_memory};
 
 /// Maximum number of concurrent backups. Each uses a thread and may keep a copy of the pinset on disk.
 const MAX_BACKUPS: u64 = 4;
@@ -56,15 +56,15 @@ impl Backups {
 
     pub(super) fn backup(self: &Arc<Self>) -> Items<Line> {
         let this = Arc::clone(self);
-        within(&self.slots, BACKUP_BYTES, move || {
+        with_memory(&self.slots, BACKUP_BYTES, move || {
             let memory = this.list_memory.clone();
-            within(&memory, BACKUP_BYTES, move || stream::once(this.start_backup()).flatten().boxed())
+            with_memory(&memory, BACKUP_BYTES, move || stream::once(this.start_backup()).flatten().boxed())
         })
     }
 
     async fn start_backup(self: Arc<Self>) -> Items<Line> {
         let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, self.consensus.prepare_backup()).await;
-        let doubt = match confirmed {
+        let unconfirmed = match confirmed {
             Ok(confirmed) => confirmed.err().map(|cause| cause.to_string()),
             Err(_) => {
                 Some(format!("no confirmation from the cluster within {} s", CONFIRM_TIMEOUT.as_secs()))
@@ -74,7 +74,7 @@ impl Backups {
         // The thread ends when the receiver is dropped. If the thread panics, the client sees a backup without a
         // trailer.
         drop(tokio::task::spawn_blocking(move || {
-            if let Err(cause) = self.send_backup(doubt, &batches) {
+            if let Err(cause) = self.send_backup(unconfirmed, &batches) {
                 let _ = batches.blocking_send(vec![Err(cause)]);
             }
         }));
@@ -83,31 +83,35 @@ impl Backups {
 
     /// Copies the pinset and sends it as batches of lines. `unconfirmed` is the reason why the copy may be outdated, if
     /// any. Performs blocking I/O.
-    fn send_backup(&self, doubt: Option<String>, batches: &mpsc::Sender<Vec<Result<Line>>>) -> Result<()> {
+    fn send_backup(
+        &self,
+        unconfirmed: Option<String>,
+        batches: &mpsc::Sender<Vec<Result<Line>>>,
+    ) -> Result<()> {
         let (pinset, created_at) = (self.consensus.pinset(), Time::now());
-        let mut snapshot = pinset.snapshot(&self.scratch, || batches.is_closed()).map_err(failed)?;
+        let mut snapshot = pinset.snapshot(&self.scratch, || batches.is_closed()).map_err(internal_error)?;
         let mut warnings = Vec::new();
-        if let Some(doubt) = doubt {
+        if let Some(unconfirmed) = unconfirmed {
             warnings.push(format!(
-                "the peer could not confirm that the backup has every acknowledged change: {doubt}"
+                "the peer could not confirm that the backup has every acknowledged change: {unconfirmed}"
             ));
         }
         if snapshot.n_unreadable() > 0 {
             warnings.push(format!("{} stored pins cannot be read and are left out", snapshot.n_unreadable()));
         }
         let (mut encoder, header) =
-            Encoder::begin(self.peer, created_at, warnings.join("; ")).map_err(failed)?;
+            Encoder::begin(self.peer, created_at, warnings.join("; ")).map_err(internal_error)?;
         let (mut batch, mut n_bytes) = (vec![Ok(header)], 0);
-        while let Some(pin) = snapshot.next_pin().map_err(failed)? {
-            let line = encoder.pin(&pin).map_err(failed)?;
+        while let Some(pin) = snapshot.next_pin().map_err(internal_error)? {
+            let line = encoder.pin(&pin).map_err(internal_error)?;
             n_bytes += line.as_bytes().len();
             batch.push(Ok(line));
             if n_bytes >= BATCH_BYTES {
-                batches.blocking_send(std::mem::take(&mut batch)).map_err(failed)?;
+                batches.blocking_send(std::mem::take(&mut batch)).map_err(internal_error)?;
                 n_bytes = 0;
             }
         }
-        batch.push(encoder.finish().map_err(failed));
-        batches.blocking_send(batch).map_err(failed)
+        batch.push(encoder.finish().map_err(internal_error));
+        batches.blocking_send(batch).map_err(internal_error)
     }
 }

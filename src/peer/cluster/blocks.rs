@@ -22,22 +22,22 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-use super::members::{ANSWER_LIMIT, MemberClient, WaitBudget};
+use super::members::{MemberClient, REQUEST_TIMEOUT, WaitBudget};
 use super::wiring::Handles;
 
 /// Capacity of each destination's queue, in batches. A batch is 128 KiB or a single block.
-const BATCHES_AHEAD: usize = 2;
+const QUEUE_BATCHES: usize = 2;
 
 /// How long a destination may accept no batch while the others wait, and how long it may take to finish after another
 /// destination has finished.
-const TAKE_TIMEOUT: Duration = Duration::from_secs(60);
+const DESTINATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time added to an untrusted destination's wait budget per batch, if a trusted destination also receives the blocks. A
 /// destination that is cut off fetches the content through IPFS later.
 const TIME_PER_BATCH: Duration = Duration::from_millis(100);
 
 /// The error for a destination that was too slow.
-const TAKES_NO_MORE: &str = "takes no more blocks";
+const TOO_SLOW: &str = "takes no more blocks";
 
 /// Maximum number of failed destinations that are named in the error of an upload.
 const MAX_REASONS: usize = 3;
@@ -80,7 +80,7 @@ impl BlockSender {
         hold: Option<Arc<dyn Hold>>,
         blocks: mpsc::Receiver<Batch>,
     ) -> Result<(), Error> {
-        let (respond_to, answer) = oneshot::channel();
+        let (respond_to, response) = oneshot::channel();
         let this = Arc::clone(self);
         let stop = CancellationToken::new();
         let _stop_when_dropped = stop.clone().drop_guard();
@@ -92,7 +92,7 @@ impl BlockSender {
                 let _ = respond_to.send(ended.unwrap_or(Err(Error::Interrupted)));
             }
         });
-        answer.await.unwrap_or(Err(Error::Interrupted))
+        response.await.unwrap_or(Err(Error::Interrupted))
     }
 
     async fn send_blocks(
@@ -103,7 +103,7 @@ impl BlockSender {
     ) -> Result<(), Error> {
         if destinations == [self.peer] {
             let ended = self.send_to_own(hold, blocks).await;
-            return ended.map_err(|cause| self.no_destination(&[(self.peer, cause)]));
+            return ended.map_err(|cause| self.all_failed_error(&[(self.peer, cause)]));
         }
         let is_trusted = |peer: &PeerId| self.consensus.is_trusted(peer);
         let mut queues = Vec::new();
@@ -111,16 +111,16 @@ impl BlockSender {
         for peer in destinations {
             let cut = CancellationToken::new();
             let (queue, end) = if *peer == self.peer {
-                let (tx, rx) = mpsc::channel(BATCHES_AHEAD);
+                let (tx, rx) = mpsc::channel(QUEUE_BATCHES);
                 (Queue::Own(tx), self.send_to_own(hold.clone(), rx).left_future())
             } else {
-                let (tx, rx) = mpsc::channel(BATCHES_AHEAD);
+                let (tx, rx) = mpsc::channel(QUEUE_BATCHES);
                 (Queue::Other(tx), self.send_to(*peer, rx).right_future())
             };
             queues.push((*peer, queue, cut.clone(), WaitBudget::new(TIME_PER_BATCH)));
             ends.push(async move {
                 let ended = cut.run_until_cancelled_owned(end).await;
-                (*peer, ended.unwrap_or_else(|| Err(TAKES_NO_MORE.to_owned())))
+                (*peer, ended.unwrap_or_else(|| Err(TOO_SLOW.to_owned())))
             });
         }
         // If all destinations have failed, the remaining blocks are read and discarded so that the upload ends
@@ -134,30 +134,30 @@ impl BlockSender {
                 };
                 let is_alone = queues.len() == 1;
                 let has_trusted = queues.iter().any(|(peer, ..)| is_trusted(peer));
-                let mut takes = Vec::new();
+                let mut pushes = Vec::new();
                 for (peer, queue, _, budget) in &mut queues {
                     let (pushed, is_optional) =
                         (queue.push(&batch, &encoded, is_alone), has_trusted && !is_trusted(peer));
-                    takes.push(async move {
+                    pushes.push(async move {
                         if is_optional {
-                            budget.wait(pushed).await.unwrap_or(Taken::TooLate)
+                            budget.wait(pushed).await.unwrap_or(PushOutcome::TimedOut)
                         } else {
                             pushed.await
                         }
                     });
                 }
-                let mut taken = join_all(takes).await.into_iter();
-                queues.retain(|(peer, _, cut, _)| match taken.next() {
-                    Some(Taken::Yes) => true,
-                    Some(Taken::TooLate) => {
-                        error!(target: "adder", "{peer} {TAKES_NO_MORE}");
+                let mut outcome = join_all(pushes).await.into_iter();
+                queues.retain(|(peer, _, cut, _)| match outcome.next() {
+                    Some(PushOutcome::Accepted) => true,
+                    Some(PushOutcome::TimedOut) => {
+                        error!(target: "adder", "{peer} {TOO_SLOW}");
                         // Cancel the stream, or the destination would mistake its closed queue for the end of the
                         // upload.
                         cut.cancel();
                         false
                     }
                     // The destination's own future reports why it failed.
-                    Some(Taken::No) | None => false,
+                    Some(PushOutcome::Closed) | None => false,
                 });
             }
             // Only the destinations that accepted every batch can succeed.
@@ -165,18 +165,18 @@ impl BlockSender {
         };
         let mut feed = pin!(feed);
         let mut ended = Vec::new();
-        let took_all = loop {
+        let fully_fed = loop {
             tokio::select! {
-                took_all = &mut feed => break took_all,
+                fully_fed = &mut feed => break fully_fed,
                 Some(end) = ends.next() => ended.push(end),
             }
         };
-        let mut n_good = 0;
+        let mut n_succeeded = 0;
         let mut failures = Vec::new();
         let mut count = |(peer, ended): (PeerId, Result<(), String>)| match ended {
-            Ok(()) if took_all.contains(&peer) => 1,
+            Ok(()) if fully_fed.contains(&peer) => 1,
             Ok(()) => {
-                failures.push((peer, TAKES_NO_MORE.to_owned()));
+                failures.push((peer, TOO_SLOW.to_owned()));
                 0
             }
             Err(cause) => {
@@ -187,24 +187,24 @@ impl BlockSender {
         let mut n_trusted = destinations.iter().filter(|peer| is_trusted(peer)).count();
         for end in ended {
             n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
-            n_good += count(end);
+            n_succeeded += count(end);
         }
         // All untrusted destinations share one deadline, which starts when the last trusted destination has finished.
         let mut deadline = None;
         loop {
-            let next = match (n_trusted, n_good) {
+            let next = match (n_trusted, n_succeeded) {
                 (0, _) => {
-                    let limit = if n_good > 0 { ANSWER_LIMIT } else { TAKE_TIMEOUT };
+                    let limit = if n_succeeded > 0 { REQUEST_TIMEOUT } else { DESTINATION_TIMEOUT };
                     let at = deadline.get_or_insert_with(|| tokio::time::Instant::now() + limit);
                     tokio::time::timeout_at(*at, ends.next()).await
                 }
                 (_, 0) => Ok(ends.next().await),
-                _ => tokio::time::timeout(TAKE_TIMEOUT, ends.next()).await,
+                _ => tokio::time::timeout(DESTINATION_TIMEOUT, ends.next()).await,
             };
             match next {
                 Ok(Some(end)) => {
                     n_trusted = n_trusted.saturating_sub(usize::from(is_trusted(&end.0)));
-                    n_good += count(end);
+                    n_succeeded += count(end);
                 }
                 Ok(None) => break,
                 Err(_) => {
@@ -213,19 +213,21 @@ impl BlockSender {
                 }
             }
         }
-        if n_good == 0 {
-            return Err(self.no_destination(&failures));
+        if n_succeeded == 0 {
+            return Err(self.all_failed_error(&failures));
         }
-        metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - n_good) as u64);
+        metrics::ADD_FAILED_DESTINATIONS.add((destinations.len() - n_succeeded) as u64);
         Ok(())
     }
 
     /// Builds the error for an upload that no destination stored, including the destinations' reasons.
-    fn no_destination(&self, failures: &[(PeerId, String)]) -> Error {
+    fn all_failed_error(&self, failures: &[(PeerId, String)]) -> Error {
         let named = failures.iter().take(MAX_REASONS).map(|(peer, cause)| {
             let name = match *peer == self.peer {
                 true => self.config.peername.clone(),
-                false => self.members.last_known(peer, TrackerStatus::UNDEFINED, String::new()).peername,
+                false => {
+                    self.members.status_from_ping(peer, TrackerStatus::UNDEFINED, String::new()).peername
+                }
             };
             let name = if name.is_empty() { peer.to_string() } else { name };
             format!("{name}: {cause}")
@@ -246,7 +248,7 @@ impl BlockSender {
             Some(hold) => hold.store(blocks).await,
             None => self.ipfs.block_stream(blocks).await.map_err(|cause| cause.to_string()),
         };
-        logged(&self.peer, stored)
+        log_failure(&self.peer, stored)
     }
 
     async fn send_to(&self, peer: PeerId, blocks: mpsc::Receiver<Vec<Bytes>>) -> Result<(), String> {
@@ -263,42 +265,42 @@ impl BlockSender {
         };
         let ended = tokio::select! {
             ended = ended => ended,
-            () = self.members.is_gone(&peer) => Err(rpc::Error::Gone),
+            () = self.members.wait_until_offline(&peer) => Err(rpc::Error::Gone),
         };
-        logged(&peer, ended)
+        log_failure(&peer, ended)
     }
 }
 
 /// The result of pushing a batch into a destination's queue.
-enum Taken {
-    Yes,
-    No,
-    TooLate,
+enum PushOutcome {
+    Accepted,
+    Closed,
+    TimedOut,
 }
 
 impl Queue {
-    async fn push(&self, batch: &Batch, encoded: &[Bytes], is_alone: bool) -> Taken {
+    async fn push(&self, batch: &Batch, encoded: &[Bytes], is_alone: bool) -> PushOutcome {
         let pushed = async {
             match self {
                 Self::Own(tx) => tx.send(batch.clone()).await.is_ok(),
                 Self::Other(tx) => tx.send(encoded.to_vec()).await.is_ok(),
             }
         };
-        let taken = match self {
+        let outcome = match self {
             // The IPFS client has its own timeout, and no other destination is waiting.
             Self::Own(_) if is_alone => Ok(pushed.await),
-            Self::Own(_) | Self::Other(_) => tokio::time::timeout(TAKE_TIMEOUT, pushed).await,
+            Self::Own(_) | Self::Other(_) => tokio::time::timeout(DESTINATION_TIMEOUT, pushed).await,
         };
-        match taken {
-            Ok(true) => Taken::Yes,
-            Ok(false) => Taken::No,
-            Err(_) => Taken::TooLate,
+        match outcome {
+            Ok(true) => PushOutcome::Accepted,
+            Ok(false) => PushOutcome::Closed,
+            Err(_) => PushOutcome::TimedOut,
         }
     }
 }
 
 /// Logs the error of a block stream, if any, and converts it to a string.
-fn logged<E: std::fmt::Display>(peer: &PeerId, ended: Result<(), E>) -> Result<(), String> {
+fn log_failure<E: std::fmt::Display>(peer: &PeerId, ended: Result<(), E>) -> Result<(), String> {
     ended.map_err(|cause| {
         error!(target: "adder", "error streaming blocks to {peer}: {cause}");
         cause.to_string()

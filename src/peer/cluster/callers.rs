@@ -103,14 +103,14 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_would_change_nothing_is_accepted() {
+    fn add_token_may_repeat_an_existing_pin() {
         for wanted in ["", "name=a", "meta-k=v", "replication=2", "mode=direct"] {
             assert_eq!(check("name=a&meta-k=v&meta-l=w&replication=2", wanted), Ok(()), "{wanted}");
         }
     }
 
     #[test]
-    fn a_request_that_would_change_an_option_is_refused_with_its_name() {
+    fn refusal_names_the_option_that_would_change() {
         for (existing, wanted, option) in [
             ("name=a", "name=b", "name"),
             ("meta-k=v", "meta-k=w", "metadata"),

@@ -13,24 +13,24 @@ use net::rpc::{Call, NOTHING};
 use state::consensus::Consensus;
 use tracing::{debug, info, warn};
 
-use super::members::{ANSWER_LIMIT, MAX_ASKED, MemberClient};
+use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use super::peers::PeerDirectory;
 use super::wiring::Handles;
 
 /// How long a newly connected peer counts as a member before its first ping arrives. Go: `cluster.go`, `pstoreman`.
-pub(super) const MET_PEER_LIFETIME: Duration = Duration::from_secs(30);
+pub(super) const NEW_PEER_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Maximum number of addresses of an untrusted member's IPFS daemon that the local daemon is asked to dial.
 const MAX_UNTRUSTED_ADDRESSES: usize = 32;
 
 /// Maximum number of trusted members that are asked for the addresses of other members.
-const MAX_GUIDES: usize = 3;
+const MAX_ADDRESS_SOURCES: usize = 3;
 
 /// Maximum number of addresses that are dialled from one member's list. Other members are found through the DHT.
-const MAX_MET: usize = 128;
+const MAX_DIALED_ADDRESSES: usize = 128;
 
 /// Timeout for connecting to the members that one peer knows.
-const MEET_LIMIT: std::time::Duration = std::time::Duration::from_secs(5);
+const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Opens connections to other members, and between the members' IPFS daemons.
 pub(super) struct Connector {
@@ -71,12 +71,12 @@ impl Connector {
     }
 
     /// Dials known peers until there are `wanted` connections. Newly connected peers count as members immediately.
-    pub(super) async fn meet(&self, wanted: usize) {
+    pub(super) async fn connect_to_known_peers(&self, wanted: usize) {
         match self.network.bootstrap(wanted).await {
-            Ok(met) => {
-                for peer in met {
+            Ok(dialed) => {
+                for peer in dialed {
                     info!(target: "cluster", "reconnected to {peer}");
-                    self.monitor.assume_alive(peer, MET_PEER_LIFETIME);
+                    self.monitor.assume_alive(peer, NEW_PEER_LIFETIME);
                 }
             }
             Err(cause) => warn!(target: "cluster", "connecting to known peers: {cause}"),
@@ -85,13 +85,13 @@ impl Connector {
 
     /// Connects to all members that `peer` knows. Otherwise two peers that joined through the same member could not
     /// reach each other until the DHT finds them, and the Raft leader could not reach the peer that it is adding.
-    pub(super) async fn meet_members_of(&self, peer: PeerId) {
-        self.meet_by(peer, |_| true).await;
+    pub(super) async fn connect_to_members_of(&self, peer: PeerId) {
+        self.connect_via(peer, |_| true).await;
     }
 
     /// Connects to members whose addresses are unknown, by asking connected members for them. Two peers that joined at
     /// the same time do not know each other's addresses.
-    pub(super) async fn meet_missing(&self) {
+    pub(super) async fn connect_to_missing(&self) {
         let connected = self.network.connected_peers();
         let members = self.consensus.peers().await.unwrap_or_default();
         let (known, missing): (Vec<PeerId>, Vec<PeerId>) = members
@@ -103,30 +103,34 @@ impl Connector {
         if missing.is_empty() {
             return;
         }
-        for member in known.into_iter().filter(|member| self.consensus.is_trusted(member)).take(MAX_GUIDES) {
-            self.meet_by(member, |addr| multiaddr_peer(addr).is_some_and(|peer| missing.contains(&peer)))
+        for member in
+            known.into_iter().filter(|member| self.consensus.is_trusted(member)).take(MAX_ADDRESS_SOURCES)
+        {
+            self.connect_via(member, |addr| multiaddr_peer(addr).is_some_and(|peer| missing.contains(&peer)))
                 .await;
         }
     }
 
     /// Asks `peer` for the addresses of its members and connects to those that pass the `wanted` filter.
-    async fn meet_by(&self, peer: PeerId, wanted: impl Fn(&Multiaddr) -> bool) {
-        let met = async {
-            let members = self.seen_by(peer).await?;
+    async fn connect_via(&self, peer: PeerId, wanted: impl Fn(&Multiaddr) -> bool) {
+        let dialed = async {
+            let members = self.request_id(peer).await?;
             let known = members.cluster_peers_addresses.unwrap_or_default();
-            let met = stream::iter(known.into_iter().filter(wanted)).take(MAX_MET).map(|addr| async move {
-                let member = self.network.import_addr(&addr).await.ok()?;
-                self.members.ask(member, Call::Id, NOTHING, Some(ANSWER_LIMIT)).await.ok()
-            });
-            Some(met.buffer_unordered(MAX_ASKED).count().await)
+            let dialed = stream::iter(known.into_iter().filter(wanted)).take(MAX_DIALED_ADDRESSES).map(
+                |addr| async move {
+                    let member = self.network.import_addr(&addr).await.ok()?;
+                    self.members.request(member, Call::Id, NOTHING, Some(REQUEST_TIMEOUT)).await.ok()
+                },
+            );
+            Some(dialed.buffer_unordered(MAX_CONCURRENT_REQUESTS).count().await)
         };
         // A timeout is not an error, because the remaining members can still connect to this peer themselves.
-        let _ = tokio::time::timeout(MEET_LIMIT, met).await;
+        let _ = tokio::time::timeout(CONNECT_TIMEOUT, dialed).await;
     }
 
     /// Requests a peer's description of itself, which includes the members that it knows.
-    async fn seen_by(&self, peer: PeerId) -> Option<Id> {
-        let reply = self.members.ask(peer, Call::Id, NOTHING, Some(ANSWER_LIMIT)).await.ok()?;
+    async fn request_id(&self, peer: PeerId) -> Option<Id> {
+        let reply = self.members.request(peer, Call::Id, NOTHING, Some(REQUEST_TIMEOUT)).await.ok()?;
         wire::id::decode(&reply).ok()
     }
 

@@ -17,15 +17,15 @@ use wire::msgpack::Writer;
 use wire::why::Known;
 
 use super::allocate::{PING, PinAllocator};
-use super::failed;
-use super::members::{ANSWER_LIMIT, MAX_ASKED, MemberClient};
+use super::internal_error;
+use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use super::pinset_watch::PinsetWatch;
 use super::reader::PinReader;
 use super::wiring::Handles;
 use crate::placement::Placement;
 
 /// The error shown for a Go peer, which does not implement the call.
-pub(super) const ORIGINAL: &str = "it runs the original program, which does not tell";
+pub(super) const UNSUPPORTED_BY_GO_PEER: &str = "it runs the original program, which does not tell";
 
 /// Answers the `why`, `fetching`, `summary` and `activity` requests.
 pub(super) struct Diagnostics {
@@ -66,7 +66,7 @@ impl Diagnostics {
     }
 
     /// Reports what this peer knows about a CID.
-    pub(super) async fn known_here(&self, cid: &Cid) -> Known {
+    pub(super) async fn local_report(&self, cid: &Cid) -> Known {
         let row = self.tracker.status(cid).await;
         let status = row.short.status;
         let held = match status {
@@ -91,12 +91,12 @@ impl Diagnostics {
     }
 
     /// Requests a member's report about a CID. A Go peer can only provide the pin status.
-    async fn known_there(&self, peer: PeerId, cid: &Cid) -> Result<Known, String> {
+    async fn request_report(&self, peer: PeerId, cid: &Cid) -> Result<Known, String> {
         let argument = Writer::one(|out| out.cid(cid));
-        match self.members.ask(peer, Call::Why, &argument, Some(ANSWER_LIMIT)).await {
+        match self.members.request(peer, Call::Why, &argument, Some(REQUEST_TIMEOUT)).await {
             Ok(reply) => wire::why::decode(&reply, peer).map_err(|cause| cause.to_string()),
             Err(rpc::Error::Server(_)) => {
-                let reply = self.members.ask(peer, Call::Status, &argument, Some(ANSWER_LIMIT)).await;
+                let reply = self.members.request(peer, Call::Status, &argument, Some(REQUEST_TIMEOUT)).await;
                 let row = wire::status::decode(&reply.map_err(|cause| cause.to_string())?, peer);
                 let row = row.map_err(|cause| cause.to_string())?;
                 let held = (row.short.status == TrackerStatus::PINNED).then_some(true);
@@ -107,48 +107,56 @@ impl Diagnostics {
     }
 
     /// Collects the reports of several peers about a CID.
-    async fn known_by(&self, peers: Vec<PeerId>, cid: &Cid) -> Vec<(PeerId, Result<Known, String>)> {
-        let answers = stream::iter(peers).map(|peer| async move {
-            let known = match peer == self.peer {
-                true => Ok(self.known_here(cid).await),
-                false => self.known_there(peer, cid).await,
+    async fn collect_reports(&self, peers: Vec<PeerId>, cid: &Cid) -> Vec<(PeerId, Result<Known, String>)> {
+        let responses = stream::iter(peers).map(|peer| async move {
+            let report = match peer == self.peer {
+                true => Ok(self.local_report(cid).await),
+                false => self.request_report(peer, cid).await,
             };
-            (peer, known)
+            (peer, report)
         });
-        answers.buffered(MAX_ASKED).collect().await
+        responses.buffered(MAX_CONCURRENT_REQUESTS).collect().await
     }
 
     /// Returns the progress of the members that are fetching a CID. Members that do not respond are left out.
     pub(super) async fn fetching(&self, cid: Cid) -> Result<Vec<Fetching>> {
-        let answers = self.known_by(self.members.shown_members().await?, &cid).await;
-        let fetching = |(peer, known): (PeerId, Result<Known, String>)| {
-            Some(Fetching { peer, blocks: known.ok()?.blocks? })
+        let responses = self.collect_reports(self.members.visible_members().await?, &cid).await;
+        let fetching = |(peer, report): (PeerId, Result<Known, String>)| {
+            Some(Fetching { peer, blocks: report.ok()?.blocks? })
         };
-        Ok(answers.into_iter().filter_map(fetching).collect())
+        Ok(responses.into_iter().filter_map(fetching).collect())
     }
 
     /// Explains the state of a CID by querying every member, and every allocated peer that is no longer a member.
     pub(super) async fn why(&self, cid: Cid) -> Result<Why> {
-        let pin = self.reader.stored(&cid)?;
-        let members = self.members.shown_members().await?;
+        let pin = self.reader.get_local(&cid)?;
+        let members = self.members.visible_members().await?;
         let mut queried = members.clone();
         let allocated = pin.iter().filter_map(|pin| pin.allocations.as_ref()).flatten();
         queried.extend(allocated.copied().filter(|peer| !members.contains(peer)));
-        let mut answers = self.known_by(queried, &cid).await;
-        let choices = answers.iter_mut().filter_map(|(_, known)| known.as_mut().ok()?.choice.take());
+        let mut responses = self.collect_reports(queried, &cid).await;
+        let choices = responses.iter_mut().filter_map(|(_, report)| report.as_mut().ok()?.choice.take());
         let choice = choices.max_by_key(|choice| choice.at.unix_nanos());
-        let peers = answers
+        let peers = responses
             .into_iter()
-            .map(|(peer, known)| self.line(peer, known, pin.as_ref(), members.contains(&peer)));
+            .map(|(peer, report)| self.peer_row(peer, report, pin.as_ref(), members.contains(&peer)));
         let peers = peers.collect();
         let metrics = self.allocate_by.iter().flat_map(|name| self.monitor.latest_valid(name));
         Ok(Why { cid, pin, peers, choice, metrics: metrics.collect() })
     }
 
-    fn line(&self, peer: PeerId, known: Result<Known, String>, pin: Option<&Pin>, member: bool) -> WhyPeer {
-        let (short, held, next_try) = match known {
-            Ok(known) => (known.row.short, known.held, known.next_try),
-            Err(cause) => (self.members.last_known(&peer, TrackerStatus::CLUSTER_ERROR, cause), None, None),
+    fn peer_row(
+        &self,
+        peer: PeerId,
+        report: Result<Known, String>,
+        pin: Option<&Pin>,
+        member: bool,
+    ) -> WhyPeer {
+        let (short, held, next_try) = match report {
+            Ok(report) => (report.row.short, report.held, report.next_try),
+            Err(cause) => {
+                (self.members.status_from_ping(&peer, TrackerStatus::CLUSTER_ERROR, cause), None, None)
+            }
         };
         let last_seen = self.monitor.latest_of(PING, &peer).map(|ping| ping.received_at);
         WhyPeer {
@@ -172,8 +180,8 @@ impl Diagnostics {
         let counts = self.tracker.counts();
         Ok(Summary {
             consensus: self.consensus.kind().to_owned(),
-            members: self.members.shown_members().await?.len() as u64,
-            pins: self.consensus.pinset().len().map_err(failed)?,
+            members: self.members.visible_members().await?.len() as u64,
+            pins: self.consensus.pinset().len().map_err(internal_error)?,
             queued: counts.queued,
             pinning: counts.pinning,
             errors: counts.errors,
@@ -184,8 +192,8 @@ impl Diagnostics {
     /// Returns the activity of every member, or of the one member whose name or id is `of`.
     pub(super) fn activity(self: &Arc<Self>, of: String) -> Items<Activity> {
         let this = Arc::clone(self);
-        let answers = async move {
-            let members = match this.asked_for(&of).await {
+        let responses = async move {
+            let members = match this.select_members(&of).await {
                 Ok(members) => members,
                 Err(cause) => return stream::iter([Err(cause)]).boxed(),
             };
@@ -193,14 +201,14 @@ impl Diagnostics {
                 let this = Arc::clone(&this);
                 async move { Ok(this.activity_of(peer).await) }
             };
-            stream::iter(members).map(request).buffered(MAX_ASKED).boxed()
+            stream::iter(members).map(request).buffered(MAX_CONCURRENT_REQUESTS).boxed()
         };
-        stream::once(answers).flatten().boxed()
+        stream::once(responses).flatten().boxed()
     }
 
-    async fn asked_for(&self, name: &str) -> Result<Vec<PeerId>> {
+    async fn select_members(&self, name: &str) -> Result<Vec<PeerId>> {
         if name.is_empty() {
-            self.members.shown_members().await
+            self.members.visible_members().await
         } else {
             Ok(vec![self.placement.membership().member_named(name).await?])
         }
@@ -212,9 +220,9 @@ impl Diagnostics {
         }
         let name = self.placement.membership().name_of(&peer);
         let read = |reply: bytes::Bytes| wire::activity::decode(&reply, peer, name.clone());
-        match self.members.ask(peer, Call::Activity, NOTHING, Some(ANSWER_LIMIT)).await {
+        match self.members.request(peer, Call::Activity, NOTHING, Some(REQUEST_TIMEOUT)).await {
             Ok(reply) => read(reply).unwrap_or_else(|cause| Activity::silent(peer, name, cause.to_string())),
-            Err(rpc::Error::Server(_)) => Activity::silent(peer, name, ORIGINAL.into()),
+            Err(rpc::Error::Server(_)) => Activity::silent(peer, name, UNSUPPORTED_BY_GO_PEER.into()),
             Err(cause) => Activity::silent(peer, name, cause.to_string()),
         }
     }

@@ -18,12 +18,12 @@ use wire::edit::{EditRequest, Edited};
 use wire::pin_pb;
 
 use super::allocate::PinAllocator;
-use super::members::{ANSWER_LIMIT, MemberClient};
+use super::members::{MemberClient, REQUEST_TIMEOUT};
 use super::reader::PinReader;
 use super::sharded::{ShardedPins, larger_factors};
 use super::wiring::Handles;
 use super::writer::check_size;
-use super::{failed, refuse_follower};
+use super::{internal_error, refuse_follower};
 use crate::placement::{Placement, n_closer};
 
 /// Maximum number of attempts of an edit that keeps losing to concurrent writes of the same pin.
@@ -71,9 +71,9 @@ impl PinEditor {
     /// Changes options of a pin and returns the updated pin.
     pub(super) async fn edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
         refuse_follower(&self.config)?;
-        let Some(version) = self.consensus.version_of(&cid) else { return self.edit_here(cid, edit).await };
+        let Some(version) = self.consensus.version_of(&cid) else { return self.edit_local(cid, edit).await };
         // Validate the edit locally, because the coordinator's refusal would reach the client as a server error.
-        if let Some(before) = self.reader.stored(&cid)? {
+        if let Some(before) = self.reader.get_local(&cid)? {
             apply(&before, edit)?;
         }
         let request = wire::edit::encode_request(&EditRequest { cid, edit: edit.clone(), version });
@@ -83,14 +83,14 @@ impl PinEditor {
         let all = members.clone();
         members.sort_by_cached_key(|peer| n_closer(&cid, peer, &all));
         for coordinator in members.into_iter().take_while(|peer| *peer != self.peer) {
-            let reply = self.members.ask(coordinator, Call::Edit, &request, Some(ANSWER_LIMIT)).await;
+            let reply = self.members.request(coordinator, Call::Edit, &request, Some(REQUEST_TIMEOUT)).await;
             match reply.and_then(|reply| Ok(wire::edit::decode_response(&reply)?)) {
                 Ok(Some((pin, version))) => {
                     // Wait for the new version so that the client's next read through this peer shows the edit.
                     self.wait_for_version(&cid, version).await;
                     return Ok(pin);
                 }
-                Err(rpc::Error::Method(cause)) => return Err(failed(cause)),
+                Err(rpc::Error::Method(cause)) => return Err(internal_error(cause)),
                 Ok(None) => {
                     debug!(target: "cluster", "{coordinator} declines to coordinate an edit of {cid}")
                 }
@@ -100,7 +100,7 @@ impl PinEditor {
                 }
             }
         }
-        self.edit_here(cid, edit).await
+        self.edit_local(cid, edit).await
     }
 
     /// Applies an edit for another member. Returns `None` if this peer is a follower or lags behind that member.
@@ -109,7 +109,7 @@ impl PinEditor {
         if self.config.follower_mode || !self.wait_for_version(&cid, version).await {
             return Ok(None);
         }
-        let pin = self.edit_here(cid, &edit).await?;
+        let pin = self.edit_local(cid, &edit).await?;
         Ok(Some((pin, self.consensus.version_of(&cid).unwrap_or(0))))
     }
 
@@ -123,8 +123,8 @@ impl PinEditor {
         tokio::time::timeout(VERSION_TIMEOUT, caught_up).await.is_ok()
     }
 
-    async fn edit_here(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
-        let pin = self.reader.found(&cid).await?;
+    async fn edit_local(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
+        let pin = self.reader.get_existing(&cid).await?;
         match pin.pin_type {
             PinType::Data => {}
             PinType::Meta => self.edit_parts(&pin, edit).await?,
@@ -137,15 +137,15 @@ impl PinEditor {
     /// failure.
     async fn edit_parts(&self, meta: &Pin, edit: &PinEdit) -> Result<()> {
         let edited = self.edited(meta, edit).await?.options;
-        let parts = tokio::time::timeout(ANSWER_LIMIT, self.shards.sharded_parts(meta)).await;
-        let parts =
-            parts.map_err(|_| failed(format!("the cluster DAG of {} cannot be read", meta.cid)))??;
+        let parts = tokio::time::timeout(REQUEST_TIMEOUT, self.shards.sharded_parts(meta)).await;
+        let parts = parts
+            .map_err(|_| internal_error(format!("the cluster DAG of {} cannot be read", meta.cid)))??;
         let shared = self.shards.shards_of_others(meta, None).await?;
         let changes_factors = edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some();
         for cid in parts {
             let Some(part) = self
                 .reader
-                .stored(&cid)?
+                .get_local(&cid)?
                 .filter(|part| matches!(part.pin_type, PinType::Shard | PinType::ClusterDag))
             else {
                 continue;
@@ -171,12 +171,12 @@ impl PinEditor {
     async fn write_edit(&self, cid: Cid, edit: &PinEdit) -> Result<Pin> {
         let pinset = self.consensus.pinset();
         for _ in 0..MAX_ATTEMPTS {
-            let read = pinset.stored(&cid).map_err(failed)?.ok_or_else(Error::not_found)?;
+            let read = pinset.stored(&cid).map_err(internal_error)?.ok_or_else(Error::not_found)?;
             let pin = self.edited(&read.pin, edit).await?;
             if pin_pb::encode(&pin) == pin_pb::encode(&read.pin) {
                 return Ok(pin);
             }
-            if self.consensus.edit(Replacement { read, pin: pin.clone() }).await.map_err(failed)? {
+            if self.consensus.edit(Replacement { read, pin: pin.clone() }).await.map_err(internal_error)? {
                 info!(target: "cluster", "edited the pin of {cid}: {}", edit.to_query().encode());
                 self.placement.finish_handover(&pin);
                 return Ok(pin);
@@ -190,11 +190,11 @@ impl PinEditor {
         let mut pin = apply(before, edit)?;
         let factors = |pin: &Pin| (pin.options.replication_factor_min, pin.options.replication_factor_max);
         if edit.expire_at.is_some() {
-            pin.options.check_expiry().map_err(failed)?;
+            pin.options.check_expiry().map_err(internal_error)?;
         }
         if edit.replication_factor_min.is_some() || edit.replication_factor_max.is_some() {
-            self.allocator.normalise(&mut pin);
-            pin.options.check_factors().map_err(failed)?;
+            self.allocator.apply_default_factors(&mut pin);
+            pin.options.check_factors().map_err(internal_error)?;
             let has_replicas = pin.pin_type != PinType::Meta && pin.options.replication_factor_max > 0;
             if has_replicas && factors(&pin) != factors(before) {
                 pin.allocations =

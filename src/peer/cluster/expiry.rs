@@ -16,7 +16,7 @@ use state::consensus::Consensus;
 use tracing::{error, info, warn};
 
 use super::allocate::PING;
-use super::members::ANSWER_LIMIT;
+use super::members::REQUEST_TIMEOUT;
 use super::reader::PinReader;
 use super::wiring::Handles;
 use super::writer::PinWriter;
@@ -67,21 +67,21 @@ impl Expiry {
     }
 
     async fn try_unpin_expired(&self, now: Time) -> Result<(), String> {
-        let (mut pins, mut known) = (self.reader.expired(now), None);
+        let (mut pins, mut cached_quorum) = (self.reader.expired(now), None);
         while let Some(listed) = pins.try_next().await.map_err(|cause| cause.message)? {
             // Shards and cluster DAGs are unpinned together with their meta pin.
             if matches!(listed.pin_type, PinType::Shard | PinType::ClusterDag) {
                 continue;
             }
-            let quorum = match &mut known {
+            let quorum = match &mut cached_quorum {
                 Some(quorum) => quorum,
-                None => known.insert(Quorum::gather(self).await?),
+                None => cached_quorum.insert(Quorum::gather(self).await?),
             };
             if !quorum.is_due(self, &listed, now) {
                 continue;
             }
             // Read the pin again behind a read barrier, because any member may have edited it since it was listed.
-            let current = self.reader.current(&listed.cid).await.map_err(|cause| cause.message)?;
+            let current = self.reader.get_current(&listed.cid).await.map_err(|cause| cause.message)?;
             let Some(pin) = current.map(|stored| stored.pin).filter(|pin| quorum.is_due(self, pin, now))
             else {
                 continue;
@@ -125,7 +125,7 @@ impl Quorum {
         }
         let mut differing = HashSet::new();
         for peer in &others {
-            let compared = tokio::time::timeout(ANSWER_LIMIT, expiry.consensus.differing(*peer)).await;
+            let compared = tokio::time::timeout(REQUEST_TIMEOUT, expiry.consensus.differing(*peer)).await;
             let compared = compared.map_err(|_| format!("{peer} does not respond"))?;
             // The comparison yields `None` for a Go peer, which does not support it.
             differing.extend(

@@ -161,8 +161,8 @@ impl Ingest {
 
     fn record(&self, sealed: Result<Kept, Error>) -> Result<(), Error> {
         let mut segments = self.segments.lock();
-        let kept = sealed.inspect_err(|cause| segments.failure = Some(cause.clone()))?;
-        segments.sealed.push(kept);
+        let protected = sealed.inspect_err(|cause| segments.failure = Some(cause.clone()))?;
+        segments.sealed.push(protected);
         Ok(())
     }
 }

@@ -13,22 +13,22 @@ use state::consensus::Consensus;
 use tracing::{error, info};
 use wire::msgpack::Writer;
 
-use super::connector::{Connector, MET_PEER_LIFETIME};
-use super::failed;
+use super::connector::{Connector, NEW_PEER_LIFETIME};
+use super::internal_error;
 use super::members::MemberClient;
 use super::pinset_watch::PinsetWatch;
 use super::publisher::MetricPublisher;
 use super::wiring::Handles;
 
 /// Delay after a join before this peer looks for members that joined at the same time.
-const TOGETHER: std::time::Duration = std::time::Duration::from_secs(3);
+const CONCURRENT_JOIN_DELAY: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// Delay between join attempts of a peer that is not yet a member of any cluster.
-const PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
+const RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Timeout of the join request. The member calls back before it responds, and that call may have to wait for an IPFS
 /// daemon.
-const JOIN_LIMIT: std::time::Duration = std::time::Duration::from_secs(60);
+const JOIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// Joins a cluster through bootstrap addresses.
 pub(super) struct Joiner {
@@ -89,27 +89,27 @@ impl Joiner {
                 if logged.is_empty() || members.contains(&this.peer) {
                     return;
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         });
     }
 
     async fn join(self: &Arc<Self>, addr: &Multiaddr) -> Result<()> {
-        let peer = self.network.import_addr(addr).await.map_err(failed)?;
+        let peer = self.network.import_addr(addr).await.map_err(internal_error)?;
         if peer == self.peer {
             return Ok(());
         }
-        self.connector.meet_members_of(peer).await;
+        self.connector.connect_to_members_of(peer).await;
         // The member calls back for this peer's identity, using the address that this connection comes from.
         let own = Writer::one(|out| out.peer(&self.peer));
-        self.members.ask(peer, Call::PeerAdd, &own, Some(JOIN_LIMIT)).await.map_err(failed)?;
-        self.monitor.assume_alive(peer, MET_PEER_LIFETIME);
+        self.members.request(peer, Call::PeerAdd, &own, Some(JOIN_TIMEOUT)).await.map_err(internal_error)?;
+        self.monitor.assume_alive(peer, NEW_PEER_LIFETIME);
         if self.consensus.can_remove() {
             // A member that joined just before this peer may be needed for the quorum at any moment, so connect to it
             // now.
-            self.connector.meet_missing().await;
+            self.connector.connect_to_missing().await;
         }
-        self.publisher.inform_all().await;
+        self.publisher.publish_informers().await;
         self.publisher.ping().await;
         self.connector.connect_swarms_after(self.config.monitor_ping_interval.to_std());
         info!(target: "cluster", "{}: joined {peer}'s cluster", self.peer);
@@ -119,8 +119,8 @@ impl Joiner {
         });
         let this = Arc::clone(self);
         self.tasks.spawn_until_stopped("meet after join", async move {
-            tokio::time::sleep(TOGETHER).await;
-            this.connector.meet_missing().await;
+            tokio::time::sleep(CONCURRENT_JOIN_DELAY).await;
+            this.connector.connect_to_missing().await;
         });
         Ok(())
     }

@@ -22,7 +22,7 @@ use super::{End, Stage, VERSION};
 use crate::placement::Placement;
 
 /// Number of known peers to connect to at startup. Go: `cluster.go`, `bootstrapCount`.
-const FIRST_PEERS: usize = 3;
+const BOOTSTRAP_PEERS: usize = 3;
 
 /// Interval at which a peer with too few connections dials known peers. Go: `cluster.go`, `reBootstrapInterval`.
 const RECONNECT_EVERY: Duration = Duration::from_secs(30);
@@ -103,7 +103,7 @@ impl Lifecycle {
     }
 
     async fn become_ready(self: &Arc<Self>) {
-        self.connector.meet(FIRST_PEERS).await;
+        self.connector.connect_to_known_peers(BOOTSTRAP_PEERS).await;
         let mut listening = format!("IPFS Cluster v{VERSION} listening on:\n");
         for addr in self.directory.own_addrs() {
             listening.push_str(&format!("        {addr}\n"));
@@ -181,17 +181,17 @@ impl Lifecycle {
         self.publisher.spawn_informers();
         self.pinset_watch.spawn_pinset_watch();
         self.placement.start();
-        self.temp_pins.spawn_keepers();
+        self.temp_pins.spawn_releases();
         self.connector.spawn_connect_swarms();
         let this = Arc::clone(self);
         self.tasks.every("missing members", ping_every, false, move || {
             let this = Arc::clone(&this);
-            async move { this.connector.meet_missing().await }
+            async move { this.connector.connect_to_missing().await }
         });
         let this = Arc::clone(self);
         self.tasks.every("reconnects", RECONNECT_EVERY, false, move || {
             let this = Arc::clone(&this);
-            async move { this.connector.meet(this.connector.low_water()).await }
+            async move { this.connector.connect_to_known_peers(this.connector.low_water()).await }
         });
     }
 }

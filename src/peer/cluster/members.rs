@@ -17,22 +17,22 @@ use state::consensus::Consensus;
 use tokio::time::Instant;
 
 use super::allocate::PING;
-use super::failed;
+use super::internal_error;
 use super::wiring::Handles;
 
 /// Timeout for a request to a member that returns a single value. Go: `cluster.go` uses 15 s in three places.
-pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A peer counts as offline if no ping from it has arrived within this many local ping intervals. This covers a peer
 /// whose clock is so far ahead that its pings never expire.
-const N_PINGS_OF_LIFE: u32 = 4;
+const MAX_MISSED_PINGS: u32 = 4;
 
 /// Interval at which the pings of a peer are checked while a response from it is outstanding.
-const LIFE_CHECK_EVERY: Duration = Duration::from_secs(1);
+const LIVENESS_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Maximum number of members that are queried concurrently. It exceeds the number of untrusted members, so their
 /// timeouts run in parallel and no request to a trusted member waits for them.
-pub(super) const MAX_ASKED: usize = 256 + net::monitor::MAX_UNTRUSTED_PEERS;
+pub(super) const MAX_CONCURRENT_REQUESTS: usize = 256 + net::monitor::MAX_UNTRUSTED_PEERS;
 
 /// Number of rows by which an untrusted member's list may exceed the number of pins.
 const MAX_EXTRA_ROWS: usize = 4096;
@@ -40,7 +40,7 @@ const MAX_EXTRA_ROWS: usize = 4096;
 /// Time added to an untrusted member's wait budget for each row that it sends.
 const TIME_PER_ROW: Duration = Duration::from_millis(2);
 
-/// The remaining time that this peer will wait for an untrusted member. The budget starts at [`ANSWER_LIMIT`] and each
+/// The remaining time that this peer will wait for an untrusted member. The budget starts at [`REQUEST_TIMEOUT`] and each
 /// completed step refills it a little, so the member can neither stall nor respond arbitrarily slowly.
 #[derive(Clone, Copy)]
 pub(super) struct WaitBudget {
@@ -50,7 +50,7 @@ pub(super) struct WaitBudget {
 
 impl WaitBudget {
     pub(super) const fn new(per_step: Duration) -> Self {
-        Self { left: ANSWER_LIMIT, per_step }
+        Self { left: REQUEST_TIMEOUT, per_step }
     }
 
     /// Waits for one step. Returns `None` if the budget is used up.
@@ -67,18 +67,18 @@ impl WaitBudget {
         // being polled. That time is not charged to the member.
         let was_polling = begun.elapsed() < self.left + Duration::from_secs(1);
         let left = if was_polling { self.left.saturating_sub(begun.elapsed()) } else { self.left };
-        self.left = (left + self.per_step).min(ANSWER_LIMIT);
+        self.left = (left + self.per_step).min(REQUEST_TIMEOUT);
         Some(done)
     }
 }
 
 /// Wraps the replies of an untrusted member so that they end with an error if they are too slow or too many.
-fn limited(replies: Replies, max_rows: usize) -> Replies {
+fn limit_replies(replies: Replies, max_rows: usize) -> Replies {
     let start = Some((replies, WaitBudget::new(TIME_PER_ROW), 0));
     stream::unfold(start, move |state| async move {
         let (mut replies, mut budget, n_rows) = state?;
         match budget.wait(replies.next()).await {
-            None => Some((Err(rpc::Error::Deadline(ANSWER_LIMIT)), None)),
+            None => Some((Err(rpc::Error::Deadline(REQUEST_TIMEOUT)), None)),
             Some(Some(_)) if n_rows == max_rows => Some((Err(rpc::Error::TooMuch("rows", max_rows)), None)),
             Some(reply) => Some((reply?, Some((replies, budget, n_rows + 1)))),
         }
@@ -107,33 +107,33 @@ impl MemberClient {
     }
 
     /// Returns the members that requests fan out to, including this peer. A follower returns only itself.
-    pub(super) async fn shown_members(&self) -> Result<Vec<PeerId>> {
+    pub(super) async fn visible_members(&self) -> Result<Vec<PeerId>> {
         if self.config.follower_mode {
             return Ok(vec![self.peer]);
         }
-        self.consensus.peers().await.map_err(failed)
+        self.consensus.peers().await.map_err(internal_error)
     }
 
     /// Makes one call to a member. If `limit` is `None`, a trusted member has no timeout as long as its pings arrive,
-    /// and an untrusted member has [`ANSWER_LIMIT`].
-    pub(super) async fn ask(
+    /// and an untrusted member has [`REQUEST_TIMEOUT`].
+    pub(super) async fn request(
         &self,
         peer: PeerId,
         call: Call,
         argument: &[u8],
         limit: Option<Duration>,
     ) -> Result<Bytes, rpc::Error> {
-        let limit = limit.or_else(|| (!self.consensus.is_trusted(&peer)).then_some(ANSWER_LIMIT));
+        let limit = limit.or_else(|| (!self.consensus.is_trusted(&peer)).then_some(REQUEST_TIMEOUT));
         tokio::select! {
             biased;
             reply = self.rpc.call(peer, call, argument.to_vec(), limit) => reply,
-            () = self.is_gone(&peer), if limit.is_none() => Err(rpc::Error::Gone),
+            () = self.wait_until_offline(&peer), if limit.is_none() => Err(rpc::Error::Gone),
         }
     }
 
     /// Requests a list with one row per pin from a member. A trusted member has no timeout as long as its pings arrive.
     /// An untrusted member must stay within a [`WaitBudget`], and cannot send many more rows than there are pins.
-    pub(super) fn ask_for_list(
+    pub(super) fn request_list(
         self: &Arc<Self>,
         peer: PeerId,
         call: Call,
@@ -144,26 +144,26 @@ impl MemberClient {
         if !self.consensus.is_trusted(&peer) {
             let n_pins =
                 self.consensus.pinset().len().map_or(0, |n| usize::try_from(n).unwrap_or(usize::MAX));
-            return limited(replies, n_pins.saturating_add(MAX_EXTRA_ROWS));
+            return limit_replies(replies, n_pins.saturating_add(MAX_EXTRA_ROWS));
         }
         stream::unfold(Some((Arc::clone(self), replies)), move |state| async move {
             let (this, mut replies) = state?;
             let reply = tokio::select! {
                 biased;
                 reply = replies.next() => reply?,
-                () = this.is_gone(&peer) => return Some((Err(rpc::Error::Gone), None)),
+                () = this.wait_until_offline(&peer) => return Some((Err(rpc::Error::Gone), None)),
             };
             Some((reply, Some((this, replies))))
         })
         .boxed()
     }
 
-    /// Resolves when a peer's last ping has expired, by its clock or by the local one, but not before [`ANSWER_LIMIT`]
+    /// Resolves when a peer's last ping has expired, by its clock or by the local one, but not before [`REQUEST_TIMEOUT`]
     /// has passed. A peer that still sends pings is only slow, and is waited for.
-    pub(super) async fn is_gone(&self, peer: &PeerId) {
-        tokio::time::sleep(ANSWER_LIMIT).await;
-        let lifetime = self.config.monitor_ping_interval.to_std() * N_PINGS_OF_LIFE;
-        let lifetime = i64::try_from(lifetime.max(ANSWER_LIMIT).as_nanos()).unwrap_or(i64::MAX);
+    pub(super) async fn wait_until_offline(&self, peer: &PeerId) {
+        tokio::time::sleep(REQUEST_TIMEOUT).await;
+        let lifetime = self.config.monitor_ping_interval.to_std() * MAX_MISSED_PINGS;
+        let lifetime = i64::try_from(lifetime.max(REQUEST_TIMEOUT).as_nanos()).unwrap_or(i64::MAX);
         loop {
             let now = Time::now();
             let is_alive = self.monitor.latest_of(PING, peer).is_some_and(|ping| {
@@ -172,13 +172,18 @@ impl MemberClient {
             if !is_alive {
                 return;
             }
-            tokio::time::sleep(LIFE_CHECK_EVERY).await;
+            tokio::time::sleep(LIVENESS_CHECK_EVERY).await;
         }
     }
 
     /// Builds a status entry on behalf of a member that did not report one. The member's name and IPFS daemon come from
     /// its last ping, even if that has expired.
-    pub(super) fn last_known(&self, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfoShort {
+    pub(super) fn status_from_ping(
+        &self,
+        peer: &PeerId,
+        status: TrackerStatus,
+        error: String,
+    ) -> PinInfoShort {
         let ping = self.last_ping(peer);
         PinInfoShort {
             peername: ping.peer_name,
@@ -237,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pings_carry_names_and_daemons_as_far_as_they_can_be_read() {
+    fn ping_parsing_skips_invalid_fields() {
         let daemon = "12D3KooWKuJ8LPTyHbyX4nt4C7uWmUobzFsiceTVoFw7HpmoNakM";
         let ping = Ping::parse(&format!(
             r#"{{"peer_name":"a","ipfs_id":"{daemon}","ipfs_addresses":["/ip4/1.2.3.4/tcp/1","?"],"x":1}}"#
@@ -245,19 +250,19 @@ mod tests {
         assert_eq!(ping.peer_name, "a");
         assert_eq!(ping.ipfs_id.map(|id| id.to_string()).as_deref(), Some(daemon));
         assert_eq!(ping.ipfs_addresses.len(), 1);
-        for odd in ["", "not json", "[]", r#"{"ipfs_id":null}"#] {
-            assert_eq!(Ping::parse(odd), Ping::default(), "{odd}");
+        for invalid in ["", "not json", "[]", r#"{"ipfs_id":null}"#] {
+            assert_eq!(Ping::parse(invalid), Ping::default(), "{invalid}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_untrusted_list_ends_if_it_stalls_trickles_or_never_ends() {
+    async fn untrusted_list_fails_if_too_slow_or_too_long() {
         let list = async |pause: Duration| {
             let rows = stream::repeat(()).then(move |()| async move {
                 tokio::time::sleep(pause).await;
                 Ok(Bytes::new())
             });
-            let mut rows: Vec<_> = limited(rows.boxed(), 20_000).collect().await;
+            let mut rows: Vec<_> = limit_replies(rows.boxed(), 20_000).collect().await;
             (rows.pop().unwrap().unwrap_err().to_string(), rows.len())
         };
         assert_eq!(list(Duration::from_secs(3600)).await, ("context deadline exceeded".into(), 0));

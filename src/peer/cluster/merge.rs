@@ -14,7 +14,7 @@ use tracing::error;
 
 /// The reason why a member's rows ended early.
 #[derive(Debug)]
-pub(super) enum Ended {
+pub(super) enum RowError {
     /// The member does not authorize the call. It has no rows, and this is not reported as a failure.
     Refused,
     /// The request failed with this error.
@@ -22,7 +22,7 @@ pub(super) enum Ended {
 }
 
 /// The stream of status rows from one member.
-pub(super) type Rows = BoxStream<'static, Result<PinInfo, Ended>>;
+pub(super) type Rows = BoxStream<'static, Result<PinInfo, RowError>>;
 
 /// Backpressure threshold: with more incomplete entries than this, only the members that have not sent their row for
 /// the oldest entry are polled.
@@ -37,11 +37,11 @@ const MAX_ROWS: usize = if cfg!(test) { 1024 } else { 1 << 24 };
 
 /// Maximum number of members for which the bit sets can track who has sent a row. With more members, no entry is
 /// emitted until all lists have ended.
-const MAX_EARLY: usize = 128;
+const MAX_TRACKED_MEMBERS: usize = 128;
 
 /// Merges the rows of `members`. The pin's fields are taken from the row of `own` if it has one. `row_of` builds the
 /// error row for a member that failed.
-pub(super) fn merged(
+pub(super) fn merge_rows(
     own: PeerId,
     members: Vec<(PeerId, Rows)>,
     row_of: impl Fn(&PeerId, String) -> PinInfoShort + Send + 'static,
@@ -53,13 +53,17 @@ pub(super) fn merged(
         let rows = rows.scan((), |(), row| std::future::ready(row.ok()));
         return rows.map(PinInfo::into_global).boxed();
     }
-    let is_early = members.len() <= MAX_EARLY;
+    let emits_early = members.len() <= MAX_TRACKED_MEMBERS;
     let merge = Merge {
         own,
-        active: if is_early { members.iter().enumerate().fold(0, |bits, (at, _)| bits | 1 << at) } else { 0 },
+        active: if emits_early {
+            members.iter().enumerate().fold(0, |bits, (index, _)| bits | 1 << index)
+        } else {
+            0
+        },
         n_active: members.len(),
         n_own_rows: 0,
-        is_early,
+        emits_early,
         members: members
             .into_iter()
             .map(|(peer, rows)| Member { peer, rows: Some(rows), n_rows: 0 })
@@ -87,9 +91,9 @@ struct Merge<F> {
     active: u128,
     n_active: usize,
     n_own_rows: usize,
-    is_early: bool,
+    emits_early: bool,
     failed: Vec<(usize, PeerId, String)>,
-    unfinished: HashMap<Cid, Answer>,
+    unfinished: HashMap<Cid, Entry>,
     /// The CIDs of incomplete entries, oldest first. It may still contain CIDs that were already emitted.
     oldest: VecDeque<Cid>,
     finished: VecDeque<GlobalPinInfo>,
@@ -97,7 +101,7 @@ struct Merge<F> {
 }
 
 #[derive(Default)]
-struct Answer {
+struct Entry {
     info: GlobalPinInfo,
     /// Bit set of the members that have sent their row for this CID.
     sent_by: u128,
@@ -113,25 +117,25 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
             if self.n_active == 0 {
                 return None;
             }
-            std::future::poll_fn(|cx| self.listen(cx)).await;
+            std::future::poll_fn(|cx| self.poll_members(cx)).await;
         }
     }
 
     /// Reads the rows that are available without waiting. Returns `Ready` if any member made progress.
-    fn listen(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let owing = if self.unfinished.len() > MAX_UNFINISHED { self.owing() } else { u128::MAX };
+    fn poll_members(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let lagging = if self.unfinished.len() > MAX_UNFINISHED { self.lagging() } else { u128::MAX };
         let mut progress = Poll::Pending;
-        for at in 0..self.members.len() {
-            if owing >> (at % MAX_EARLY) & 1 == 0 {
+        for index in 0..self.members.len() {
+            if lagging >> (index % MAX_TRACKED_MEMBERS) & 1 == 0 {
                 continue;
             }
             for _ in 0..ROWS_PER_TURN {
-                let Some(rows) = &mut self.members[at].rows else { break };
+                let Some(rows) = &mut self.members[index].rows else { break };
                 match rows.poll_next_unpin(cx) {
                     Poll::Pending => break,
-                    Poll::Ready(Some(Ok(row))) => self.on_row(at, row),
-                    Poll::Ready(Some(Err(ended))) => self.on_end(at, Some(ended)),
-                    Poll::Ready(None) => self.on_end(at, None),
+                    Poll::Ready(Some(Ok(row))) => self.on_row(index, row),
+                    Poll::Ready(Some(Err(ended))) => self.on_end(index, Some(ended)),
+                    Poll::Ready(None) => self.on_end(index, None),
                 }
                 progress = Poll::Ready(());
             }
@@ -140,74 +144,74 @@ impl<F: Fn(&PeerId, String) -> PinInfoShort> Merge<F> {
     }
 
     /// Returns the bit set of the members that have not sent their row for the oldest incomplete entry.
-    fn owing(&mut self) -> u128 {
+    fn lagging(&mut self) -> u128 {
         while let Some(cid) = self.oldest.front() {
-            if let Some(answer) = self.unfinished.get(cid) {
-                let owing = self.active & !answer.sent_by;
-                return if self.is_early { owing } else { u128::MAX };
+            if let Some(entry) = self.unfinished.get(cid) {
+                let lagging = self.active & !entry.sent_by;
+                return if self.emits_early { lagging } else { u128::MAX };
             }
             self.oldest.pop_front();
         }
         u128::MAX
     }
 
-    fn on_row(&mut self, at: usize, row: PinInfo) {
-        self.members[at].n_rows += 1;
-        if self.members[at].peer == self.own {
+    fn on_row(&mut self, index: usize, row: PinInfo) {
+        self.members[index].n_rows += 1;
+        if self.members[index].peer == self.own {
             self.n_own_rows += 1;
         }
         let max = MAX_ROWS.max(self.n_own_rows.saturating_mul(2));
-        if self.members[at].n_rows > max {
+        if self.members[index].n_rows > max {
             let error = format!("a list of more than {max} rows");
-            error!(target: "cluster", "{}: error in broadcast response from {}: {error}", self.own, self.members[at].peer);
-            return self.on_end(at, Some(Ended::Failed(error)));
+            error!(target: "cluster", "{}: error in broadcast response from {}: {error}", self.own, self.members[index].peer);
+            return self.on_end(index, Some(RowError::Failed(error)));
         }
         let cid = row.cid;
-        let answer = self.unfinished.entry(cid).or_insert_with(|| {
+        let entry = self.unfinished.entry(cid).or_insert_with(|| {
             self.oldest.push_back(cid);
-            Answer::default()
+            Entry::default()
         });
-        if self.is_early {
-            answer.sent_by |= 1 << at;
+        if self.emits_early {
+            entry.sent_by |= 1 << index;
         }
-        if answer.has_own {
-            answer.info.add_view(&row.peer, row.short);
+        if entry.has_own {
+            entry.info.add_view(&row.peer, row.short);
         } else {
-            answer.has_own = row.peer == self.own;
-            answer.info.add(row);
+            entry.has_own = row.peer == self.own;
+            entry.info.add(row);
         }
-        if self.is_early && answer.sent_by & self.active == self.active {
+        if self.emits_early && entry.sent_by & self.active == self.active {
             self.finish(&cid);
         }
     }
 
-    fn on_end(&mut self, at: usize, ended: Option<Ended>) {
-        self.members[at].rows = None;
+    fn on_end(&mut self, index: usize, ended: Option<RowError>) {
+        self.members[index].rows = None;
         self.n_active -= 1;
-        if self.is_early {
-            self.active &= !(1 << at);
+        if self.emits_early {
+            self.active &= !(1 << index);
         }
-        if let Some(Ended::Failed(error)) = ended {
-            self.failed.push((at, self.members[at].peer, error));
+        if let Some(RowError::Failed(error)) = ended {
+            self.failed.push((index, self.members[index].peer, error));
         }
-        if !self.is_early && self.n_active > 0 {
+        if !self.emits_early && self.n_active > 0 {
             return;
         }
-        let whole = self.unfinished.iter().filter(|(_, answer)| answer.sent_by & self.active == self.active);
-        let whole: Vec<Cid> = whole.map(|(cid, _)| *cid).collect();
-        for cid in whole {
+        let complete = self.unfinished.iter().filter(|(_, entry)| entry.sent_by & self.active == self.active);
+        let complete: Vec<Cid> = complete.map(|(cid, _)| *cid).collect();
+        for cid in complete {
             self.finish(&cid);
         }
     }
 
     fn finish(&mut self, cid: &Cid) {
-        let Some(Answer { mut info, sent_by, .. }) = self.unfinished.remove(cid) else { return };
+        let Some(Entry { mut info, sent_by, .. }) = self.unfinished.remove(cid) else { return };
         if self.oldest.front() == Some(cid) {
             self.oldest.pop_front();
         }
-        for (at, peer, error) in &self.failed {
-            let has_sent = if self.is_early {
-                sent_by >> at & 1 == 1
+        for (index, peer, error) in &self.failed {
+            let has_sent = if self.emits_early {
+                sent_by >> index & 1 == 1
             } else {
                 info.peer_map.contains_key(&peer.to_string())
             };
@@ -261,7 +265,7 @@ mod tests {
         }
     }
 
-    fn row(who: usize, cid: usize, name: &str) -> Result<PinInfo, Ended> {
+    fn row(who: usize, cid: usize, name: &str) -> Result<PinInfo, RowError> {
         Ok(PinInfo {
             cid: parse_cid(CIDS[cid]).unwrap(),
             name: name.into(),
@@ -276,11 +280,11 @@ mod tests {
 
     fn merge(members: Vec<Rows>) -> impl Stream<Item = GlobalPinInfo> {
         let members = members.into_iter().enumerate().map(|(n, rows)| (peer(n), rows)).collect();
-        merged(peer(0), members, |_, error| short(TrackerStatus::CLUSTER_ERROR, error))
+        merge_rows(peer(0), members, |_, error| short(TrackerStatus::CLUSTER_ERROR, error))
     }
 
     /// Formats an entry as `name:` and one character per peer: `.` for no row, `p` for pinned, `e` for an error.
-    fn shown(info: &GlobalPinInfo) -> String {
+    fn format_entry(info: &GlobalPinInfo) -> String {
         let rows = (0..3).map(|n| match info.peer_map.get(&peer(n).to_string()) {
             None => '.',
             Some(short) if short.status == TrackerStatus::PINNED => 'p',
@@ -290,56 +294,56 @@ mod tests {
     }
 
     async fn all(members: Vec<Rows>) -> Vec<String> {
-        let mut answers: Vec<String> = merge(members).map(|info| shown(&info)).collect().await;
-        answers.sort();
-        answers
+        let mut entries: Vec<String> = merge(members).map(|info| format_entry(&info)).collect().await;
+        entries.sort();
+        entries
     }
 
-    fn list(rows: Vec<Result<PinInfo, Ended>>) -> Rows {
+    fn list(rows: Vec<Result<PinInfo, RowError>>) -> Rows {
         stream::iter(rows).boxed()
     }
 
     #[tokio::test]
-    async fn rows_are_joined_by_cid_and_ours_decides_what_the_pin_is() {
-        let answers = all(vec![
+    async fn rows_merge_by_cid_and_the_local_row_supplies_the_pin() {
+        let entries = all(vec![
             list(vec![row(0, 0, "ours"), row(0, 1, "one")]),
             list(vec![row(1, 1, "one"), row(1, 0, "theirs")]),
             list(vec![row(2, 2, "two")]),
         ]);
-        assert_eq!(answers.await, ["one:pp.", "ours:pp.", "two:..p"]);
+        assert_eq!(entries.await, ["one:pp.", "ours:pp.", "two:..p"]);
     }
 
     #[tokio::test]
-    async fn a_member_that_fails_is_an_error_in_each_answer_and_one_that_refuses_has_no_row() {
-        let answers = all(vec![
+    async fn failed_member_gets_error_rows_and_refusing_member_gets_none() {
+        let entries = all(vec![
             list(vec![row(0, 0, "zero"), row(0, 1, "one")]),
-            list(vec![Err(Ended::Failed("gone".into()))]),
-            list(vec![Err(Ended::Refused)]),
+            list(vec![Err(RowError::Failed("gone".into()))]),
+            list(vec![Err(RowError::Refused)]),
         ]);
-        assert_eq!(answers.await, ["one:pe.", "zero:pe."]);
-        assert!(all(vec![list(vec![Err(Ended::Failed("gone".into()))]), list(vec![])]).await.is_empty());
+        assert_eq!(entries.await, ["one:pe.", "zero:pe."]);
+        assert!(all(vec![list(vec![Err(RowError::Failed("gone".into()))]), list(vec![])]).await.is_empty());
     }
 
     #[tokio::test]
-    async fn a_member_that_sends_for_ever_is_an_error() {
+    async fn endless_list_becomes_an_error() {
         let endless = stream::repeat_with(|| row(1, 1, "one")).boxed();
-        let answers = all(vec![list(vec![row(0, 0, "zero")]), endless]).await;
-        assert_eq!(answers[answers.len() - 1], "zero:pe.");
-        assert!(answers.len() <= MAX_ROWS + 1);
+        let entries = all(vec![list(vec![row(0, 0, "zero")]), endless]).await;
+        assert_eq!(entries[entries.len() - 1], "zero:pe.");
+        assert!(entries.len() <= MAX_ROWS + 1);
     }
 
     #[tokio::test]
-    async fn an_answer_leaves_when_all_members_have_sent_their_rows() {
+    async fn entry_is_emitted_once_all_members_have_sent_a_row() {
         let (mut slow, rows) = mpsc::channel(8);
-        let mut answers =
+        let mut entries =
             Box::pin(merge(vec![list(vec![row(0, 0, "zero"), row(0, 1, "one")]), rows.boxed()]));
-        assert!(answers.next().now_or_never().is_none());
+        assert!(entries.next().now_or_never().is_none());
         slow.try_send(row(1, 0, "zero")).unwrap();
-        let first = tokio::time::timeout(Duration::from_secs(20), answers.next()).await.unwrap().unwrap();
-        assert_eq!(shown(&first), "zero:pp.");
-        assert!(answers.next().now_or_never().is_none());
-        slow.try_send(Err(Ended::Failed("broken".into()))).unwrap();
-        let rest: Vec<String> = answers.map(|info| shown(&info)).collect().await;
+        let first = tokio::time::timeout(Duration::from_secs(20), entries.next()).await.unwrap().unwrap();
+        assert_eq!(format_entry(&first), "zero:pp.");
+        assert!(entries.next().now_or_never().is_none());
+        slow.try_send(Err(RowError::Failed("broken".into()))).unwrap();
+        let rest: Vec<String> = entries.map(|info| format_entry(&info)).collect().await;
         assert_eq!(rest, ["one:pe."]);
     }
 }

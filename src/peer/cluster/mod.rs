@@ -277,7 +277,7 @@ fn refuse_follower(config: &config::Cluster) -> Result<(), Error> {
 }
 
 /// Builds a stream once `n_bytes` of `memory` are available, and keeps them reserved until the stream ends.
-fn within<T: Send + 'static>(
+fn with_memory<T: Send + 'static>(
     memory: &Memory,
     n_bytes: u64,
     make: impl FnOnce() -> Items<T> + Send + 'static,
@@ -288,6 +288,6 @@ fn within<T: Send + 'static>(
 }
 
 /// Converts an error of a lower layer into an internal API error with the same message.
-fn failed(error: impl std::fmt::Display) -> Error {
+fn internal_error(error: impl std::fmt::Display) -> Error {
     Error::internal(error.to_string())
 }

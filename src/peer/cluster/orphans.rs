@@ -12,8 +12,8 @@ use net::rpc::Call;
 use tracker::Tracker;
 use wire::orphan::Wanted;
 
-use super::diagnostics::ORIGINAL;
-use super::members::{MAX_ASKED, MemberClient};
+use super::diagnostics::UNSUPPORTED_BY_GO_PEER;
+use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
 use super::reader::PinReader;
 use super::refuse_follower;
 use super::wiring::Handles;
@@ -53,12 +53,12 @@ impl Orphans {
         let rows = async move {
             let members = match local {
                 true => Ok(vec![this.peer]),
-                false => this.members.shown_members().await,
+                false => this.members.visible_members().await,
             };
             match members {
                 Ok(members) => {
                     let of = move |peer| this.orphans_of(peer, wanted);
-                    stream::iter(members).map(of).flatten_unordered(MAX_ASKED).map(Ok).boxed()
+                    stream::iter(members).map(of).flatten_unordered(MAX_CONCURRENT_REQUESTS).map(Ok).boxed()
                 }
                 Err(cause) => stream::iter([Err(cause)]).boxed(),
             }
@@ -85,7 +85,7 @@ impl Orphans {
     /// Lists or removes the orphans of one member. A failure is returned as a row with an error.
     fn orphans_of(self: &Arc<Self>, peer: PeerId, wanted: Wanted) -> BoxStream<'static, Orphan> {
         let peername = self.placement.membership().name_of(&peer);
-        let silent = {
+        let error_row = {
             let peername = peername.clone();
             move |error: String| {
                 let (name, peername) = (String::new(), peername.clone());
@@ -95,7 +95,7 @@ impl Orphans {
         let rows = match peer == self.peer {
             true => self.own_orphans(wanted).left_stream(),
             false => {
-                let replies = self.members.ask_for_list(
+                let replies = self.members.request_list(
                     peer,
                     Call::Orphans,
                     vec![wire::orphan::encode_wanted(&wanted)],
@@ -107,12 +107,12 @@ impl Orphans {
                     Ok(reply) => {
                         wire::orphan::decode(&reply, peer, &peername).map_err(|cause| cause.to_string())
                     }
-                    Err(rpc::Error::Server(_)) => Err(ORIGINAL.to_owned()),
+                    Err(rpc::Error::Server(_)) => Err(UNSUPPORTED_BY_GO_PEER.to_owned()),
                     Err(cause) => Err(cause.to_string()),
                 });
                 rows.right_stream()
             }
         };
-        rows.map(move |row| row.unwrap_or_else(&silent)).boxed()
+        rows.map(move |row| row.unwrap_or_else(&error_row)).boxed()
     }
 }

@@ -14,12 +14,12 @@ use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 use wire::msgpack::Reader;
 
-use super::members::{ANSWER_LIMIT, MAX_ASKED, MemberClient};
+use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use super::wiring::Handles;
-use super::{VERSION, failed};
+use super::{VERSION, internal_error};
 
-/// Timeout for a member to list its own peers, each of which may take [`ANSWER_LIMIT`].
-const PEERS_LIMIT: std::time::Duration = std::time::Duration::from_secs(30);
+/// Timeout for a member to list its own peers, each of which may take [`REQUEST_TIMEOUT`].
+const PEERS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// Maximum size of one member's list of peers.
 const MAX_LINKS_BYTES: usize = 64 << 20;
@@ -88,19 +88,19 @@ impl PeerDirectory {
     /// gets a row with the error, and a member that refuses the call is left out.
     pub(super) fn peers(self: &Arc<Self>) -> Items<Id> {
         let this = Arc::clone(self);
-        let answers = async move {
+        let responses = async move {
             let members = this.consensus.peers().await.unwrap_or_else(|cause| {
                 error!(target: "cluster", "an empty list of peers will be returned: {cause}");
                 Vec::new()
             });
-            let until = Instant::now() + ANSWER_LIMIT;
+            let until = Instant::now() + REQUEST_TIMEOUT;
             let requests = members.into_iter().map(move |peer| {
                 let this = Arc::clone(&this);
                 async move { this.description_of(peer, until).await.map(Ok) }
             });
-            stream::iter(requests).buffer_unordered(MAX_ASKED).filter_map(std::future::ready)
+            stream::iter(requests).buffer_unordered(MAX_CONCURRENT_REQUESTS).filter_map(std::future::ready)
         };
-        stream::once(answers).flatten().boxed()
+        stream::once(responses).flatten().boxed()
     }
 
     async fn description_of(&self, peer: PeerId, until: Instant) -> Option<Id> {
@@ -115,8 +115,8 @@ impl PeerDirectory {
             let _ = replies.next().await;
             Ok(id)
         };
-        let answer = tokio::time::timeout_at(until, requests).await;
-        match answer.unwrap_or(Err(rpc::Error::Deadline(ANSWER_LIMIT))) {
+        let response = tokio::time::timeout_at(until, requests).await;
+        match response.unwrap_or(Err(rpc::Error::Deadline(REQUEST_TIMEOUT))) {
             Ok(id) => Some(Id { id: Some(peer), ..id }),
             Err(cause) if cause.is_refusal() => {
                 debug!(target: "cluster", %peer, "{cause}");
@@ -128,18 +128,18 @@ impl PeerDirectory {
 
     /// Adds a peer to the cluster and returns its description of itself.
     pub(super) async fn peer_add(&self, peer: PeerId) -> Result<Id> {
-        self.consensus.add_peer(peer).await.map_err(failed)?;
+        self.consensus.add_peer(peer).await.map_err(internal_error)?;
         info!(target: "cluster", "Peer added {peer}");
         if peer == self.peer {
             return Ok(self.id().await);
         }
         let requests = async {
-            let reply = self.members.ask(peer, Call::Id, NOTHING, Some(ANSWER_LIMIT)).await?;
+            let reply = self.members.request(peer, Call::Id, NOTHING, Some(REQUEST_TIMEOUT)).await?;
             Ok::<_, rpc::Error>(wire::id::decode(&reply)?)
         };
         let mut id = requests.await.map_err(|cause| {
             error!(target: "cluster", "{cause}");
-            failed(cause)
+            internal_error(cause)
         })?;
         id.id = Some(peer);
         // The new member may not list this peer yet.
@@ -161,7 +161,7 @@ impl PeerDirectory {
             cluster_trust_links: Default::default(),
             cluster_to_ipfs: Default::default(),
         };
-        let members = self.consensus.peers().await.map_err(failed)?;
+        let members = self.consensus.peers().await.map_err(internal_error)?;
         let requests = members.into_iter().map(|peer| async move {
             let links = self.links_of(peer).await;
             let own = links.as_ref().ok().and_then(|ids| ids.iter().find(|id| id.id == Some(peer)));
@@ -172,8 +172,8 @@ impl PeerDirectory {
             };
             (peer, links, daemon, swarm)
         });
-        let answers: Vec<_> = stream::iter(requests).buffered(MAX_ASKED).collect().await;
-        for (peer, links, daemon, swarm) in answers {
+        let responses: Vec<_> = stream::iter(requests).buffered(MAX_CONCURRENT_REQUESTS).collect().await;
+        for (peer, links, daemon, swarm) in responses {
             let name = peer.to_string();
             graph.cluster_trust_links.insert(name.clone(), self.consensus.is_trusted(&peer));
             let reached = graph.cluster_links.entry(name.clone()).or_default();
@@ -224,8 +224,8 @@ impl PeerDirectory {
                 }
                 Ok::<_, rpc::Error>(ids)
             };
-            let late = rpc::Error::Deadline(PEERS_LIMIT);
-            let requests = tokio::time::timeout(PEERS_LIMIT, requests).await.unwrap_or(Err(late));
+            let late = rpc::Error::Deadline(PEERS_TIMEOUT);
+            let requests = tokio::time::timeout(PEERS_TIMEOUT, requests).await.unwrap_or(Err(late));
             requests.map_err(|cause| cause.to_string())?
         };
         Ok(ids.into_iter().filter(|id| id.error.is_empty()).collect())
@@ -236,7 +236,7 @@ impl PeerDirectory {
         if peer == self.peer {
             return self.ipfs.swarm_peers().await.unwrap_or_default();
         }
-        let reply = self.members.ask(peer, Call::SwarmPeers, NOTHING, Some(ANSWER_LIMIT)).await;
+        let reply = self.members.request(peer, Call::SwarmPeers, NOTHING, Some(REQUEST_TIMEOUT)).await;
         let peers = reply.ok().and_then(|reply| Reader::new(&reply).peers().ok());
         peers.flatten().unwrap_or_default()
     }

@@ -18,9 +18,9 @@ use super::wiring::Handles;
 
 /// The time at which a job runs next, in Unix nanoseconds. Zero means unknown.
 #[derive(Default)]
-struct Due(AtomicI64);
+struct NextRun(AtomicI64);
 
-impl Due {
+impl NextRun {
     fn set(&self, at: Time) {
         self.0.store(at.unix_nanos(), Ordering::Relaxed);
     }
@@ -36,7 +36,7 @@ pub(super) struct PinsetWatch {
     tracker: Tracker,
     tasks: Tasks,
     expiry: Arc<Expiry>,
-    recover_at: Due,
+    recover_at: NextRun,
 }
 
 impl PinsetWatch {
@@ -46,7 +46,7 @@ impl PinsetWatch {
             tracker: handles.tracker.clone(),
             tasks: handles.tasks.clone(),
             expiry: Arc::clone(expiry),
-            recover_at: Due::default(),
+            recover_at: NextRun::default(),
         })
     }
 

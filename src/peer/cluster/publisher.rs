@@ -38,7 +38,7 @@ pub(super) struct MetricPublisher {
     tasks: Tasks,
     informers: Vec<Arc<Informer>>,
     /// Number of publications so far. An upload waits until this peer's first metrics are published.
-    first_metrics: watch::Sender<u64>,
+    n_publications: watch::Sender<u64>,
 }
 
 impl MetricPublisher {
@@ -52,13 +52,13 @@ impl MetricPublisher {
             daemon_seen: handles.daemon_seen.clone(),
             tasks: handles.tasks.clone(),
             informers: informers.into_iter().map(Arc::new).collect(),
-            first_metrics: watch::channel(0).0,
+            n_publications: watch::channel(0).0,
         })
     }
 
     /// Returns a receiver that is notified whenever this peer has published metrics.
     pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
-        self.first_metrics.subscribe()
+        self.n_publications.subscribe()
     }
 
     /// Publishes this peer's heartbeat, which includes the identity of its IPFS daemon. While the daemon does not
@@ -88,7 +88,7 @@ impl MetricPublisher {
             partitionable: false,
             received_at: 0,
         });
-        self.first_metrics.send_modify(|n| *n += 1);
+        self.n_publications.send_modify(|n| *n += 1);
     }
 
     /// Starts one task for each informer, and the task that makes all informers publish early.
@@ -109,7 +109,7 @@ impl MetricPublisher {
         };
         self.tasks.spawn(name, async move {
             loop {
-                let pause = this.inform(&informer).await;
+                let pause = this.publish_informer(&informer).await;
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => return,
@@ -121,7 +121,7 @@ impl MetricPublisher {
 
     /// Publishes an informer's metrics. Returns the delay until the next publication, which is half of the shortest
     /// remaining TTL.
-    async fn inform(&self, informer: &Informer) -> Duration {
+    async fn publish_informer(&self, informer: &Informer) -> Duration {
         let metrics = informer.metrics().await;
         let now = Time::now().unix_nanos();
         let left = metrics.iter().filter(|metric| metric.valid).map(|metric| metric.expire - now).min();
@@ -133,7 +133,7 @@ impl MetricPublisher {
                 false => self.monitor.publish(Metric { peer: Some(self.peer), ..metric }),
             }
         }
-        self.first_metrics.send_modify(|n| *n += 1);
+        self.n_publications.send_modify(|n| *n += 1);
         match left {
             Some(left) => Duration::from_nanos(u64::try_from(left / 2).unwrap_or(0)).max(MIN_INFORMER_PAUSE),
             None => INFORMER_PAUSE,
@@ -155,15 +155,15 @@ impl MetricPublisher {
                     () = trigger.notified() => {}
                     Ok(()) = directives.changed() => {}
                 }
-                this.inform_all().await;
+                this.publish_informers().await;
             }
         });
     }
 
     /// Publishes the metrics of all informers now.
-    pub(super) async fn inform_all(&self) {
+    pub(super) async fn publish_informers(&self) {
         for informer in &self.informers {
-            self.inform(informer).await;
+            self.publish_informer(informer).await;
         }
     }
 }
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_are_sent_dns_names_and_global_unicast_addresses_only() {
+    fn only_dns_and_global_unicast_addresses_are_announced() {
         let examples = [
             ("/ip4/10.1.2.3/tcp/4001", true),
             ("/ip4/192.168.0.1/tcp/4001", true),

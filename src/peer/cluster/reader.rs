@@ -11,7 +11,7 @@ use state::Stored;
 use state::consensus::Consensus;
 
 use super::wiring::Handles;
-use super::{LIST_BYTES, failed, within};
+use super::{LIST_BYTES, internal_error, with_memory};
 
 /// Page size of the query for expired pins.
 const PAGE_PINS: usize = 100;
@@ -29,30 +29,30 @@ impl PinReader {
 
     /// Waits until this peer's pinset has every acknowledged write. In Raft mode this fails without a quorum.
     pub(super) async fn read_barrier(&self) -> Result<()> {
-        self.consensus.read_barrier().await.map_err(failed)
+        self.consensus.read_barrier().await.map_err(internal_error)
     }
 
     /// Reads a pin behind a read barrier. Writes must use this method, or they could act on an outdated pinset.
-    pub(super) async fn current(&self, cid: &Cid) -> Result<Option<Stored>> {
+    pub(super) async fn get_current(&self, cid: &Cid) -> Result<Option<Stored>> {
         self.read_barrier().await?;
-        self.consensus.pinset().stored(cid).map_err(failed)
+        self.consensus.pinset().stored(cid).map_err(internal_error)
     }
 
-    /// Reads a pin like [`Self::current`], but fails if the pin does not exist.
-    pub(super) async fn found(&self, cid: &Cid) -> Result<Pin> {
-        Ok(self.current(cid).await?.ok_or_else(Error::not_found)?.pin)
+    /// Reads a pin like [`Self::get_current`], but fails if the pin does not exist.
+    pub(super) async fn get_existing(&self, cid: &Cid) -> Result<Pin> {
+        Ok(self.get_current(cid).await?.ok_or_else(Error::not_found)?.pin)
     }
 
     /// Reads a pin from this peer's copy of the pinset, which may be outdated.
-    pub(super) fn stored(&self, cid: &Cid) -> Result<Option<Pin>> {
-        self.consensus.pinset().get(cid).map_err(failed)
+    pub(super) fn get_local(&self, cid: &Cid) -> Result<Option<Pin>> {
+        self.consensus.pinset().get(cid).map_err(internal_error)
     }
 
     /// Lists the pins of these types once there is memory for another list.
     pub(super) fn allocations(&self, types: PinTypes) -> Items<Pin> {
         let pinset = self.consensus.pinset();
-        within(&self.list_memory, LIST_BYTES, move || {
-            pinset.of_types(types).map(|item| item.map_err(failed)).boxed()
+        with_memory(&self.list_memory, LIST_BYTES, move || {
+            pinset.of_types(types).map(|item| item.map_err(internal_error)).boxed()
         })
     }
 
@@ -71,7 +71,7 @@ impl PinReader {
         let found = tokio::task::spawn_blocking(move || pinset.find(&query)).await;
         found.map_err(|cause| Error::internal(cause.to_string()))?.map_err(|cause| match cause {
             state::Error::Query(cause) => Error::bad_request(cause),
-            cause => failed(cause),
+            cause => internal_error(cause),
         })
     }
 

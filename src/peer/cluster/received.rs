@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::ingest::Ingest;
 
 /// Number of received blocks that can be queued for the IPFS daemon. Each is at most 2 MiB.
-const BLOCKS_AHEAD: usize = 8;
+const QUEUE_BLOCKS: usize = 8;
 
 /// Writes a stream of blocks to the IPFS daemon, which verifies that each block matches its CID.
 pub(super) async fn store_blocks(
@@ -22,12 +22,12 @@ pub(super) async fn store_blocks(
     mut arguments: Arguments,
 ) -> Result<(), Failure> {
     let ingest = Ingest::new(ipfs.clone(), tasks.clone());
-    let (tx, rx) = mpsc::channel(BLOCKS_AHEAD);
-    let mut tops = Tops::default();
+    let (tx, rx) = mpsc::channel(QUEUE_BLOCKS);
+    let mut root_finder = Tops::default();
     let feed = async {
         while let Some(argument) = arguments.next().await {
             let block = wire::add::decode(&argument?)?;
-            tops.see(&block);
+            root_finder.see(&block);
             if tx.send(vec![block]).await.is_err() {
                 break;
             }
@@ -45,6 +45,6 @@ pub(super) async fn store_blocks(
         }
         stored.await.map_err(failed)?;
     }
-    let pins = AwaitedPins { cids: &tops.into_roots(), is_remote: true };
+    let pins = AwaitedPins { cids: &root_finder.into_roots(), is_remote: true };
     ingest.keep_until(pins).await.map(drop).map_err(failed)
 }

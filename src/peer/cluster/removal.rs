@@ -15,8 +15,8 @@ use tracing::{debug, info, warn};
 use wire::msgpack::Writer;
 
 use super::audit::Auditor;
-use super::failed;
-use super::members::{ANSWER_LIMIT, MAX_ASKED, MemberClient};
+use super::internal_error;
+use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
 use super::wiring::Handles;
 use crate::placement::Placement;
 
@@ -54,25 +54,26 @@ impl PeerRemoval {
             // Include all connected peers, because a member whose ping is late must also forget the removed peer.
             let mut live: std::collections::BTreeSet<PeerId> =
                 self.network.connected_peers().into_iter().collect();
-            live.extend(self.consensus.peers().await.map_err(failed)?);
+            live.extend(self.consensus.peers().await.map_err(internal_error)?);
             let others = live.into_iter().filter(|other| *other != self.peer);
             let requests = stream::iter(others).map(|other| async move {
                 let argument = Writer::one(|out| out.peer(&peer));
-                if let Err(cause) = self.members.ask(other, Call::RmPeer, &argument, Some(ANSWER_LIMIT)).await
+                if let Err(cause) =
+                    self.members.request(other, Call::RmPeer, &argument, Some(REQUEST_TIMEOUT)).await
                 {
                     // Go peers reject the call, but they do not remember offline members anyway.
                     debug!(target: "cluster", "{other} does not forget {peer}: {cause}");
                 }
             });
-            requests.buffer_unordered(MAX_ASKED).collect::<()>().await;
+            requests.buffer_unordered(MAX_CONCURRENT_REQUESTS).collect::<()>().await;
             return Ok(());
         }
-        self.remove_here(peer).await
+        self.remove_local(peer).await
     }
 
     /// Removes a member like [`Self::peer_rm`], but without notifying other peers. It also serves their `RmPeer`
     /// calls.
-    pub(super) async fn remove_here(&self, peer: PeerId) -> Result<()> {
+    pub(super) async fn remove_local(&self, peer: PeerId) -> Result<()> {
         if self.consensus.can_remove() {
             if self.config.disable_repinning {
                 warn!(target: "cluster", "repinning is disabled. Will not re-allocate cids from {peer}");
@@ -85,7 +86,7 @@ impl PeerRemoval {
             self.forget_member(&peer).await;
             return Ok(());
         }
-        self.consensus.rm_peer(peer).await.map_err(failed)?;
+        self.consensus.rm_peer(peer).await.map_err(internal_error)?;
         self.placement.peers().forget(peer).await;
         Ok(())
     }

@@ -11,8 +11,8 @@ use net::rpc::{Call, NOTHING};
 use state::consensus::Consensus;
 use tracing::{debug, error};
 
-use super::failed;
-use super::members::{MAX_ASKED, MemberClient};
+use super::internal_error;
+use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient};
 use super::wiring::Handles;
 
 /// Operations on the repositories of the members' IPFS daemons.
@@ -40,19 +40,19 @@ impl Repos {
     pub(super) async fn repo_gc(&self, local: bool) -> Result<GlobalRepoGc> {
         let own = self.peer;
         if local {
-            return Ok(GlobalRepoGc { peer_map: [(own.to_string(), self.collect_here().await?)].into() });
+            return Ok(GlobalRepoGc { peer_map: [(own.to_string(), self.gc_local().await?)].into() });
         }
-        let members = self.consensus.peers().await.map_err(failed)?;
+        let members = self.consensus.peers().await.map_err(internal_error)?;
         let (trusted, untrusted): (Vec<_>, Vec<_>) =
             members.into_iter().partition(|peer| self.consensus.is_trusted(peer));
         let in_turn = async {
             let mut collected = Vec::new();
             for peer in trusted {
-                collected.push(self.collect_on(peer).await);
+                collected.push(self.gc_member(peer).await);
             }
             collected
         };
-        let at_once: Vec<_> = untrusted.into_iter().map(|peer| self.collect_on(peer)).collect();
+        let at_once: Vec<_> = untrusted.into_iter().map(|peer| self.gc_member(peer)).collect();
         let (trusted, untrusted) = tokio::join!(in_turn, future::join_all(at_once));
         let mut all = GlobalRepoGc::default();
         for (peer, collected) in trusted.into_iter().chain(untrusted).flatten() {
@@ -61,7 +61,7 @@ impl Repos {
                 let peername = if peer == own {
                     self.config.peername.clone()
                 } else {
-                    self.members.last_known(&peer, TrackerStatus::UNDEFINED, String::new()).peername
+                    self.members.status_from_ping(&peer, TrackerStatus::UNDEFINED, String::new()).peername
                 };
                 RepoGc { peer, peername, keys: Some(Vec::new()), error }
             });
@@ -71,11 +71,11 @@ impl Repos {
     }
 
     /// Runs garbage collection on one member's IPFS daemon. Returns `None` if the member refuses the call.
-    async fn collect_on(&self, peer: PeerId) -> Option<(PeerId, Result<RepoGc, String>)> {
+    async fn gc_member(&self, peer: PeerId) -> Option<(PeerId, Result<RepoGc, String>)> {
         if peer == self.peer {
-            return Some((peer, self.collect_here().await.map_err(|cause| cause.message)));
+            return Some((peer, self.gc_local().await.map_err(|cause| cause.message)));
         }
-        match self.collect_there(peer).await {
+        match self.gc_remote(peer).await {
             Err(cause) if cause.is_refusal() => {
                 debug!(target: "cluster", %peer, "{cause}");
                 None
@@ -85,10 +85,10 @@ impl Repos {
     }
 
     /// Runs garbage collection on this peer's IPFS daemon.
-    pub(super) async fn collect_here(&self) -> Result<RepoGc> {
+    pub(super) async fn gc_local(&self) -> Result<RepoGc> {
         let (keys, failure) = self.ipfs.repo_gc().await;
         match failure {
-            Some(cause) => Err(failed(cause)),
+            Some(cause) => Err(internal_error(cause)),
             None => Ok(RepoGc {
                 peer: self.peer,
                 peername: self.config.peername.clone(),
@@ -98,21 +98,22 @@ impl Repos {
         }
     }
 
-    async fn collect_there(&self, peer: PeerId) -> Result<RepoGc, rpc::Error> {
-        let reply = self.members.ask(peer, Call::RepoGcLocal, NOTHING, None).await?;
+    async fn gc_remote(&self, peer: PeerId) -> Result<RepoGc, rpc::Error> {
+        let reply = self.members.request(peer, Call::RepoGcLocal, NOTHING, None).await?;
         Ok(wire::gc::decode(&reply, peer)?)
     }
 
     /// Sums the repository sizes of all members. Members that fail are skipped, and the call fails only if all of them
     /// do.
     pub(super) async fn repo_stat(&self) -> Result<IpfsRepoStat> {
-        let members = self.consensus.peers().await.map_err(failed)?;
+        let members = self.consensus.peers().await.map_err(internal_error)?;
         let requests = members.into_iter().map(|peer| async move { (peer, self.stat_of(peer).await) });
-        let answers: Vec<_> = stream::iter(requests).buffer_unordered(MAX_ASKED).collect().await;
+        let responses: Vec<_> =
+            stream::iter(requests).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await;
         let mut sum = None::<IpfsRepoStat>;
         let mut last_failure = None;
-        for (peer, answer) in answers {
-            match answer {
+        for (peer, response) in responses {
+            match response {
                 Ok(stat) => {
                     let sum = sum.get_or_insert_default();
                     // An unlimited repository reports the maximum value, so the sum must saturate.
@@ -126,7 +127,7 @@ impl Repos {
             }
         }
         match (sum, last_failure) {
-            (None, Some(failure)) => Err(failed(failure)),
+            (None, Some(failure)) => Err(internal_error(failure)),
             (sum, _) => Ok(sum.unwrap_or_default()),
         }
     }
@@ -136,7 +137,7 @@ impl Repos {
             return self.ipfs.repo_stat().await.map_err(|cause| cause.to_string());
         }
         let requests = async {
-            let reply = self.members.ask(peer, Call::RepoStat, NOTHING, None).await?;
+            let reply = self.members.request(peer, Call::RepoStat, NOTHING, None).await?;
             Ok(wire::gc::decode_stat(&reply)?)
         };
         requests.await.map_err(|cause: rpc::Error| cause.to_string())

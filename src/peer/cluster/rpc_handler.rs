@@ -61,11 +61,11 @@ impl Handler for RpcHandler {
     async fn call(&self, call: Call, argument: Bytes) -> Outcome {
         match call {
             Call::Id => {
-                nothing(&argument)?;
+                no_argument(&argument)?;
                 Ok(wire::id::encode(&self.directory.id().await))
             }
             Call::Version => {
-                nothing(&argument)?;
+                no_argument(&argument)?;
                 Ok(wire::id::encode_version(&Version { version: VERSION.into() }))
             }
             Call::PeerAdd => {
@@ -77,27 +77,27 @@ impl Handler for RpcHandler {
                 Ok(DONE.to_vec())
             }
             Call::RecoverLocal => {
-                let row = self.statuses.recover_here(&cid(&argument)?).await.map_err(method)?;
+                let row = self.statuses.recover_local(&cid(&argument)?).await.map_err(method)?;
                 Ok(wire::status::encode(&row))
             }
             Call::RepoGcLocal => {
-                nothing(&argument)?;
-                Ok(wire::gc::encode(&self.repos.collect_here().await.map_err(method)?))
+                no_argument(&argument)?;
+                Ok(wire::gc::encode(&self.repos.gc_local().await.map_err(method)?))
             }
             Call::Status => Ok(wire::status::encode(&self.tracker.status(&cid(&argument)?).await)),
             Call::Why => {
-                let mut known = self.diagnostics.known_here(&cid(&argument)?).await;
+                let mut report = self.diagnostics.local_report(&cid(&argument)?).await;
                 // A follower does not reveal whether its IPFS daemon has content that the cluster did not allocate to
                 // it.
                 if self.config.follower_mode
-                    && matches!(known.row.short.status, TrackerStatus::REMOTE | TrackerStatus::UNPINNED)
+                    && matches!(report.row.short.status, TrackerStatus::REMOTE | TrackerStatus::UNPINNED)
                 {
-                    known.held = None;
+                    report.held = None;
                 }
-                Ok(wire::why::encode(&known))
+                Ok(wire::why::encode(&report))
             }
             Call::Activity => {
-                nothing(&argument)?;
+                no_argument(&argument)?;
                 Ok(wire::activity::encode(&self.tracker.activity().await))
             }
             Call::Recover => {
@@ -105,11 +105,11 @@ impl Handler for RpcHandler {
                 Ok(wire::status::encode(&row))
             }
             Call::RepoStat => {
-                nothing(&argument)?;
+                no_argument(&argument)?;
                 Ok(wire::gc::encode_stat(&self.ipfs.repo_stat().await.map_err(method)?))
             }
             Call::SwarmPeers => {
-                nothing(&argument)?;
+                no_argument(&argument)?;
                 let peers = self.ipfs.swarm_peers().await.map_err(method)?;
                 Ok(Writer::one(|out| out.peers(&peers)))
             }
@@ -157,7 +157,7 @@ impl Handler for RpcHandler {
                 Ok(DONE.to_vec())
             }
             Call::RmPeer => {
-                self.removal.remove_here(peer(&argument)?).await.map_err(method)?;
+                self.removal.remove_local(peer(&argument)?).await.map_err(method)?;
                 Ok(DONE.to_vec())
             }
             Call::IdStream
@@ -184,7 +184,7 @@ impl Handler for RpcHandler {
             Call::RecoverAllLocal => rows(self.tracker.recover_all()),
             Call::StatusAll => {
                 let listed = async move {
-                    match first(arguments, wire::status::decode_filter).await {
+                    match first_argument(arguments, wire::status::decode_filter).await {
                         Ok(filter) => rows(this.tracker.status_all(filter)),
                         Err(failure) => stream::iter([Err(failure)]).boxed(),
                     }
@@ -193,7 +193,7 @@ impl Handler for RpcHandler {
             }
             Call::Orphans => {
                 let listed = async move {
-                    match first(arguments, wire::orphan::decode_wanted).await {
+                    match first_argument(arguments, wire::orphan::decode_wanted).await {
                         Ok(wanted) => {
                             let orphans = this.orphans.own_orphans(wanted);
                             orphans
@@ -227,7 +227,7 @@ fn rows(items: BoxStream<'static, Result<PinInfo, tracker::Error>>) -> Outcomes 
 }
 
 /// Decodes the first argument of a streaming call, or returns the default value if there is no argument.
-async fn first<T: Default>(
+async fn first_argument<T: Default>(
     mut arguments: Arguments,
     decode: fn(&[u8]) -> Result<T, wire::Error>,
 ) -> Result<T, Failure> {
@@ -237,7 +237,7 @@ async fn first<T: Default>(
     }
 }
 
-fn nothing(argument: &[u8]) -> Result<(), Failure> {
+fn no_argument(argument: &[u8]) -> Result<(), Failure> {
     Ok(Reader::new(argument).record(&[], |_, _| Ok(()))?)
 }
 

@@ -15,7 +15,7 @@ use state::consensus::Consensus;
 use tracing::{info, warn};
 use tracker::Tracker;
 
-use super::failed;
+use super::internal_error;
 use super::reader::PinReader;
 use super::wiring::Handles;
 
@@ -56,7 +56,7 @@ impl ShardedPins {
     /// Unpins a sharded pin: first its shards, then its cluster DAG, then the meta pin itself.
     pub(super) async fn remove_meta(&self, meta: &Pin) -> Result<()> {
         self.remove_parts(meta, None).await?;
-        self.consensus.log_unpin(meta.clone()).await.map_err(failed)
+        self.consensus.log_unpin(meta.clone()).await.map_err(internal_error)
     }
 
     /// Unpins the old shards and cluster DAG after the same root was added again with different shards.
@@ -70,22 +70,22 @@ impl ShardedPins {
 
     async fn remove_parts(&self, meta: &Pin, replaced_by: Option<Cid>) -> Result<()> {
         let parts = self.sharded_parts(meta).await?;
-        let spared = self.shards_of_others(meta, replaced_by).await?;
+        let shared = self.shards_of_others(meta, replaced_by).await?;
         for cid in parts {
-            let part = match self.reader.stored(&cid)? {
+            let part = match self.reader.get_local(&cid)? {
                 // The cluster DAG may link to an ordinary pin, which must not be removed.
                 Some(pin) if !matches!(pin.pin_type, PinType::Shard | PinType::ClusterDag) => {
                     warn!(target: "cluster", "{cid} in the cluster DAG of {} is no shard and stays", meta.cid);
                     continue;
                 }
-                Some(_) if spared.contains(&cid) => {
+                Some(_) if shared.contains(&cid) => {
                     info!(target: "cluster", "{cid} stays: it is a shard of another pin too");
                     continue;
                 }
                 Some(pin) => pin,
                 None => Pin::new(cid),
             };
-            self.consensus.log_unpin(part).await.map_err(failed)?;
+            self.consensus.log_unpin(part).await.map_err(internal_error)?;
         }
         Ok(())
     }
@@ -93,15 +93,15 @@ impl ShardedPins {
     /// Recovers every part of a sharded pin, and returns the status of the meta pin.
     pub(super) async fn recover_meta(&self, meta: &Pin) -> Result<PinInfo> {
         for cid in self.sharded_parts(meta).await? {
-            self.tracker.recover(&cid).await.map_err(failed)?;
+            self.tracker.recover(&cid).await.map_err(internal_error)?;
         }
-        self.tracker.recover(&meta.cid).await.map_err(failed)
+        self.tracker.recover(&meta.cid).await.map_err(internal_error)
     }
 
     /// Returns the CIDs of a meta pin's shards, followed by the CID of its cluster DAG.
     pub(super) async fn sharded_parts(&self, meta: &Pin) -> Result<Vec<Cid>> {
         let index = meta.reference.ok_or_else(|| Error::internal("metaPin.Reference is unset"))?;
-        if self.reader.stored(&index)?.is_none() {
+        if self.reader.get_local(&index)?.is_none() {
             return Err(Error::internal(format!(
                 "could not get clusterDAG pin from state. Malformed pin?: {PIN_NOT_FOUND}"
             )));
@@ -117,7 +117,7 @@ impl ShardedPins {
         let links = self.index_links(index).await?;
         let mut has_shards = links.len() < 2;
         for link in &links {
-            has_shards = has_shards || self.reader.stored(link)?.is_some();
+            has_shards = has_shards || self.reader.get_local(link)?.is_some();
         }
         if has_shards {
             return Ok(links);
@@ -134,9 +134,10 @@ impl ShardedPins {
 
     async fn index_links(&self, index: &Cid) -> Result<Vec<Cid>> {
         let block = self.ipfs.block_get(index).await;
-        let block =
-            block.map_err(|cause| failed(format!("error reading clusterDAG block from ipfs: {cause}")))?;
-        shard_links(&block).map_err(|cause| failed(format!("error parsing clusterDAG block: {cause}")))
+        let block = block
+            .map_err(|cause| internal_error(format!("error reading clusterDAG block from ipfs: {cause}")))?;
+        shard_links(&block)
+            .map_err(|cause| internal_error(format!("error parsing clusterDAG block: {cause}")))
     }
 
     /// Returns the shards of all sharded pins other than `meta`, and those of the cluster DAG `replaced_by`.
@@ -148,7 +149,7 @@ impl ShardedPins {
         let mut indexes: HashSet<Cid> = replaced_by.into_iter().collect();
         let mut pins = self.consensus.pinset().of_types(PinTypes(PinType::Meta.bit()));
         while let Some(pin) = pins.next().await {
-            let pin = pin.map_err(failed)?;
+            let pin = pin.map_err(internal_error)?;
             if pin.cid != meta.cid {
                 indexes.extend(pin.reference);
             }

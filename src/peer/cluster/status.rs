@@ -17,12 +17,12 @@ use tracing::{debug, error};
 use tracker::Tracker;
 use wire::msgpack::Writer;
 
-use super::members::{ANSWER_LIMIT, MAX_ASKED, MemberClient};
-use super::merge::{Ended, Rows, merged};
+use super::members::{MAX_CONCURRENT_REQUESTS, MemberClient, REQUEST_TIMEOUT};
+use super::merge::{RowError, Rows, merge_rows};
 use super::reader::PinReader;
 use super::sharded::ShardedPins;
 use super::wiring::Handles;
-use super::{DaemonSeen, failed};
+use super::{DaemonSeen, internal_error};
 use crate::placement::Placement;
 
 /// Timeout for asking an unallocated member whether it retains a replica of a pin.
@@ -32,7 +32,7 @@ const RETAINED_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 const MAX_ROW_BYTES: usize = 16 << 10;
 
 /// Statuses of pins with a pending or failed operation. A peer can list these without querying its IPFS daemon.
-const UNSETTLED: TrackerStatus = TrackerStatus(
+const PENDING_OR_FAILED: TrackerStatus = TrackerStatus(
     TrackerStatus::ERROR.0 | TrackerStatus::PINNING.0 | TrackerStatus::UNPINNING.0 | TrackerStatus::QUEUED.0,
 );
 
@@ -92,29 +92,29 @@ impl StatusQueries {
         if local {
             return Ok(own.await.into_global());
         }
-        match self.reader.stored(&cid)? {
-            None => self.unknown(cid).await,
-            Some(pin) => self.gathered(&pin, Call::Status, async { Ok(own.await) }).await,
+        match self.reader.get_local(&cid)? {
+            None => self.unpinned_status(cid).await,
+            Some(pin) => self.gather_status(&pin, Call::Status, async { Ok(own.await) }).await,
         }
     }
 
     pub(super) fn status_all(self: &Arc<Self>, filter: TrackerStatus, local: bool) -> Items<GlobalPinInfo> {
         let own = self.tracker.status_all(filter);
         if local {
-            return own.map(|item| item.map(PinInfo::into_global).map_err(failed)).boxed();
+            return own.map(|item| item.map(PinInfo::into_global).map_err(internal_error)).boxed();
         }
-        self.gathered_lists(own, Call::StatusAll, vec![wire::status::encode_filter(filter)])
+        self.gather_lists(own, Call::StatusAll, vec![wire::status::encode_filter(filter)])
     }
 
     /// Collects the status of a pin from the members. Allocated peers are queried with `call`, and this peer's row
     /// comes from `own`. Every other member gets a `remote` row.
-    async fn gathered(
+    async fn gather_status(
         &self,
         pin: &Pin,
         call: Call,
         own: impl Future<Output = Result<PinInfo>>,
     ) -> Result<GlobalPinInfo> {
-        let members = self.members.shown_members().await?;
+        let members = self.members.visible_members().await?;
         let is_everywhere = pin.is_pin_everywhere() || self.config.follower_mode;
         let queried =
             if is_everywhere { members.clone() } else { pin.allocations.clone().unwrap_or_default() };
@@ -125,8 +125,8 @@ impl StatusQueries {
         let remote = future::join_all(remote.map(|peer| self.remote_row(pin, *peer)).collect::<Vec<_>>());
         let others: Vec<PeerId> = queried.iter().filter(|peer| **peer != self.peer).copied().collect();
         let others = stream::iter(others)
-            .map(|peer| async move { (peer, self.row_there(peer, call, &pin.cid).await) })
-            .buffer_unordered(MAX_ASKED)
+            .map(|peer| async move { (peer, self.request_row(peer, call, &pin.cid).await) })
+            .buffer_unordered(MAX_CONCURRENT_REQUESTS)
             .collect::<Vec<_>>();
         let own = async {
             match queried.contains(&self.peer) {
@@ -134,23 +134,23 @@ impl StatusQueries {
                 false => None,
             }
         };
-        let (mut answers, own, remote) = tokio::join!(others, own, remote);
+        let (mut responses, own, remote) = tokio::join!(others, own, remote);
         remote.into_iter().for_each(|row| global.add(row));
         // The row added last supplies the pin's fields, so rows are added in allocation order as in the Go
         // implementation.
-        let place = |peer: &PeerId| queried.iter().position(|known| known == peer);
+        let position_of = |peer: &PeerId| queried.iter().position(|queried_peer| queried_peer == peer);
         if let Some(own) = own {
-            answers.push((self.peer, own.map_err(Ended::Failed)));
+            responses.push((self.peer, own.map_err(RowError::Failed)));
         }
-        answers.sort_by_key(|(peer, _)| place(peer));
-        for (peer, answer) in answers {
-            match answer {
+        responses.sort_by_key(|(peer, _)| position_of(peer));
+        for (peer, response) in responses {
+            match response {
                 Ok(row) => global.add(row),
-                Err(Ended::Refused) => {}
-                Err(Ended::Failed(cause)) => {
+                Err(RowError::Refused) => {}
+                Err(RowError::Failed(cause)) => {
                     let own = self.peer;
                     error!(target: "cluster", "{own}: error in broadcast response from {peer}: {cause}");
-                    global.add(self.row_of(pin, &peer, TrackerStatus::CLUSTER_ERROR, cause));
+                    global.add(self.placeholder_row(pin, &peer, TrackerStatus::CLUSTER_ERROR, cause));
                 }
             }
         }
@@ -160,25 +160,26 @@ impl StatusQueries {
     /// Builds the row of a member that a pin is not allocated to. The member is queried only if it reports retained
     /// replicas.
     async fn remote_row(&self, pin: &Pin, peer: PeerId) -> PinInfo {
-        let mut row = self.row_of(pin, &peer, TrackerStatus::REMOTE, String::new());
+        let mut row = self.placeholder_row(pin, &peer, TrackerStatus::REMOTE, String::new());
         if peer == self.peer {
             row.short.retained = self.tracker.retained(&pin.cid);
         } else if self.placement.retains_replicas(&peer) {
             let own =
-                tokio::time::timeout(RETAINED_TIMEOUT, self.row_there(peer, Call::Status, &pin.cid)).await;
+                tokio::time::timeout(RETAINED_TIMEOUT, self.request_row(peer, Call::Status, &pin.cid)).await;
             row.short.retained = own.ok().and_then(Result::ok).and_then(|own| own.short.retained);
         }
         row
     }
 
-    pub(super) async fn row_there(&self, peer: PeerId, call: Call, cid: &Cid) -> Result<PinInfo, Ended> {
+    pub(super) async fn request_row(&self, peer: PeerId, call: Call, cid: &Cid) -> Result<PinInfo, RowError> {
         let argument = Writer::one(|out| out.cid(cid));
-        let reply = self.members.ask(peer, call, &argument, Some(ANSWER_LIMIT)).await.map_err(ended)?;
-        wire::status::decode(&reply, peer).map_err(|cause| Ended::Failed(cause.to_string()))
+        let reply =
+            self.members.request(peer, call, &argument, Some(REQUEST_TIMEOUT)).await.map_err(to_row_error)?;
+        wire::status::decode(&reply, peer).map_err(|cause| RowError::Failed(cause.to_string()))
     }
 
     /// Requests a status list from every other member with `call`, and merges the lists with this peer's list `own`.
-    pub(super) fn gathered_lists(
+    pub(super) fn gather_lists(
         self: &Arc<Self>,
         own: BoxStream<'static, Result<PinInfo, tracker::Error>>,
         call: Call,
@@ -186,41 +187,43 @@ impl StatusQueries {
     ) -> Items<GlobalPinInfo> {
         let this = Arc::clone(self);
         let me = self.peer;
-        let own: Rows = own.map(|item| item.map_err(|cause| Ended::Failed(cause.to_string()))).boxed();
+        let own: Rows = own.map(|item| item.map_err(|cause| RowError::Failed(cause.to_string()))).boxed();
         let list = async move {
-            let members = match this.members.shown_members().await {
+            let members = match this.members.visible_members().await {
                 Ok(members) => members,
                 Err(cause) => return stream::iter([Err(cause)]).boxed(),
             };
-            let mut lists = vec![(me, logged(me, me, own))];
+            let mut lists = vec![(me, log_failure(me, me, own))];
             for peer in members.into_iter().filter(|peer| *peer != me) {
-                let rows = this.rows_there(peer, call, arguments.clone());
-                lists.push((peer, logged(me, peer, rows)));
+                let rows = this.request_rows(peer, call, arguments.clone());
+                lists.push((peer, log_failure(me, peer, rows)));
             }
-            let row_of = move |peer: &PeerId, cause| this.short_of(peer, TrackerStatus::CLUSTER_ERROR, cause);
-            merged(me, lists, row_of).map(Ok).boxed()
+            let placeholder_row = move |peer: &PeerId, cause| {
+                this.placeholder_status(peer, TrackerStatus::CLUSTER_ERROR, cause)
+            };
+            merge_rows(me, lists, placeholder_row).map(Ok).boxed()
         };
         stream::once(list).flatten().boxed()
     }
 
     /// Streams a member's status rows. The stream ends after the first error.
-    fn rows_there(self: &Arc<Self>, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Rows {
-        let replies = self.members.ask_for_list(peer, call, arguments);
+    fn request_rows(self: &Arc<Self>, peer: PeerId, call: Call, arguments: Vec<Vec<u8>>) -> Rows {
+        let replies = self.members.request_list(peer, call, arguments);
         stream::unfold(Some((Arc::clone(self), replies)), move |state| async move {
             let (this, mut replies) = state?;
             loop {
                 let reply = replies.next().await?;
                 return match reply.map(|reply| (wire::status::decode(&reply, peer), reply.len())) {
-                    Ok((Ok(row), n_bytes)) if this.is_padded(&row, n_bytes) => {
+                    Ok((Ok(row), n_bytes)) if this.is_oversized(&row, n_bytes) => {
                         let error =
                             format!("a row of {n_bytes} bytes exceeds its pin by more than {MAX_ROW_BYTES}");
-                        Some((Err(Ended::Failed(error)), None))
+                        Some((Err(RowError::Failed(error)), None))
                     }
                     Ok((Ok(row), _)) => Some((Ok(row), Some((this, replies)))),
                     // A row without a CID is skipped.
                     Ok((Err(wire::Error::RowWithoutCid), _)) => continue,
-                    Ok((Err(cause), _)) => Some((Err(Ended::Failed(cause.to_string())), None)),
-                    Err(cause) => Some((Err(ended(cause)), None)),
+                    Ok((Err(cause), _)) => Some((Err(RowError::Failed(cause.to_string())), None)),
+                    Err(cause) => Some((Err(to_row_error(cause)), None)),
                 };
             }
         })
@@ -229,9 +232,9 @@ impl StatusQueries {
 
     /// Whether an untrusted member's row is much larger than its pin. Such rows are rejected, because rows are buffered
     /// in memory until the other members' rows arrive.
-    fn is_padded(&self, row: &PinInfo, n_bytes: usize) -> bool {
+    fn is_oversized(&self, row: &PinInfo, n_bytes: usize) -> bool {
         let pin_bytes =
-            || self.reader.stored(&row.cid).ok().flatten().map_or(0, |pin| wire::pin::encode(&pin).len());
+            || self.reader.get_local(&row.cid).ok().flatten().map_or(0, |pin| wire::pin::encode(&pin).len());
         n_bytes > MAX_ROW_BYTES
             && !self.consensus.is_trusted(&row.peer)
             && n_bytes > MAX_ROW_BYTES + pin_bytes()
@@ -239,18 +242,18 @@ impl StatusQueries {
 
     /// Builds the status of a CID that is not in the pinset. Every member is reported as `unpinned` without being
     /// queried.
-    async fn unknown(&self, cid: Cid) -> Result<GlobalPinInfo> {
+    async fn unpinned_status(&self, cid: Cid) -> Result<GlobalPinInfo> {
         let pin = Pin { timestamp: Time::now(), allocations: Some(Vec::new()), ..Pin::new(cid) };
         let mut global = GlobalPinInfo::default();
-        for peer in self.members.shown_members().await? {
-            let row = self.row_of(&pin, &peer, TrackerStatus::UNPINNED, String::new());
+        for peer in self.members.visible_members().await? {
+            let row = self.placeholder_row(&pin, &peer, TrackerStatus::UNPINNED, String::new());
             global.add(PinInfo { origins: None, metadata: None, ..row });
         }
         Ok(global)
     }
 
     /// Builds a status row on behalf of a member that did not report one.
-    fn row_of(&self, pin: &Pin, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfo {
+    fn placeholder_row(&self, pin: &Pin, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfo {
         PinInfo {
             cid: pin.cid,
             name: pin.options.name.clone(),
@@ -259,13 +262,13 @@ impl StatusQueries {
             origins: pin.options.origins.clone(),
             created: pin.timestamp,
             metadata: pin.options.metadata.clone(),
-            short: self.short_of(peer, status, error),
+            short: self.placeholder_status(peer, status, error),
         }
     }
 
-    fn short_of(&self, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfoShort {
+    fn placeholder_status(&self, peer: &PeerId, status: TrackerStatus, error: String) -> PinInfoShort {
         if *peer != self.peer {
-            return self.members.last_known(peer, status, error);
+            return self.members.status_from_ping(peer, status, error);
         }
         let (ipfs_peer_id, ipfs_peer_addresses) = self.daemon_seen.get();
         PinInfoShort {
@@ -283,30 +286,30 @@ impl StatusQueries {
 
     pub(super) async fn recover(&self, cid: Cid, local: bool) -> Result<GlobalPinInfo> {
         if local {
-            return self.recover_here(&cid).await.map(PinInfo::into_global);
+            return self.recover_local(&cid).await.map(PinInfo::into_global);
         }
-        match self.reader.stored(&cid)? {
-            None => self.unknown(cid).await,
-            Some(pin) => self.gathered(&pin, Call::Recover, self.recover_here(&cid)).await,
+        match self.reader.get_local(&cid)? {
+            None => self.unpinned_status(cid).await,
+            Some(pin) => self.gather_status(&pin, Call::Recover, self.recover_local(&cid)).await,
         }
     }
 
     /// Recovers a pin on this peer. For a sharded pin, every part is recovered.
-    pub(super) async fn recover_here(&self, cid: &Cid) -> Result<PinInfo> {
-        let pin = self.reader.stored(cid)?.ok_or_else(Error::not_found)?;
+    pub(super) async fn recover_local(&self, cid: &Cid) -> Result<PinInfo> {
+        let pin = self.reader.get_local(cid)?.ok_or_else(Error::not_found)?;
         if pin.pin_type == PinType::Meta {
             return self.shards.recover_meta(&pin).await;
         }
-        self.tracker.recover(cid).await.map_err(failed)
+        self.tracker.recover(cid).await.map_err(internal_error)
     }
 
     /// Queues every failed operation again, on this peer or on all members, and lists the affected pins.
     pub(super) fn recover_all(self: &Arc<Self>, local: bool) -> Items<GlobalPinInfo> {
         let own = self.tracker.recover_all();
         if local {
-            return own.map(|item| item.map(PinInfo::into_global).map_err(failed)).boxed();
+            return own.map(|item| item.map(PinInfo::into_global).map_err(internal_error)).boxed();
         }
-        self.gathered_lists(own, Call::RecoverAllLocal, Vec::new())
+        self.gather_lists(own, Call::RecoverAllLocal, Vec::new())
     }
 
     /// Lists the pins whose status differs between this peer and `other`, with the rows of both. If the consensus
@@ -314,10 +317,10 @@ impl StatusQueries {
     pub(super) fn differing(self: &Arc<Self>, other: PeerId) -> Items<GlobalPinInfo> {
         let this = Arc::clone(self);
         let infos = async move {
-            if !this.members.shown_members().await?.contains(&other) {
+            if !this.members.visible_members().await?.contains(&other) {
                 return Err(Error::bad_request(format!("{other} is no member of the cluster")));
             }
-            let Some(cids) = this.in_question(other).await? else {
+            let Some(cids) = this.candidate_cids(other).await? else {
                 let (me, other) = (this.peer.to_string(), other.to_string());
                 let all = this.status_all(TrackerStatus::UNDEFINED, false);
                 return Ok(all.try_filter(move |info| future::ready(!info.agree(&me, &other))).boxed());
@@ -333,22 +336,22 @@ impl StatusQueries {
 
     /// Returns the CIDs on which two peers may disagree: pinset differences and the pending or failed operations of
     /// either peer. Returns `None` if the pinsets cannot be compared.
-    async fn in_question(self: &Arc<Self>, other: PeerId) -> Result<Option<BTreeSet<Cid>>> {
+    async fn candidate_cids(self: &Arc<Self>, other: PeerId) -> Result<Option<BTreeSet<Cid>>> {
         let unreachable = |cause: &dyn std::fmt::Display| Error::internal(format!("{other}: {cause}"));
         let differing = self.consensus.differing(other).await.map_err(|cause| unreachable(&cause))?;
         let Some(differing) = differing else { return Ok(None) };
         let mut cids: BTreeSet<Cid> = differing.into_iter().collect();
-        let mut own = self.tracker.status_all(UNSETTLED);
+        let mut own = self.tracker.status_all(PENDING_OR_FAILED);
         while let Some(info) = own.next().await {
-            cids.insert(info.map_err(failed)?.cid);
+            cids.insert(info.map_err(internal_error)?.cid);
         }
         let mut theirs =
-            self.rows_there(other, Call::StatusAll, vec![wire::status::encode_filter(UNSETTLED)]);
+            self.request_rows(other, Call::StatusAll, vec![wire::status::encode_filter(PENDING_OR_FAILED)]);
         while let Some(info) = theirs.next().await {
             match info {
                 Ok(info) => _ = cids.insert(info.cid),
-                Err(Ended::Refused) => return Err(unreachable(&"it does not answer this peer")),
-                Err(Ended::Failed(cause)) => return Err(unreachable(&cause)),
+                Err(RowError::Refused) => return Err(unreachable(&"it does not answer this peer")),
+                Err(RowError::Failed(cause)) => return Err(unreachable(&cause)),
             }
         }
         Ok(Some(cids))
@@ -356,10 +359,10 @@ impl StatusQueries {
 
     async fn if_differing(&self, cid: Cid, other: PeerId) -> Result<Option<GlobalPinInfo>> {
         let (own, theirs) =
-            tokio::join!(self.tracker.status(&cid), self.row_there(other, Call::Status, &cid));
+            tokio::join!(self.tracker.status(&cid), self.request_row(other, Call::Status, &cid));
         let theirs = theirs.map_err(|ended| match ended {
-            Ended::Refused => Error::internal(format!("{other} does not answer this peer")),
-            Ended::Failed(cause) => Error::internal(format!("{other}: {cause}")),
+            RowError::Refused => Error::internal(format!("{other} does not answer this peer")),
+            RowError::Failed(cause) => Error::internal(format!("{other}: {cause}")),
         })?;
         let mut info = GlobalPinInfo::default();
         // The row added last supplies the pin's fields, and one of the two peers may not know the pin.
@@ -369,20 +372,20 @@ impl StatusQueries {
     }
 }
 
-fn ended(cause: rpc::Error) -> Ended {
+fn to_row_error(cause: rpc::Error) -> RowError {
     if cause.is_refusal() {
         debug!(target: "cluster", "rpc auth error: {cause}");
-        Ended::Refused
+        RowError::Refused
     } else {
-        Ended::Failed(cause.to_string())
+        RowError::Failed(cause.to_string())
     }
 }
 
 /// Wraps a member's rows so that a failure is logged.
-fn logged(me: PeerId, peer: PeerId, lists: Rows) -> Rows {
+fn log_failure(me: PeerId, peer: PeerId, lists: Rows) -> Rows {
     lists
         .inspect(move |item| {
-            if let Err(Ended::Failed(cause)) = item {
+            if let Err(RowError::Failed(cause)) = item {
                 error!(target: "cluster", "{me}: error in broadcast response from {peer}: {cause}");
             }
         })

@@ -32,14 +32,14 @@ impl TempPinReleaser {
 
     /// Starts the task that releases temporary pins: those of abandoned uploads, those whose content the IPFS daemon
     /// has pinned, and at startup those left behind by a crash.
-    pub(super) fn spawn_keepers(self: &Arc<Self>) {
+    pub(super) fn spawn_releases(self: &Arc<Self>) {
         let (this, stop) = (Arc::clone(self), self.tasks.token());
         self.tasks.spawn("keepers", async move {
             stop.run_until_cancelled(async {
                 loop {
-                    for keeper in this.ipfs.take_due_keepers(false) {
-                        if !this.awaits_any(&keeper).await {
-                            this.ipfs.dismiss_keeper(&keeper.root).await;
+                    for temp_pin in this.ipfs.take_due_keepers(false) {
+                        if !this.is_needed(&temp_pin).await {
+                            this.ipfs.dismiss_keeper(&temp_pin.root).await;
                         }
                     }
                     this.ipfs.keeper_due().await;
@@ -50,19 +50,19 @@ impl TempPinReleaser {
     }
 
     /// Whether a temporary pin is still needed, because one of the pins that it protects is not safely stored yet.
-    async fn awaits_any(&self, keeper: &DueKeeper) -> bool {
+    async fn is_needed(&self, temp_pin: &DueKeeper) -> bool {
         let mut has_absent_pins = false;
-        for cid in &keeper.pins {
-            match self.reader.stored(cid) {
-                Ok(Some(pin)) if !self.awaits(&pin).await => {}
+        for cid in &temp_pin.pins {
+            match self.reader.get_local(cid) {
+                Ok(Some(pin)) if !self.needs_protection(&pin).await => {}
                 Ok(None) if !self.ipfs.is_keeper(cid) => has_absent_pins = true,
                 _ => return true,
             }
         }
-        has_absent_pins && keeper.is_submitted
+        has_absent_pins && temp_pin.is_submitted
     }
 
-    async fn awaits(&self, pin: &Pin) -> bool {
+    async fn needs_protection(&self, pin: &Pin) -> bool {
         let (Self { ipfs, peer, tracker, .. }, cid) = (self, &pin.cid);
         if pin.pin_type == PinType::Meta {
             return false;

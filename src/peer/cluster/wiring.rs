@@ -182,7 +182,7 @@ impl Components {
             diagnostics: Arc::clone(&diagnostics),
         };
 
-        handles.feed.record_from_now_on(&handles.tracker, peer, handles.config.peername.clone());
+        handles.feed.record_tracker_events(&handles.tracker, peer, handles.config.peername.clone());
         dispatcher.spawn_events(args.events);
         alerts.spawn_alerts(args.alerts);
         if !handles.config.follower_mode {

@@ -18,7 +18,7 @@ use super::callers::{Authors, add_only_token, check_unchanged};
 use super::reader::PinReader;
 use super::sharded::ShardedPins;
 use super::wiring::Handles;
-use super::{failed, refuse_follower};
+use super::{internal_error, refuse_follower};
 use crate::placement::Placement;
 
 /// Where the content of a new pin comes from.
@@ -90,13 +90,13 @@ impl PinWriter {
             return Ok(existing);
         }
         // A new pin needs no read barrier, because the client gets no response before the write is committed.
-        let existing = match self.reader.stored(&pin.cid)? {
-            Some(_) => self.reader.current(&pin.cid).await?.map(|stored| stored.pin),
+        let existing = match self.reader.get_local(&pin.cid)? {
+            Some(_) => self.reader.get_current(&pin.cid).await?.map(|stored| stored.pin),
             None => None,
         };
-        self.allocator.normalise(&mut pin);
-        pin.options.check_factors().map_err(failed)?;
-        pin.options.check_expiry().map_err(failed)?;
+        self.allocator.apply_default_factors(&mut pin);
+        pin.options.check_factors().map_err(internal_error)?;
+        pin.options.check_expiry().map_err(internal_error)?;
         if let Some(existing) = &existing {
             check_repin(existing, &pin)?;
         }
@@ -106,7 +106,7 @@ impl PinWriter {
             pin.allocations = Some(chosen);
         } else if pin.allocations.as_ref().is_some_and(|peers| !peers.is_empty()) {
             // An upload has just chosen these peers as the destinations of its blocks.
-            self.allocator.remember_choice(&pin.cid);
+            self.allocator.record_choice(&pin.cid);
         }
         match pin.allocations.as_deref() {
             None | Some([]) => info!(target: "cluster", "pinning {} everywhere:", pin.cid),
@@ -156,7 +156,7 @@ impl PinWriter {
             } else if content == Some(LocalContent::Pinned) {
                 Box::pin(tracker.unprotect(&pin.cid)).await;
             }
-            return Err(failed(cause));
+            return Err(internal_error(cause));
         }
         placement.finish_handover(&pin);
         Ok(pin)
@@ -171,8 +171,8 @@ impl PinWriter {
         caller: Option<&Token>,
     ) -> Result<Option<Pin>> {
         let Some(token) = add_only_token(caller) else { return Ok(None) };
-        self.consensus.refresh_pin(&wanted.cid).await.map_err(failed)?;
-        let Some(existing) = self.reader.stored(&wanted.cid)? else { return Ok(None) };
+        self.consensus.refresh_pin(&wanted.cid).await.map_err(internal_error)?;
+        let Some(existing) = self.reader.get_local(&wanted.cid)? else { return Ok(None) };
         if source != Source::Network {
             // The IPFS daemon has just received the content, and no pinset write will notify the tracker.
             Box::pin(self.tracker.resync(existing.cid)).await;
@@ -188,7 +188,7 @@ impl PinWriter {
         options: &PinOptions,
         caller: Option<&Token>,
     ) -> Result<Pin> {
-        let mut pin = self.reader.found(&from).await?;
+        let mut pin = self.reader.get_existing(&from).await?;
         if pin.pin_type != PinType::Data {
             return Err(Error::internal("this pin type cannot be updated"));
         }
@@ -204,7 +204,7 @@ impl PinWriter {
         if let Some(existing) = self.existing_to_keep(&pin, Source::Network, caller).await? {
             return Ok(existing);
         }
-        if let Some(existing) = self.reader.stored(&to)? {
+        if let Some(existing) = self.reader.get_local(&to)? {
             check_repin(&existing, &pin)?;
             if let Some(chosen) = pin.allocations.take_if(|peers| !peers.is_empty()) {
                 let holders =
@@ -219,7 +219,7 @@ impl PinWriter {
     pub(super) async fn unpin(&self, cid: Cid, caller: Option<&Token>) -> Result<Pin> {
         refuse_follower(&self.config)?;
         info!(target: "cluster", "unpinning {cid}");
-        self.remove(self.reader.found(&cid).await?, caller).await
+        self.remove(self.reader.get_existing(&cid).await?, caller).await
     }
 
     /// Unpins a pin that the caller has just read behind a read barrier.
@@ -228,7 +228,7 @@ impl PinWriter {
         match pin.pin_type {
             PinType::Data => {
                 let write = self.consensus.log_unpin(pin.clone());
-                self.authors.attribute(event, caller, write).await.map_err(failed)?;
+                self.authors.attribute(event, caller, write).await.map_err(internal_error)?;
             }
             PinType::Shard => {
                 return Err(Error::internal("cannot unpin a shard directly. Unpin content root CID instead"));
@@ -248,7 +248,7 @@ impl PinWriter {
     pub(super) async fn resolve(&self, path: &str) -> Result<Cid> {
         self.ipfs.resolve(path).await.map_err(|cause| {
             error!(target: "cluster", "could not resolve {path}: {cause}");
-            failed(cause)
+            internal_error(cause)
         })
     }
 

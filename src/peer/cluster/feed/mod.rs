@@ -32,20 +32,20 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 use tracker::Tracker;
 
-use self::ring::{Found, Ring};
+use self::ring::{Lookup, Ring};
 
 /// How long events are batched before readers are woken.
-const GATHER: Duration = Duration::from_millis(50);
+const BATCH_DELAY: Duration = Duration::from_millis(50);
 
 /// Maximum number of reader wake-ups per second. With many readers and a steady flow of events, batches get larger
 /// instead. The first event after an idle period is not delayed by this limit.
 const WAKES_PER_SECOND: u32 = 2_000;
 
 /// Upper bound of the delay that a large number of readers can add to an event.
-const MAX_GATHER: Duration = Duration::from_secs(1);
+const MAX_BATCH_DELAY: Duration = Duration::from_secs(1);
 
 /// Backoff after a failed write to the store.
-const STORE_PAUSE: Duration = Duration::from_secs(30);
+const WRITE_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Size limits and write interval of the event log.
 #[derive(Debug, Clone, Copy)]
@@ -74,7 +74,7 @@ struct Inner {
     ring: Mutex<Ring>,
     /// Id of the last event that readers can see.
     newest: watch::Sender<u64>,
-    has_news: Notify,
+    has_new_events: Notify,
     has_unsaved: Notify,
     /// Bytes of events on disk. Only the writer task uses this.
     n_disk_bytes: Mutex<u64>,
@@ -105,28 +105,28 @@ impl Feed {
             error!(target: "cluster", "reading the log of events: {cause}");
             Extent::default()
         });
-        let ring = Ring::new(extent.last, micros(), limits.memory);
+        let ring = Ring::new(extent.last, now_micros(), limits.memory);
         let stop = tasks.token();
         let inner = Arc::new(Inner {
             kv,
             limits,
             newest: watch::Sender::new(ring.sealed()),
             ring: Mutex::new(ring),
-            has_news: Notify::new(),
+            has_new_events: Notify::new(),
             has_unsaved: Notify::new(),
             n_disk_bytes: Mutex::new(extent.n_bytes),
             closed: stop.child_token(),
             stop,
         });
-        tasks.spawn("events", Arc::clone(&inner).show());
+        tasks.spawn("events", Arc::clone(&inner).publish());
         tasks.spawn("log of events", Arc::clone(&inner).save());
         Self { inner }
     }
 
     /// Appends an event to the log.
     pub(super) fn record(&self, event: Event) {
-        self.inner.ring().add(event, micros());
-        self.inner.has_news.notify_one();
+        self.inner.ring().add(event, now_micros());
+        self.inner.has_new_events.notify_one();
     }
 
     /// Ends the streams of all current and future readers. Events are still recorded.
@@ -136,17 +136,17 @@ impl Feed {
 
     /// Subscribes to the events after the id `after`, or to new events if `after` is `None`.
     pub(super) async fn follow(&self, after: Option<u64>) -> EventFeed {
-        let mut news = self.inner.newest.subscribe();
-        let newest = *news.borrow_and_update();
+        let mut updates = self.inner.newest.subscribe();
+        let newest = *updates.borrow_and_update();
         let is_gone = match after {
             Some(after) => matches!(self.inner.next(after).await, Next::Lost),
             None => false,
         };
         let after = after.filter(|_| !is_gone).unwrap_or(newest);
         let (inner, closed) = (Arc::clone(&self.inner), self.inner.closed.clone());
-        let batches = stream::unfold((inner, news, after), |(inner, mut news, after)| async move {
+        let batches = stream::unfold((inner, updates, after), |(inner, mut updates, after)| async move {
             loop {
-                let newest = *news.borrow_and_update();
+                let newest = *updates.borrow_and_update();
                 let (batch, last) = match inner.next(after).await {
                     Next::Events { batch, last } => (batch, last),
                     Next::Lost => {
@@ -154,18 +154,18 @@ impl Feed {
                         (Arc::new(EventBatch::new(vec![missed])), newest)
                     }
                     Next::Nothing => {
-                        news.changed().await.ok()?;
+                        updates.changed().await.ok()?;
                         continue;
                     }
                 };
-                return Some((batch, (inner, news, last)));
+                return Some((batch, (inner, updates, last)));
             }
         });
         EventFeed { after, is_gone, batches: batches.take_until(closed.cancelled_owned()).boxed() }
     }
 
     /// Records a `started` event, and from then on every pin status change that the tracker reports.
-    pub(super) fn record_from_now_on(&self, tracker: &Tracker, peer: PeerId, name: String) {
+    pub(super) fn record_tracker_events(&self, tracker: &Tracker, peer: PeerId, name: String) {
         let feed = self.clone();
         feed.record(Event::new(EventKind::Started).of(peer, &name));
         tracker.report_to(Arc::new(move |pin: &Pin, status: TrackerStatus, error: &str| {
@@ -181,9 +181,9 @@ impl Inner {
 
     async fn next(self: &Arc<Self>, after: u64) -> Next {
         match self.ring().find(after) {
-            Found::Part(part) => return Next::Events { batch: Arc::clone(&part.batch), last: part.last },
-            Found::Nothing => return Next::Nothing,
-            Found::NotHere => {}
+            Lookup::Part(part) => return Next::Events { batch: Arc::clone(&part.batch), last: part.last },
+            Lookup::Nothing => return Next::Nothing,
+            Lookup::NotInMemory => {}
         }
         let inner = Arc::clone(self);
         let read =
@@ -206,20 +206,20 @@ impl Inner {
     }
 
     /// Publishes batches of new events to the readers until the log is stopped.
-    async fn show(self: Arc<Self>) {
-        let mut shown_at = None;
-        while self.stop.run_until_cancelled(self.has_news.notified()).await.is_some() {
-            let next_at = next_show(Instant::now(), shown_at, self.newest.receiver_count());
+    async fn publish(self: Arc<Self>) {
+        let mut published_at = None;
+        while self.stop.run_until_cancelled(self.has_new_events.notified()).await.is_some() {
+            let next_at = next_publish_at(Instant::now(), published_at, self.newest.receiver_count());
             self.stop.run_until_cancelled(tokio::time::sleep_until(next_at)).await;
             self.seal();
-            shown_at = Some(Instant::now());
+            published_at = Some(Instant::now());
         }
     }
 
     fn seal(&self) {
         let newest = self.ring().seal();
-        let is_news = self.newest.send_if_modified(|known| std::mem::replace(known, newest) != newest);
-        if is_news {
+        let has_changed = self.newest.send_if_modified(|known| std::mem::replace(known, newest) != newest);
+        if has_changed {
             self.has_unsaved.notify_one();
         }
     }
@@ -229,7 +229,7 @@ impl Inner {
         while self.stop.run_until_cancelled(self.has_unsaved.notified()).await.is_some() {
             self.stop.run_until_cancelled(tokio::time::sleep(self.limits.write_every)).await;
             if !Arc::clone(&self).write().await {
-                self.stop.run_until_cancelled(tokio::time::sleep(STORE_PAUSE)).await;
+                self.stop.run_until_cancelled(tokio::time::sleep(WRITE_BACKOFF)).await;
                 self.has_unsaved.notify_one();
             }
         }
@@ -267,13 +267,13 @@ impl Inner {
 }
 
 /// Returns when an event that arrives at `now` should be published to the readers.
-fn next_show(now: Instant, shown_at: Option<Instant>, n_readers: usize) -> Instant {
+fn next_publish_at(now: Instant, published_at: Option<Instant>, n_readers: usize) -> Instant {
     let n_readers = u32::try_from(n_readers).unwrap_or(u32::MAX);
-    let pause = (Duration::from_secs(1) / WAKES_PER_SECOND).saturating_mul(n_readers).min(MAX_GATHER);
-    shown_at.map_or(now, |at| at + pause).max(now + GATHER)
+    let pause = (Duration::from_secs(1) / WAKES_PER_SECOND).saturating_mul(n_readers).min(MAX_BATCH_DELAY);
+    published_at.map_or(now, |at| at + pause).max(now + BATCH_DELAY)
 }
 
 /// Returns the current Unix time in microseconds.
-fn micros() -> u64 {
+fn now_micros() -> u64 {
     u64::try_from(Time::now().unix_nanos() / 1000).unwrap_or(0)
 }

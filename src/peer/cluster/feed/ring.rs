@@ -35,11 +35,11 @@ pub(super) struct Part {
 
 /// The result of looking up the events after a given event id in memory.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum Lookup {
     /// The part that contains the next event.
     Part(Arc<Part>),
     /// The next event is not in memory, but may be on disk.
-    NotHere,
+    NotInMemory,
     /// No later event has been sealed yet.
     Nothing,
 }
@@ -111,15 +111,15 @@ impl Ring {
     }
 
     /// Looks up the events that follow the id `after`.
-    pub(super) fn find(&self, after: u64) -> Found {
+    pub(super) fn find(&self, after: u64) -> Lookup {
         if after == self.sealed {
-            return Found::Nothing;
+            return Lookup::Nothing;
         }
         let is_here = self.parts.front().is_some_and(|front| front.after <= after);
         let next = self.parts.partition_point(|part| part.last <= after);
         match self.parts.get(next).filter(|_| is_here) {
-            Some(part) => Found::Part(Arc::clone(part)),
-            None => Found::NotHere,
+            Some(part) => Lookup::Part(Arc::clone(part)),
+            None => Lookup::NotInMemory,
         }
     }
 
@@ -163,13 +163,13 @@ mod tests {
     }
 
     #[test]
-    fn ids_grow_whatever_the_clock_shows_and_readers_go_on_after_theirs() {
+    fn ids_increase_even_if_the_clock_goes_back() {
         let mut ring = ring(0, 100);
-        assert!(matches!(ring.find(100), Found::Nothing));
+        assert!(matches!(ring.find(100), Lookup::Nothing));
         add(&mut ring, 3, 200);
         add(&mut ring, 1, 50);
         let ids = |after| match ring.find(after) {
-            Found::Part(part) => part.batch.events().iter().map(|event| event.id).collect(),
+            Lookup::Part(part) => part.batch.events().iter().map(|event| event.id).collect(),
             _ => vec![],
         };
         assert_eq!(
@@ -177,11 +177,13 @@ mod tests {
             (vec![200, 201, 202], vec![200, 201, 202], vec![203], vec![])
         );
         // Id 99 is older than the log, and id 204 was never assigned.
-        assert!(matches!(ring.find(99), Found::NotHere) && matches!(ring.find(204), Found::NotHere));
+        assert!(
+            matches!(ring.find(99), Lookup::NotInMemory) && matches!(ring.find(204), Lookup::NotInMemory)
+        );
     }
 
     #[test]
-    fn memory_keeps_the_latest_and_the_disk_gets_all_in_larger_chunks() {
+    fn saved_events_are_evicted_before_unsaved_ones() {
         let mut ring = ring(70, 100);
         add(&mut ring, 1, 100);
         add(&mut ring, 2, 100);
@@ -191,14 +193,14 @@ mod tests {
         ring.set_saved(102);
         assert!(ring.unsaved(0).is_none());
         add(&mut ring, 40, 100);
-        assert!(matches!(ring.find(70), Found::NotHere));
+        assert!(matches!(ring.find(70), Lookup::NotInMemory));
         // The newest part stays in memory regardless of its size.
-        assert!(matches!(ring.find(102), Found::Part(_)));
+        assert!(matches!(ring.find(102), Lookup::Part(_)));
         assert_eq!(ring.unsaved(0).unwrap().after, 102);
         // Unsaved events are kept beyond the size limit, but only up to a larger limit.
         add(&mut ring, 40, 100);
-        assert!(matches!(ring.find(102), Found::Part(_)));
+        assert!(matches!(ring.find(102), Lookup::Part(_)));
         add(&mut ring, 200, 100);
-        assert!(matches!(ring.find(102), Found::NotHere));
+        assert!(matches!(ring.find(102), Lookup::NotInMemory));
     }
 }

@@ -11,7 +11,7 @@ use futures::StreamExt as _;
 use store::{Kv, Mem, Table, kv};
 use tokio::time::Instant;
 
-use super::{Feed, GATHER, Limits, MAX_GATHER, next_show};
+use super::{BATCH_DELAY, Feed, Limits, MAX_BATCH_DELAY, next_publish_at};
 
 /// Timeout for an expected event.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -52,7 +52,7 @@ async fn saved(feed: &Feed, id: u64) {
 }
 
 #[tokio::test]
-async fn readers_get_every_event_in_order_and_go_on_after_a_break() {
+async fn readers_get_events_in_order_and_can_resume() {
     let tasks = Tasks::new();
     let feed = Feed::start(Arc::new(Mem::new()), &tasks);
     let mut reader = feed.follow(None).await;
@@ -60,7 +60,7 @@ async fn readers_get_every_event_in_order_and_go_on_after_a_break() {
     assert_eq!(read_to(&mut reader, "599").await.0, names(0..600));
     let middle = {
         let mut reader = feed.follow(Some(0)).await;
-        assert!(reader.is_gone, "what came before the log is unknown");
+        assert!(reader.is_gone, "an id older than the log must be reported as gone");
         record(&feed, 600..601);
         read_to(&mut reader, "600").await.1
     };
@@ -74,7 +74,7 @@ async fn readers_get_every_event_in_order_and_go_on_after_a_break() {
 }
 
 #[tokio::test]
-async fn what_memory_has_no_more_comes_from_disk_and_what_nothing_has_is_reported() {
+async fn slow_reader_falls_back_to_disk_and_is_told_of_gaps() {
     let tasks = Tasks::new();
     let limits = Limits { memory: 8000, disk: 200_000, write_every: Duration::ZERO };
     let feed = Feed::start_with(Arc::new(Mem::new()), &tasks, limits);
@@ -93,7 +93,7 @@ async fn what_memory_has_no_more_comes_from_disk_and_what_nothing_has_is_reporte
         saved(&feed, last).await;
     }
     let (missed, _) = read_to(&mut slow, "missed").await;
-    assert_eq!(missed, ["missed"], "it is sent at once");
+    assert_eq!(missed, ["missed"], "the gap must be reported immediately");
     record(&feed, 9000..9001);
     assert_eq!(read_to(&mut slow, "9000").await.0, ["9000"]);
     assert!(feed.follow(Some(begin)).await.is_gone);
@@ -102,7 +102,7 @@ async fn what_memory_has_no_more_comes_from_disk_and_what_nothing_has_is_reporte
 }
 
 #[tokio::test]
-async fn a_restart_keeps_the_log_and_its_ids_grow_on() {
+async fn log_survives_a_restart() {
     let kv: Arc<dyn Kv> = Arc::new(Mem::new());
     let first = Tasks::new();
     let feed = Feed::start(Arc::clone(&kv), &first);
@@ -130,7 +130,7 @@ async fn a_restart_keeps_the_log_and_its_ids_grow_on() {
 }
 
 #[tokio::test]
-async fn a_log_that_is_closed_ends_its_readers_and_still_takes_events() {
+async fn closing_ends_readers_but_events_are_still_recorded() {
     let tasks = Tasks::new();
     let feed = Feed::start(Arc::new(Mem::new()), &tasks);
     let mut reader = feed.follow(None).await;
@@ -140,16 +140,20 @@ async fn a_log_that_is_closed_ends_its_readers_and_still_takes_events() {
     record(&feed, 0..1);
     tasks.stop();
     tasks.join(LIMIT).await;
-    let kept = kv::read(&*feed.inner.kv, |view| store::events::extent(view)).unwrap();
-    assert!(kept.last > reader.after, "it is written all the same");
+    let extent_on_disk = kv::read(&*feed.inner.kv, |view| store::events::extent(view)).unwrap();
+    assert!(extent_on_disk.last > reader.after, "events must still be written after closing");
 }
 
 #[test]
-fn a_crowd_of_readers_is_woken_less_often_and_never_kept_waiting_for_long() {
+fn batch_delay_grows_with_readers_up_to_a_limit() {
     let now = Instant::now();
-    let after = |shown_at, n_readers| next_show(now, shown_at, n_readers) - now;
-    assert_eq!((after(None, 1000), after(Some(now), 1)), (GATHER, GATHER));
+    let after = |published_at, n_readers| next_publish_at(now, published_at, n_readers) - now;
+    assert_eq!((after(None, 1000), after(Some(now), 1)), (BATCH_DELAY, BATCH_DELAY));
     assert_eq!(after(Some(now), 1000), Duration::from_millis(500));
-    assert_eq!(after(Some(now), 1_000_000), MAX_GATHER);
-    assert_eq!(after(now.checked_sub(MAX_GATHER), 1000), GATHER, "the first one after a pause comes at once");
+    assert_eq!(after(Some(now), 1_000_000), MAX_BATCH_DELAY);
+    assert_eq!(
+        after(now.checked_sub(MAX_BATCH_DELAY), 1000),
+        BATCH_DELAY,
+        "the first event after an idle period gets the minimum delay"
+    );
 }
