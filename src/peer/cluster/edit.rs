@@ -83,8 +83,12 @@ impl PinEditor {
         let all = members.clone();
         members.sort_by_cached_key(|peer| n_closer(&cid, peer, &all));
         for coordinator in members.into_iter().take_while(|peer| *peer != self.peer) {
-            let reply = self.members.request(coordinator, Call::Edit, &request, Some(REQUEST_TIMEOUT)).await;
-            match reply.and_then(|reply| Ok(wire::edit::decode_response(&reply)?)) {
+            let response = async {
+                let reply =
+                    self.members.request(coordinator, Call::Edit, &request, Some(REQUEST_TIMEOUT)).await?;
+                Ok::<_, rpc::Error>(wire::edit::decode_response(&reply)?)
+            };
+            match response.await {
                 Ok(Some((pin, version))) => {
                     // Wait for the new version so that the client's next read through this peer shows the edit.
                     self.wait_for_version(&cid, version).await;

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! A garbage collection that waits for the GC lock blocks all other pins of the daemon. An upload is therefore cut into
-//! segments of [`SEGMENT_DURATION`]. Each holds the lock while its blocks arrive, and is then sealed with a temporary pin.
-//! An upload that fits into one segment pins its roots directly.
+//! segments of [`SEGMENT_DURATION`]. Each holds the lock while its blocks arrive, and is then sealed with a temporary
+//! pin. An upload that fits into one segment pins its roots directly.
 
 use std::sync::Arc;
 use std::time::Duration;

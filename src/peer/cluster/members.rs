@@ -40,8 +40,8 @@ const MAX_EXTRA_ROWS: usize = 4096;
 /// Time added to an untrusted member's wait budget for each row that it sends.
 const TIME_PER_ROW: Duration = Duration::from_millis(2);
 
-/// The remaining time that this peer will wait for an untrusted member. The budget starts at [`REQUEST_TIMEOUT`] and each
-/// completed step refills it a little, so the member can neither stall nor respond arbitrarily slowly.
+/// The remaining time that this peer will wait for an untrusted member. The budget starts at [`REQUEST_TIMEOUT`] and
+/// each completed step refills it a little, so the member can neither stall nor respond arbitrarily slowly.
 #[derive(Clone, Copy)]
 pub(super) struct WaitBudget {
     left: Duration,
@@ -158,8 +158,8 @@ impl MemberClient {
         .boxed()
     }
 
-    /// Resolves when a peer's last ping has expired, by its clock or by the local one, but not before [`REQUEST_TIMEOUT`]
-    /// has passed. A peer that still sends pings is only slow, and is waited for.
+    /// Resolves when a peer's last ping has expired, by its clock or by the local one, but not before
+    /// [`REQUEST_TIMEOUT`] has passed. A peer that still sends pings is only slow, and is waited for.
     pub(super) async fn wait_until_offline(&self, peer: &PeerId) {
         tokio::time::sleep(REQUEST_TIMEOUT).await;
         let lifetime = self.config.monitor_ping_interval.to_std() * MAX_MISSED_PINGS;

@@ -1,10 +1,10 @@
 //! The cluster peer: a facade over the components that serve requests and run background jobs.
 //!
-//! [`Cluster`] implements `ClusterApi` for the HTTP APIs and the other clients in this process. It stores no pins itself:
-//! the consensus owns the pinset, the tracker owns the pin operations, and the monitor owns the metrics.
+//! [`Cluster`] implements `ClusterApi` for the HTTP APIs and the other clients in this process. It stores no pins
+//! itself: the consensus owns the pinset, the tracker owns the pin operations, and the monitor owns the metrics.
 //!
-//! `wiring.rs` builds the components. Each holds only the handles that it needs. A component may use the components above
-//! it in this table, and none refers back to [`Cluster`].
+//! `wiring.rs` builds the components. Each holds only the handles that it needs. A component may use the components
+//! above it in this table, and none refers back to [`Cluster`].
 //!
 //! | Component | State it owns | What it does |
 //! | --- | --- | --- |

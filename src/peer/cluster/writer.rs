@@ -32,7 +32,8 @@ pub(super) enum Source {
     Upload,
 }
 
-/// Validates, allocates and writes pins and unpins. In its methods, `caller` is the scoped token of the request, if any.
+/// Validates, allocates and writes pins and unpins. In its methods, `caller` is the scoped token of the request, if
+/// any.
 pub(super) struct PinWriter {
     config: Arc<config::Cluster>,
     consensus: Arc<dyn Consensus>,
