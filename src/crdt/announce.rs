@@ -1,11 +1,11 @@
-//! Announcements of our heads.
+//! Announces this peer's DAG heads on the gossip topic, and receives the announcements of other peers.
 //!
-//! A reference peer drops announcements when its buffer of 32 is full, so writes are announced coalesced: the newest
-//! heads, at most twenty times a second. The last ones are announced again after a second and at growing pauses, until the
-//! regular rebroadcast takes over, in case they were the ones that got lost. A new subscriber gets them at once.
+//! A Go peer drops announcements when its buffer of 32 is full. Announcements are therefore coalesced: the newest heads
+//! are sent at most twenty times a second. In case the last announcement was lost, it is repeated with exponential
+//! backoff until the periodic rebroadcast takes over. A new subscriber gets the heads immediately.
 //!
-//! A Go peer that follows heads into the compacted history waits two minutes for a block, and merges nothing meanwhile. So
-//! while a new subscriber waits for a checkpoint, only new writes are announced.
+//! A Go peer that follows heads into compacted history waits two minutes for a deleted block, and merges nothing
+//! meanwhile. So while a new subscriber waits for a checkpoint, only new local writes are announced.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -22,46 +22,46 @@ use wire::crdt_pb;
 use super::inbox::Inbox;
 use super::unfetched::Unfetched;
 
-/// Shortest pause between announcements: the reference's peers keep up with twenty a second.
+/// Minimum interval between announcements. Go peers can keep up with twenty a second.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 
-/// When the newest heads are announced a second time.
+/// Delay before the first repetition of an announcement.
 const FIRST_REPEAT: Duration = Duration::from_secs(1);
 
-/// How much longer each further pause is.
+/// Factor by which the delay grows with each repetition of an announcement.
 const REPEAT_GROWTH: u32 = 4;
 
-/// Most announced heads that are remembered between rebroadcasts; past that more is announced than need be.
+/// Maximum number of announced heads remembered between rebroadcasts. Beyond it, some heads are announced redundantly.
 const MAX_SEEN: usize = 10_000;
 
-/// Hands a payload to the CRDT topic; never waits.
+/// Publishes a payload on the CRDT gossip topic without blocking.
 pub(super) type Publish = Arc<dyn Fn(Vec<u8>) + Send + Sync>;
 
-/// The announcer of one peer.
+/// The task that sends and receives head announcements.
 pub(super) struct Announcer {
     pub(super) publish: Publish,
-    /// The heads, as last committed.
+    /// The heads as of the last committed transaction.
     pub(super) heads: watch::Receiver<Vec<Cid>>,
-    /// Nodes made here: what is new to the others.
+    /// Number of DAG nodes created by this peer. Each increase triggers an announcement.
     pub(super) n_made: watch::Receiver<usize>,
-    /// Messages of trusted peers on the topic.
+    /// Gossip messages from trusted peers.
     pub(super) gossip: mpsc::Receiver<Message>,
-    /// Where their heads go.
+    /// Passes the heads that other peers announce to the worker.
     pub(super) inbox: Arc<Inbox>,
     pub(super) unfetched: Arc<Unfetched>,
-    /// Notified of a new subscriber: that peer may have what others did not.
+    /// Triggers a retry of stalled fetches when a peer subscribes, because the new peer may have the missing blocks.
     pub(super) repair: Arc<Notify>,
-    /// How many others listen to the topic.
+    /// Number of other peers subscribed to the gossip topic.
     pub(super) listeners: watch::Receiver<usize>,
     pub(super) rebroadcast_interval: Duration,
-    /// Whether a checkpoint is needed, and one of so many subscribers may be a Go peer.
+    /// Given the number of subscribers, returns whether a checkpoint is needed and a subscriber may be a Go peer.
     pub(super) awaits_checkpoint: Box<dyn Fn(usize) -> bool + Send + Sync>,
-    /// How long after a new subscriber announcements are held back at most.
+    /// Maximum time for which announcements are held back after a peer subscribes.
     pub(super) max_hold: Duration,
 }
 
 impl Announcer {
-    /// Announces until stopped; what was written last is still announced then.
+    /// Announces heads until `stop` is cancelled, then sends a final announcement if one is pending.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let mut plan = Plan::new(self.rebroadcast_interval, Instant::now(), rand::random());
         let (mut n_listeners, mut hold_until) = (0, Instant::now());
@@ -71,7 +71,7 @@ impl Announcer {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                // what comes while an announcement is due is part of it, and wakes no task
+                // While an announcement is scheduled, further writes are included in it and need not wake this task.
                 changed = self.n_made.changed(), if plan.changed_at.is_none() => match changed {
                     Ok(()) => {
                         has_write = true;
@@ -81,7 +81,8 @@ impl Announcer {
                 },
                 () = tokio::time::sleep_until(plan.next()) => {
                     if plan.changed_at.is_some() {
-                        // the heads of these nodes are there already
+                        // The worker publishes heads before it counts new nodes, so this announcement covers all
+                        // counted nodes.
                         has_write |= self.n_made.has_changed().unwrap_or(true);
                         self.n_made.mark_unchanged();
                     }
@@ -99,7 +100,7 @@ impl Announcer {
                 Some(message) = self.gossip.recv() => self.on_gossip(&message, &mut plan),
                 Ok(()) = self.listeners.changed() => {
                     let n_before = std::mem::replace(&mut n_listeners, *self.listeners.borrow_and_update());
-                    // gossip sent before a peer listened is lost to it
+                    // A new subscriber has missed all earlier announcements.
                     if n_listeners > n_before {
                         hold_until = Instant::now() + self.max_hold;
                         plan.announce_soon(Instant::now());
@@ -141,17 +142,17 @@ impl Announcer {
     }
 }
 
-/// When things are due. Pure: time and chance are arguments.
+/// Decides when to announce which heads. The current time and random numbers are arguments, so tests can control them.
 struct Plan {
     rebroadcast_interval: Duration,
-    /// Announce the heads, which have changed.
+    /// When to announce the heads after a change.
     changed_at: Option<Instant>,
-    /// Announce the heads again, and how long to wait after that.
+    /// When to repeat the last announcement, and the delay before the following repetition.
     repeat: Option<(Instant, Duration)>,
     rebroadcast_at: Instant,
-    /// When the heads were last announced for having changed.
+    /// When a change of the heads was last announced.
     last_at: Option<Instant>,
-    /// Heads announced by anyone since the last rebroadcast, this peer included.
+    /// Heads announced by any peer, including this one, since the last rebroadcast.
     seen: HashSet<Cid>,
 }
 
@@ -171,7 +172,7 @@ impl Plan {
         self.changed_at.get_or_insert(self.last_at.map_or(now, |at| now.max(at + MIN_PAUSE)));
     }
 
-    /// What is to be announced now.
+    /// Advances the schedule to `now` and returns the heads to announce, which may be none.
     fn on_time(&mut self, now: Instant, heads: Vec<Cid>, chance: f64) -> Vec<Cid> {
         let mut due = Vec::new();
         if self.changed_at.is_some_and(|at| at <= now) {
@@ -193,7 +194,7 @@ impl Plan {
         due
     }
 
-    /// Heads that others announce need not be announced again.
+    /// Records another peer's announcement, so that this peer does not repeat the same heads.
     fn on_announced(&mut self, announced: &[Cid], heads: &[Cid]) {
         if heads.iter().all(|head| announced.contains(head)) {
             self.repeat = None;
@@ -208,7 +209,7 @@ impl Plan {
     }
 }
 
-/// The interval, 30 % shorter to 30 % longer by chance (0 to 1).
+/// Applies up to 30 % of jitter in either direction to `interval`. `random` is between 0 and 1.
 fn scattered(interval: Duration, chance: f64) -> Duration {
     interval.mul_f64(0.7 + 0.6 * chance)
 }
@@ -225,7 +226,7 @@ mod tests {
         node_cid(&n.to_be_bytes())
     }
 
-    /// A plan and its clock.
+    /// An announcement schedule with a simulated clock.
     struct Lab {
         plan: Plan,
         started: Instant,
@@ -238,7 +239,7 @@ mod tests {
     }
 
     impl Lab {
-        /// Lets time pass until something is announced: when, and what.
+        /// Advances the clock to the next announcement. Returns the time since the start and the announced heads.
         fn next(&mut self) -> (Duration, Vec<Cid>) {
             loop {
                 let now = self.plan.next();

@@ -1,4 +1,4 @@
-//! The commands that the CRDT's worker takes, and how they are answered.
+//! Commands for the CRDT worker thread.
 
 use cluster_compat::types::{Cid, PeerId};
 use state::consensus;
@@ -10,44 +10,45 @@ use wire::{key, pin_pb};
 use super::core::prune::Plan;
 use super::core::{Event, Replacement};
 
-/// Requests to the worker.
+/// A request to the CRDT worker.
 pub(super) enum Cmd {
-    /// Write a key, or delete it.
+    /// Writes a key, or deletes the key if `value` is `None`.
     Write { key: String, value: Option<Vec<u8>>, respond_to: oneshot::Sender<Result<(), Error>> },
-    /// Write values in place of others, where those still stand; returns for each whether it was written.
+    /// Writes each value if its key still has the value that the caller read. Responds with one success flag per item.
     Replace { items: Vec<OwnReplacement>, respond_to: oneshot::Sender<Result<Vec<bool>, Error>> },
-    /// See [`Event::Edit`].
+    /// Applies a user's edit of a pin as a conditional write ([`Event::Edit`]).
     Edit {
         item: OwnReplacement,
         survives_deletes: bool,
         respond_to: oneshot::Sender<Result<Vec<bool>, Error>>,
     },
-    /// See [`Event::Settle`].
+    /// Resolves a conflict between a conditional add and a concurrent write or delete ([`Event::Settle`]).
     Settle { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
-    /// Commit the batch if it has a write of this key, or in any case if there is no key.
+    /// Commits the pending batch if it writes `key`, or unconditionally if `key` is `None`.
     Flush { key: Option<String>, respond_to: oneshot::Sender<Result<(), Error>> },
-    /// The batch that was to be committed at this time is old enough.
+    /// The batch with this deadline has reached its maximum age.
     BatchAge(Instant),
-    /// What becomes of old nodes.
+    /// Performs history maintenance for the compaction policy.
     History(History),
-    /// Commit the batch and end.
+    /// Commits the pending batch and stops the worker.
     Stop,
 }
 
-/// What becomes of old nodes.
+/// A history maintenance operation, issued by the compaction policy.
 #[derive(Debug)]
 pub(super) enum History {
-    /// They are kept.
+    /// Leaves compacted mode, so that all DAG nodes are kept from now on.
     Keep,
-    /// They may go.
+    /// Enters compacted mode, in which old DAG nodes may be deleted.
     End,
-    /// Those go that were there so many of these commands ago.
+    /// Deletes the blocks of the DAG nodes that already existed `n_kept` compaction rounds ago.
     Remove { n_kept: usize },
-    /// A root takes their place, for originals.
+    /// Writes a checkpoint, which replaces the deleted history for Go peers.
     Root,
-    /// See [`Event::Prune`].
+    /// Removes superseded adds ([`Event::Prune`]).
     Prune(Plan),
-    /// See [`Event::Reconcile`]. The Go peers are asked first for the blocks.
+    /// Writes corrections for returning Go peers ([`Event::Reconcile`]). Old blocks are requested from `go_peers`
+    /// first.
     Reconcile { heads: Vec<Cid>, go_peers: Vec<PeerId> },
 }
 
@@ -64,7 +65,7 @@ impl History {
     }
 }
 
-/// See [`Replacement`].
+/// A conditional write that owns its data, unlike [`Replacement`].
 pub(super) struct OwnReplacement {
     pub(super) key: String,
     pub(super) read: Vec<u8>,
@@ -83,7 +84,8 @@ impl OwnReplacement {
     }
 }
 
-/// Answers the caller, who may have left. `replaced` has the outcomes of the commands that replace, in their order.
+/// Sends the result of a command to its caller, who may no longer be waiting. `replaced` yields the success flags of
+/// the `Replace` and `Edit` commands, in command order.
 pub(super) fn answer(
     command: Cmd,
     answer: Result<(), Error>,

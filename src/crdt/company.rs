@@ -1,10 +1,12 @@
-//! Whether all members are peers of ours, and what follows for the history.
+//! Decides when to compact the history, based on whether all cluster members are Rust peers.
 //!
-//! Originals, and peers of ours from before sets could be taken as a whole, need the nodes of the DAG. While there is one,
-//! nothing is removed; where nodes are gone already, one peer of ours makes a root that carries the whole set. A member that is
-//! away, and was not seen to be one of ours, counts as an original until it is forgotten (`DELETE /peers/{peer}`).
+//! Go peers, and Rust releases without snapshot transfer, can only synchronize from DAG nodes. No node is deleted while
+//! such a peer is a member. If nodes have already been deleted, one Rust peer writes a checkpoint that contains the
+//! whole set. An offline member that was never identified as a Rust peer counts as a Go peer until it is removed
+//! (`DELETE /peers/{peer}`).
 //!
-//! Each round also removes superseded adds ([`core::prune`]), or corrects what Go peers hold of the compacted history.
+//! Each round may also prune superseded adds ([`core::prune`]), or write corrections for Go peers that still hold
+//! compacted history.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,31 +28,31 @@ use super::trust::Trust;
 use super::{confirm, core};
 use crate::protocol::set_pb::PROTOCOL;
 
-/// Peers whose announcements are remembered for one round, and heads of each.
+/// Limits on the announcements remembered in one round: the number of peers, and the number of heads per peer.
 const MAX_ANNOUNCERS: usize = 1024;
 const MAX_ANNOUNCED_HEADS: usize = 256;
 
-/// How long the first ping of a new member takes at the default interval, at most.
+/// Upper bound on the time until a new member's first ping arrives, at the default ping interval.
 const FIRST_PING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Nodes stay for so many rounds, for those who are behind.
+/// Number of compaction rounds for which a DAG node is kept, so that lagging peers can still fetch it.
 const ROUNDS_KEPT: usize = 2;
 
-/// Before the id of a member that was seen to be a peer of ours, in [`Table::Meta`].
+/// Key prefix in [`Table::Meta`] for members that were identified as Rust peers. The peer ID follows.
 const OURS: &[u8] = store::meta::CRDT_RUST_PEER_PREFIX;
 
-/// Free room of the database, as a part of what it holds on disk, that is given back.
+/// Free database pages are released to the file system once they reach the database size divided by this number.
 const FREE_PART: u64 = 4;
 
-/// Less is not worth it.
+/// Minimum amount of free database space that is worth releasing to the file system.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
-/// What is known of the members.
+/// The periodic task that inspects the membership and sends history maintenance commands to the worker.
 pub(super) struct Company {
     pub(super) me: PeerId,
     pub(super) network: Network,
     pub(super) db: Db,
-    /// The peers with a live ping.
+    /// Returns the peers whose ping has not expired.
     pub(super) members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
     pub(super) commands: mpsc::Sender<Cmd>,
     pub(super) config: Compaction,
@@ -61,7 +63,7 @@ pub(super) struct Company {
 /// The heads that each peer announced since the last round. Untrusted peers are included, since followers roll back too.
 #[derive(Default)]
 pub(super) struct AnnouncedHeads(
-    /// Taken by the gossip validator and once a round; no await inside.
+    /// Locked by the gossip validator and once per compaction round; never held across an await.
     Mutex<HashMap<PeerId, Vec<Cid>>>,
 );
 
@@ -74,7 +76,7 @@ impl AnnouncedHeads {
     }
 }
 
-/// What a transaction has done to the history, for the log.
+/// Counts the history maintenance done in one transaction, for logging.
 #[derive(Default)]
 pub(super) struct Maintenance {
     n_compacted: usize,
@@ -103,29 +105,29 @@ impl Maintenance {
     }
 }
 
-/// What was seen last.
+/// State that the compaction policy carries from one round to the next.
 #[derive(Default)]
 struct Seen {
-    /// Since when there are none but peers of ours.
+    /// Since when all members have been Rust peers.
     ours_since: Option<Instant>,
-    /// Connected peers that did not announce our protocol.
+    /// Connected members that did not advertise the snapshot protocol in the last round.
     silent: Vec<PeerId>,
-    /// The peers last logged as holding up compaction.
+    /// The peer that was last logged as preventing compaction.
     logged: Option<PeerId>,
     /// Where the search for superseded adds continues.
     cursor: Vec<u8>,
-    /// What the members confirmed in the last round. Their heads have had a round to arrive.
+    /// The pruning plan that all members confirmed in the last round. Their heads have had one round to arrive.
     confirmed: Option<Plan>,
 }
 
 impl Company {
-    /// See [`Announcer::awaits_checkpoint`](super::announce::Announcer::awaits_checkpoint).
+    /// Builds the predicate for [`Announcer::awaits_checkpoint`](super::announce::Announcer::awaits_checkpoint).
     pub(super) fn awaits_checkpoint(&self) -> Box<dyn Fn(usize) -> bool + Send + Sync> {
         let (network, db) = (self.network.clone(), self.db.clone());
         Box::new(move |n_subscribers| {
             let n_ours =
                 network.connected_peers().iter().filter(|peer| network.speaks(peer, PROTOCOL)).count();
-            // If the store cannot be read, the worker reports it.
+            // A read error can be ignored here, because the worker reports database failures.
             n_subscribers > n_ours && kv::read(&db, core::needs_root).unwrap_or(false)
         })
     }
@@ -135,7 +137,7 @@ impl Company {
         self.config.check_interval.to_std().saturating_mul(2).saturating_add(FIRST_PING_TIMEOUT)
     }
 
-    /// Looks at the members until the tasks stop.
+    /// Spawns the task that runs one compaction round per `check_interval`.
     pub(super) fn spawn(self, tasks: &Tasks) {
         tasks.spawn_until_stopped("crdt history", async move {
             let mut seen = Seen::default();
@@ -153,7 +155,7 @@ impl Company {
         let live: Vec<PeerId> = (self.members)().into_iter().filter(|peer| *peer != self.me).collect();
         let (ours, others): (Vec<_>, Vec<_>) =
             live.iter().copied().partition(|peer| self.network.speaks(peer, PROTOCOL));
-        // a peer announces its protocols a moment after it has connected
+        // A peer advertises its protocols shortly after connecting, so it only counts as a Go peer in the second round.
         let connected = self.network.connected_peers();
         let silent: Vec<_> = others.iter().copied().filter(|peer| connected.contains(peer)).collect();
         let originals = silent.iter().copied().filter(|peer| seen.silent.contains(peer)).collect::<Vec<_>>();
@@ -174,7 +176,8 @@ impl Company {
             if is_lean {
                 self.send(History::Keep).await;
             }
-            // One writer is enough, but the nodes of an untrusted one would not count.
+            // Only the trusted Rust peer with the lowest ID writes checkpoints. Nodes of an untrusted peer would be
+            // ignored.
             if originals.is_empty() || ours.iter().any(|peer| *peer < self.me && self.trust.is_trusted(peer))
             {
                 return Ok(());
@@ -200,7 +203,8 @@ impl Company {
         } else {
             self.send(History::Remove { n_kept: ROUNDS_KEPT }).await;
             self.give_back().await;
-            // A Go peer unpins at a tombstone even if the pin lives on. Once blocks are gone, it gets a root afterwards.
+            // A Go peer unpins at every tombstone, even if the pin has other adds. So pruning waits until blocks have
+            // been deleted: from then on, a Go peer that joins gets a checkpoint.
             match confirmed {
                 Some(plan) => self.send(History::Prune(plan)).await,
                 None if needs_root => seen.confirmed = self.plan_pruning(&mut seen.cursor, live).await?,
@@ -251,11 +255,11 @@ impl Company {
     }
 
     async fn send(&self, history: History) {
-        // a worker that has ended needs no history
+        // Sending only fails if the worker has stopped, and then no maintenance is needed.
         let _ = self.commands.send(Cmd::History(history)).await;
     }
 
-    /// Room that removed nodes have left goes back to the file system, where it is much.
+    /// Releases free database pages to the file system if compaction has freed enough of them.
     async fn give_back(&self) {
         let db = self.db.clone();
         let given = tokio::task::spawn_blocking(move || {
@@ -269,7 +273,7 @@ impl Company {
     }
 }
 
-/// Remembers which members are peers of ours; returns which members are away and may be originals.
+/// Records which members are Rust peers. Returns the offline members that may be Go peers.
 fn note(db: &Db, me: &PeerId, ours: &[PeerId], live: &[PeerId]) -> Result<Vec<PeerId>, store::Error> {
     let row = |peer: &PeerId| [OURS, &peer.to_bytes()].concat();
     let (known, members) = kv::read(db, |view| {
@@ -313,7 +317,7 @@ mod tests {
         assert_eq!(note(&[], &[]), [unknown]);
         kv::write(&db, |t| members::remove(t, &unknown)).unwrap();
         assert_eq!(note(&[], &[]), []);
-        // one that was forgotten may come back as an original
+        // A Rust peer that was removed from the cluster may rejoin as a Go peer.
         kv::write(&db, |t| members::remove(t, &ours)).unwrap();
         assert_eq!(note(&[], &[]), []);
         remember(ours);

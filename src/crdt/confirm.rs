@@ -18,16 +18,16 @@ use super::nodes::{PATIENCE, answer_each, read_request};
 use super::trust::Trust;
 use crate::protocol::set_pb::CONFIRM_PROTOCOL;
 
-/// Requests that wait for their turn.
+/// Maximum number of confirmation requests that wait to be served.
 const WAITING_REQUESTS: usize = 16;
 
-/// Requests that are answered at the same time. A peer sends one in each round of compaction.
+/// Limits on concurrently served confirmation requests. A peer sends at most one per compaction round.
 const REQUESTS: Quota = Quota { per_peer: 1, total: 8 };
 
-/// Longest request or response: about 6,000 heads.
+/// Maximum size of a confirmation request or response: about 6,000 heads.
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
 
-/// Answers the requests of trusted peers. The tombstones of other peers would not count here.
+/// Serves confirmation requests. Untrusted peers are refused, because this peer would ignore their tombstones.
 pub(super) fn serve(
     network: &Network,
     db: Db,
@@ -50,7 +50,8 @@ async fn answer(mut stream: Stream, db: Db, commands: mpsc::Sender<Cmd>) -> io::
     let theirs = decode_heads(&request).map_err(io::Error::other)?;
     let mut heads = complete_heads(&db, theirs).await?;
     if !heads.is_empty() {
-        // A delete that waits in the batch may be older than the merge, so it has to lie below the heads of the response.
+        // A batched delete may predate the merge of the requested heads, so the heads in the response must include that
+        // delete.
         let (respond_to, flushed) = oneshot::channel();
         let sent = commands.send(Cmd::Flush { key: None, respond_to }).await;
         sent.map_err(|_| io::Error::other("the peer is stopping"))?;
@@ -69,7 +70,7 @@ async fn complete_heads(db: &Db, merged: Vec<Cid>) -> io::Result<Vec<Cid>> {
     Ok(heads.map_err(io::Error::other)?.unwrap_or_default())
 }
 
-/// Returns the heads of a peer if it has merged these.
+/// Asks `peer` to confirm that it has merged `heads`. Returns the peer's own heads, or an error if it cannot confirm.
 pub(super) async fn ask(network: &Network, peer: PeerId, heads: &[Cid]) -> io::Result<Vec<Cid>> {
     let asked = async {
         let (mut stream, _) = network.open(peer, &[CONFIRM_PROTOCOL]).await.map_err(io::Error::other)?;

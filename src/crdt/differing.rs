@@ -1,5 +1,5 @@
-//! On which keys another peer's set differs from the one here: digests of ranges show where to look, and the rows of those
-//! ranges are compared.
+//! Finds the keys on which another peer's set differs from the local set. Range digests are compared first, and then
+//! the entries of the ranges that differ.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -14,16 +14,16 @@ use super::digests::{Digests, differing, digest_of_entry};
 use super::taker::{Answer, MAX_RANGES, digests_of};
 use crate::protocol::set_pb::{Frame, Request};
 
-/// Keys that are found at most. With more of them a list of all pins costs no more.
+/// Maximum number of differing keys to report. With more differences, listing all pins is just as cheap.
 const MAX_KEYS: usize = 100_000;
 
-/// Adds of one key that are compared at most.
+/// Maximum number of adds of one key that are compared.
 const MAX_ADDS: usize = 100_000;
 
 /// A key and the digest of its adds.
 type Row = (String, u128);
 
-/// The keys whose living adds differ; `None` where those are too many.
+/// Returns the keys whose live adds differ between this peer and `peer`, or `None` if there are too many.
 pub(super) async fn keys(
     network: &Network,
     db: &Db,
@@ -59,7 +59,7 @@ pub(super) async fn keys(
     Ok(Some(found))
 }
 
-/// The next keys of a response; `None` if one has too many adds. The values of a split entry are not kept.
+/// Reads the next keys of a response and computes their digests. Returns `None` if a key has too many adds.
 async fn next_rows(answer: &mut Answer) -> Result<Option<Vec<Row>>, String> {
     let mut nodes = Vec::new();
     while nodes.len() <= MAX_ADDS {
@@ -85,7 +85,8 @@ async fn next_rows(answer: &mut Answer) -> Result<Option<Vec<Row>>, String> {
     Ok(None)
 }
 
-/// The keys of a range here after one, up to another one or to its end.
+/// Returns the local keys of `range` with their digests, from `after` (exclusive) to `last` (inclusive) or the end of
+/// the range.
 async fn until(db: Db, range: String, after: String, last: Option<String>) -> Result<Vec<Row>, String> {
     let read = tokio::task::spawn_blocking(move || {
         let mut found = Vec::new();
@@ -104,7 +105,7 @@ async fn until(db: Db, range: String, after: String, last: Option<String>) -> Re
     read.await.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())
 }
 
-/// The keys that one of two lists lacks, or has with other adds.
+/// Returns the keys that are in only one of two lists, or that have different digests in them.
 fn between(ours: &[Row], theirs: &[Row]) -> Vec<String> {
     let mut digests: BTreeMap<&str, [Option<u128>; 2]> = BTreeMap::new();
     for (side, entries) in [ours, theirs].into_iter().enumerate() {

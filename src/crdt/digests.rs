@@ -1,8 +1,7 @@
-//! Digests of ranges of keys: two peers find out in which ones they differ without looking at the others.
+//! Digests of key ranges, with which two peers find their differences without exchanging the ranges that are equal.
 //!
-//! A range is all keys that begin alike, as far as a few bits of the pinned hashes. Its digest is made of the living adds of
-//! its keys, so equal digests mean equal adds, and with them equal pins. A digest is kept in memory until something in its
-//! range changes: after the first time only those ranges are read again.
+//! A range is the set of keys with a common prefix, which includes the first bits of the pinned hash. Its digest covers
+//! the live adds of its keys, so equal digests imply equal pins. A digest is cached in memory until its range changes.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -15,44 +14,44 @@ use store::{Db, KvRead, Table, kv};
 use super::core::{self, share};
 use crate::protocol::set_pb::Digest;
 
-/// Where the hash begins in the keys of CIDs of version 0, which all begin alike.
+/// Common prefix of the keys of all version 0 CIDs.
 const V0: &str = "/CIQ";
 
-/// Length of what the keys of a range have in common: three digits of the hash, up to 2^15 ranges.
+/// Length of the range prefix for version 0 CIDs. Three base32 digits of the hash give up to 2^15 ranges.
 const V0_BYTES: usize = 7;
 
-/// The same for other CIDs: codec and kind of the hash take some more digits.
+/// Length of the range prefix for other CIDs, in which the version, codec and hash type come before the hash.
 const BYTES: usize = 10;
 
-/// Ranges that are remembered; usual keys have fewer.
+/// Maximum number of cached range digests. Typical pinsets have fewer ranges.
 const MAX_RANGES: usize = 128 * 1024;
 
-/// Longest snapshot of the store.
+/// Time after which the computation of digests starts a new read transaction.
 const LONGEST_READ: Duration = Duration::from_millis(100);
 
-/// Digests that were made, and since when they may not be right any more.
+/// A cache of range digests that is invalidated by commits.
 #[derive(Default)]
 pub(super) struct Digests {
-    /// Taken for a moment by the worker after a commit, and by readers; no await inside.
+    /// Locked briefly by readers, and by the worker after a commit; never held across an await.
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// Counts the commits that changed something.
+    /// Number of commits that have changed the set. Serves as a logical clock for cache invalidation.
     n_commits: u64,
     by_range: HashMap<String, Known>,
-    /// At which commit all was forgotten.
+    /// The value of `n_commits` when the cache was last cleared.
     forgotten_at: u64,
 }
 
 struct Known {
-    /// At which commit the range changed last.
+    /// The value of `n_commits` when the range last changed.
     changed_at: u64,
     digest: Option<[u8; 16]>,
 }
 
-/// The range of a key.
+/// Returns the prefix that identifies the digest range of a key.
 pub(super) fn range_of(key: &str) -> &str {
     let length = if key.starts_with(V0) { V0_BYTES } else { BYTES };
     let length = (0..=length.min(key.len())).rev().find(|at| key.is_char_boundary(*at));
@@ -60,7 +59,7 @@ pub(super) fn range_of(key: &str) -> &str {
 }
 
 impl Digests {
-    /// The adds of these keys have changed, durably.
+    /// Invalidates the cached digests for `keys`. Call this after the changes to their adds have been committed.
     pub(super) fn on_changed(&self, keys: impl Iterator<Item = String>) {
         let mut state = self.lock();
         state.n_commits += 1;
@@ -80,7 +79,8 @@ impl Digests {
         }
     }
 
-    /// The digests of all ranges that have keys, in order. Blocks; the first time it reads the whole set.
+    /// Returns the digests of all non-empty ranges, in key order. Performs blocking I/O; the first call reads the whole
+    /// set.
     pub(super) fn list(&self, db: &Db) -> Result<Vec<Digest>, core::Error> {
         let (mut found, mut after) = (Vec::new(), String::new());
         loop {
@@ -106,7 +106,7 @@ impl Digests {
         }
     }
 
-    /// Keeps a digest, unless its range may have changed since the commit that was the last before it was read.
+    /// Caches a digest that was computed after commit number `n_commits`, unless its range may have changed since.
     fn keep(&self, range: &str, digest: [u8; 16], n_commits: u64) {
         let mut state = self.lock();
         if state.forgotten_at > n_commits || state.by_range.len() >= MAX_RANGES {
@@ -123,9 +123,9 @@ impl Digests {
     }
 }
 
-/// The first range with keys after another one.
+/// Returns the first non-empty range after the range `after`.
 fn next_range(view: &dyn KvRead, after: &str) -> Result<Option<String>, store::Error> {
-    // no text has this byte, so all keys of the range stand before
+    // The byte 0xff never occurs in UTF-8, so this bound sorts after all keys of the range.
     let from = [after.as_bytes(), b"\xff"].concat();
     let mut found = None;
     let from = (!after.is_empty()).then_some(from.as_slice());
@@ -136,7 +136,7 @@ fn next_range(view: &dyn KvRead, after: &str) -> Result<Option<String>, store::E
     Ok(found)
 }
 
-/// The sum of the digests of all keys, so that their order does not matter.
+/// Computes the digest of a range as the wrapping sum of the digests of its keys.
 fn digest_of(view: &dyn KvRead, range: &str) -> Result<[u8; 16], core::Error> {
     let mut sum = 0_u128;
     share::each_ref(view, range, "", &mut |entry| {
@@ -146,7 +146,7 @@ fn digest_of(view: &dyn KvRead, range: &str) -> Result<[u8; 16], core::Error> {
     Ok(sum.to_be_bytes())
 }
 
-/// The digest of a key, given the nodes of its living adds.
+/// Computes the digest of a key from the key and the node hashes of its live adds.
 pub(super) fn digest_of_entry<'a>(key: &str, nodes: impl Iterator<Item = &'a [u8]>) -> u128 {
     let mut hash = Sha256::new();
     hash.update(key.as_bytes());
@@ -157,7 +157,7 @@ pub(super) fn digest_of_entry<'a>(key: &str, nodes: impl Iterator<Item = &'a [u8
     hash.first_chunk().map_or(0, |half| u128::from_be_bytes(*half))
 }
 
-/// The ranges in which two lists differ, in order.
+/// Returns the sorted ranges whose digest differs between two lists or is missing from one list.
 pub(super) fn differing(ours: &[Digest], theirs: &[Digest]) -> Vec<String> {
     let known: HashMap<&str, [u8; 16]> = ours.iter().map(|one| (one.range.as_str(), one.digest)).collect();
     let named: HashMap<&str, [u8; 16]> = theirs.iter().map(|one| (one.range.as_str(), one.digest)).collect();
@@ -219,7 +219,7 @@ mod tests {
             [7, 1000].map(|n| range_of(&key::of_cid(&cid(n))).to_owned()).into_iter().collect();
         expected.sort_unstable();
         assert_eq!(differing(&list(&one), &list(&other)), expected);
-        // the same whether it was kept or read again
+        // Cached digests must equal freshly computed digests.
         assert_eq!(list(&one), Digests::default().list(&one.db).unwrap());
     }
 

@@ -1,4 +1,4 @@
-//! The events that the tracker gets for a change of the set.
+//! Converts changes of the CRDT set into pinset events for the tracker.
 
 use state::consensus::PinsetEvent;
 use tracing::{error, info, warn};
@@ -6,7 +6,7 @@ use wire::{key, pin_pb};
 
 use super::core::Change;
 
-/// The event where a pin took the place of one that was for other peers.
+/// Returns the additional event for a change that replaced a pin with one that has different allocations.
 pub(super) fn reallocated(change: &Change) -> Option<PinsetEvent> {
     let Change::Put { key, value, before: Some(before) } = change else { return None };
     let cid = key::to_cid(key.as_bytes())?;
@@ -14,7 +14,7 @@ pub(super) fn reallocated(change: &Change) -> Option<PinsetEvent> {
     PinsetEvent::of_peers(&pin(before)?, &pin(value)?)
 }
 
-/// The events of a change; keys that are no CID and values that are no pin are logged and left out.
+/// Converts a change into a pin or unpin event. Logs and skips keys that are not CIDs and values that are not pins.
 pub(super) fn to_event(change: Change, is_logged: bool) -> Option<PinsetEvent> {
     let Some(cid) = key::to_cid(change.key().as_bytes()) else {
         let key = change.key();

@@ -1,17 +1,20 @@
-//! Getting the nodes that a walk asks for.
+//! Fetches the DAG nodes that the core requests.
 //!
 //! ```text
-//!   worker ──want──▶ queue ──▶ a peer of ours that may have it: the node, and a stream of what lies beneath
-//!     ▲  ▲                └──▶ anyone: one block over bitswap
-//!     │  └──arrival── the node, or that no peer has it
-//!     └──taken────── ahead: what came beneath it, before it was requested
+//!   worker ──want──▶ queue ──▶ a Rust peer: a stream of the node and its ancestors
+//!     ▲  ▲                └──▶ any peer: one block over bitswap
+//!     │  └── arrival: the block, or a timeout
+//!     └───── prefetch buffer: streamed ancestors that were not requested yet
 //! ```
 //!
-//! A chain of nodes can be fetched only one after another, since each names the next; peers of ours therefore send
-//! the next ones unrequested, in one stream. What is requested while such a stream runs is given a moment to come with it.
+//! Each node contains the hashes of its parents, so fetching a chain block by block takes one round trip per node. Rust
+//! peers therefore stream the ancestors along with the requested node. While a stream is open, a new request waits
+//! briefly in case the stream delivers its node.
 //!
-//! Invariants: asking never waits; a node is fetched once at a time; what came ahead is bounded and checked by hash;
-//! a peer that announces what no peer serves holds up only what it announced itself.
+//! Invariants:
+//! - Requesting a node never blocks, and each node has at most one fetch in progress.
+//! - The prefetch buffer is bounded, and its blocks are verified by hash.
+//! - A peer that announces unavailable heads delays only the fetches for its own announcements.
 
 #[cfg(test)]
 mod tests;
@@ -33,47 +36,47 @@ use wire::crdt_pb::node_cid;
 
 use crate::protocol::nodes_pb::Request;
 
-/// Longest wait for a node, that of the reference (go-ds-crdt 0.6.8, `dagSyncerTimeout` of ipfs-cluster: 2 minutes).
+/// Timeout for fetching one DAG node. Go: `dagSyncerTimeout` of ipfs-cluster, 2 minutes.
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Nodes that are fetched at the same time: the branches of the DAG, and heads of several peers.
+/// Maximum number of concurrent fetches, across all DAG branches and announcing peers.
 const MAX_FETCHES: usize = 256;
 
-/// Those of them for heads that one peer announced, so that one who announces what no peer serves holds up only itself.
+/// Maximum number of concurrent fetches for the heads of one announcing peer, so that bogus heads delay only that peer.
 const MAX_FETCHES_PER_PEER: usize = 16;
 
-/// Bytes of nodes that came before they were requested.
+/// Maximum size of the buffer for streamed nodes that have not been requested yet.
 const MAX_AHEAD_BYTES: usize = 16 << 20;
 
-/// How long nodes that came unrequested are kept after the last fetch.
+/// How long prefetched nodes are kept once the fetcher is idle.
 const AHEAD_TTL: Duration = Duration::from_secs(5);
 
-/// Bytes requested with a stream while little is missing: a peer that has nothing new to send cannot know it, and
-/// reads its whole history where the branches it follows pass by the heads we name.
+/// Initial byte limit of a node stream. It is small because a server whose traversal bypasses the heads in the request
+/// would otherwise send its whole history.
 const MIN_STREAM_BYTES: u64 = 64 << 10;
 
-/// Bytes requested with one stream at most.
+/// Largest byte limit that is requested for one node stream.
 const MAX_STREAM_BYTES: u64 = 64 << 20;
 
-/// How much more is requested after a stream that was worth it.
+/// Factor by which the byte limit grows after a stream has filled at least half of its limit with new nodes.
 const STREAM_GROWTH: u64 = 8;
 
-/// Longest silence on a stream of nodes, or wait for room for the next.
+/// Idle timeout of a node stream, and maximum wait for space in the prefetch buffer.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a wanted node may still come with a stream that is under way, before it is fetched by itself.
+/// How long a request waits for an open stream to deliver its node before the node is fetched separately.
 const STREAM_GRACE: Duration = Duration::from_millis(250);
 
-/// So many known nodes in a row mean that a stream has nothing new.
+/// A node stream is closed after this many consecutive nodes that are already merged.
 const MAX_KNOWN_IN_A_ROW: usize = 32;
 
-/// Pause before everyone is queried again, where the network could not take the request.
+/// Delay before retrying a bitswap request that the network layer rejected.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Peers of ours that get a request for a stream before all get one for the block.
+/// Maximum number of Rust peers that are asked for a node stream before the fetcher falls back to bitswap.
 const MAX_STREAM_ATTEMPTS: usize = 3;
 
-/// How long things may take. [`Limits::default`] is the constants of this file.
+/// Timeouts of the fetcher. Tests use shorter values than [`Limits::default`].
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
     fetch: Duration,
@@ -88,20 +91,20 @@ impl Default for Limits {
     }
 }
 
-/// What comes of a wanted node.
+/// The outcome of fetching a DAG node.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Arrival {
-    /// Its block; the hash is checked.
+    /// The node's block, with its hash verified.
     Block { cid: Cid, data: Vec<u8> },
-    /// No peer served it in time.
+    /// No peer served the block before the timeout.
     Unavailable(Cid),
 }
 
-/// A node to fetch.
+/// A request to fetch a DAG node.
 #[derive(Debug, Clone)]
 pub(super) struct Want {
     pub(super) cid: Cid,
-    /// Peers that may have it, first the one that announced it.
+    /// Peers that probably have the node, starting with the peer that announced it.
     pub(super) likely: Vec<PeerId>,
 }
 
@@ -111,51 +114,52 @@ impl Want {
     }
 }
 
-/// How nodes are fetched from others.
+/// The network operations that the fetcher needs.
 #[async_trait]
 pub(super) trait Exchange: Send + Sync + 'static {
-    /// Asks everyone, `likely` first, and waits until a peer sends the block.
+    /// Requests a block from all peers, `likely` first, and waits until one of them sends it.
     async fn block(&self, cid: Cid, likely: &[PeerId]) -> Result<Vec<u8>, String>;
 
-    /// Connected trusted peers that stream nodes: those of `likely`; any, if none of `likely` is connected.
+    /// Returns the connected, trusted peers in `likely` that support node streams. Considers all peers if none in
+    /// `likely` is connected.
     fn streamers(&self, likely: &[PeerId]) -> Vec<PeerId>;
 
-    /// Opens a stream of nodes.
+    /// Opens a stream of DAG nodes from `peer`.
     async fn stream(&self, peer: PeerId, request: Request) -> Result<Box<dyn Nodes>, String>;
 }
 
-/// A stream of nodes.
+/// An incoming stream of DAG nodes.
 #[async_trait]
 pub(super) trait Nodes: Send {
-    /// The next block, `None` at the end.
+    /// Returns the next block, or `None` at the end of the stream.
     async fn next(&mut self) -> Result<Option<Vec<u8>>, String>;
 }
 
-/// What is known here, so that streams neither bring it nor go on below it.
+/// Tells the fetcher which DAG nodes are already merged, so that streams can stop at them.
 pub(super) trait Known: Send + Sync + 'static {
-    /// Nodes to name as known: heads of now and of late.
+    /// Returns the current and recent heads, which a stream request lists as already known.
     fn have(&self) -> Vec<Cid>;
-    /// Whether a node is processed.
+    /// Returns whether a DAG node has been merged.
     fn is_processed(&self, cid: &Cid) -> bool;
 }
 
-/// The worker's end of the fetching.
+/// The fetch queue and prefetch buffer, shared by the worker and the fetching task.
 #[derive(Default)]
 pub(super) struct Fetcher {
     limits: Limits,
-    /// Taken for a moment by the worker, the fetching task and its streams; no await inside.
+    /// Locked briefly by the worker, the fetching task and its streams; never held across an await.
     state: Mutex<State>,
-    /// Something is wanted.
+    /// Wakes the fetching task when a request is queued or parked.
     wanted: Notify,
-    /// Something that came ahead was taken.
+    /// Wakes a stream that is waiting for space in the prefetch buffer.
     taken: Notify,
 }
 
-/// Wants by the peer that announced them; the peers take turns.
+/// Fetch requests grouped by announcing peer and served round-robin.
 #[derive(Default)]
 struct Queue {
     by_peer: HashMap<Option<PeerId>, Group>,
-    /// Peers with wants that wait, and may be served.
+    /// The peers that have waiting requests and are below their concurrency limit, in round-robin order.
     turns: VecDeque<Option<PeerId>>,
 }
 
@@ -186,7 +190,7 @@ impl Queue {
         Some(want)
     }
 
-    /// A want that was popped is done with.
+    /// Releases the concurrency slot of a finished request.
     fn on_done(&mut self, peer: Option<PeerId>) {
         let Some(group) = self.by_peer.get_mut(&peer) else { return };
         group.n_running -= 1;
@@ -202,12 +206,12 @@ impl Queue {
 
 struct State {
     queue: Queue,
-    /// Wants in the queue, under way, or parked.
+    /// Nodes whose request is queued, running or parked.
     requested: HashSet<Cid>,
-    /// Wants that a stream may bring, and since when.
+    /// Requests that wait for an open stream to deliver their node, with the time at which they were parked.
     parked: HashMap<Cid, (Want, Instant)>,
     n_streams: usize,
-    /// Bytes to ask for with the next stream.
+    /// Byte limit for the next node stream.
     stream_bytes: u64,
     ahead: HashMap<Cid, Vec<u8>>,
     ahead_bytes: usize,
@@ -228,7 +232,7 @@ impl Default for State {
 }
 
 impl State {
-    /// A stream of at most `requested` bytes has brought `new` ones that were not known.
+    /// Adapts the byte limit after a stream with the limit `requested` has delivered `new` bytes of unmerged nodes.
     fn on_streamed(&mut self, requested: u64, new: u64) {
         let was_worth_it = new >= requested / 2;
         self.stream_bytes = match was_worth_it {
@@ -244,7 +248,7 @@ impl State {
 }
 
 impl Fetcher {
-    /// Takes a node that came before it was requested.
+    /// Removes a node from the prefetch buffer and returns its block.
     pub(super) fn take_ahead(&self, cid: &Cid) -> Option<Vec<u8>> {
         let mut state = self.lock();
         let data = state.ahead.remove(cid)?;
@@ -254,7 +258,7 @@ impl Fetcher {
         Some(data)
     }
 
-    /// Wants a node; one [`Arrival`] answers, however often it was wanted meanwhile.
+    /// Requests a DAG node. Duplicate requests for a node that is still being fetched produce only one [`Arrival`].
     pub(super) fn want(&self, want: Want) {
         let mut state = self.lock();
         if !state.requested.insert(want.cid) {
@@ -269,7 +273,7 @@ impl Fetcher {
         self.wanted.notify_one();
     }
 
-    /// Fetches until stopped.
+    /// Runs the fetches until `stop` is cancelled.
     pub(super) async fn run(
         self: Arc<Self>,
         exchange: Arc<dyn Exchange>,
@@ -289,7 +293,7 @@ impl Fetcher {
                     fetcher.on_done(&cid, peer);
                     let arrival = match fetched {
                         Ok(Some(data)) => Arrival::Block { cid, data },
-                        // it came with a stream
+                        // A stream has already delivered the node to the worker.
                         Ok(None) => return,
                         Err(_) => Arrival::Unavailable(cid),
                     };
@@ -319,7 +323,7 @@ impl Fetcher {
         self.lock().parked.values().map(|(_, since)| *since + self.limits.grace).min()
     }
 
-    /// Wants that no stream has brought go the usual way.
+    /// Queues the parked requests whose grace period has expired.
     fn unpark(&self) {
         let now = Instant::now();
         let mut state = self.lock();
@@ -336,7 +340,7 @@ impl Fetcher {
         }
     }
 
-    /// The block of a node, unless a stream has brought it to the worker already.
+    /// Fetches a node and returns its block. Returns `None` if a stream has already delivered the block to the worker.
     async fn fetch(
         &self,
         want: Want,
@@ -358,7 +362,7 @@ impl Fetcher {
         loop {
             match exchange.block(want.cid, &want.likely).await {
                 Ok(data) => return Some(data),
-                // the network is stopping, or cannot take the request now: the time limit is the caller's
+                // The network is stopping or cannot accept the request now. The retries end at the caller's timeout.
                 Err(cause) => debug!(target: "crdt", cid = %want.cid, "cannot fetch a block: {cause}"),
             }
             sleep(RETRY_PAUSE).await;
@@ -370,7 +374,7 @@ impl Fetcher {
     }
 }
 
-/// A stream of nodes under way; when it ends, in whatever manner, no fetch waits for it any longer.
+/// A guard for an open node stream. Dropping the last guard queues all parked requests.
 struct Streaming<'a> {
     fetcher: &'a Fetcher,
 }
@@ -379,7 +383,7 @@ impl<'a> Streaming<'a> {
     fn begin(fetcher: &'a Fetcher) -> Self {
         let mut state = fetcher.lock();
         if state.n_streams == 0 {
-            // what earlier streams brought was not what was wanted next
+            // No stream is open, so the buffered nodes are left over from earlier streams and are probably not needed.
             state.forget_ahead();
         }
         state.n_streams += 1;
@@ -387,7 +391,7 @@ impl<'a> Streaming<'a> {
         Self { fetcher }
     }
 
-    /// Whether the wanted node came.
+    /// Requests a node stream from `peer` and reads it. Returns whether the wanted node arrived.
     async fn run(
         self,
         want: &Want,
@@ -397,7 +401,7 @@ impl<'a> Streaming<'a> {
         arrivals: &mpsc::Sender<Arrival>,
     ) -> Result<bool, String> {
         let patience = self.fetcher.limits.stream;
-        // beneath a node that was merged without its block all are known too, and would be dropped
+        // If the node is merged and only its block is missing, its ancestors are merged too and would be discarded.
         let is_alone = known.is_processed(&want.cid);
         let max_bytes = if is_alone { 0 } else { self.fetcher.lock().stream_bytes };
         let request = Request { want: want.cid, have: known.have(), max_bytes };
@@ -408,7 +412,7 @@ impl<'a> Streaming<'a> {
             let data = match timeout(patience, nodes.next()).await {
                 Ok(Ok(Some(data))) => data,
                 Ok(Ok(None)) => break,
-                // what came so far counts
+                // An error after the wanted node has arrived only ends the prefetching.
                 Ok(Err(_)) | Err(_) if has_come => break,
                 Ok(Err(cause)) => return Err(cause),
                 Err(elapsed) => return Err(late(elapsed)),
@@ -439,7 +443,8 @@ impl<'a> Streaming<'a> {
         Ok(has_come)
     }
 
-    /// Hands a node to the worker if that waits for it, or keeps it. False when there is no room for long.
+    /// Delivers a streamed node to the worker if it was requested, and otherwise buffers it. Returns `false` if the
+    /// buffer stays full or the worker has stopped.
     async fn put(&self, cid: Cid, data: Vec<u8>, arrivals: &mpsc::Sender<Arrival>) -> bool {
         let data = match self.fetcher.keep(cid, data) {
             Keep::Kept => return true,
@@ -464,7 +469,7 @@ impl<'a> Streaming<'a> {
 
 enum Keep {
     Kept,
-    /// The worker waits for it.
+    /// The worker is waiting for this block, so it must be delivered instead of buffered.
     Wanted(Vec<u8>),
     NoRoom(Vec<u8>),
 }

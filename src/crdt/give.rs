@@ -1,4 +1,4 @@
-//! Gives the whole pinset to peers of ours that ask for it ([`crate::protocol::set_pb`]).
+//! Serves snapshots of the pinset to other Rust peers ([`crate::protocol::set_pb`]).
 
 use std::io;
 use std::ops::ControlFlow;
@@ -19,27 +19,27 @@ use super::nodes::{PATIENCE, answer_each, read_request};
 use crate::protocol::set_pb;
 use crate::protocol::set_pb::{FRAGMENT_BYTES, Frame, MAX_FRAME_BYTES, MAX_REQUEST_BYTES, PROTOCOL, Request};
 
-/// Requests that wait for their turn.
+/// Maximum number of snapshot requests that wait to be served.
 const WAITING_REQUESTS: usize = 16;
 
-/// Requests that are answered at the same time; each reads as fast as the disk and the asker allow.
+/// Limits on concurrently served snapshot requests. Each one reads as fast as the disk and the client allow.
 const TRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 8 };
 const UNTRUSTED_REQUESTS: Quota = Quota { per_peer: 1, total: 4 };
 
-/// How long an untrusted peer may take to read one response. The database cannot reuse pages while an extent is sent,
-/// and other followers may be waiting. A transfer of rows resumes where it was cut off.
+/// How long an untrusted peer may take to read one response. The database cannot reuse pages while the causal context
+/// is sent, and other followers may be waiting. A transfer of rows resumes where it was cut off.
 const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Bytes of keys and values in one frame.
+/// Target payload size of one snapshot frame.
 const PAGE_BYTES: usize = 512 * 1024;
 
-/// Digests in one frame.
+/// Maximum number of range digests in one frame.
 const DIGESTS: usize = 8192;
 
-/// Frames that are read ahead of what is sent.
+/// Maximum number of encoded frames that wait to be sent. A slow client exerts backpressure on the database reader.
 const FRAMES_AHEAD: usize = 4;
 
-/// Answers requests for the pinset.
+/// Starts serving snapshot requests.
 pub(super) fn serve(
     network: &Network,
     db: Db,
@@ -58,7 +58,7 @@ pub(super) fn serve(
     Ok(())
 }
 
-/// Reads one request and sends what it asks for.
+/// Reads one snapshot request from `stream` and sends the response.
 async fn answer(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     db: Db,
@@ -76,14 +76,14 @@ async fn answer(
     timeout(PATIENCE, stream.close()).await?
 }
 
-/// Where encoded frames go; a receiver that does not want them any more has closed it.
+/// Passes encoded frames from the database reader to the network task. Sending returns `Break` once the client is gone.
 struct Out {
     frames: mpsc::Sender<Vec<u8>>,
-    /// Whether the receiver reads split responses.
+    /// Whether the client supports split entries and fragmented frames.
     can_split: bool,
 }
 
-/// The names that are collected for one frame.
+/// Node hashes or tombstones that are being collected for one frame.
 #[derive(Default)]
 struct Names {
     items: Vec<Vec<u8>>,
@@ -111,7 +111,7 @@ impl Out {
         }
     }
 
-    /// Adds an item to a frame, and sends it when it is full.
+    /// Adds an item to `buffer`, and sends the buffer as a frame when it is full.
     fn add(&self, names: &mut Names, item: &[u8], make: fn(Vec<Vec<u8>>) -> Frame) -> ControlFlow<()> {
         names.items.push(item.to_vec());
         names.n_bytes += item.len();
@@ -123,7 +123,7 @@ impl Out {
         if items.is_empty() { ControlFlow::Continue(()) } else { self.send(&make(items)) }
     }
 
-    /// Sends a page. Returns its last key, if it has any.
+    /// Sends a page of entries. Returns the last key of the page, or `None` if the page is empty.
     fn send_page(&self, page: Page<'_>) -> ControlFlow<(), Option<String>> {
         let entry = match page {
             Page::Large(entry) => entry,
@@ -145,7 +145,7 @@ impl Out {
                 })?;
             }
         } else if n_bytes <= 2 * MAX_FRAME_BYTES {
-            // The size is an upper bound, so the receiver decides whether the frame fits.
+            // The entry's size is only an upper bound, so the client decides whether the frame fits.
             self.send(&Frame::Rows(vec![entry.to_entry()]))?;
         } else {
             self.send(&Frame::Refused(format!(
@@ -157,7 +157,7 @@ impl Out {
     }
 }
 
-/// Reads what was requested; blocks.
+/// Reads the requested data from the database and sends it as frames. Performs blocking I/O.
 fn give(db: &Db, digests: &Digests, request: Request, out: &Out) -> Result<(), core::Error> {
     match request {
         Request::Extent => kv::read(db, |view| give_extent(view, out)),
@@ -177,7 +177,8 @@ fn give(db: &Db, digests: &Digests, request: Request, out: &Out) -> Result<(), c
 fn give_rows(db: &Db, ranges: &[String], mut after: String, out: &Out) -> Result<(), core::Error> {
     for range in ranges {
         loop {
-            // All parts of a large entry come from one snapshot of the store. Other pages release it before they are sent.
+            // All parts of a large entry are sent within one read transaction. Other pages are sent after the
+            // transaction has ended.
             let sent = kv::read(db, |view| {
                 Ok::<_, core::Error>(match share::page(view, range, &after, PAGE_BYTES)? {
                     Page::Entries(rows) => Err(rows),

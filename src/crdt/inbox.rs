@@ -1,7 +1,7 @@
-//! Announced heads on their way to the worker.
+//! Queues announced heads for the worker.
 //!
-//! A receiver of heads never waits, and nothing is dropped: what the worker has not taken yet is one set, in the
-//! order of arrival, however often each head was announced.
+//! Adding heads never blocks. The queue keeps each head once, in order of first arrival, however often it was
+//! announced.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -9,25 +9,25 @@ use cluster_compat::types::{Cid, PeerId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-/// Heads that wait for the worker. Past that new ones have to be announced again; a worker takes all at once, so
-/// this is reached only where thousands of peers write at the same time or one makes heads up.
+/// Maximum number of queued heads; further heads must be announced again. The worker drains the queue at once, so the
+/// limit is only reached if thousands of peers write concurrently or a peer announces bogus heads.
 const MAX_WAITING: usize = 16 * 1024;
 
-/// Peers remembered for one head.
+/// Maximum number of peers remembered as sources for one head.
 const MAX_HOLDERS: usize = 4;
 
-/// An announced head.
+/// An announced head and its likely sources.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Announced {
     pub(super) head: Cid,
-    /// Peers that may have it: who announced it, who passed that on.
+    /// Peers that probably have the head's block: those that announced the head or forwarded the announcement.
     pub(super) holders: Vec<PeerId>,
 }
 
-/// The heads that wait.
+/// The announced heads that the worker has not handled yet.
 #[derive(Default)]
 pub(super) struct Inbox {
-    /// Taken for a moment by the reader of the gossip and by the worker; no await inside.
+    /// Locked briefly by the announcer and by the worker; never held across an await.
     waiting: Mutex<Waiting>,
     wake: Notify,
 }
@@ -39,7 +39,7 @@ struct Waiting {
 }
 
 impl Inbox {
-    /// Adds heads. Returns how many there was no room for.
+    /// Queues heads. Returns the number of heads that were dropped because the queue is full.
     pub(super) fn put(&self, heads: &[Cid], holders: &[PeerId]) -> usize {
         let mut waiting = self.lock();
         let mut n_dropped = 0;
@@ -63,7 +63,7 @@ impl Inbox {
         n_dropped
     }
 
-    /// Takes all that waits.
+    /// Removes and returns all queued heads.
     pub(super) fn take(&self) -> Vec<Announced> {
         let mut waiting = self.lock();
         let mut holders = std::mem::take(&mut waiting.holders);
@@ -74,7 +74,7 @@ impl Inbox {
             .collect()
     }
 
-    /// Resolves when something was put since the last time.
+    /// Waits until [`Inbox::put`] has been called since the previous wait ended.
     pub(super) async fn filled(&self) {
         self.wake.notified().await;
     }

@@ -1,31 +1,34 @@
-//! The agreed pinset as a CRDT: every peer writes its own, the Merkle DAGs merge.
+//! CRDT consensus: every peer writes to its own replica of the pinset, and the replicas converge by merging a Merkle
+//! DAG.
+//!
+//! The design is described in `docs/design/crdt.md`.
 //!
 //! ```text
 //!  log_pin ─┐                     ┌─▶ events (tracker)
 //!  log_pin ─┼─▶ worker ─▶ core ───┤
 //!  log_pin ─┘   ▲  ▲  │           ├─▶ heads ─▶ announcer ─▶ gossip
-//!               │  │  │           └─▶ nodes to fetch ─▶ fetcher ─▶ bitswap, streams of nodes
-//!  gossip ─▶ inbox │  └─ one transaction, one fsync for all that wait
-//!                  └───── nodes that have come
+//!               │  │  │           └─▶ nodes to fetch ─▶ fetcher ─▶ bitswap, node streams
+//!  gossip ─▶ inbox │  └─ group commit: one transaction, one fsync
+//!                  └───── fetched nodes
 //! ```
 //!
-//! [`core`] decides, the worker writes; the [`Pinset`] reads the store beside it.
+//! [`core`] makes all decisions, and the worker thread applies them to the database. The [`Pinset`] reads the database
+//! directly.
 //!
-//! Where walking the DAG would take long, the taker takes the whole set of a trusted peer of ours, and the worker joins it with
-//! its own ([`core::take`]). Such a peer has merged nodes without having their blocks. It announces heads as any other does:
-//! those of its own writes it serves, what lies beneath it others serve, or a set; the missing blocks it fetches in the
-//! background. While all members are ours the history ends ([`company`]): old blocks are removed, and a peer that asks for them
-//! takes a set. For originals that join later a root carries the whole set.
+//! If walking the DAG takes too long, the `snapshot` module downloads the set of a trusted Rust peer, and the worker
+//! joins it with the local set ([`core::snapshot_merge`]). The skipped blocks are backfilled in the background. While
+//! all members are Rust peers, `compaction_policy` has old blocks deleted. A Go peer that joins later gets a checkpoint
+//! with the whole set.
 //!
 //! Invariants:
-//! - A head is announced only when its node is on disk, where those who ask for it get it.
-//! - What others announce is never dropped for coming too fast, and never makes a local write wait longer than a
-//!   round of the worker.
-//! - An acknowledged write is on disk; without batching it is also listed. With batching it is in the journal until
-//!   its batch becomes a node, and a restart commits that batch before the pinset can be read.
-//! - Events are sent in the order of the writes, after they are durable and before they are acknowledged.
-//! - Without batching, a write that waits alone is a node of its own, as in the reference; writes that wait for the
-//!   same transaction share one. A chain of nodes is what costs others time: an original takes 20 ms for each.
+//! - A head is announced only after its block is durable, so other peers can fetch it.
+//! - Announcements are deduplicated instead of being dropped for arriving too fast. Merging them delays a local write
+//!   by at most one round of the worker.
+//! - An acknowledged write is durable. Without batching it is also visible. With batching it stays in the journal until
+//!   its batch is committed, and a restart commits that batch before the pinset can be read.
+//! - Events are sent in write order, after the writes are durable and before they are acknowledged.
+//! - Without batching, a single write becomes its own DAG node, as in Go. Concurrent writes in one group commit share a
+//!   node, because a Go peer needs about 20 ms for each node of a chain.
 
 mod announce;
 mod commands;
@@ -88,46 +91,47 @@ pub use self::view::SetReads;
 use self::worker::{Batching, OnStored, SHUTTING_DOWN, Worker, WorkerArgs};
 use crate::protocol::set_pb;
 
-/// Fetched nodes that wait for the worker, of up to 4 MiB each as a rule; more make the fetches wait.
+/// Maximum number of fetched nodes (normally up to 4 MiB each) queued for the worker. A full queue applies backpressure
+/// to fetches.
 const WAITING_NODES: usize = 32;
 
-/// Writes that may wait for the worker; more make their callers wait. Filled while a group is written.
+/// Maximum number of commands queued for the worker if batching is off. A full queue makes callers wait.
 const WAITING_WRITES: usize = 1024;
 
-/// Longest wait for a moment at which every announced node is merged.
+/// Maximum time to wait for the DAG walks to finish when checking whether this peer has caught up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Longest wait for the last writes when stopping.
+/// Maximum time to wait for the last writes during shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// consensus/crdt/consensus.go: a batch queue that is full.
+/// Error message for a full batch queue. Go: `consensus/crdt/consensus.go`.
 const QUEUE_FULL: &str = "error batching item: batching max_queue_size reached. Too many operations are waiting to be \
                           batched. Try increasing the max_queue_size or adjusting the batching options";
 
-/// consensus/crdt/consensus.go: removing a peer.
+/// Error message for an attempt to remove a peer. Go: `consensus/crdt/consensus.go`.
 const NO_REMOVAL: &str = "crdt consensus component cannot remove peers";
 
-/// What a CRDT is started with.
+/// Arguments for [`Crdt::start`].
 pub struct CrdtArgs {
-    /// The `crdt` section.
+    /// The `crdt` section of the configuration.
     pub config: config::Crdt,
-    /// This peer.
+    /// The ID of the local peer.
     pub peer: PeerId,
-    /// Its database.
+    /// The database that stores the replica.
     pub db: Db,
-    /// Where heads are sent and received; `None` offline and in tests.
+    /// The network to replicate over; `None` for offline use and in tests.
     pub network: Option<Network>,
-    /// The peers with a live ping.
+    /// Returns the peers whose ping has not expired.
     pub members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
-    /// Where changes of the pinset are sent.
+    /// Receives an event for each change of the pinset.
     pub events: mpsc::Sender<PinsetEvent>,
-    /// The owner of its tasks.
+    /// The task group that owns the CRDT's background tasks.
     pub tasks: Tasks,
-    /// Peers to trust besides those of the configuration.
+    /// Peers to trust in addition to those in the configuration.
     pub trusted: Vec<PeerId>,
 }
 
-/// The CRDT of a running peer.
+/// The CRDT consensus component of a running peer.
 pub struct Crdt {
     db: Db,
     peer: PeerId,
@@ -139,14 +143,14 @@ pub struct Crdt {
     unfetched: Arc<Unfetched>,
     network: Option<Network>,
     digests: Arc<Digests>,
-    /// How many others listen to the cluster's topic.
+    /// Number of other peers subscribed to the cluster's gossip topic.
     listeners: watch::Receiver<usize>,
-    /// Since when nodes are known that are not merged.
+    /// Since when a DAG walk has been unfinished, or `None` if no ancestors are missing.
     walking: watch::Receiver<Option<Instant>>,
     stopped: watch::Receiver<bool>,
 }
 
-/// Name of the gossip topic of a cluster: the base58 of an MD5 multihash.
+/// Returns the name of a cluster's gossip topic: the MD5 multihash of the cluster name, in base58.
 pub fn topic(cluster_name: &str) -> String {
     let mut multihash = vec![0xd5, 0x01, 0x10];
     multihash.extend_from_slice(&Md5::digest(cluster_name));
@@ -154,7 +158,7 @@ pub fn topic(cluster_name: &str) -> String {
 }
 
 impl Crdt {
-    /// Reads the state and starts its worker.
+    /// Loads the replica from the database, and starts the worker and the replication tasks.
     pub fn start(args: CrdtArgs) -> Result<Arc<Self>, Error> {
         let CrdtArgs { config, peer, db, network, members, events, tasks, trusted } = args;
         let trust =
@@ -215,7 +219,7 @@ impl Crdt {
         let mut listeners = watch::channel(0).1;
         let (way, known_digests) = (network.clone(), Arc::clone(&digests));
         if let Some(network) = &network {
-            // weak: who names the members may hold the network itself
+            // The reference is weak to avoid a cycle, because the `members` closure may own the network.
             let (trust, members) = (Arc::clone(&trust), Arc::downgrade(&members));
             network.protect_members(Arc::new(move || {
                 trust.named().or_else(|| Some(members.upgrade()?())).unwrap_or_default()
@@ -287,17 +291,17 @@ impl Crdt {
         }))
     }
 
-    /// The current heads, sorted by their bytes.
+    /// Returns the current heads, sorted by the bytes of their CIDs.
     pub fn heads(&self) -> Vec<Cid> {
         self.heads.borrow().clone()
     }
 
-    /// From now on, until the process ends, a peer's writes count.
+    /// Accepts the writes of `peer` from now on. The change is not persisted.
     pub fn trust(&self, peer: PeerId) {
         self.trust.add(peer);
     }
 
-    /// Takes back [`Crdt::trust`].
+    /// Removes `peer` from the list of trusted peers. The change is not persisted.
     pub fn distrust(&self, peer: &PeerId) {
         self.trust.remove(peer);
     }
@@ -321,7 +325,7 @@ impl Crdt {
         answer.await.unwrap_or_else(|_| Err(late()))
     }
 
-    /// Has the worker do something that is no part of a batch.
+    /// Sends a command to the worker and waits for the result. Unlike a batched write, it waits if the queue is full.
     async fn command<T>(
         &self,
         make: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> Cmd,
@@ -351,7 +355,8 @@ impl Consensus for Crdt {
 
     async fn edit(&self, replacement: Replacement) -> Result<bool, Error> {
         let expire_at = replacement.read.pin.options.expire_at;
-        // A member that has missed the edit may expire the pin, and only a plain add survives that.
+        // A member that has missed a change of the expiry may unpin at the old time, and only a plain add survives that
+        // delete.
         let survives_deletes = !expire_at.is_zero() && expire_at != replacement.pin.options.expire_at;
         let item = OwnReplacement::from(replacement);
         check_size(&item.value)?;
@@ -370,7 +375,7 @@ impl Consensus for Crdt {
             let row = view.get(store::Table::Values, key::of_cid(cid).as_bytes())?;
             Ok::<_, store::Error>(row.map(core::Row::parse).transpose()?.map(|row| row.priority))
         });
-        // A pin that cannot be read fails the edit itself.
+        // A read error can be ignored here, because the edit itself will then fail.
         Some(version.ok().flatten().unwrap_or(0))
     }
 
@@ -415,7 +420,7 @@ impl Consensus for Crdt {
         Ok(keys.map(|keys| keys.iter().filter_map(|key| key::to_cid(key.as_bytes())).collect()))
     }
 
-    /// Members are the peers that ping: nothing to do.
+    /// Does nothing, because in CRDT mode every peer that sends pings is a member.
     async fn add_peer(&self, _peer: PeerId) -> Result<(), Error> {
         Ok(())
     }
@@ -434,13 +439,13 @@ impl Consensus for Crdt {
 
     async fn stop(&self) -> Result<(), Error> {
         info!(target: "crdt", "stopping Consensus component");
-        // a worker that has ended has already flushed
+        // Sending only fails if the worker has stopped, and then it has already committed its batch.
         let _ = self.commands.send(Cmd::Stop).await;
         let mut stopped = self.stopped.clone();
         if tokio::time::timeout(STOP_TIMEOUT, stopped.wait_for(|stopped| *stopped)).await.is_err() {
             return Err(Error::Message(format!("the last writes took longer than {STOP_TIMEOUT:?}")));
         }
-        // what no other peer has is gone with this peer until it comes back
+        // Writes that no other peer has fetched would be unavailable until this peer returns.
         self.unfetched.wait(self.listeners.clone()).await;
         Ok(())
     }
@@ -456,7 +461,7 @@ fn batching(config: &config::Crdt) -> Option<Batching> {
     config.batching.is_enabled().then_some(Batching { max_size, max_age })
 }
 
-/// The worker blocks, so it has a thread; its task ends with it, and panics as it does.
+/// Runs the worker on a blocking thread. A panic in the worker is propagated to the owning task.
 fn spawn_worker(tasks: &Tasks, worker: Worker, stopped: watch::Sender<bool>) {
     tasks.spawn("crdt worker", async move {
         let runtime = Handle::current();
@@ -470,7 +475,7 @@ fn spawn_worker(tasks: &Tasks, worker: Worker, stopped: watch::Sender<bool>) {
     });
 }
 
-/// Where the tasks are stopped without [`Consensus::stop`], the worker flushes all the same.
+/// Makes the worker commit its batch and exit even if the tasks are stopped without [`Consensus::stop`].
 fn spawn_stopper(tasks: &Tasks, commands: mpsc::Sender<Cmd>) {
     let stop = tasks.token();
     tasks.spawn("crdt stop", async move {
@@ -483,7 +488,7 @@ fn spawn_stopper(tasks: &Tasks, commands: mpsc::Sender<Cmd>) {
     });
 }
 
-/// Joins the cluster's topic. Messages of untrusted peers are dropped, and not passed on.
+/// Subscribes to the cluster's gossip topic. Messages from untrusted peers are neither delivered nor forwarded.
 fn join_topic(
     network: &Network,
     topic: &str,
@@ -500,7 +505,7 @@ fn join_topic(
     gossip.map_err(|cause| Error::Message(cause.to_string()))
 }
 
-/// Others get our nodes, and we theirs.
+/// Starts serving local DAG nodes to other peers and fetching nodes from them.
 fn spawn_fetcher(
     tasks: &Tasks,
     network: &Network,
@@ -516,12 +521,12 @@ fn spawn_fetcher(
     Ok(())
 }
 
-/// Sets that are taken as a whole; what is under way when the tasks stop is begun anew.
+/// Starts the snapshot client. A transfer that is interrupted by shutdown starts from scratch in the next run.
 fn spawn_taker(tasks: &Tasks, taker: Taker) {
     tasks.spawn_until_stopped("crdt taker", async move { taker.run().await });
 }
 
-/// At the start and every interval, what could not be had is tried again; 0 is never, as in the reference.
+/// Triggers a DAG repair at startup and then every `interval`. As in Go, an interval of 0 disables the periodic repair.
 fn spawn_repair(tasks: &Tasks, interval: Duration, repair: Arc<Notify>) {
     repair.notify_one();
     if !interval.is_zero() {
@@ -532,7 +537,7 @@ fn spawn_repair(tasks: &Tasks, interval: Duration, repair: Arc<Notify>) {
     }
 }
 
-/// What a worker does with nodes it has stored: peers that wait for one get it.
+/// Returns the callback that sends newly stored blocks to the peers that are waiting for them.
 fn on_stored(network: Option<Network>) -> OnStored {
     match network {
         Some(network) => Arc::new(move |cids| network.blocks_stored(cids)),
@@ -540,7 +545,7 @@ fn on_stored(network: Option<Network>) -> OnStored {
     }
 }
 
-/// Wakes the worker when its batch is old enough.
+/// Sends [`Cmd::BatchAge`] to the worker whenever the pending batch reaches its maximum age.
 async fn watch_age(mut due: watch::Receiver<Option<Instant>>, commands: mpsc::Sender<Cmd>) {
     loop {
         let at = *due.borrow_and_update();

@@ -1,4 +1,5 @@
-//! Streams of nodes between peers of ours ([`crate::protocol::nodes_pb`]), and the swarm as the fetcher's [`Exchange`].
+//! Server and client for streams of DAG nodes ([`crate::protocol::nodes_pb`]), and the fetcher's [`Exchange`] on the
+//! real network.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;
@@ -21,23 +22,24 @@ use super::unfetched::Unfetched;
 use crate::protocol::nodes_pb::{MAX_REQUEST_BYTES, PROTOCOL, Request};
 use crate::protocol::set_pb::MAX_ITEM_BYTES;
 
-/// Requests that wait for their turn.
+/// Maximum number of node stream requests that wait to be served.
 const WAITING_REQUESTS: usize = 64;
 
-/// Requests that are answered at the same time.
+/// Limits on concurrently served node stream requests.
 const TRUSTED_REQUESTS: Quota = Quota { per_peer: 8, total: 32 };
 const UNTRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 16 };
 
-/// Blocks read from the store at once, and held until they are sent.
+/// Bytes of blocks that are read in one transaction and buffered until they are sent.
 const CHUNK_BYTES: usize = 256 * 1024;
 
-/// Nodes of one answer, and what an answer remembers of: a hundred bytes each. A peer that wants more asks again.
+/// Maximum number of nodes that one response tracks, at about 100 bytes each. A client that needs more sends another
+/// request.
 const MAX_NODES: usize = 32 * 1024;
 
-/// Longest wait for a request, or for an asker to take what it requested.
+/// Timeout for one read or write on a stream of the CRDT protocols.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Answers requests for nodes.
+/// Starts serving node stream requests.
 pub(super) fn serve(network: &Network, stored: Stored, tasks: &Tasks) -> Result<(), net::Error> {
     let streams = network.accept(&[PROTOCOL], WAITING_REQUESTS)?;
     let answer = move |_, stream| answer(stream, stored.clone());
@@ -46,7 +48,7 @@ pub(super) fn serve(network: &Network, stored: Stored, tasks: &Tasks) -> Result<
     Ok(())
 }
 
-/// Answers each stream in a task of its own once its peer is admitted.
+/// Serves each incoming stream in its own task, subject to admission control, and logs failures.
 pub(super) async fn answer_each<F: Future<Output = io::Result<()>> + Send + 'static>(
     requests: mpsc::Receiver<(PeerId, net::Stream)>,
     what: &'static str,
@@ -65,7 +67,7 @@ pub(super) async fn answer_each<F: Future<Output = io::Result<()>> + Send + 'sta
     answer::answer_each(requests, format!("crdt {what} request"), admission, tasks, answer).await;
 }
 
-/// Reads a request, up to the end of what the asker sends.
+/// Reads until the remote side closes its half of the stream. Fails if the message exceeds `max_bytes`.
 pub(super) async fn read_request(
     stream: &mut (impl AsyncRead + Unpin),
     max_bytes: usize,
@@ -79,7 +81,7 @@ pub(super) async fn read_request(
     Ok(message)
 }
 
-/// Reads one request and sends what it asks for.
+/// Reads one node stream request and sends the requested blocks.
 async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, stored: Stored) -> io::Result<()> {
     let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
     let request = Request::decode(&message).map_err(io::Error::other)?;
@@ -100,10 +102,10 @@ async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, stored: Stored)
     }
 }
 
-/// A node and its ancestors, nearest first.
+/// A breadth-first traversal of a DAG node and its ancestors.
 struct Ancestry {
     queue: VecDeque<Cid>,
-    /// Nodes that are or were in the queue, and those the asker has; at most [`MAX_NODES`].
+    /// Nodes that have been queued or that the client already has; at most [`MAX_NODES`].
     seen: HashSet<Cid>,
     bytes_left: u64,
     is_first: bool,
@@ -116,7 +118,7 @@ impl Ancestry {
         Self { queue: [request.want].into(), seen, bytes_left: request.max_bytes, is_first: true }
     }
 
-    /// Adds the next blocks to `chunk`, each with its length; none are left when nothing is added.
+    /// Appends the next length-prefixed blocks to `chunk`. Appends nothing once the traversal is finished.
     fn read(&mut self, view: &dyn KvRead, chunk: &mut Vec<u8>) -> Result<(), store::Error> {
         while chunk.len() < CHUNK_BYTES
             && let Some(cid) = self.queue.pop_front()
@@ -153,7 +155,8 @@ impl Exchange for Network {
         let connected = self.connected_peers();
         let is_any = !likely.iter().any(|peer| connected.contains(peer));
         let candidates: &[PeerId] = if is_any { &connected } else { likely };
-        // Streams are tried one after another, so a silent untrusted peer would delay the node. Bitswap still asks it.
+        // Peers are tried one after another, so an unresponsive untrusted peer would delay the node. Bitswap still asks
+        // untrusted peers.
         let is_streamer = |peer: &&PeerId| self.speaks(peer, PROTOCOL) && self.has_trusted_quota(peer);
         candidates.iter().filter(is_streamer).copied().collect()
     }
@@ -169,7 +172,7 @@ impl Exchange for Network {
     }
 }
 
-/// The answer to a request.
+/// Reads the blocks of a node stream response.
 struct Reading<S>(BufReader<S>);
 
 #[async_trait]
@@ -185,7 +188,7 @@ impl<S: AsyncRead + Unpin> Reading<S> {
     }
 }
 
-/// A length (uvarint) and as many bytes; `None` where the stream ends instead.
+/// Reads a message that is prefixed with its length as an unsigned varint. Returns `None` at the end of the stream.
 pub(super) async fn read_length_prefixed(
     stream: &mut (impl AsyncRead + Unpin),
     max_bytes: usize,
@@ -217,11 +220,11 @@ async fn read_length(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option
     Err(io::Error::other("a length that does not end"))
 }
 
-/// The nodes of a store, for those who ask for them.
+/// Serves the stored DAG blocks to other peers.
 #[derive(Clone)]
 pub(super) struct Stored {
     pub(super) db: Db,
-    /// Notified of what was served.
+    /// Records which local heads other peers have fetched.
     pub(super) unfetched: Arc<Unfetched>,
 }
 
@@ -244,7 +247,7 @@ mod tests {
 
     use super::*;
 
-    /// A chain from the bottom, in a store.
+    /// Returns a store with a chain of `n` DAG nodes, and their CIDs, oldest first.
     fn chain(n: usize) -> (Mem, Vec<Cid>) {
         let store = Mem::new();
         let mut cids: Vec<Cid> = Vec::new();
@@ -263,7 +266,7 @@ mod tests {
         (store, cids)
     }
 
-    /// What an asker reads of an answer.
+    /// Encodes and decodes the response to `request`, and returns the CIDs of its blocks.
     async fn answer(store: &Mem, request: &Request) -> Vec<Cid> {
         let (mut ancestry, mut bytes) = (Ancestry::new(request), Vec::new());
         loop {

@@ -1,4 +1,4 @@
-//! What can be done to the CRDT of a stopped peer.
+//! Operations on the CRDT database of a stopped peer: import, cleanup and inspection.
 
 use std::collections::HashSet;
 use std::io::Write;
@@ -14,10 +14,11 @@ use wire::crdt_pb;
 
 use super::core::{self, Event, State};
 
-/// Replaces the whole pinset. All pins are read, and put in the order of their keys, before anything is written: where
-/// one cannot be read, the old pinset stays. It is written in several transactions, so that memory is bounded; where an
-/// end in between would matter, `kv` is a database that is not in use yet ([`store::Db::rebuild`]). Of pins of one
-/// CID the last counts. The DAG starts anew, with nodes as large as batches may be. Returns how many pins were read.
+/// Replaces the whole pinset and starts a new DAG. Returns the number of pins read.
+///
+/// All pins are read and sorted before anything is written, so an invalid pin leaves the old pinset intact. If a CID
+/// occurs several times, its last pin wins. The import uses several transactions to bound memory. To make it atomic,
+/// pass a database that is not in use yet ([`store::Db::rebuild`]).
 pub fn import<E: std::fmt::Display>(
     kv: &(impl Kv + ?Sized),
     pins: impl IntoIterator<Item = Result<Pin, E>>,
@@ -34,7 +35,7 @@ pub fn import<E: std::fmt::Display>(
     Ok(n_pins)
 }
 
-/// Writes what fits into a transaction; returns whether that was all.
+/// Writes as many pins as fit into one transaction. Returns whether all pins have been written.
 fn write_some(state: &mut State, sorted: &mut Sorted, transaction: &mut dyn KvWrite) -> Result<bool, Error> {
     let mut n_bytes = 0;
     while n_bytes < MAX_WRITE_BYTES {
@@ -65,7 +66,7 @@ pub fn replay(kv: &dyn Kv) -> Result<(), Error> {
     Ok(())
 }
 
-/// Removes the whole pinset.
+/// Deletes the pinset, its history and its index, and the stored members, move requests and tokens.
 pub fn clean(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
     Ok(kv::write(kv, |transaction| {
         members::clean(transaction)?;
@@ -76,7 +77,7 @@ pub fn clean(kv: &(impl Kv + ?Sized)) -> Result<(), Error> {
     })?)
 }
 
-/// Notes that the DAG has to be walked at the next start, or that it need not be.
+/// Sets or clears the dirty flag, which makes the peer check the whole DAG at its next start.
 pub fn mark_dirty(kv: &(impl Kv + ?Sized), is_dirty: bool) -> Result<(), Error> {
     kv::write(kv, |transaction| {
         let mut state = State::load(transaction.as_read()).map_err(message)?;
@@ -84,18 +85,18 @@ pub fn mark_dirty(kv: &(impl Kv + ?Sized), is_dirty: bool) -> Result<(), Error> 
     })
 }
 
-/// The DAG in short.
+/// A summary of the DAG.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Info {
-    /// The heads, sorted by their bytes.
+    /// The heads, sorted by the bytes of their CIDs.
     pub heads: Vec<Cid>,
-    /// Height of the highest.
+    /// Height of the highest head.
     pub max_height: u64,
-    /// Whether the DAG has to be walked.
+    /// Whether the DAG is known or suspected to be incomplete.
     pub is_dirty: bool,
 }
 
-/// The DAG in short.
+/// Reads a summary of the DAG.
 pub fn info(kv: &(impl Reads + ?Sized)) -> Result<Info, Error> {
     kv::read(kv, |view| {
         let state = State::load(view).map_err(message)?;
@@ -104,7 +105,7 @@ pub fn info(kv: &(impl Reads + ?Sized)) -> Result<Info, Error> {
     })
 }
 
-/// Draws the DAG for Graphviz, depth first from each head, in the reference's format.
+/// Writes the DAG in Graphviz format, depth first from each head, as the Go implementation does.
 pub fn dot(kv: &(impl Reads + ?Sized), mut out: impl Write) -> Result<(), Error> {
     let heads = info(kv)?.heads;
     let mut text = String::from("digraph CRDTDAG {\nsubgraph heads {\n");

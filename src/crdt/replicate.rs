@@ -1,7 +1,4 @@
-//! The worker's part in what others write: announced heads, fetched nodes, repair.
-//!
-//! Each round is one transaction: the heads that were announced, the nodes that have come, and what the walk can do
-//! with both. A node that came ahead is merged in the same round as the one that names it.
+//! The worker's bookkeeping for replication: which peers have which heads, and which fetched nodes wait to be merged.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -19,47 +16,48 @@ use super::inbox::Announced;
 use super::taker::Part;
 use super::worker::{Done, Worker};
 
-/// Longest round, so that local writes need not wait longer than that.
+/// Time limit for one merge round, which bounds how long local writes must wait.
 const MAX_ROUND: Duration = Duration::from_millis(100);
 
-/// Most nodes merged in a round.
+/// Maximum number of DAG nodes merged in one round.
 const MAX_ROUND_NODES: usize = 2048;
 
-/// Changes after which a round merges no further node: they are in memory until it is committed.
+/// A round merges no further nodes after this many changes, because changes stay in memory until the commit.
 const MAX_ROUND_CHANGES: usize = 4096;
 
-/// Heads whose holders are remembered; the walks of older ones ask everyone.
+/// Maximum number of heads whose source peers are remembered. Fetches for older heads ask all peers.
 const MAX_HOLDERS: usize = 4096;
 
-/// Heads of late that are sent to those we fetch from.
+/// Maximum number of recent heads that a node stream request lists as already known.
 const MAX_RECENT: usize = 128;
 
-/// How long nothing more is logged of a peer that announced what no peer serves.
+/// Minimum interval between error logs about unavailable nodes that the same peer announced.
 const LOG_AGAIN_AFTER: Duration = Duration::from_secs(600);
 
-/// Peers of which that is remembered.
+/// Maximum number of peers for which the time of the last error log is remembered.
 const MAX_LOGGED: usize = 1024;
 
-/// A synchronisation that took so long is worth a line in the log.
+/// A synchronization that takes at least this long is logged.
 const LONG_SYNC: Duration = Duration::from_secs(1);
 
-/// Pause after the store refused a round.
+/// Delay before merging resumes after a round has failed.
 pub(super) const STORE_PAUSE: Duration = Duration::from_secs(5);
 
-/// What the worker keeps for the walks of others' heads.
+/// The worker's state for fetching and merging the DAG nodes of other peers.
 pub(super) struct Replication {
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) recent: Arc<Recent>,
-    /// What has arrived and did not fit into a round. No more is taken in until this is merged.
+    /// Fetch results that did not fit into the last round. The worker receives no further results until these are
+    /// merged.
     pub(super) backlog: VecDeque<Arrival>,
-    /// Who may have what lies beneath an announced head.
+    /// For each announced head, the peers that probably have the head and its ancestors.
     holders: HashMap<Cid, Vec<PeerId>>,
     holders_order: VecDeque<Cid>,
-    /// The Go members, which may have blocks that were compacted here.
+    /// The Go members, which may still have blocks that this peer has compacted.
     pub(super) go_peers: Vec<PeerId>,
-    /// When a peer's heads were last logged as unavailable.
+    /// For each announcing peer, when an unavailable node was last logged.
     logged: HashMap<Option<PeerId>, Instant>,
-    /// Nodes merged since the walks were last idle, and since when.
+    /// The number of nodes merged in the current synchronization, and the time at which it started.
     sync: Option<(usize, Instant)>,
 }
 
@@ -94,7 +92,7 @@ impl Replication {
         }
     }
 
-    /// Whether a failure of what a peer announced is news.
+    /// Rate-limits error logs about unavailable nodes. Returns whether to log an error for this announcing peer.
     fn is_news(&mut self, announced_by: Option<PeerId>) -> bool {
         let now = Instant::now();
         self.logged.retain(|_, at| now.duration_since(*at) < LOG_AGAIN_AFTER);
@@ -136,10 +134,10 @@ impl Replication {
     }
 }
 
-/// Heads of now and of late: what is above them is all that is worth sending to us.
+/// The current and recent heads. Other peers only need to stream nodes that are newer than these.
 pub(super) struct Recent {
     db: Db,
-    /// Taken by the worker after a commit and by fetches; no await inside.
+    /// Locked by fetches, and by the worker after a commit; never held across an await.
     heads: Mutex<VecDeque<Cid>>,
 }
 
@@ -168,13 +166,13 @@ impl Known for Recent {
     }
 }
 
-/// What happened elsewhere since the last round.
+/// The replication input that the worker has received since its last round.
 #[derive(Default)]
 pub(super) struct News {
     pub(super) announced: Vec<Announced>,
     pub(super) arrivals: Vec<Arrival>,
     pub(super) repair: bool,
-    /// Of the set of another peer; taken out before the rest is looked at.
+    /// The next step of a snapshot transfer. The worker handles it before the other input.
     pub(super) part: Option<Part>,
 }
 
@@ -185,7 +183,7 @@ impl News {
 }
 
 impl Worker {
-    /// One round. False where the store refused it.
+    /// Runs one merge round. Returns `false` if the transaction failed.
     pub(super) fn replicate(&mut self, news: News) -> bool {
         let tips: Vec<Cid> = news.announced.iter().map(|announced| node_id(&announced.head)).collect();
         for announced in news.announced {
@@ -251,7 +249,7 @@ impl Worker {
         })
     }
 
-    /// Logs what a longer synchronisation has brought, once, when it is through.
+    /// Tracks the current synchronization, and logs a summary when a long one has finished.
     fn log_sync(&mut self, done: &Done) {
         let (n_merged, since) = self.replication.sync.unwrap_or_else(|| (0, Instant::now()));
         let n_merged = n_merged + done.stored.len();
@@ -262,7 +260,7 @@ impl Worker {
         }
         self.replication.sync = None;
         if !self.state.is_walking() {
-            // nothing is left to fetch beneath any of them
+            // All walks are finished, so the source peers of the announced heads are no longer needed.
             self.replication.forget_holders();
         }
         let took = since.elapsed();
@@ -273,7 +271,7 @@ impl Worker {
     }
 }
 
-/// The CID under which the DAG knows a node; others may announce its multihash in another dress.
+/// Normalizes the CID of a DAG node. Other peers may announce the same multihash with another CID version or codec.
 fn node_id(cid: &Cid) -> Cid {
     crdt_pb::cid_of_multihash(&cid.hash().to_bytes()).unwrap_or(*cid)
 }

@@ -1,4 +1,4 @@
-//! The worker's part in taking the whole pinset of another peer.
+//! Installs a downloaded snapshot on the worker thread, one transaction per step.
 
 use std::time::Instant;
 
@@ -12,16 +12,17 @@ use super::core::{self, Change, Event};
 use super::taker::{FIRST_PAUSE, Part, PartOf};
 use super::worker::{Done, Worker, perform};
 
-/// A set that is being taken.
+/// Progress of the snapshot that the worker is installing.
 pub(super) struct Progress {
     since: Instant,
-    /// No node of others had been merged for a while when it began: perhaps no peer serves them.
+    /// Whether no remote DAG node had been merged recently when the transfer began, which suggests that no peer serves
+    /// the blocks.
     was_stuck: bool,
     bulk: Bulk,
 }
 
 impl PartOf {
-    /// What the core makes of it, from some key on.
+    /// Converts this step into a step for the core. `joined` is the last key that an earlier call has already merged.
     fn step<'a>(&'a self, joined: Option<&'a str>) -> Option<Step<'a>> {
         Some(match self {
             Self::Begin => Step::Begin,
@@ -41,7 +42,7 @@ impl PartOf {
 }
 
 impl Worker {
-    /// Does one part; returns whether the next one is wanted.
+    /// Performs one installation step, and tells the snapshot client whether to continue.
     pub(super) fn on_part(&mut self, part: Part) {
         let is_wanted = match &part.step {
             PartOf::Begin => self.state.can_take(),
@@ -64,7 +65,7 @@ impl Worker {
 
     fn send(&self, event: Option<PinsetEvent>) {
         if let Some(event) = event {
-            // a receiver that is gone is stopping
+            // Sending only fails if the receiver is shutting down.
             let _ = self.events.blocking_send(event);
         }
     }

@@ -1,13 +1,14 @@
-//! Takes the whole pinset of another peer of ours where walking its history would take long.
+//! Downloads a snapshot from another Rust peer if walking the DAG takes too long.
 //!
 //! ```text
-//!   worker ──walking since──▶ taker ──request──▶ a trusted peer of ours
-//!      ▲                        │ ◀──extent, names of nodes, rows──┘
-//!      └──────── parts ─────────┘ (one at a time: the worker answers whether to go on)
+//!   worker ──walk start time──▶ client ──request──▶ a trusted Rust peer
+//!      ▲                          │ ◀──header, node hashes, entries──┘
+//!      └───── install steps ──────┘ (one at a time; the worker responds whether to continue)
 //! ```
 //!
-//! What is taken lies beneath heads that a trusted peer has announced in a signed message, since only those are walked; the
-//! peer that gives it is trusted too. A connection that breaks is made again, and the rows go on after the last one.
+//! A transfer only starts for an unfinished walk, walks only start at heads that a trusted peer has announced in a
+//! signed message, and the server must be trusted too. If the connection breaks while entries are sent, the transfer
+//! resumes after the last key.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -30,44 +31,46 @@ use crate::protocol::set_pb::{
     Request,
 };
 
-/// How long a walk may take before a set is requested. Most are over sooner.
+/// How long a DAG walk may take before a snapshot is requested. Most walks finish sooner.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_secs(2);
 
-/// Longest pause before it is tried again, while a walk gets no further.
+/// Upper limit of the exponential backoff between snapshot attempts for the same walk.
 const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 
-/// How long a walk may take before a set is taken though most of its nodes are here.
+/// After this time a DAG walk is overdue, and a snapshot is installed even if most of its nodes are already merged.
 const LATE: Duration = Duration::from_secs(60);
 
-/// With fewer keys here the whole set of the other peer is requested at once.
+/// With fewer local keys than this, the client requests all entries without comparing range digests.
 const MIN_KEYS: u64 = 1000;
 
-/// A set is taken where one of so many of its keys is lacking here; without comparing ranges where no more than that is here.
+/// Divisor of the server's key count. A walk is overdue if this fraction of the keys is missing locally. Range digests
+/// are only compared if at least this fraction is present.
 const LACKING_PART: u64 = 4;
 
-/// Ranges that are requested at once.
+/// Maximum number of key ranges in one request.
 pub(super) const MAX_RANGES: usize = 4096;
 
-/// Digests that are taken from one peer; usual keys have fewer ranges.
+/// Maximum number of range digests accepted from one peer. Typical pinsets have fewer ranges.
 const MAX_DIGESTS: usize = 256 * 1024;
 
-/// How often in a row rows are requested again after a broken connection.
+/// Maximum number of consecutive retries without progress when the transfer of entries fails.
 const MAX_FAILURES: u32 = 5;
 
-/// A part of a set, on its way to the worker.
+/// A request to the worker to perform one step of installing a snapshot.
 pub(super) struct Part {
     pub(super) step: PartOf,
-    /// Whether to go on.
+    /// Receives whether the transfer should continue.
     pub(super) respond_to: oneshot::Sender<bool>,
 }
 
-/// See [`super::core::take::Step`].
+/// An installation step that owns its data. Most variants correspond to the core's [`Step`].
 #[derive(Debug)]
 pub(super) enum PartOf {
     Begin,
     Nodes(Vec<Vec<u8>>),
     Deletes(Vec<Vec<u8>>),
-    /// Whether the set is worth taking, all names being there. A late walk takes whatever helps.
+    /// Asks whether the snapshot is worth installing, after all node hashes have arrived. An overdue walk accepts any
+    /// snapshot that helps.
     Weigh {
         is_late: bool,
     },
@@ -91,15 +94,15 @@ pub(super) struct Taker {
     pub(super) parts: mpsc::Sender<Part>,
     pub(super) db: Db,
     pub(super) digests: Arc<Digests>,
-    /// Since when nodes are known that are not merged.
+    /// Since when a DAG walk has been unfinished, or `None` if no ancestors are missing.
     pub(super) walking: watch::Receiver<Option<Instant>>,
 }
 
-/// Why a set was not taken.
+/// The reason why a snapshot transfer did not complete.
 enum Failure {
-    /// The worker does not want it.
+    /// The worker declined the snapshot.
     Unwanted,
-    /// The other peer, or the way to it.
+    /// The server, the connection or a local database read failed.
     Peer(String),
 }
 
@@ -110,7 +113,8 @@ impl From<String> for Failure {
 }
 
 impl Taker {
-    /// Takes sets until the worker has gone; the task is stopped from outside.
+    /// Attempts snapshot transfers, with backoff, whenever a DAG walk takes too long. Returns when the worker has
+    /// stopped.
     pub(super) async fn run(mut self) {
         loop {
             let Ok(Some(since)) = self.walking.wait_for(Option::is_some).await.map(|since| *since) else {
@@ -141,7 +145,7 @@ impl Taker {
         }
     }
 
-    /// Connected peers of ours whose writes count, in any order.
+    /// Returns the connected, trusted peers that serve snapshots, in random order.
     pub(super) fn givers(&self) -> Vec<PeerId> {
         let mut peers = self.network.connected_peers();
         peers.retain(|peer| self.network.speaks(peer, PROTOCOL) && self.trust.is_trusted(peer));
@@ -149,7 +153,7 @@ impl Taker {
         peers
     }
 
-    /// Hands a part to the worker, and waits until it is done with it.
+    /// Sends an installation step to the worker and waits until the worker has performed it.
     async fn hand(&self, step: PartOf) -> Result<(), Failure> {
         let (respond_to, answer) = oneshot::channel();
         self.parts.send(Part { step, respond_to }).await.map_err(|_| Failure::Unwanted)?;
@@ -173,7 +177,8 @@ impl Taker {
                     other => return Err(Failure::Peer(format!("sent {other:?} in place of names"))),
                 }
             }
-            // the few nodes that are left may hold most of the pins, as those of an import do
+            // A few missing nodes may hold most of the pins, for example after an import, so the key counts are
+            // compared too.
             let n_lacking = extent.n_keys.saturating_sub(self.n_keys()?);
             let is_late = is_late || n_lacking >= MIN_KEYS.max(extent.n_keys / LACKING_PART);
             self.hand(PartOf::Weigh { is_late }).await?;
@@ -192,7 +197,8 @@ impl Taker {
         self.db.len(Table::Values).map_err(|cause| cause.to_string())
     }
 
-    /// The ranges in which the other peer's keys differ from those here. All are one where little is here.
+    /// Returns the key ranges that differ from those of `peer`. If few keys are stored locally, returns one range that
+    /// covers all keys.
     async fn differing(&self, peer: PeerId, n_there: u64) -> Result<Vec<String>, Failure> {
         if self.n_keys()? < MIN_KEYS.max(n_there / LACKING_PART) {
             return Ok(vec![String::new()]);
@@ -204,7 +210,7 @@ impl Taker {
         Ok(differing(&ours, &theirs))
     }
 
-    /// All rows that differ, over as many connections as it takes.
+    /// Transfers the entries of all differing ranges, and resumes after connection failures.
     async fn take_rows(&self, peer: PeerId, n_there: u64) -> Result<(), Failure> {
         let mut rest = Rest { ranges: self.differing(peer, n_there).await?.into(), after: String::new() };
         let mut n_failures = 0;
@@ -234,7 +240,7 @@ impl Taker {
                     (Frame::End, _) => break,
                     (other, _) => return Err(Failure::Peer(format!("sent {other:?} in place of rows"))),
                 };
-                // the next rows travel while these are written
+                // The next frame is downloaded while the worker writes the current one.
                 let next = async { Ok(answer.next_flagged().await) };
                 ((), frame) = tokio::try_join!(self.take_page(rows, is_partial, rest), next)?;
             }
@@ -242,7 +248,8 @@ impl Taker {
         Ok(())
     }
 
-    /// Hands on the next rows; none are the end of a range. Partial rows hold some adds of a key that comes again.
+    /// Validates a frame of entries and submits it to the worker. An empty frame ends the current range. A partial
+    /// frame holds some adds of a key whose other adds follow.
     async fn take_page(&self, rows: Vec<Entry>, is_partial: bool, rest: &mut Rest) -> Result<(), Failure> {
         let Some(range) = rest.ranges.front().cloned() else {
             return Err(Failure::Peer("sent more ranges than were requested".into()));
@@ -275,15 +282,15 @@ impl Taker {
     }
 }
 
-/// What is still to come.
+/// The key ranges that have not been transferred completely.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Rest {
     ranges: VecDeque<String>,
-    /// The last key of the first range that has come.
+    /// The last key of the first range that has been installed.
     after: String,
 }
 
-/// The digests of another peer's ranges.
+/// Requests the digests of all key ranges from `peer`.
 pub(super) async fn digests_of(network: &Network, peer: PeerId) -> Result<Vec<Digest>, String> {
     let mut answer = Answer::of(network, peer, &Request::Digests).await?;
     let mut digests = Vec::new();
@@ -297,10 +304,10 @@ pub(super) async fn digests_of(network: &Network, peer: PeerId) -> Result<Vec<Di
     }
 }
 
-/// The frames of an answer.
+/// Reads the frames of a snapshot response.
 pub(super) struct Answer {
     stream: BufReader<Stream>,
-    /// What the fragments of one frame may add up to.
+    /// Maximum size of a frame after its fragments have been reassembled.
     max_joined_bytes: usize,
 }
 
@@ -321,7 +328,7 @@ impl Answer {
         Ok(self.next_flagged().await?.0)
     }
 
-    /// The next frame, and whether more adds of its key follow.
+    /// Reads the next frame and reassembles its fragments. Also returns whether more adds of the same key follow.
     pub(super) async fn next_flagged(&mut self) -> Result<(Frame, bool), String> {
         let mut joined = Vec::new();
         let message = loop {

@@ -1,4 +1,4 @@
-//! One peer's CRDT on a real database.
+//! Tests of a single CRDT peer on a real database. The submodules test several peers together.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -45,7 +45,7 @@ impl Peer {
         Self { crdt, events, tasks, db }
     }
 
-    /// Stops as the daemon does; the database closes.
+    /// Stops the peer in the same order as the daemon does, and closes the database.
     pub(super) async fn stop(self) {
         self.crdt.stop().await.unwrap();
         self.tasks.stop();
@@ -142,7 +142,8 @@ async fn writes_that_wait_together_end_as_they_would_one_after_another() {
         assert!(pin.is_ok() && unpin.is_ok());
         assert!(peer.crdt.pinset().get(&cid(round)).unwrap().is_none());
     }
-    // a delete that found nothing made no node: three writes and a pin, an unpin, at most a node each
+    // Deletes of absent keys create no DAG node. Each round's three writes, one pin and one unpin create at most one
+    // node each.
     assert!(peer.db.len(Table::Blocks).unwrap() <= 20 * 5);
     peer.stop().await;
 }

@@ -1,4 +1,4 @@
-//! Several peers' CRDTs over swarms of their own.
+//! Tests replication between several CRDT peers, each with its own libp2p swarm.
 
 use std::time::Instant as StdInstant;
 
@@ -15,10 +15,10 @@ use tempfile::TempDir;
 use super::tests::Peer;
 use super::*;
 
-/// Longest wait for anything below; far more than a busy machine needs.
+/// Timeout for every wait in the multi-peer tests. It is generous enough for a busy machine.
 pub(super) const LIMIT: Duration = Duration::from_secs(60);
 
-/// A peer with a swarm and a folder, which outlive its CRDT.
+/// A test peer with its network and data directory, which both outlive its CRDT.
 pub(super) struct Member {
     pub(super) network: Network,
     network_tasks: Tasks,
@@ -55,7 +55,7 @@ impl Member {
         Self::start_in(TempDir::new().unwrap(), config, known).await
     }
 
-    /// Starts one on what it has in a folder.
+    /// Starts a peer on an existing data directory.
     pub(super) async fn start_in(folder: TempDir, config: config::Crdt, known: &[&Self]) -> Self {
         let (network, network_tasks) = network(Keypair::generate_ed25519(), known).await;
         let peer = Peer::start_in(folder.path(), config, Some(network.clone()));
@@ -74,7 +74,7 @@ impl Member {
         self.peer.crdt.log_unpin(pin(n, "")).await.unwrap();
     }
 
-    /// Waits until the heads are these.
+    /// Waits until this member's heads equal `heads`.
     pub(super) async fn comes_to(&self, heads: &[Cid]) {
         let mut watch = self.peer.crdt.heads.clone();
         let reached = tokio::time::timeout(LIMIT, watch.wait_for(|found| found == heads)).await;
@@ -89,8 +89,8 @@ impl Member {
     }
 }
 
-/// Waits until all have the same heads, and then for the same sets: the first heads of a fresh peer are there before what lies
-/// below them.
+/// Waits until all members have the same heads, and then until they have the same set. A new peer adopts its first
+/// heads before it has merged their ancestors.
 pub(super) async fn agree(members: &[&Member]) {
     let deadline = tokio::time::Instant::now() + LIMIT;
     let [first, others @ ..] = members else { return };
@@ -161,7 +161,7 @@ async fn what_all_write_at_once_all_come_to_hold() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fresh_peer_gets_a_long_history_in_streams() {
     let first = Member::start(config::Crdt::default(), &[]).await;
-    // one after another: a chain of nodes
+    // Sequential writes create a chain with one DAG node per pin.
     for n in 0..600 {
         first.pin(n).await;
     }
@@ -169,7 +169,7 @@ async fn a_fresh_peer_gets_a_long_history_in_streams() {
     let started = StdInstant::now();
     let mut second = Member::start(config::Crdt::default(), &[&first]).await;
     second.comes_to(&first.peer.crdt.heads()).await;
-    // the fresh peer takes the announced head for its own at once: the rest follows
+    // The new peer adopts the announced head immediately, so the test must wait for the ancestors separately.
     let mut n_events = 0;
     while n_events < 599 {
         let event = tokio::time::timeout(LIMIT, second.peer.events.recv()).await;
@@ -205,11 +205,11 @@ async fn the_writes_of_an_untrusted_peer_do_not_count() {
     agree(&[&first, &untrusted, &careful]).await;
     let heads = first.peer.crdt.heads();
     untrusted.pin(2).await;
-    // the first trusts all, and has the pin; the careful one has not
+    // The first peer trusts everyone and gets the pin. The selective peer ignores the pin.
     agree(&[&first, &untrusted]).await;
     assert_eq!(careful.peer.crdt.heads(), heads);
     first.pin(3).await;
-    // what a trusted peer builds upon counts
+    // A write of an untrusted peer is accepted once a trusted peer has built on it.
     agree(&[&first, &untrusted, &careful]).await;
     assert!(careful.peer.crdt.pinset().get(&cid(2)).unwrap().is_some());
 }

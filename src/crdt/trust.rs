@@ -1,4 +1,4 @@
-//! Whose writes count.
+//! Decides which peers' pinset updates are accepted.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -7,31 +7,32 @@ use cluster_compat::types::{Cid, PeerId};
 use parking_lot::{Mutex, RwLock};
 use tracing::warn;
 
-/// The trusted peers: everyone, or this peer and those named. Changes last until the process ends.
+/// The trusted peers: either all peers, or this peer and an allowlist. Changes are not persisted.
 pub(super) struct Trust {
     me: PeerId,
     trusts_all: bool,
-    /// Taken for a look-up or a change; no await inside.
+    /// The allowlist. Locked for one lookup or update; never held across an await.
     peers: RwLock<HashSet<PeerId>>,
-    /// Peers whose updates were refused; taken for a look-up, no await inside.
+    /// Peers whose updates were rejected. Locked while an update is checked; never held across an await.
     untrusted: Mutex<HashMap<PeerId, Untrusted>>,
 }
 
-/// What is known of a peer whose updates are refused.
+/// The logging state of a peer whose updates are rejected.
 enum Untrusted {
-    /// It announced this node, which was unknown here at that moment.
+    /// The peer announced this head at this time, and the head was not merged locally.
     Announced(Cid, Instant),
-    /// The log has named it.
+    /// A warning about the peer has been logged.
     Named,
 }
 
-/// Untrusted peers that are remembered; more are refused in silence.
+/// Maximum number of untrusted peers that are tracked. Updates of further peers are rejected without a warning.
 const MAX_UNTRUSTED: usize = 1024;
 
-/// Heads of an announcement that are looked at.
+/// Maximum number of heads that are checked in an untrusted peer's announcement.
 const MAX_HEADS: usize = 64;
 
-/// How long a node may take to come from a trusted peer too.
+/// If an untrusted peer's head has not arrived from a trusted peer within this time, the untrusted peer is logged as a
+/// writer.
 const FOREIGN_AFTER: Duration = Duration::from_secs(60);
 
 impl Trust {
@@ -43,9 +44,9 @@ impl Trust {
         self.trusts_all || *peer == self.me || self.peers.read().contains(peer)
     }
 
-    /// [`Trust::is_trusted`], for the sender of an update. An untrusted peer that writes is named once in the log; one that
-    /// only announces what trusted peers have written, as followers do, is not. `is_known` returns whether a node has been
-    /// taken into the pinset here.
+    /// Returns whether to accept an announcement from `peer`. An untrusted peer that writes is logged once. A follower,
+    /// which only repeats the heads of trusted peers, is not logged. `is_known` returns whether a DAG node has been
+    /// merged locally.
     pub(super) fn accepts_update_of(
         &self,
         peer: &PeerId,
@@ -80,7 +81,7 @@ impl Trust {
         false
     }
 
-    /// Those that are trusted by name; `None` where everyone is.
+    /// Returns the explicitly trusted peers, or `None` if all peers are trusted.
     pub(super) fn named(&self) -> Option<Vec<PeerId>> {
         let named = || self.peers.read().iter().copied().collect();
         (!self.trusts_all).then(named)
@@ -111,7 +112,7 @@ mod tests {
         };
         let is_named = |peer: &PeerId| matches!(trust.untrusted.lock().get(peer), Some(Untrusted::Named));
         for seconds in [0, 30, 90, 150] {
-            // what a trusted peer has written reaches the follower first
+            // The follower announces a trusted peer's head before this peer has merged that head.
             let known = if seconds < 60 { vec![ours] } else { vec![ours, late] };
             update(&follower, late, &known, seconds);
             update(&writer, foreign, &known, seconds);

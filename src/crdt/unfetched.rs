@@ -1,4 +1,4 @@
-//! Heads made here that no other peer has taken in yet: a peer that leaves waits for them to be fetched.
+//! Tracks local heads that no other peer has fetched yet, so that shutdown can wait for them to be replicated.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,10 +7,11 @@ use cluster_compat::types::Cid;
 use tokio::sync::watch;
 use tracing::warn;
 
-/// Longest wait of a leaving peer. Others fetch an announced head within milliseconds, if at all.
+/// Maximum time that shutdown waits for local heads to be fetched. Peers normally fetch an announced head within
+/// milliseconds.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The heads made here since the start that no other peer is known to have.
+/// The heads created by this process that no other peer is known to have.
 pub(super) struct Unfetched {
     heads: watch::Sender<BTreeSet<Cid>>,
 }
@@ -22,8 +23,8 @@ impl Default for Unfetched {
 }
 
 impl Unfetched {
-    /// These nodes were made or merged, and `heads` are the heads now. A head of before is among its descendants'
-    /// ancestors: a peer that fetches those fetches it.
+    /// Updates the tracked heads after a commit that created the nodes `made`. Replaced heads are no longer tracked,
+    /// because a peer that fetches the new heads also fetches their ancestors.
     pub(super) fn on_heads(&self, made: &[Cid], heads: &[Cid]) {
         self.heads.send_if_modified(|unfetched| {
             let n_before = unfetched.len();
@@ -34,7 +35,7 @@ impl Unfetched {
         });
     }
 
-    /// Another peer has these: it fetched or announced them.
+    /// Records that another peer has fetched or announced these nodes.
     pub(super) fn on_fetched(&self, cids: &[Cid]) {
         if self.heads.borrow().is_empty() {
             return;
@@ -46,7 +47,7 @@ impl Unfetched {
         });
     }
 
-    /// Waits until others have them all, if any peer subscribes.
+    /// Waits until all tracked heads have been fetched, no peer is subscribed to the topic, or the timeout expires.
     pub(super) async fn wait(&self, mut listeners: watch::Receiver<usize>) {
         let mut heads = self.heads.subscribe();
         let received = async {

@@ -1,4 +1,4 @@
-//! The set as a store of its own: what [`state::Pinset`] reads.
+//! Presents the CRDT set as a plain key-value store for [`state::Pinset`] to read.
 
 use std::ops::ControlFlow;
 
@@ -6,9 +6,10 @@ use store::{Error, KvRead, Reads, Table, Visit};
 
 use super::core::Row;
 
-/// The current values of the set in a store, without their priorities, and their index. Other tables look empty.
+/// A read-only view of the set's current values, without CRDT metadata, and of their index. All other tables appear
+/// empty.
 pub struct SetReads<K>(
-    /// The store of the set.
+    /// The database that stores the set.
     pub K,
 );
 
@@ -60,7 +61,8 @@ const fn is_index(table: Table) -> bool {
     matches!(table, Table::Index | Table::IndexState)
 }
 
-/// Shows the rows of a scan to `visit`, as far as they are of interest.
+/// Runs a table scan for the view. Value rows are reduced to their values, index rows pass unchanged, and other tables
+/// are skipped.
 fn values(
     table: Table,
     visit: &mut Visit<'_>,

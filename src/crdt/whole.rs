@@ -1,4 +1,4 @@
-//! Peers that take each other's pinset as a whole, over swarms of their own.
+//! Tests snapshot transfers between CRDT peers, each with its own libp2p swarm.
 
 use std::time::Instant as StdInstant;
 
@@ -13,13 +13,14 @@ use super::worker::perform;
 use super::*;
 
 impl Member {
-    /// Waits until it has all versions of the pins that it lists. An unpin only removes those that have arrived.
+    /// Waits until this member has finished its DAG walks. An unpin only removes the versions of a pin that have
+    /// arrived.
     async fn catches_up(&self) {
         let mut walking = self.peer.crdt.walking.clone();
         tokio::time::timeout(LIMIT, walking.wait_for(Option::is_none)).await.unwrap().unwrap();
     }
 
-    /// Removes all nodes that are there, but the heads.
+    /// Enters compacted mode and waits until all blocks except the heads have been deleted.
     async fn forget_history(&self) {
         for history in [History::End, History::Remove { n_kept: 0 }] {
             self.peer.crdt.commands.send(Cmd::History(history)).await.unwrap();
@@ -49,7 +50,7 @@ async fn a_fresh_peer_takes_the_pinset_of_one_whose_history_has_ended() {
         n_pinned += usize::from(matches!(event.expect("all pins arrive"), Some(PinsetEvent::Pinned(_))));
     }
     agree(&[&first, &second]).await;
-    // both go on with what they have
+    // Both peers can still write and replicate after the snapshot transfer.
     second.unpin(8).await;
     first.pin(7).await;
     agree(&[&first, &second]).await;
@@ -65,7 +66,7 @@ async fn a_peer_that_was_away_while_the_history_ended_loses_nothing_it_wrote() {
     }
     agree(&[&first, &second]).await;
     let folder = second.stop().await;
-    // pinned here, unpinned there, and the other way round
+    // Each peer pins and unpins while the two are disconnected.
     let alone = Peer::start_in(folder.path(), config::Crdt::default(), None);
     alone.crdt.log_pin(pin(20, "")).await.unwrap();
     alone.crdt.log_unpin(pin(1, "")).await.unwrap();
@@ -98,7 +99,7 @@ async fn nothing_is_taken_from_a_peer_that_is_not_trusted() {
     assert_eq!(taker.givers(), [trusted]);
 }
 
-/// Writes each of so many pins once more, in one batch after another.
+/// Rewrites `n_pins` pins in batches, and then compacts the history.
 fn rewrite(db: &Db, n_pins: u64, round: u64) {
     let mut state = kv::read(db, State::load).unwrap();
     let mut step = |events: &mut dyn Iterator<Item = (String, Vec<u8>)>| {
@@ -129,7 +130,8 @@ fn rewrite(db: &Db, n_pins: u64, round: u64) {
     }
 }
 
-/// `CRDT_PINS=10000000 CRDT_REWRITES=10 cargo test --release --lib a_fresh_peer_holds -- --nocapture`
+/// To run this test as a benchmark:
+/// `CRDT_PINS=10000000 CRDT_REWRITES=10 cargo test -p cluster_crdt --release large_snapshot -- --nocapture`
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fresh_peer_holds_a_large_pinset_in_time_that_follows_its_size() {
     let number = |name| std::env::var(name).ok().and_then(|text: String| text.parse().ok());
@@ -178,7 +180,8 @@ async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
     for _ in 0..5 {
         let stranger = Member::start(config::Crdt::default(), &[&server]).await;
         let mut streams = Vec::new();
-        // One after another, these would keep four places busy for much longer than the test waits.
+        // If the server served these idle streams in turn, they would occupy four slots for much longer than the test
+        // waits.
         for _ in 0..16 {
             let (mut stream, _) = stranger.network.open(id, &[set_pb::PROTOCOL]).await.unwrap();
             stream.flush().await.unwrap();
@@ -195,7 +198,7 @@ async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
 async fn large_pins_reach_a_member_as_nodes_and_in_a_snapshot() {
     let first = Member::start(config::Crdt::default(), &[]).await;
     let second = Member::start(config::Crdt::default(), &[&first]).await;
-    // All three versions stay alive, and are one row of the snapshot.
+    // All three versions of the pin stay live and form one entry of the snapshot.
     for letter in ["a", "b", "c"] {
         first.peer.crdt.log_pin(pin(1, &letter.repeat(3_000_000))).await.unwrap();
     }
@@ -211,7 +214,7 @@ async fn large_pins_reach_a_member_as_nodes_and_in_a_snapshot() {
     assert_eq!(first.peer.pins().await, 1);
 }
 
-/// A member that has these versions of its pins, all of them alive.
+/// Starts a member whose database has all these versions of pins as live adds.
 async fn member_with(versions: impl IntoIterator<Item = (u64, String)>) -> Member {
     let folder = tempfile::TempDir::new().unwrap();
     let db = Db::open(folder.path(), 1 << 30).unwrap();
@@ -228,7 +231,7 @@ async fn member_with(versions: impl IntoIterator<Item = (u64, String)>) -> Membe
     Member::start_in(folder, config::Crdt::default(), &[]).await
 }
 
-/// The frames that answer an encoded request.
+/// Sends an encoded snapshot request and returns the raw frames of the response.
 async fn frames(asker: &Member, server: &Member, request: &[u8]) -> Vec<Vec<u8>> {
     use futures::AsyncWriteExt as _;
     let (mut stream, _) = asker.network.open(server.network.local_peer(), &[set_pb::PROTOCOL]).await.unwrap();
@@ -259,12 +262,12 @@ async fn many_versions_and_large_values_travel_in_small_frames() {
     let split = frames(&second, &first, &set_pb::set_flag(&all_rows())).await;
     assert!(split.iter().all(|frame| frame.len() <= set_pb::FRAGMENT_BYTES + 8));
 
-    // A split entry is compared as a whole.
+    // The diff must count an entry that is split across frames as one key.
     let alone = Member::start(config::Crdt::default(), &[]).await;
     let keys = differing::keys(&second.network, &alone.peer.db, &Arc::default(), id).await.unwrap();
     assert_eq!(keys.unwrap().len(), 4);
 
-    // The delete names every version, so all of them have arrived.
+    // The unpin only removes the pin everywhere if the snapshot delivered every version.
     second.unpin(1).await;
     agree(&[&first, &second]).await;
     assert_eq!(first.peer.pins().await, 3);

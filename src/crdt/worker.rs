@@ -1,4 +1,5 @@
-//! The thread that owns the writes: takes waiting commands as one group, one transaction, one fsync.
+//! The worker thread, which performs all CRDT writes. It uses group commit: all queued commands share one transaction
+//! and fsync.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -27,25 +28,25 @@ use super::taken::Progress;
 use super::taker::Part;
 use super::unfetched::Unfetched;
 
-/// Most commands of one transaction: what waits while the one before is written.
+/// Maximum number of commands in one group commit.
 const GROUP_COMMANDS: usize = 1024;
 
-/// The reference's answer to an item that comes too late (consensus/crdt/consensus.go).
+/// Error message for a write that arrives during shutdown. Go: `consensus/crdt/consensus.go`.
 pub(super) const SHUTTING_DOWN: &str = "shutting down. Pin could not be batched";
 
-/// When a batch becomes a node.
+/// The limits at which the pending batch is committed.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Batching {
-    /// Items.
+    /// Maximum number of items in a batch.
     pub(super) max_size: usize,
-    /// Since its first item.
+    /// Maximum time since the first item of a batch.
     pub(super) max_age: Duration,
 }
 
-/// Notified of nodes that are stored, durably.
+/// Callback that receives the CIDs of DAG nodes after they have been stored durably.
 pub(super) type OnStored = Arc<dyn Fn(&[Cid]) + Send + Sync>;
 
-/// What a worker is made of.
+/// Arguments for [`Worker::new`].
 pub(super) struct WorkerArgs {
     pub(super) kv: Arc<dyn Kv>,
     pub(super) commands: mpsc::Receiver<Cmd>,
@@ -53,14 +54,14 @@ pub(super) struct WorkerArgs {
     pub(super) batching: Option<Batching>,
     pub(super) inbox: Arc<Inbox>,
     pub(super) arrivals: mpsc::Receiver<Arrival>,
-    /// The set of another peer.
+    /// Installation steps from the snapshot client.
     pub(super) parts: mpsc::Receiver<Part>,
-    /// Try again what could not be had.
+    /// Signals the worker to retry unavailable DAG nodes.
     pub(super) repair: Arc<Notify>,
     pub(super) replication: Replication,
     pub(super) unfetched: Arc<Unfetched>,
     pub(super) digests: Arc<Digests>,
-    /// A request may wait for a node.
+    /// Notifies the network of new blocks, because other peers may be waiting for them.
     pub(super) on_stored: OnStored,
     pub(super) indexer: index::Indexer,
 }
@@ -73,9 +74,9 @@ pub(super) struct Worker {
     arrivals: mpsc::Receiver<Arrival>,
     parts: mpsc::Receiver<Part>,
     pub(super) taking: Option<Progress>,
-    /// When a node of others was merged last.
+    /// When a DAG node of another peer was last merged.
     pub(super) merged_at: Option<std::time::Instant>,
-    /// Since when nodes are known that are not merged.
+    /// Since when a DAG walk has been unfinished, or `None` if no ancestors are missing.
     walking: watch::Sender<Option<Instant>>,
     repair: Arc<Notify>,
     pub(super) replication: Replication,
@@ -83,36 +84,37 @@ pub(super) struct Worker {
     pub(super) digests: Arc<Digests>,
     on_stored: OnStored,
     pub(super) indexer: index::Indexer,
-    /// Where the store refused what others wrote: when to go on.
+    /// When merging resumes after a failed merge round.
     paused_until: Option<Instant>,
     pub(super) events: mpsc::Sender<PinsetEvent>,
     heads: watch::Sender<Vec<Cid>>,
-    /// Nodes made here since the start, which others are to get.
+    /// Number of DAG nodes created since startup. The announcer watches this counter.
     n_made: watch::Sender<usize>,
     batching: Option<Batching>,
-    /// Items since the last commit for size or age.
+    /// Number of items batched since the last logged batch commit.
     n_batched: usize,
-    /// When the pending batch is due.
+    /// When the pending batch reaches its maximum age.
     due: watch::Sender<Option<Instant>>,
-    /// The batch of the last run, until the worker's thread publishes it.
+    /// The result of committing the journal at startup, kept until the worker thread publishes it.
     replayed: Done,
 }
 
-/// What a transaction has done, published when it is durable.
+/// The results of a transaction, which are published once the transaction is durable.
 #[derive(Default)]
 pub(super) struct Done {
     pub(super) changes: Vec<Change>,
-    /// Nodes that are new here, made or merged.
+    /// DAG nodes that the transaction created or merged.
     pub(super) stored: Vec<Cid>,
-    /// Those of them that were made.
+    /// DAG nodes that the transaction created locally.
     pub(super) made: Vec<Cid>,
-    /// Why batches were committed, and how many items they had.
+    /// The reason and the number of items of each batch commit, for logging.
     pub(super) commits: Vec<(&'static str, usize)>,
-    /// Keys whose value may be a replacement's that should not count.
+    /// Keys whose conditional add may conflict with a concurrent update.
     pub(super) unsettled: Vec<String>,
-    /// Of each command that replaces, which values were written.
+    /// For each conditional write command, which of its items were applied.
     pub(super) replaced: Vec<Vec<bool>>,
-    /// The changes came with the set of another peer: there may be millions.
+    /// Whether the changes come from a snapshot. Such changes are not logged individually, because there may be
+    /// millions.
     pub(super) is_taken: bool,
     /// Keys whose adds have changed.
     pub(super) touched: Vec<String>,
@@ -120,7 +122,8 @@ pub(super) struct Done {
 }
 
 impl Done {
-    /// Lets the core handle an event, writes what follows and notes it. The rest of the effects is the caller's.
+    /// Passes an event to the core, applies the writes and collects the results. Returns the remaining effects for the
+    /// caller to handle.
     pub(super) fn handle(
         &mut self,
         state: &mut State,
@@ -209,7 +212,8 @@ impl Worker {
         &self.state
     }
 
-    /// Works until it is stopped, or until no sender of commands is left. Blocks its thread; waits on `runtime`.
+    /// Runs until [`Cmd::Stop`] arrives or all command senders are dropped. Blocks the calling thread, and uses
+    /// `runtime` to wait for input.
     pub(super) fn run(mut self, runtime: &Handle) {
         let replayed = std::mem::take(&mut self.replayed);
         self.publish(replayed);
@@ -243,11 +247,11 @@ impl Worker {
         (has_backlog || self.state.has_more()) && self.paused_until.is_none()
     }
 
-    /// Waits until there is something to do: commands first, then all there is of the rest.
+    /// Waits for work and returns the queued commands and replication input. Commands have priority.
     async fn wait(&mut self) -> (Vec<Cmd>, News) {
         let (mut group, mut news) = (Vec::new(), News::default());
         let is_paused = self.paused_until.is_some();
-        // nodes of others wait for the set that is being taken
+        // DAG nodes of other peers must wait while a snapshot is being merged.
         let can_merge = !is_paused && !self.state.is_taking();
         let takes_arrivals = can_merge && self.replication.backlog.is_empty();
         let has_more = self.has_more();
@@ -287,7 +291,8 @@ impl Worker {
         }
     }
 
-    /// Writes a group in one transaction. If that fails, each alone: one item's trouble is not the others'.
+    /// Executes a group of commands in one transaction. If that fails, retries them individually so that one bad
+    /// command does not fail the others.
     fn on_group(&mut self, group: Vec<Cmd>) {
         match self.write(&group) {
             Ok(mut done) => {
@@ -299,7 +304,7 @@ impl Worker {
             Err(cause) => {
                 error!(target: "crdt", "error writing to the pinset: {cause}");
                 match (group.into_iter().next(), self.batching) {
-                    // the batch is tried again, a whole age later
+                    // The failed batch commit is retried after another `max_age`.
                     (Some(Cmd::BatchAge(_)), Some(batching)) => {
                         self.due.send_replace(Some(Instant::now() + batching.max_age));
                     }
@@ -333,7 +338,7 @@ impl Worker {
                     handle(Event::Commit, &mut done)?;
                 }
                 match (command, batching) {
-                    // a write that waited alone is a node of its own, as in the reference
+                    // A write that is alone in its group gets its own DAG node, as in Go.
                     (Cmd::Write { key, value: Some(value), .. }, None) if group.len() == 1 => {
                         handle(Event::Put { key, value }, &mut done)?;
                     }
@@ -341,7 +346,8 @@ impl Worker {
                         handle(Event::Delete { key }, &mut done)?;
                     }
                     (Cmd::Write { key, value, .. }, None) => {
-                        // which of two writes of one key counts, replicas agree on only across nodes
+                        // Replicas only agree on the order of two writes to the same key if the writes are in different
+                        // DAG nodes.
                         if !common.insert(key.as_str()) {
                             handle(Event::Commit, &mut done)?;
                             common = HashSet::from([key.as_str()]);
@@ -408,7 +414,7 @@ impl Worker {
         }
     }
 
-    /// After a failed transaction the store, which it did not touch, is the truth.
+    /// Reloads the core's state from the database, because a failed transaction leaves the in-memory state ahead of it.
     pub(super) fn reload(&mut self) {
         match kv::read(&*self.kv, State::load) {
             Ok(state) => self.state = state,
@@ -423,7 +429,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Publishes what is now durable: the heads, then the changes in order.
+    /// Publishes the results of a durable transaction: first the heads, then the pinset events in order.
     pub(super) fn publish(&mut self, mut done: Done) {
         if !done.touched.is_empty() {
             self.digests.on_changed(std::mem::take(&mut done.touched).into_iter());
@@ -467,7 +473,7 @@ impl Worker {
         }
     }
 
-    /// For the metrics.
+    /// Updates the metrics, the time of the last merge and the start time of the unfinished DAG walk.
     fn count(&mut self, done: &Done) {
         let of = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
         if done.stored.len() > done.made.len() {
@@ -490,7 +496,7 @@ impl Worker {
         metrics::CRDT_MAX_HEIGHT.set(i64::try_from(self.state.heads().max_height()).unwrap_or(i64::MAX));
     }
 
-    /// The age of a batch counts from its first item.
+    /// Updates the deadline of the pending batch. The age of a batch counts from its first item.
     fn set_due(&self, is_new_batch: bool) {
         let Some(batching) = self.batching else { return };
         self.due.send_if_modified(|due| {
@@ -505,8 +511,8 @@ impl Worker {
     }
 }
 
-/// Commits the batch that a crash left in the journal. It runs before the pinset can be read, because the batch has been
-/// acknowledged. Performs blocking I/O.
+/// Commits the batch that a crash left in the journal. This must happen before the pinset can be read, because the
+/// batched writes were acknowledged. Performs blocking I/O.
 pub(super) fn replay(kv: &dyn Kv, state: &mut State) -> Result<Done, Error> {
     match state.n_pending() {
         0 => Ok(Done::default()),
@@ -524,8 +530,8 @@ fn commit(kv: &dyn Kv, state: &mut State, why: &'static str, n_items: usize) -> 
     })
 }
 
-/// Performs the writes of an event, and notes what they change: a peer that is killed before its tracker has received it
-/// goes on with it at its next start.
+/// Applies the writes of an event and updates the index. Also records each changed key in the tracker's outbox, so that
+/// the change reaches IPFS even if the peer crashes before the tracker receives the event.
 pub(super) fn perform(effects: &Effects, transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     for write in &effects.writes {
         match write {

@@ -1,7 +1,8 @@
-//! The content of an add: from the block of its node, or kept with the add where that block is not here.
+//! Reads the adds of a key, and determines which of them are live (not tombstoned).
 //!
-//! Of a living add whose node has no block here, either the row of its key holds the value, because it is the current one,
-//! or its own row in [`Table::Adds`] does. That of an add that stands in for another always does.
+//! The value of an add is normally read from the block of its DAG node. If that block is not stored, the value is in
+//! the key's row if the add is the current one, and otherwise in the add's own row in [`Table::Adds`]. A conditional
+//! add without a block always has its own row.
 
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
@@ -18,7 +19,7 @@ pub(super) struct AddRef<'a> {
     pub(super) node: Vec<u8>,
     pub(super) priority: u64,
     pub(super) value: &'a [u8],
-    /// The id of the add it stands in for, if any.
+    /// For a conditional add, the id of the add that it replaces.
     pub(super) stands_for: Option<&'a str>,
 }
 
@@ -30,12 +31,12 @@ impl<'a> From<&'a Add> for AddRef<'a> {
 }
 
 impl<'a> AddRef<'a> {
-    /// The add that the row of a key names, with the value of that row.
+    /// Returns the add that is stored inline in a key's row, with the value of that row.
     pub(super) fn of_row(row: &Row<'a>) -> Self {
         Self { node: row.add.to_vec(), priority: row.priority, value: row.value, stands_for: None }
     }
 
-    /// The add of an element of a node.
+    /// Returns the add that an element of the DAG node `node` creates.
     pub(super) fn of_element(node: &[u8], priority: u64, element: &Element<'a>) -> Self {
         let stands_for = Some(element.id).filter(|id| !id.is_empty());
         Self { node: node.to_vec(), priority, value: element.value, stands_for }
@@ -46,23 +47,23 @@ impl<'a> AddRef<'a> {
         Add { node: self.node.clone(), priority: self.priority, value: self.value.to_vec(), stands_for }
     }
 
-    /// As a delete names it.
+    /// Returns the id by which tombstones refer to this add.
     pub(super) fn id(&self) -> String {
         spell(&self.node)
     }
 
-    /// Which of several counts.
+    /// Returns the sort key that decides between adds of the same key. The greatest rank wins.
     pub(super) fn rank(&self) -> (u64, &'a [u8]) {
         (self.priority, self.value)
     }
 
-    /// An upper bound of its bytes in a frame.
+    /// Returns an upper bound on the encoded size of this add in a snapshot frame.
     pub(super) fn size(&self) -> usize {
         32 + self.node.len() + self.value.len() + self.stands_for.map_or(0, str::len)
     }
 
-    /// Its row in [`Table::Adds`] where its node has no block here: priority, length of the id it stands in for, that
-    /// id, value.
+    /// Encodes the [`Table::Adds`] row for an add whose block is not stored: priority (8 bytes), length of the replaced
+    /// add's id (4 bytes), that id, and the value.
     pub(super) fn row(&self) -> Vec<u8> {
         let id = self.stands_for.unwrap_or_default().as_bytes();
         let mut row = Vec::with_capacity(12 + id.len() + self.value.len());
@@ -82,7 +83,7 @@ impl<'a> AddRef<'a> {
     }
 }
 
-/// Reads an add, given its pair and the length of the pair's prefix. `None` where the id is that of no node.
+/// Reads the add that is identified by a stored key-id pair. Returns `None` if the id does not name a DAG node.
 pub(super) fn read<'a>(
     key: &str,
     pair: &[u8],
@@ -106,7 +107,7 @@ pub(super) fn read<'a>(
     }
 }
 
-/// The living adds of a key.
+/// Returns the live adds of a key.
 pub(super) fn living<'a>(key: &str, view: &'a dyn KvRead) -> Result<Vec<AddRef<'a>>, Error> {
     let prefix = keys::pair_prefix(key);
     let mut found = Vec::new();
@@ -116,7 +117,7 @@ pub(super) fn living<'a>(key: &str, view: &'a dyn KvRead) -> Result<Vec<AddRef<'
     Ok(found)
 }
 
-/// Whether the add of a key by a node is among the living ones. It does not read the other adds.
+/// Returns whether the add of `key` by `node` is live, without reading the key's other adds.
 pub(super) fn is_living(key: &str, node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
     let pair = keys::pair_of_node(keys::pair_prefix(key), node);
     let is_recorded =
@@ -124,7 +125,7 @@ pub(super) fn is_living(key: &str, node: &[u8], view: &dyn KvRead) -> Result<boo
     Ok(is_recorded && !view.has(Table::Tombs, &pair)?)
 }
 
-/// The add whose value counts.
+/// Returns the winning add: the one with the highest priority, with ties broken by the greatest value.
 pub(super) fn best<'a, 'b>(adds: impl IntoIterator<Item = &'b AddRef<'a>>) -> Option<&'b AddRef<'a>> {
     adds.into_iter().max_by_key(|add| add.rank())
 }

@@ -1,4 +1,4 @@
-//! The pending batch: items that wait for one common node.
+//! The pending batch: writes and deletes that will be committed together as one DAG node.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -8,28 +8,28 @@ use wire::crdt_pb::{Delta, Element};
 
 use super::{Effects, Error, root, set};
 
-/// Size of a delta above which it becomes a node at once: the reference's `MaxBatchDeltaSize`.
+/// A batch whose delta exceeds this size is committed immediately. Go: `MaxBatchDeltaSize`.
 const MAX_DELTA_BYTES: usize = 1024 * 1024;
 
 /// A longer value must not be added to a batch that has other items, or their node could become too large to fetch.
 pub const MAX_BATCHED_VALUE_BYTES: usize = 512 * 1024;
 
-/// A journal row of a write: this, the length of the key in four bytes, the key, the value.
+/// Tag of a journal row for a write. The key length (4 bytes), the key and the value follow.
 const WRITE: u8 = 1;
 
-/// A journal row of a delete: this, then the key.
+/// Tag of a journal row for a delete. The key follows.
 const DELETE: u8 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     elements: Vec<Pending>,
-    /// Elements by key that are still in the batch, so that most deletes need not look through them.
+    /// Number of pending elements per key, so that most deletes need not scan the elements.
     n_by_key: HashMap<String, usize>,
     tombstones: Vec<(String, String)>,
-    /// Bytes of the delta's protobuf, still without its height.
+    /// Encoded size of the batch's delta, excluding the priority field.
     delta_bytes: usize,
     n_items: usize,
-    /// Journal rows of these items, and the number of the next.
+    /// Sequence numbers of this batch's journal rows. The end of the range is the next number to use.
     journalled: std::ops::Range<u64>,
 }
 
@@ -54,7 +54,7 @@ impl Batch {
         self.n_by_key.get(key).is_some_and(|n| *n > 0)
     }
 
-    /// Whether an item of the batch is about this key.
+    /// Returns whether the batch writes or deletes `key`.
     pub(super) fn touches(&self, key: &str) -> bool {
         self.has_write_of(key) || self.tombstones.iter().any(|(dying, _)| dying == key)
     }
@@ -63,7 +63,7 @@ impl Batch {
         self.delta_bytes > MAX_DELTA_BYTES
     }
 
-    /// Takes in the items of the journal.
+    /// Restores the batch from the journal after a restart.
     pub(super) fn resume(&mut self, lean: bool, view: &dyn KvRead) -> Result<(), Error> {
         let mut rows = Vec::new();
         view.scan(Table::Journal, b"", None, &mut |number, row| {
@@ -100,8 +100,8 @@ impl Batch {
         Ok(())
     }
 
-    /// A delete removes pending elements of its key, and kills the adds that the store has now. So does a write to a lean
-    /// set, to take their place.
+    /// Adds a write or a delete to the batch. A delete drops the key's pending elements and tombstones its stored adds.
+    /// In compacted mode, a write also tombstones the stored adds that it supersedes.
     fn take_in(
         &mut self,
         key: &str,
@@ -127,7 +127,7 @@ impl Batch {
             });
         }
         self.kill(key, view)?;
-        // nothing to delete has no other names either
+        // If the key has live adds, the delete must also tombstone their aliases in checkpoint chunks.
         if self.tombstones.last().is_some_and(|(dying, _)| dying == key) {
             for id in root::aliases(key, view)? {
                 self.delta_bytes += Element { key, id: &id, value: b"" }.encoded_len();
@@ -145,8 +145,8 @@ impl Batch {
         Ok(())
     }
 
-    /// The delta of this batch's node. Where deletes took back all writes it is empty, and is made all the
-    /// same, as the reference does.
+    /// Returns the delta for this batch's DAG node. The delta is empty if deletes cancelled all writes; as in
+    /// go-ds-crdt, the node is still created.
     pub(super) fn delta(&self) -> Delta<'_> {
         Delta {
             elements: self
@@ -159,7 +159,7 @@ impl Batch {
         }
     }
 
-    /// The empty batch that follows; the journal loses the items of this one.
+    /// Deletes this batch's journal rows and returns the next, empty batch.
     pub(super) fn emptied(self, effects: &mut Effects) -> Self {
         for number in self.journalled.clone() {
             effects.delete(Table::Journal, number.to_be_bytes().to_vec());

@@ -1,8 +1,9 @@
-//! A history that ends: the blocks of old nodes go, their names stay.
+//! History compaction: deletes the blocks of old DAG nodes and keeps their hashes.
 //!
-//! A lean set ([`State::is_lean`]) writes a key anew by one node that deletes the adds before, and keeps nothing of adds that
-//! are dead. So a key has one row however often it was written, and a node that was merged is needed for nothing but those
-//! who have not merged it. They ask for a while; a peer that comes later takes the set as a whole ([`super::take`]).
+//! In compacted mode ([`State::is_compacted`]), a write also tombstones the earlier adds of its key, and deleted adds
+//! leave no rows. A key therefore has one row however often it was written, and a merged block is only needed by peers
+//! that have not merged it yet. Blocks are kept for a few rounds for those peers. A peer that comes later gets a
+//! snapshot ([`super::snapshot_merge`]).
 
 use std::ops::ControlFlow;
 
@@ -12,24 +13,24 @@ use wire::crdt_pb;
 use super::adds::AddRef;
 use super::{Effects, Error, LEAN_KEY, Row, State, context, keys, reconcile, root};
 
-/// Rows that are looked at in one step.
+/// Maximum number of blocks examined in one compaction step.
 const STEP_ROWS: usize = 256;
 
-/// Bytes of blocks that are removed in one step, about: all their elements are looked up.
+/// Approximate limit on the block bytes deleted in one step. Each element of a deleted block costs database lookups.
 const STEP_BYTES: usize = 256 * 1024;
 
-/// The removal of old blocks.
+/// Progress of one scan that deletes old blocks.
 #[derive(Debug)]
 pub(super) struct Compacting {
-    /// Nodes up to this height may go.
+    /// DAG nodes up to this height may be deleted.
     height: u64,
-    /// The last one that was looked at.
+    /// Multihash of the last block examined.
     after: Vec<u8>,
 }
 
 impl State {
-    /// Whether the set is kept without what only originals need: dead adds, old blocks, several living adds of a key. Merging
-    /// gives the same set either way.
+    /// Returns whether the replica is in compacted mode. In that mode it discards what only Go peers need: deleted
+    /// adds, old blocks, and the earlier adds of a rewritten key. Merging produces the same set in both modes.
     pub fn is_lean(&self) -> bool {
         self.is_lean
     }
@@ -50,7 +51,7 @@ impl State {
         }
     }
 
-    /// Begins to remove the blocks of nodes that were there `n_kept` calls ago.
+    /// Starts a pass that deletes the blocks of the DAG nodes that already existed `n_kept` calls ago.
     pub(super) fn on_compact(&mut self, n_kept: usize) {
         if !self.is_lean {
             return;
@@ -63,7 +64,7 @@ impl State {
         }
     }
 
-    /// Looks at the next blocks.
+    /// Examines the next blocks of the running compaction pass.
     pub(super) fn compact_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         if reconcile::sweep(view, effects)? {
             return Ok(());
@@ -93,7 +94,8 @@ impl State {
         Ok(())
     }
 
-    /// Removes a block, if it is old enough and nothing here goes on from it; returns how large it was.
+    /// Deletes a block if it is old enough and is neither a head nor the tip of an unfinished walk. Returns the number
+    /// of bytes deleted.
     fn remove(
         &self,
         node: &[u8],
@@ -128,7 +130,8 @@ impl State {
             if is_kept_elsewhere || is_dead || current.is_none() && !view.has(Table::Adds, &pair)? {
                 continue;
             }
-            // of several elements of one key the greatest counts from now on, as it does when a delete leaves it
+            // If a delta has several elements for one key, the greatest value is kept, as in the recomputation after a
+            // delete.
             let same = delta.elements.iter().filter(|other| keys::clean(other.key) == key);
             let Some(greatest) = same.max_by_key(|other| other.value) else { continue };
             effects.put(Table::Adds, pair, AddRef::of_element(node, delta.priority, greatest).row());

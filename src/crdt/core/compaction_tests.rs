@@ -1,4 +1,4 @@
-//! Keys with very many adds, and the removal of superseded ones.
+//! Tests for keys with very many adds, and for the pruning of superseded adds.
 
 use store::kv;
 use wire::bitswap_pb::MAX_BLOCK_BYTES;
@@ -7,7 +7,7 @@ use super::tests::Replica;
 use super::*;
 use crate::protocol::set_pb::{Entry, Extent};
 
-/// Lets one replica merge all nodes of another.
+/// Makes the replica `to` merge all DAG nodes of the replica `from`.
 fn receive(from: &Replica, to: &mut Replica) {
     for (key, row) in from.rows(Table::Blocks) {
         assert!(row.len() <= MAX_BLOCK_BYTES, "Go peers cannot fetch a node of {} bytes", row.len());
@@ -20,7 +20,7 @@ fn find(replica: &Replica) -> Option<prune::Plan> {
     kv::read(&replica.kv, |view| prune::find(&mut Vec::new(), view)).unwrap()
 }
 
-/// A replica whose key has so many living adds, from a snapshot. The last one has the given value.
+/// Returns a replica that got `n_adds` live adds of one key from a snapshot. The winning add has `value`.
 fn with_many_adds(n_adds: u64, value: &[u8]) -> Replica {
     let cid = |n: u64| crdt_pb::node_cid(&n.to_be_bytes());
     let add = |n| {
@@ -66,7 +66,7 @@ fn pruning_keeps_an_add_that_a_late_delete_has_not_seen() {
     receive(&one, &mut other);
     let theirs = confirm(&other).unwrap();
     plan.heads.extend(theirs);
-    // Neither before nor after the delete arrives.
+    // Pruning must keep the concurrent add, both before and after the delete arrives.
     one.feed(Event::Prune(&plan));
     receive(&other, &mut one);
     one.feed(Event::Prune(&plan));

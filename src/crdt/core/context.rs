@@ -1,36 +1,36 @@
-//! Which nodes have been merged, with or without their blocks.
+//! The causal context: the set of DAG nodes that this replica has merged, whether or not their blocks are stored.
 //!
-//! The set needs the blocks of its nodes for one thing alone: the values of adds that are not the current one. Where
-//! a set was taken over from another replica, or old blocks were removed, the names of the nodes are left, in
-//! [`Table::Merged`]; such values stand with their adds ([`super::adds`]). The names are what makes deletes final: an
-//! add whose node is merged, and that is not among the living, is dead.
+//! After a snapshot transfer or a compaction, only the hash of a merged node remains, in [`Table::Merged`]. The values
+//! of its live adds are then stored with the adds ([`super::adds`]). The hashes make deletes permanent without
+//! tombstones: if a node is merged and its add is not live, the add has been deleted.
 //!
-//! A row has two numbers. The first records with which taken set the node was merged here (0: by itself), the second in
-//! which the other replica has named it. A set that is being taken has the number after that of the last one that was
-//! taken whole, so one write makes all its nodes merged at once.
+//! Snapshots are numbered consecutively. A node counts as merged if its `merged_in` number is at most that of the last
+//! complete snapshot. An incoming snapshot uses the next number, so one write marks all of its nodes as merged
+//! atomically.
 
 use std::ops::ControlFlow;
 
 use store::{KvRead, Table, blocks};
 
-/// Number of the last set that was taken whole, in [`Table::Meta`].
+/// Key in [`Table::Meta`] for the number of the last completely merged snapshot.
 const TAKEN: &[u8] = store::meta::CRDT_LAST_SNAPSHOT;
 
-/// There while a set is being taken or what is left of one is removed, in [`Table::Meta`]. Its number.
+/// Key in [`Table::Meta`] for the number of the incoming snapshot. Present during the merge, and until an aborted
+/// snapshot has been cleaned up.
 const TAKING: &[u8] = store::meta::CRDT_SNAPSHOT_IN_PROGRESS;
 
-/// Bytes of a number.
+/// Encoded size of a snapshot number.
 const NUMBER: usize = size_of::<u32>();
 
-/// The rows of [`Table::Meta`] that belong to this.
+/// The keys in [`Table::Meta`] that belong to the causal context.
 pub(super) const ROWS: [&[u8]; 2] = [TAKEN, TAKING];
 
-/// A row of [`Table::Merged`].
+/// A row of [`Table::Merged`], which describes a DAG node without its block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Name {
-    /// With which taken set the node was merged here.
+    /// Number of the snapshot that first covered this node; 0 if the node was merged from its block.
     pub(super) merged: u32,
-    /// In which taken set it was named last.
+    /// Number of the latest snapshot that listed this node.
     pub(super) named: u32,
 }
 
@@ -50,37 +50,37 @@ fn number(key: &[u8], view: &dyn KvRead) -> Result<Option<u32>, store::Error> {
     Ok(view.get(Table::Meta, key)?.and_then(|row| row.try_into().ok()).map(u32::from_be_bytes))
 }
 
-/// Number of the last set that was taken whole; 0 where none was.
+/// Returns the number of the last completely merged snapshot, or 0 if there was none.
 pub(super) fn taken(view: &dyn KvRead) -> Result<u32, store::Error> {
     Ok(number(TAKEN, view)?.unwrap_or(0))
 }
 
-/// Number of the set that is being taken, or was and is not whole.
+/// Returns the number of the snapshot that is being merged, or that was aborted and is not cleaned up yet.
 pub(super) fn taking(view: &dyn KvRead) -> Result<Option<u32>, store::Error> {
     number(TAKING, view)
 }
 
-/// The row that records which set was taken last.
+/// Encodes the key and value that record the last completely merged snapshot.
 pub(super) fn taken_row(number: u32) -> (Vec<u8>, Vec<u8>) {
     (TAKEN.to_vec(), number.to_be_bytes().to_vec())
 }
 
-/// The row that records which set is being taken.
+/// Encodes the key and value that record the incoming snapshot.
 pub(super) fn taking_row(number: u32) -> (Vec<u8>, Vec<u8>) {
     (TAKING.to_vec(), number.to_be_bytes().to_vec())
 }
 
-/// What is known of a node without its block.
+/// Reads the [`Table::Merged`] row of a DAG node.
 pub(super) fn name(node: &[u8], view: &dyn KvRead) -> Result<Option<Name>, store::Error> {
     Ok(view.get(Table::Merged, node)?.and_then(Name::parse))
 }
 
-/// Whether the row of a node marks it as merged, given the last set that was taken.
+/// Returns whether a [`Table::Merged`] row marks its node as merged, given the number of the last complete snapshot.
 pub(super) fn is_of(row: &[u8], taken: u32) -> bool {
     Name::parse(row).is_some_and(|name| name.merged <= taken)
 }
 
-/// Whether a node is merged, given its multihash.
+/// Returns whether the DAG node with this multihash has been merged.
 pub fn is_merged(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     if blocks::get(view, node)?.is_some_and(|block| block.is_processed) {
         return Ok(true);
@@ -91,7 +91,7 @@ pub fn is_merged(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     }
 }
 
-/// Whether the replica whose set is being taken has merged a node.
+/// Returns whether the incoming snapshot lists a DAG node, which means that the sender has merged the node.
 pub(super) fn is_coming(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     match name(node, view)? {
         Some(name) => Ok(Some(name.named) == taking(view)?),
@@ -99,7 +99,7 @@ pub(super) fn is_coming(node: &[u8], view: &dyn KvRead) -> Result<bool, store::E
     }
 }
 
-/// Visits the merged nodes: those with a block, then the others.
+/// Visits the multihashes of all merged DAG nodes: first those with a stored block, then the others.
 pub(super) fn scan(
     view: &dyn KvRead,
     visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,

@@ -1,8 +1,8 @@
-//! Fetching the blocks of nodes that are merged without them: a set that was taken as a whole has names alone, and originals
-//! ask for nodes.
+//! Backfill: fetches the blocks of DAG nodes that were merged through a snapshot, because Go peers need the blocks.
 //!
-//! Blocks are stored, not merged again. Each is fetched by itself, and names its parents, which come next.
-//! What no peer serves is left out until the next repair, and a root has to make up for it ([`super::root`]).
+//! Backfilled blocks are stored but not merged again. Each block is fetched individually, and its parents are fetched
+//! next. If no peer serves a block, the block is skipped and the replica records that Go peers need a checkpoint
+//! ([`super::checkpoint`]).
 
 use std::collections::{HashSet, VecDeque};
 use std::ops::ControlFlow;
@@ -13,18 +13,19 @@ use wire::crdt_pb;
 
 use super::{Effects, Error, Fetch, State, context, root};
 
-/// Blocks that are fetched at the same time.
+/// Maximum number of concurrent backfill fetches.
 const MAX_FETCHES: usize = 64;
 
-/// Names read from the store at once.
+/// Number of node hashes read from the database at once.
 const PAGE_NAMES: usize = 256;
 
-/// So many blocks that no peer serves mean that the others have removed theirs.
+/// After this many unavailable blocks, the backfill stops and assumes that the other peers have compacted their
+/// history.
 const MAX_MISSING: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Fill {
-    /// The last name that was read.
+    /// The last node hash read from [`Table::Merged`].
     after: Vec<u8>,
     is_at_end: bool,
     queue: VecDeque<Cid>,
@@ -33,24 +34,24 @@ pub(super) struct Fill {
 }
 
 impl Fill {
-    /// Whether there is something to do without an answer from elsewhere.
+    /// Returns whether the backfill can make progress without waiting for a fetch.
     pub(super) fn has_more(&self) -> bool {
         self.waiting.is_empty()
     }
 }
 
 impl State {
-    /// Begins, unless it has begun.
+    /// Starts a backfill unless one is running.
     pub(super) fn start_filling(&mut self) {
         self.filling.get_or_insert_default();
     }
 
-    /// Whether a block was fetched for this.
+    /// Returns whether the backfill is waiting for the block `cid`.
     pub(super) fn is_filling(&self, cid: &Cid) -> bool {
         self.filling.as_ref().is_some_and(|filling| filling.waiting.contains(cid))
     }
 
-    /// Stores a block.
+    /// Stores a backfilled block and requests the next blocks.
     pub(super) fn fill(
         &mut self,
         cid: Cid,
@@ -71,7 +72,7 @@ impl State {
         self.fill_on(view, effects)
     }
 
-    /// No peer serves a block.
+    /// Records that no peer served a backfill block, and requests the next blocks.
     pub(super) fn fill_without(
         &mut self,
         cid: &Cid,
@@ -89,7 +90,7 @@ impl State {
         self.fill_on(view, effects)
     }
 
-    /// Asks for the next blocks.
+    /// Requests the next missing blocks, and ends the backfill if none are left.
     pub(super) fn fill_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let Some(filling) = &mut self.filling else { return Ok(()) };
         for _ in 0..PAGE_NAMES {
@@ -119,8 +120,8 @@ impl State {
     }
 }
 
-/// Whether a checkpoint makes up for the block of a node, or will. Looking for such blocks in vain would cause one
-/// checkpoint after another, and would delay the fetches of [`super::reconcile`] by minutes.
+/// Returns whether an existing or future checkpoint replaces the block of a node. Searching for such blocks in vain
+/// would cause one checkpoint after another, and would delay the fetches of [`super::reconcile`] by minutes.
 fn is_covered(node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
     if root::is_needed(view)? {
         return Ok(true);

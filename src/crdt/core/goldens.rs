@@ -1,4 +1,4 @@
-//! Recorded nodes as text, listings and whole datastores of the reference, compared with this core.
+//! Compares the CRDT core with DAG nodes, pin listings and datastores recorded from the Go implementation.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ fn two_writers() -> Value {
     serde_json::from_str(include_str!("../../../fixtures/crdt/nodes.json")).unwrap()
 }
 
-/// Every recorded block of a node, readable or not.
+/// Returns all recorded blocks by CID, including the malformed one.
 fn blocks_by_cid() -> HashMap<Cid, Vec<u8>> {
     let mut blocks = HashMap::new();
     let mut insert = |node: &Value, block: &Value| {
@@ -80,7 +80,8 @@ fn every_recorded_node_holds_what_the_reference_reads_in_it_and_is_made_again_of
     assert!(crdt_pb::decode_node(&unreadable[0]).is_err());
 }
 
-/// Bytes of the delta in a block, from the outside: a link takes 44, the rest is a tag, a length and the delta.
+/// Computes the size of a block's delta without decoding. Each link takes 44 bytes; the rest is a tag, a length and the
+/// delta.
 fn delta_len(block: &[u8], n_links: usize) -> usize {
     let rest = block.len() - 44 * n_links;
     let head = (1..).find(|n| rest - 1 - n < 1 << (7 * n)).unwrap();
@@ -90,7 +91,7 @@ fn delta_len(block: &[u8], n_links: usize) -> usize {
 #[test]
 fn recorded_histories_list_what_the_reference_lists() {
     for history in histories() {
-        // where we do more than the reference, on purpose
+        // A history has an `ours` entry if this implementation deliberately differs from go-ds-crdt.
         let ours = if history["ours"].is_null() { "expected" } else { "ours" };
         let listed = history[ours]["listed"].as_array().unwrap();
         let expected: BTreeMap<_, _> = listed.iter().map(|p| (cid(&p["cid"]), text_of(&p["name"]))).collect();
@@ -126,7 +127,7 @@ fn uvarint(number: u64) -> Vec<u8> {
     unsigned_varint::encode::u64(number, &mut unsigned_varint::encode::u64_buffer()).to_vec()
 }
 
-/// The rows the reference would keep under its namespace for what this replica holds.
+/// Returns the datastore rows that a Go peer would have for the state of this replica.
 fn reference_rows(replica: &Replica) -> BTreeMap<String, String> {
     let mut rows = BTreeMap::from([("/c/crdt_version".to_owned(), "02".to_owned())]);
     let mut put = |key: String, value: &[u8]| rows.insert(key, hex::encode(value));
@@ -165,7 +166,7 @@ fn three_recorded_datastores_hold_the_same_rows() {
     assert_eq!(stores.len(), 3);
 }
 
-/// Histories made by chance and the rows of go-ds-crdt after them; `tests/it/crdt_oracle.rs` makes the file.
+/// Replays random histories and compares the rows with those of go-ds-crdt. `tests/it/crdt_oracle.rs` records them.
 #[test]
 fn histories_by_chance_end_as_in_go() {
     let mut n_histories = 0;
@@ -181,8 +182,8 @@ fn histories_by_chance_end_as_in_go() {
     assert!(n_histories >= 11);
 }
 
-/// The reference fails to read both forms and takes nothing in. We take the heads: a bare CID names one head, and
-/// those of a message that has a field more, as protobuf specifies.
+/// go-ds-crdt ignores an announcement that is a bare CID or has an unknown field. This implementation reads a bare CID
+/// as one head, and skips unknown fields as protobuf specifies.
 #[test]
 fn recorded_broadcasts_of_old_and_coming_peers_are_read() {
     let history = histories().find(|history| history["name"] == "legacy-broadcast").unwrap();

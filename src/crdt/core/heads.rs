@@ -1,4 +1,4 @@
-//! The heads of the DAG: nodes that no known node has as a parent, with their heights.
+//! The heads of the DAG: the merged nodes that are not a parent of any known node.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -9,7 +9,7 @@ use wire::crdt_pb;
 
 use super::{Effects, Error};
 
-/// The heads, as stored. Changes go to the store with the effects that caused them.
+/// An in-memory copy of the stored heads and their heights. Every change also emits the matching database write.
 #[derive(Debug, Clone, Default)]
 pub struct Heads {
     heights: BTreeMap<Vec<u8>, (Cid, u64)>,
@@ -44,17 +44,17 @@ impl Heads {
         self.heights.values().map(|(cid, _)| *cid).collect()
     }
 
-    /// Heads and their heights, sorted by the bytes of their CIDs.
+    /// Returns the heads and their heights, sorted by the bytes of their CIDs.
     pub fn heights(&self) -> impl Iterator<Item = (Cid, u64)> {
         self.heights.values().copied()
     }
 
-    /// Height of the highest head, 0 when there is none.
+    /// Returns the height of the highest head, or 0 if there are no heads.
     pub fn max_height(&self) -> u64 {
         self.heights.values().map(|(_, height)| *height).max().unwrap_or(0)
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no heads.
     pub fn is_empty(&self) -> bool {
         self.heights.is_empty()
     }

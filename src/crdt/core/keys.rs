@@ -1,19 +1,20 @@
-//! How keys and ids of the set are stored.
+//! Database encoding of set keys and add ids.
 //!
-//! Usual ones are spelt by [`wire::key`]; other peers may write any text. [`Table::Values`](store::Table) is keyed by the text, so that it lists in the reference's
-//! order. The other tables keep pairs of key and id, and there base32 is packed back into bytes.
+//! Keys and ids are normally a slash followed by base32 ([`wire::key`]), but other peers may write any text.
+//! [`Table::Values`](store::Table) is keyed by the text, so that pins are listed in the same order as in Go. The tables
+//! of adds and tombstones are keyed by a *pair* of key and id, in which base32 is packed back into bytes.
 
 use std::borrow::Cow;
 
 use wire::key::{spell, unspell};
 
-/// First byte of a packed text that was `/` and base32.
+/// Tag of a key or id that is stored as the bytes of its decoded base32.
 const PACKED: u8 = 1;
 
-/// First byte of a packed text that was anything else.
+/// Tag of a key or id that is stored as plain text.
 const PLAIN: u8 = 0;
 
-/// A key as the reference's datastore cleans it: one leading slash, no empty, `.` or `..` parts.
+/// Normalizes a key as go-datastore does: one leading slash, and no empty, `.` or `..` segments.
 pub fn clean(key: &str) -> Cow<'_, str> {
     if is_clean(key) {
         return Cow::Borrowed(key);
@@ -52,8 +53,8 @@ fn pack(text: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// What the stored pairs of a key begin with, and those of no other key: the length of the packed key (one byte,
-/// or 255 and four), then the packed key.
+/// Returns the prefix shared by all key-id pairs of `key` and by no others: the length of the packed key (one byte, or
+/// 255 followed by four bytes), then the packed key.
 pub fn pair_prefix(key: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(2 + key.len() + 40);
     out.push(0);
@@ -69,7 +70,7 @@ pub fn pair_prefix(key: &str) -> Vec<u8> {
     out
 }
 
-/// A stored pair: the prefix of its key, then the packed id.
+/// Encodes a key-id pair: the key's prefix followed by the packed id.
 pub fn pair(prefix: &[u8], id: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(prefix.len() + 1 + id.len());
     out.extend_from_slice(prefix);
@@ -77,14 +78,14 @@ pub fn pair(prefix: &[u8], id: &str) -> Vec<u8> {
     out
 }
 
-/// A stored pair whose id is that of a node.
+/// Encodes a key-id pair whose id is the multihash of a DAG node.
 pub fn pair_of_node(mut prefix: Vec<u8>, multihash: &[u8]) -> Vec<u8> {
     prefix.push(PACKED);
     prefix.extend_from_slice(multihash);
     prefix
 }
 
-/// The node of a pair, given the pair without its prefix.
+/// Returns the node multihash in the id part of a key-id pair, or `None` if the id is plain text.
 pub fn node_of_pair(packed_id: &[u8]) -> Option<&[u8]> {
     match packed_id {
         [PACKED, multihash @ ..] => Some(multihash),
@@ -92,7 +93,7 @@ pub fn node_of_pair(packed_id: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// The text of an id, given the pair without its prefix.
+/// Decodes a packed id or key back to text.
 pub fn id_of_pair(packed_id: &[u8]) -> Option<String> {
     match packed_id {
         [PACKED, bytes @ ..] => Some(spell(bytes)),
@@ -101,7 +102,7 @@ pub fn id_of_pair(packed_id: &[u8]) -> Option<String> {
     }
 }
 
-/// The packed key and the packed id of a stored pair.
+/// Splits a key-id pair into the packed key and the packed id.
 pub(super) fn split_pair(pair: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = pair.split_first()?;
     if *length < 0xff {
@@ -111,7 +112,7 @@ pub(super) fn split_pair(pair: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)
 }
 
-/// The texts of the key and the id of a stored pair.
+/// Decodes a key-id pair into the texts of the key and the id.
 pub(super) fn texts_of_pair(pair: &[u8]) -> Option<(String, String)> {
     let (key, id) = split_pair(pair)?;
     Some((id_of_pair(key)?, id_of_pair(id)?))

@@ -1,18 +1,17 @@
-//! The CRDT itself: an add-wins set over a Merkle DAG, as go-ds-crdt 0.6.8 keeps it.
+//! The CRDT state machine: an add-wins set on a Merkle DAG, compatible with go-ds-crdt 0.6.8.
 //!
 //! ```text
-//!   Event ──▶ State::handle(event, view) ──▶ Effects: writes, changes of keys, blocks to fetch
+//!   Event ──▶ State::handle(event, view) ──▶ Effects: database writes, changed keys, blocks to fetch
 //! ```
 //!
-//! The core never reads a clock, never waits, never touches a socket or a disk: it reads through the snapshot it is
-//! given and answers with effects. Its caller applies the writes before the next event, in order, and notifies
-//! about the changes only when the writes are durable. One call merges at most one node; while
-//! [`Effects::more`] is set, [`Event::Continue`] follows.
+//! The core does no I/O and never reads a clock. It reads the database view that it is given and returns effects. The
+//! caller applies the writes in order before the next event, and reports changes only after the writes are durable. One
+//! call merges at most one DAG node; the caller sends [`Event::Continue`] while [`Effects::more`] is set.
 //!
-//! Invariants:
-//! - A node that is marked processed has its block, its adds and its tombstones in the same transaction.
-//! - A node written here names all heads as its parents and becomes the only head.
-//! - What [`Table::Journal`] holds is what the pending batch holds.
+//! Invariants (`docs/design/crdt.md` has the full list):
+//! - A node's block, adds and tombstones are written in the transaction that marks the node as processed.
+//! - A locally created node descends from all current heads and becomes the only head.
+//! - [`Table::Journal`] holds exactly the journalled items of the pending batch.
 
 mod adds;
 mod batch;
@@ -64,141 +63,143 @@ pub use self::stand_in::{Replacement, split_into_nodes, unsettled};
 use self::take::{SplitEntry, Step, Taking};
 use self::walk::Walk;
 
-/// Set while a branch of the DAG is known to be incomplete, in [`Table::Meta`].
+/// Key in [`Table::Meta`] that is present while a branch of the DAG is known or suspected to be incomplete.
 const DIRTY_KEY: &[u8] = store::meta::CRDT_DIRTY;
 
-/// Set while the set is lean ([`State::is_lean`]), in [`Table::Meta`].
+/// Key in [`Table::Meta`] that is present in compacted mode ([`State::is_compacted`]).
 const LEAN_KEY: &[u8] = store::meta::CRDT_COMPACTED;
 
-/// The row of [`DIRTY_KEY`] where [`Table::Unfinished`] lists what is missing.
+/// Value of [`DIRTY_KEY`] if [`Table::Unfinished`] lists all missing nodes.
 const UNFINISHED: &[u8] = b"unfinished";
 
-/// Longest delta of a node that is written here. The rest of a bitswap message is left for the links.
+/// Maximum delta size of a locally created DAG node. The rest of a bitswap message is reserved for the links.
 const MAX_DELTA_BYTES: usize = crdt_pb::MAX_VALUE_BYTES + (16 << 10);
 
-/// Bytes of tombstones in each of the nodes that a longer delta is split into.
+/// Tombstone bytes per DAG node when an oversized delta is split into several nodes.
 const SPLIT_TOMBSTONE_BYTES: usize = 512 << 10;
 
-/// Why an event could not be handled. The state is to be loaded again.
+/// An error from handling an event. The caller must reload the core's state from the database afterwards.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The store failed.
+    /// A database operation failed.
     #[error(transparent)]
     Store(#[from] store::Error),
-    /// A stored row makes no sense.
+    /// A stored row, or a step of a snapshot, is invalid.
     #[error("damaged CRDT store: {0}")]
     Damaged(String),
-    /// A node that was merged has lost its block.
+    /// The block of a merged DAG node is missing from the database.
     #[error("damaged CRDT store: the block of node {0} is missing")]
     MissingBlock(String),
-    /// A block is no node.
+    /// A fetched block cannot be decoded as a DAG node.
     #[error("error decoding CRDT node: {0}")]
     Node(String),
 }
 
-/// Something that happened.
+/// An input to the CRDT state machine.
 #[derive(Debug)]
 pub enum Event<'a> {
-    /// Write a key, in a node of its own.
+    /// Writes a key in a new DAG node.
     Put {
-        /// See [`keys`].
+        /// The key to write.
         key: &'a str,
-        /// Any bytes.
+        /// The new value, which is opaque to the CRDT.
         value: &'a [u8],
     },
-    /// Delete a key, in a node of its own; no node where there is nothing to delete.
+    /// Deletes a key in a new DAG node. No node is created if the key has no live adds.
     Delete {
-        /// See [`keys`].
+        /// The key to delete.
         key: &'a str,
     },
-    /// Add a write (`Some`) or a delete to the pending batch, which is committed first where it grows too large.
+    /// Adds a write or a delete to the pending batch, and commits the batch if it has become too large.
     Queue {
-        /// See [`keys`].
+        /// The key to write or delete.
         key: &'a str,
-        /// The value to write.
+        /// The value to write, or `None` for a delete.
         value: Option<&'a [u8]>,
-        /// Whether the item must survive a restart before the commit. Where it need not, a delete that has nothing
-        /// to delete adds nothing.
+        /// Whether the item is written to the journal, so that it survives a restart before the commit. An unjournalled
+        /// delete of an absent key is dropped.
         is_journalled: bool,
     },
-    /// Write other values for keys that still have those that were read, in a node of their own.
+    /// Conditionally writes values in one DAG node. An item is skipped if its key no longer has the value that was
+    /// read.
     Replace(&'a [Replacement<'a>]),
-    /// The same for a user's edit, which wins over concurrent replacements.
+    /// Conditionally writes a user's edit, which wins over concurrent [`Event::Replace`] writes.
     Edit {
-        /// The new value and the one it replaces.
+        /// The new value and the value that it replaces.
         item: Replacement<'a>,
-        /// Whether it also wins over a concurrent delete.
+        /// Whether the edit also wins over a concurrent delete.
         survives_deletes: bool,
     },
-    /// Make right what a replacement has done to a key that was deleted or written elsewhere at the same time.
+    /// Resolves a conflict between a conditional add and a concurrent write or delete of the same key.
     Settle {
-        /// See [`keys`].
+        /// The key that may have a conflict.
         key: &'a str,
     },
-    /// Make a node of the pending batch.
+    /// Commits the pending batch as one DAG node.
     Commit,
     /// A trusted peer announced these heads, in one message.
     Announced(&'a [Cid]),
-    /// A block that was to be fetched, whose hash has been checked.
+    /// A requested block has arrived, and its hash has been verified.
     Block {
-        /// Its CID.
+        /// The CID of the block.
         cid: Cid,
-        /// Its bytes.
+        /// The content of the block.
         data: Vec<u8>,
     },
-    /// A block that was to be fetched cannot be had.
+    /// No peer served a requested block in time.
     Unavailable(Cid),
-    /// Go on with what is left; follows [`Effects::more`].
+    /// Performs the next step of background work. The caller sends this event while [`Effects::more`] is set.
     Continue,
-    /// Try again what could not be had, and walk the whole DAG if it was marked dirty.
+    /// Retries the unavailable blocks, and walks the whole DAG if it was marked dirty.
     Repair,
-    /// Note that the DAG has to be walked, or that it is whole.
+    /// Sets or clears the dirty flag, which requests a walk of the whole DAG.
     MarkDirty(bool),
-    /// A part of the set of another replica, which is taken as a whole. From its first to its last step nodes of others
-    /// have to wait: no event but writes may come between.
+    /// Merges one step of another replica's snapshot. Between the first and the last step, the caller may send local
+    /// writes but must hold back the DAG nodes of other peers.
     Take(Step<'a>),
-    /// Keep the set without what only originals need, or with it ([`State::is_lean`]).
+    /// Enters or leaves compacted mode ([`State::is_compacted`]).
     Lean(bool),
-    /// Remove the blocks of nodes that were there so many of these events ago, where the set is lean.
+    /// In compacted mode, deletes the blocks of the DAG nodes that already existed this many `Compact` events ago.
     Compact(usize),
-    /// Make a root that carries the whole set, for originals ([`needs_root`]).
+    /// Writes a checkpoint that contains the whole set, for Go peers ([`needs_checkpoint`]).
     Root,
-    /// Remove superseded adds that every member has confirmed.
+    /// Removes superseded adds after every member has confirmed the plan.
     Prune(&'a prune::Plan),
-    /// Correct what Go peers still hold of the history behind the latest root. These are the heads that they announced.
+    /// Writes corrections for Go peers that hold history from before the latest checkpoint, given the heads that they
+    /// announced.
     Reconcile(&'a [Cid]),
 }
 
-/// One change of a row.
+/// A write to one database row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Write {
-    /// Add or replace.
+    /// Inserts or replaces a row, given its table, key and value.
     Put(Table, Vec<u8>, Vec<u8>),
-    /// Remove.
+    /// Deletes a row, given its table and key.
     Delete(Table, Vec<u8>),
 }
 
-/// A key whose value has changed.
+/// A change of the current value of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// This became the current value: an element, or what is left after a tombstone.
+    /// The key has a new current value, either from a new add or because a tombstone uncovered an older add.
     Put {
-        /// The key.
+        /// The changed key.
         key: String,
-        /// Its value.
+        /// The new value.
         value: Vec<u8>,
-        /// The value before, if there was any.
+        /// The previous value, if the key had one.
         before: Option<Vec<u8>>,
     },
-    /// No value is left.
+    /// The key no longer has a value.
     Deleted {
-        /// The key.
+        /// The deleted key.
         key: String,
     },
 }
 
 impl Change {
-    /// The key.
+    /// Returns the key that changed.
     pub fn key(&self) -> &str {
         match self {
             Self::Put { key, .. } | Self::Deleted { key } => key,
@@ -206,47 +207,48 @@ impl Change {
     }
 }
 
-/// What is to be done, in this order: writes, then (when durable) changes and fetches.
+/// The result of handling an event. The caller applies the writes first, and reports the changes once the writes are
+/// durable.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// Rows, in order; one transaction.
+    /// Database writes, to be applied in order in one transaction.
     pub writes: Vec<Write>,
-    /// Keys, in order.
+    /// Changes of current values, in the order in which they happened.
     pub changes: Vec<Change>,
-    /// Blocks to get; each is answered by [`Event::Block`] or [`Event::Unavailable`].
+    /// Blocks to fetch. The caller responds to each with [`Event::Block`] or [`Event::Unavailable`].
     pub fetch: Vec<Fetch>,
-    /// The node this event made.
+    /// The DAG node that this event created.
     pub made: Option<Cid>,
-    /// Something is left to do: send [`Event::Continue`].
+    /// Whether background work remains, in which case the caller sends [`Event::Continue`].
     pub more: bool,
-    /// Nodes that were left out, and why, for the log.
+    /// Fetched nodes that could not be decoded, with the error to log.
     pub skipped: Vec<(Cid, Error)>,
-    /// Nodes that are given up for now: those that could not be had, or not be read.
+    /// Nodes that the DAG walk has abandoned for now, because they were unavailable or could not be decoded.
     pub given_up: Vec<Fetch>,
-    /// A node of another peer that was merged.
+    /// The DAG node of another peer that this event merged.
     pub merged: Option<Cid>,
-    /// Of each replacement, whether it was written.
+    /// For each conditional write of the event, whether it was applied.
     pub replaced: Vec<bool>,
-    /// Keys whose value may be a replacement's that should not count: [`Event::Settle`] looks.
+    /// Keys whose conditional add may conflict with a concurrent update. [`Event::Settle`] resolves each conflict.
     pub unsettled: Vec<String>,
-    /// Up to which key the rows of another replica were joined, where that is not all of them.
+    /// If a step merged only some of its snapshot rows, the last key that it covered.
     pub joined: Option<String>,
-    /// The set of another replica was taken whole: the heads may have changed.
+    /// Whether this event completed a snapshot merge, which may have changed the heads.
     pub is_taken: bool,
-    /// Blocks that were removed.
+    /// Number of blocks that compaction deleted.
     pub n_compacted: usize,
-    /// Superseded adds that were removed.
+    /// Number of superseded adds that were pruned.
     pub n_pruned: usize,
-    /// Keys that were corrected for Go peers.
+    /// Number of keys that were corrected for Go peers.
     pub n_reconciled: usize,
 }
 
-/// A block to get.
+/// A request to fetch a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fetch {
-    /// Its CID.
+    /// The CID of the block.
     pub cid: Cid,
-    /// The announced head it lies beneath: the peer that announced that may have it.
+    /// The announced head that led to this block. The peer that announced the head probably has the block.
     pub tip: Cid,
 }
 
@@ -259,7 +261,7 @@ impl Effects {
         self.writes.push(Write::Delete(table, key));
     }
 
-    /// The keys whose adds the writes change; some may come several times.
+    /// Returns the keys whose adds or tombstones are changed by the writes. A key may appear more than once.
     pub fn touched(&self) -> impl Iterator<Item = String> {
         self.writes.iter().filter_map(|write| {
             let (Write::Put(table, key, _) | Write::Delete(table, key)) = write;
@@ -271,7 +273,7 @@ impl Effects {
         })
     }
 
-    /// Performs the writes.
+    /// Applies the database writes to `transaction`.
     pub fn apply(&self, transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
         for write in &self.writes {
             match write {
@@ -285,7 +287,8 @@ impl Effects {
     }
 }
 
-/// What the core remembers between events; all but the walks under way is in the store too.
+/// The in-memory state of one replica. [`State::load`] rebuilds it from the database, except for the progress of
+/// background work.
 #[derive(Debug)]
 pub struct State {
     heads: Heads,
@@ -295,21 +298,21 @@ pub struct State {
     taking: Taking,
     filling: Option<Fill>,
     compacting: Option<Compacting>,
-    /// Greatest heights at the last times that old blocks were to be removed.
+    /// The maximum head height at each of the recent [`Event::Compact`] events.
     heights_before: VecDeque<u64>,
     rooting: Option<Rooting>,
     reconciling: Option<Reconciling>,
     split: SplitEntry,
-    /// Whether it knows nothing but nodes, as originals do.
+    /// Makes a simulated replica behave like a Go peer, which merges checkpoint nodes as ordinary nodes.
     #[cfg(test)]
     pub(super) is_original: bool,
-    /// Whether nothing is kept that only originals need: see [`State::is_lean`].
+    /// Whether the replica is in compacted mode ([`State::is_compacted`]).
     is_lean: bool,
 }
 
 impl State {
-    /// Reads the state, the batch that was pending when it was last written, and the walks that were under way:
-    /// [`Event::Continue`] resumes them.
+    /// Loads the state, including the pending batch and the unfinished DAG walks. [`Event::Continue`] resumes the
+    /// walks.
     pub fn load(view: &dyn KvRead) -> Result<Self, Error> {
         let (heads, walk) = (Heads::load(view)?, Walk::load(view)?);
         let taking = Taking::load(view)?;
@@ -333,37 +336,37 @@ impl State {
         Ok(state)
     }
 
-    /// The current heads.
+    /// Returns the current heads.
     pub fn heads(&self) -> &Heads {
         &self.heads
     }
 
-    /// Whether the pending batch writes a key.
+    /// Returns whether the pending batch writes `key`.
     pub(super) fn has_pending_write(&self, key: &str) -> bool {
         self.batch.has_write_of(key)
     }
 
-    /// Items of the pending batch.
+    /// Returns the number of items in the pending batch.
     pub fn n_pending(&self) -> usize {
         self.batch.n_items()
     }
 
-    /// Nodes that are known, not processed, and could not be had: [`Event::Repair`] tries them again.
+    /// Returns the number of DAG nodes that are needed but were unavailable. [`Event::Repair`] retries them.
     pub fn n_stalled(&self) -> usize {
         self.walk.n_stalled()
     }
 
-    /// Nodes that are known to lie below processed ones and are not processed yet.
+    /// Returns the number of unmerged DAG nodes that are known to be parents of merged nodes.
     pub fn n_unfinished(&self) -> usize {
         self.walk.n_unfinished()
     }
 
-    /// Whether any node is known that is to be processed.
+    /// Returns whether any known DAG node, including an announced head, still has to be merged.
     pub fn is_walking(&self) -> bool {
         self.walk.has_claims()
     }
 
-    /// Whether [`Event::Continue`] has something to do.
+    /// Returns whether [`Event::Continue`] has work to do.
     pub fn has_more(&self) -> bool {
         match self.taking {
             Taking::Yes => false,
@@ -379,7 +382,7 @@ impl State {
         }
     }
 
-    /// Handles an event, given the rows as all effects before have left them.
+    /// Handles an event. `view` must reflect the writes of all earlier events.
     pub fn handle(&mut self, event: Event<'_>, view: &dyn KvRead) -> Result<Effects, Error> {
         let mut effects = Effects::default();
         match event {
@@ -390,7 +393,7 @@ impl State {
                 self.make_node(Delta { elements, tombstones, priority: 0 }, view, &mut effects)?;
             }
             Event::Delete { key } => self.on_delete(key, view, &mut effects)?,
-            // nothing to delete, in a batch that is made in one go: as [`Event::Delete`]
+            // An unjournalled delete of an absent key is a no-op, like `Event::Delete`.
             Event::Queue { key, value: None, is_journalled: false } if !self.has_living(key, view)? => {}
             Event::Queue { key, value, is_journalled } => {
                 self.batch.add(key, value, is_journalled, self.is_lean, view, &mut effects)?;
@@ -442,7 +445,7 @@ impl State {
         Ok(effects)
     }
 
-    /// One step of what is most urgent.
+    /// Performs one step of the most urgent background work.
     fn go_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         if self.sweep_on(view, effects)? || self.is_taking() {
             Ok(())
@@ -485,8 +488,8 @@ impl State {
         Ok(())
     }
 
-    /// Writes a node over all heads; it becomes the only one. Tombstones that would make it too large to fetch go into a
-    /// chain of nodes below it.
+    /// Creates a DAG node that descends from all heads and becomes the only head. Tombstones that would make the node
+    /// too large to fetch go into a chain of nodes below it.
     fn make_node(
         &mut self,
         mut delta: Delta<'_>,
@@ -494,7 +497,7 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Error> {
         let mut parents = self.heads.list();
-        // heights come from other peers as they like; the reference wraps around too
+        // Other peers can send arbitrary heights. go-ds-crdt also wraps around on overflow.
         delta.priority = self.heads.max_height().wrapping_add(1);
         let mut top = delta.clone();
         let mut n_bytes = top.encoded_len();
@@ -515,7 +518,7 @@ impl State {
         Ok(())
     }
 
-    /// Makes a node that was written here the only head.
+    /// Makes a locally created node the only head.
     fn replace_heads(&mut self, cid: Cid, height: u64, effects: &mut Effects) {
         for head in self.heads.list() {
             self.heads.remove(&head, effects);
@@ -525,7 +528,7 @@ impl State {
     }
 }
 
-/// Stores the block of a new node as processed.
+/// Encodes a new DAG node, stores its block as processed, and returns its CID.
 fn store_node(links: &[Cid], delta: &Delta<'_>, effects: &mut Effects) -> Cid {
     let block = crdt_pb::encode_node(links, delta);
     let cid = crdt_pb::node_cid(&block);
@@ -533,18 +536,18 @@ fn store_node(links: &[Cid], delta: &Delta<'_>, effects: &mut Effects) -> Cid {
     cid
 }
 
-/// Whether a branch of the DAG is known to be incomplete.
+/// Returns whether a branch of the DAG is known or suspected to be incomplete.
 pub fn is_dirty(view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, DIRTY_KEY)
 }
 
-/// Whether the set is kept without what only originals need.
+/// Returns whether the stored replica is in compacted mode ([`State::is_compacted`]).
 pub fn is_lean(view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, LEAN_KEY)
 }
 
-/// Removes the whole CRDT: its set, its DAG, its pending batch, and what the tracker had to do about them, which would
-/// read as unpins.
+/// Deletes the set, the DAG and the pending batch. Also clears the tracker's outbox, whose entries would otherwise be
+/// interpreted as unpins.
 pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     let tables = [
         Table::Heads,

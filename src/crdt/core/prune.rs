@@ -4,8 +4,8 @@
 //! removed once it is causally stable, which takes three steps:
 //!
 //! 1. [`find`] lists superseded adds and the heads above them.
-//! 2. Every member confirms that it has merged those heads, and names its own ([`complete_heads`]). Its later deletes
-//!    name both adds, and its earlier ones lie below the heads that it named.
+//! 2. Every member confirms that it has merged those heads, and returns its own heads ([`complete_heads`]). A member's
+//!    later deletes tombstone both adds, and its earlier deletes are ancestors of the heads that it returned.
 //! 3. When those heads are merged here, [`Event::Prune`](super::Event::Prune) writes ordinary tombstones for the adds that
 //!    are still superseded.
 
@@ -20,18 +20,20 @@ use super::adds::{self, AddRef};
 use super::repair::Dirt;
 use super::{Effects, Error, Heads, State, context, keys, set, stand_in};
 
-/// Adds that are examined for one plan. Its tombstones are one transaction, which local writes wait for.
+/// Maximum number of adds examined for one plan. Local writes must wait for the transaction that writes the plan's
+/// tombstones.
 const MAX_ADDS: usize = 32 * 1024;
 
 /// Superseded adds that are to be removed.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// The heads that must be merged first: those at the time of [`find`], and those that the members named.
+    /// The heads that must be merged before pruning: the local heads at the time of [`find`], and those that the
+    /// members returned.
     pub heads: Vec<Cid>,
     keys: Vec<Superseded>,
 }
 
-/// The adds of one key, as the multihashes of their nodes.
+/// The adds of one key that pruning keeps and removes, identified by the multihashes of their nodes.
 #[derive(Debug)]
 struct Superseded {
     key: String,
@@ -39,7 +41,8 @@ struct Superseded {
     removed: Vec<Vec<u8>>,
 }
 
-/// The heads, if `merged` and everything below the heads has been merged here.
+/// Returns the current heads if all nodes in `merged` and all ancestors of the heads have been merged, and otherwise
+/// `None`.
 pub fn complete_heads(merged: &[Cid], view: &dyn KvRead) -> Result<Option<Vec<Cid>>, Error> {
     if view.len(Table::Unfinished)? > 0 || context::taking(view)?.is_some() || Dirt::load(view)? != Dirt::None
     {
@@ -53,7 +56,7 @@ pub fn complete_heads(merged: &[Cid], view: &dyn KvRead) -> Result<Option<Vec<Ci
     Ok(Some(Heads::load(view)?.list()))
 }
 
-/// Looks for superseded adds after `cursor`, and moves it on. After the last add it is empty again.
+/// Searches for superseded adds after `cursor` and advances the cursor. The cursor is reset at the end of the table.
 pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Error> {
     let Some(heads) = complete_heads(&[], view)? else { return Ok(None) };
     let (mut found, mut n_adds, mut last) = (Vec::new(), 0, Vec::new());
@@ -79,8 +82,9 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
     Ok(Some(plan).filter(|plan| !plan.keys.is_empty()))
 }
 
-/// Keeps the highest adds of a key, and its highest plain adds, which a repair or an edit stands in for. Adds of equal
-/// height all stay, because peers may differ on which of them a stand-in names.
+/// Selects the superseded adds of a key. The highest adds are kept, and so are the highest plain adds, on which
+/// conditional adds are based. Adds of equal height all stay, because peers may differ on which one a conditional add
+/// refers to.
 fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Error> {
     let living = adds::living(&key, view)?;
     let plain = living.iter().filter(|add| add.stands_for.is_none());
@@ -91,7 +95,7 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
     let height = adds::best(&living).map_or(0, |add| add.priority);
     let (mut kept, mut removed) = (Vec::new(), Vec::new());
     for AddRef { node, priority, stands_for, .. } in living {
-        // An add from an aborted snapshot transfer does not lie below the heads.
+        // An add from an aborted snapshot transfer is not an ancestor of the heads, so no member would confirm it.
         if !context::is_merged(&node, view)? {
             return Ok(None);
         }
@@ -102,8 +106,8 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
 }
 
 impl State {
-    /// Carries out a plan that every member has confirmed. It does nothing if their heads are not merged yet, and skips
-    /// keys of which a delete has removed a newer add meanwhile.
+    /// Executes a pruning plan that every member has confirmed. Does nothing if the members' heads are not merged yet.
+    /// Skips a key if one of the adds to be kept has been deleted since the plan was made.
     pub(super) fn on_prune(
         &mut self,
         plan: &Plan,

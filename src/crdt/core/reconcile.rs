@@ -1,15 +1,16 @@
-//! Makes Go peers converge that hold a part of the history which a checkpoint ([`super::root`]) hides from them.
+//! Corrections for returning Go peers that hold history which a checkpoint ([`super::checkpoint`]) has replaced.
 //!
-//! A Go peer that returns on an old datastore has adds whose tombstones were compacted. It only drops an add for a tombstone
-//! that names the add's node, and those names are forgotten here. But the Go peer still serves the blocks:
+//! A Go peer that returns with an old datastore has adds whose tombstones were compacted. It only drops an add for a
+//! tombstone that names the add's node, and this replica no longer knows which nodes added a key. But the Go peer still
+//! serves the blocks:
 //!
 //! 1. The DAG is walked down from the heads that Go peers announce, and from the local ones. Missing blocks are fetched.
-//! 2. An add below the checkpoint is stale if it is dead here, or if its key has another value now. So is the add of a
-//!    chunk if a concurrent delete has removed its key without naming it.
+//! 2. An add below the checkpoint is stale if this replica has deleted it, or if its key now has another value. The add
+//!    of a chunk is stale if a concurrent delete has removed its key without naming the chunk.
 //! 3. For each key with a stale add, a chunk removes all adds that Go peers may have, and adds the current value.
 //!
-//! Rust peers ignore the tombstones of chunks, so this cannot change their pinset. The walk is stored in [`Table::Meta`]: it
-//! visits a node once for each checkpoint, survives restarts, and is removed by the next compaction.
+//! Rust peers ignore the tombstones of chunks, so corrections cannot change their pinset. The walk is stored in
+//! [`Table::Meta`]. It visits each node once per checkpoint, survives restarts, and is deleted by the next compaction.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -22,35 +23,38 @@ use wire::key::{spell, unspell};
 use super::root::{self, Checkpoint, ChunkWriter};
 use super::{Effects, Error, Fetch, Row, State, adds, context, keys};
 
-/// The prefix of all rows. The height of the checkpoint and one of the kinds below follow.
+/// Prefix of the keys in [`Table::Meta`] that store the reconciliation walk. The checkpoint's height and a row tag
+/// follow.
 pub(super) const ROWS: &[u8] = store::meta::CRDT_RECONCILE_PREFIX;
 
-/// A node that is to be visited. Its multihash follows.
+/// Row tag of a DAG node that is waiting to be visited. The node's multihash follows.
 const QUEUED: u8 = b'q';
 
-/// A node that was visited. Its multihash follows.
+/// Row tag of a DAG node that has been visited. The node's multihash follows.
 const VISITED: u8 = b'v';
 
-/// A stale add. Its key, a zero byte and its id follow, so that the rows are in the order of the keys.
+/// Row tag of a stale add. The key, a zero byte and the add's id follow, so that the rows are sorted by key.
 const STALE: u8 = b's';
 
-/// Blocks that are fetched at the same time: half of what one peer may be asked for, since some never come.
+/// Maximum number of concurrent fetches of old blocks. This is half of the fetcher's per-peer limit, since some blocks
+/// never arrive.
 const MAX_FETCHES: usize = 8;
 
-/// Rows that one step reads or removes, unless one key has more stale adds.
+/// Maximum number of rows that one step reads or deletes, unless a single key has more stale adds.
 const STEP_ROWS: usize = 2048;
 
-/// The part of the walk that is not stored.
+/// The in-memory part of the reconciliation walk.
 #[derive(Debug, Default)]
 pub(super) struct Reconciling {
-    /// Whether a queued node may be ready.
+    /// Whether a queued DAG node may be ready to be visited.
     has_work: bool,
     /// Whether a node below the checkpoint was visited since the last [`Event::Reconcile`](super::Event::Reconcile).
     has_advanced: bool,
     waiting: HashSet<Cid>,
     /// Blocks that no peer served. They are requested again at the next repair.
     unavailable: HashSet<Cid>,
-    /// While corrections are written: the name of their chunks. The walk pauses, so that keys stay in order.
+    /// While corrections are being written, the name of their chunks. The walk pauses meanwhile, so that keys stay in
+    /// order.
     writing: Option<String>,
 }
 
@@ -60,7 +64,7 @@ impl Reconciling {
     }
 }
 
-/// The [`Fetch::tip`] of blocks that Go peers are expected to have.
+/// Returns the placeholder [`Fetch::tip`] for blocks that should be requested from Go peers.
 pub fn fetch_tip() -> Cid {
     crdt_pb::node_cid(ROWS)
 }
@@ -85,7 +89,8 @@ fn enqueue(
     Ok(())
 }
 
-/// Removes some rows of walks whose checkpoint has been compacted. Returns whether there were any.
+/// Deletes some rows of reconciliation walks whose checkpoint has been compacted. Returns whether any rows were
+/// deleted.
 pub(super) fn sweep(view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Error> {
     let mut n_rows = 0;
     if Checkpoint::load(view)?.is_none() {
@@ -99,8 +104,8 @@ pub(super) fn sweep(view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Er
 }
 
 impl State {
-    /// Queues the heads. If the walk has not advanced since the last call, the corrections that it found are written: some
-    /// blocks never come, so the walk has no definite end.
+    /// Queues the announced and the local heads for reconciliation. If the walk has not advanced since the last call,
+    /// starts writing the corrections found so far. Some blocks never arrive, so the walk has no definite end.
     pub(super) fn on_reconcile(
         &mut self,
         announced: &[Cid],
@@ -123,7 +128,8 @@ impl State {
         Ok(())
     }
 
-    /// Stores a block that the walk waits for. Later writes of its Go peer link to it, so other Go peers will need it too.
+    /// Stores an old block that reconciliation requested. Later writes of its Go peer link to the block, so other Go
+    /// peers need it too.
     pub(super) fn reconcile_block(&mut self, cid: &Cid, data: &[u8], effects: &mut Effects) {
         if let Some(reconciling) = &mut self.reconciling
             && reconciling.waiting.remove(cid)
@@ -148,7 +154,7 @@ impl State {
         }
     }
 
-    /// Writes the next corrections, or visits the next node.
+    /// Writes the next corrections, or visits the next queued DAG node.
     pub(super) fn reconcile_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let (Some(checkpoint), Some(mut reconciling)) = (Checkpoint::load(view)?, self.reconciling.take())
         else {
@@ -165,7 +171,7 @@ impl State {
         Ok(())
     }
 
-    /// Corrects the first keys that have stale adds. Returns whether there were any.
+    /// Writes corrections for the first keys that have stale adds. Returns whether there were any such keys.
     fn write_corrections(
         &mut self,
         name: &str,
@@ -178,7 +184,8 @@ impl State {
             return Ok(false);
         }
         if self.batch.n_items() > 0 {
-            // A delete in the batch would not name the chunks that are written now.
+            // The pending batch is committed first, because its deletes would not tombstone the chunks that are written
+            // now.
             self.on_commit(view, effects)?;
             return Ok(true);
         }
@@ -190,7 +197,7 @@ impl State {
             for id in &dead {
                 effects.delete(Table::Meta, stale_row(checkpoint, &key, id));
             }
-            // With all other adds gone the new one wins, which makes the Go peer pin again after the tombstones.
+            // All other adds are tombstoned so that the new add wins, which makes the Go peer pin the content again.
             let living = adds::living(&key, view)?;
             dead.extend(living.iter().map(adds::AddRef::id).chain(root::aliases(&key, view)?));
             dead.sort_unstable();
@@ -204,7 +211,7 @@ impl State {
     }
 }
 
-/// The first keys that have stale adds, each with the ids of all of them.
+/// Returns the first keys that have stale adds, each with the ids of all its stale adds.
 fn stale_adds(checkpoint: Checkpoint, view: &dyn KvRead) -> Result<Vec<(String, Vec<String>)>, Error> {
     let prefix = row(checkpoint, STALE, b"");
     let (mut found, mut n_rows) = (Vec::<(String, Vec<String>)>::new(), 0);
@@ -225,7 +232,7 @@ fn stale_adds(checkpoint: Checkpoint, view: &dyn KvRead) -> Result<Vec<(String, 
 }
 
 impl Reconciling {
-    /// Visits the first queued node whose block is here, and requests missing blocks on the way.
+    /// Visits the first queued node whose block is stored, and requests the missing blocks of the nodes before it.
     fn walk_on(
         &mut self,
         checkpoint: Checkpoint,
@@ -297,7 +304,7 @@ impl Reconciling {
     }
 }
 
-/// Marks the adds of chunks as stale whose keys a delta has removed without naming them.
+/// Marks a chunk's add as stale if `delta` deleted its key without tombstoning the chunk.
 fn mark_missed_chunks(
     delta: &crdt_pb::Delta<'_>,
     checkpoint: Checkpoint,

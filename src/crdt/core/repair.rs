@@ -1,8 +1,8 @@
-//! What is done about a DAG that is not whole.
+//! Repairs an incomplete DAG.
 //!
-//! A walk that could not get a node knows where it stopped: that is tried again, and when nothing is left the DAG is
-//! clean. Where an operator has marked it dirty it is unknown what is missing: then all of it is walked, from the
-//! heads down, and what is not processed is walked as below a head that was just announced.
+//! A walk that could not fetch a node records where it stopped. A repair retries those nodes, and the dirty flag is
+//! cleared when none are left. If an operator has marked the DAG dirty, the missing nodes are unknown. The repair then
+//! traverses the whole DAG from the heads, and fetches every node that is not merged.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -12,18 +12,18 @@ use wire::crdt_pb;
 
 use super::{DIRTY_KEY, Effects, Error, State, UNFINISHED, blocks, context, root};
 
-/// Nodes looked at in one step, between which other events have their turn.
+/// Maximum number of nodes checked in one repair step. Other events are handled between steps.
 const NODES_PER_STEP: usize = 256;
 
-/// What is known to be wrong with the DAG.
+/// What is known about missing DAG nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Dirt {
-    /// Nothing.
+    /// No nodes are known to be missing.
     #[default]
     None,
-    /// Nodes below known tips are missing.
+    /// Nodes are missing, and [`Table::Unfinished`] lists all of them.
     Unfinished,
-    /// An operator asked for it.
+    /// An operator marked the DAG dirty, so the whole DAG must be checked.
     Marked,
 }
 
@@ -45,16 +45,17 @@ impl Dirt {
     }
 }
 
-/// A walk of the whole DAG.
+/// Progress of a traversal of the whole DAG.
 #[derive(Debug)]
 pub(super) struct Repair {
-    /// Nodes to look at, and the head each was reached from, with its height.
+    /// Nodes to check, each with the head from which it was reached and the height of that head.
     queue: VecDeque<(Cid, Cid, u64)>,
     seen: HashSet<Cid>,
 }
 
 impl State {
-    /// Tries what stalled; walks the whole DAG if it was marked.
+    /// Retries stalled fetches and starts a backfill outside compacted mode. Starts a full traversal if the DAG was
+    /// marked dirty.
     pub(super) fn on_repair(&mut self) {
         self.walk.resume_all();
         if !self.is_lean {
@@ -66,7 +67,7 @@ impl State {
         }
     }
 
-    /// Looks at the next nodes.
+    /// Checks the next nodes of the full DAG traversal.
     pub(super) fn repair_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let Some(mut repair) = self.repair.take() else { return Ok(()) };
         for _ in 0..NODES_PER_STEP {
@@ -85,7 +86,8 @@ impl State {
                         }
                     }
                 }
-                // what lies beneath came with the set of another replica
+                // The node is merged but has no block, because of a snapshot or a compaction. Its ancestors need no
+                // check.
                 _ if context::is_merged(&blocks::key(&cid), view)? => {}
                 _ if cid == head => return Err(Error::MissingBlock(cid.to_string())),
                 _ => self.walk_below(cid, head, height, effects),

@@ -1,20 +1,21 @@
-//! A root that carries the whole set, for originals that join after the history has ended ([`super::compact`]).
+//! Checkpoints: DAG nodes that contain the whole set, for Go peers that join after a compaction ([`super::compact`]).
 //!
 //! ```text
-//!            top ── its parents for replicas of ours: the heads of before
-//!          ┌──┼──┐
-//!      chunk chunk chunk    ranges of keys; no parents
+//!             top ····▶ the previous heads (parents for Rust peers only)
+//!         ┌────┼────┐
+//!       chunk chunk chunk    one key range each; no parents
 //! ```
 //!
-//! Originals walk down from the top and are at the bottom after the chunks. For them a chunk adds its keys, as any node does,
-//! at a height below all others: whatever else was written counts more. Replicas of ours keep their adds as they are. For
-//! them the add of a chunk is another name of the adds that its `id` lists: who kills the one kills the others.
+//! A Go peer follows the links of the top node to the chunks, where its walk ends. It merges a chunk like any other
+//! node. Chunks have the lowest heights, so later writes win over them. A Rust peer keeps its existing adds instead. It
+//! treats the element of a chunk as an *alias* for the adds listed in the element's `id`: a tombstone for the alias
+//! deletes those adds too.
 //!
-//! Nodes of a root have a tombstone of [`MARK`], a key that originals record and do nothing about. In a chunk its id is the
-//! name of the root, in a top those are the heads of before.
+//! Every checkpoint node has a tombstone for [`MARKER_KEY`], a key that is not a pin. In a chunk, the tombstone's id is
+//! the name of the checkpoint. In a top node, the ids are the previous heads.
 //!
-//! If a key has too many adds for one `id`, further chunks list the rest. Their elements have no value and the priority 0,
-//! so Go peers never show them, but name them when they delete the key.
+//! If a key has too many adds for one `id`, further chunks list the rest. Their elements have no value and priority 0,
+//! so Go peers never show them, but tombstone them when they delete the key.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -28,56 +29,57 @@ use wire::key::{spell, unspell};
 use super::adds::{self, AddRef};
 use super::{Effects, Error, MAX_DELTA_BYTES, Row, State, context, keys, set, share};
 
-/// The key that marks nodes of a root.
+/// The key whose tombstone identifies a DAG node as part of a checkpoint.
 pub(super) const MARK: &str = "/ROOT-OF-IPFS-CLUSTER-RS";
 
-/// What all rows of [`Table::Meta`] about roots begin with. They go with the set where another replica takes that.
+/// Prefix of the keys in [`Table::Meta`] that describe checkpoint chunks. These rows are included in a snapshot.
 pub(super) const ROWS: &[u8] = store::meta::CRDT_CHECKPOINT_NAMESPACE;
 
-/// There while blocks are missing that no root makes up for.
+/// Key in [`Table::Meta`] that is present while blocks are missing and no checkpoint replaces them.
 const NEEDED: &[u8] = store::meta::CRDT_CHECKPOINT_NEEDED;
 
-/// Before the multihash of a chunk. The row: its place.
+/// Key prefix of the rows that map a chunk's multihash to its [`POSITION`] key.
 const CHUNK: &[u8] = store::meta::CRDT_CHECKPOINT_CHUNK_PREFIX;
 
-/// Before the places of chunks. A place is the name of the root, the height, and the last key. The row: the multihash.
+/// Key prefix of the rows that map a chunk's position (checkpoint name, height, last key) to its multihash.
 const PLACE: &[u8] = store::meta::CRDT_CHECKPOINT_POSITION_PREFIX;
 
-/// Before the name and the height of a root's chunks.
+/// Key prefix of the rows that list the name and height of each series of chunks.
 const NAME: &[u8] = store::meta::CRDT_CHECKPOINT_NAME_PREFIX;
 
-/// The latest [`Checkpoint`], in [`Table::Meta`]. It is local, and is not part of a snapshot.
+/// Key in [`Table::Meta`] for the latest [`Checkpoint`]. The row is local and is not part of a snapshot.
 pub(super) const CHECKPOINT: &[u8] = store::meta::CRDT_LATEST_CHECKPOINT;
 
-/// Bytes of the elements and tombstones of a chunk. A larger value gets a chunk of its own.
+/// Target size of the elements and tombstones in a checkpoint chunk. A larger value gets a chunk of its own.
 const CHUNK_BYTES: usize = 600 * 1024;
 
-/// Adds that are listed beside a value. They take 14 KiB, which fits beside the longest value.
+/// Maximum number of add ids in an element that also has a value. They take 14 KiB, which fits beside the largest
+/// value.
 const IDS_BESIDE_VALUE: usize = 256;
 
-/// Adds that are listed in a chunk without a value.
+/// Maximum number of add ids in a chunk that has no value.
 const IDS_PER_CHUNK: usize = 8192;
 
-/// Heights of the chunks, and of those with what was written while they were made.
+/// Heights of a checkpoint's regular chunks, and of the chunks that override them with later changes or corrections.
 pub(super) const HEIGHTS: [u64; 2] = [1, 2];
 
-/// A root that is being made.
+/// Progress of a checkpoint that is being written.
 #[derive(Debug)]
 pub(super) struct Rooting {
     name: String,
-    /// The last key that is in a chunk.
+    /// The last key that has been written to a chunk.
     after: String,
     chunks: Vec<Cid>,
-    /// Keys that have changed since they were put into one.
+    /// Keys that changed after their chunk was written.
     changed: BTreeSet<String>,
 }
 
-/// The latest root, as long as no block has been removed since.
+/// The latest checkpoint. The record is deleted as soon as compaction deletes another block.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Checkpoint {
-    /// Height of its top. All nodes that it hides from Go peers are lower.
+    /// Height of the checkpoint's top node. All nodes that the checkpoint hides from Go peers are lower.
     pub(super) height: u64,
-    /// Number of the last snapshot that this replica had merged by then.
+    /// Number of the last snapshot that this replica had merged when it recorded the checkpoint.
     pub(super) n_snapshots: u32,
 }
 
@@ -90,7 +92,7 @@ impl Checkpoint {
         }))
     }
 
-    /// Records the top of a root that was made or merged.
+    /// Records a checkpoint whose top node was created or merged at `height`.
     fn record(height: u64, view: &dyn KvRead, effects: &mut Effects) -> Result<(), store::Error> {
         effects.delete(Table::Meta, NEEDED.to_vec());
         if Self::load(view)?.is_none_or(|latest| latest.height <= height) {
@@ -101,23 +103,24 @@ impl Checkpoint {
     }
 }
 
-/// Whether a node is a chunk that deletes written here name ([`aliases`]).
+/// Returns whether a node is an indexed checkpoint chunk, which local deletes tombstone as an alias ([`aliases`]).
 pub(super) fn is_known_chunk(multihash: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, &[CHUNK, multihash].concat())
 }
 
-/// Whether a node belongs to a root.
+/// Returns whether a DAG node is a chunk or the top node of a checkpoint.
 pub(super) fn is_root(node: &Node<'_>) -> bool {
     node.delta.tombstones.first().is_some_and(|tombstone| tombstone.key == MARK)
 }
 
-/// What a top names as its parents besides its links.
+/// Returns the previous heads that the top node of a checkpoint lists in its marker tombstones.
 fn covered(node: &Node<'_>) -> Vec<Cid> {
     let marks = node.delta.tombstones.iter().filter(|tombstone| tombstone.key == MARK);
     marks.filter_map(|mark| crdt_pb::cid_of_multihash(&unspell(mark.id.as_bytes())?)).collect()
 }
 
-/// The parents of a node: its links, and what a top names besides.
+/// Returns the parents of a node as Rust peers see them: its links and, for a checkpoint's top node, the previous
+/// heads.
 pub(super) fn parents(node: &Node<'_>) -> Vec<Cid> {
     let mut parents = node.links.clone();
     if is_root(node) {
@@ -126,7 +129,7 @@ pub(super) fn parents(node: &Node<'_>) -> Vec<Cid> {
     parents
 }
 
-/// The ids that the id of a chunk's element lists.
+/// Splits the `id` of a chunk's element into the add ids that it lists.
 fn ids(list: &str) -> impl Iterator<Item = String> {
     list.split('/').filter(|id| !id.is_empty()).map(|id| format!("/{id}"))
 }
@@ -135,18 +138,19 @@ fn place(name: &str, height: u64, key: &str) -> Vec<u8> {
     [PLACE, name.as_bytes(), &height.to_be_bytes(), key.as_bytes()].concat()
 }
 
-/// Whether blocks are missing that no root makes up for.
+/// Returns whether blocks are missing that no checkpoint replaces.
 pub fn is_needed(view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, NEEDED)
 }
 
-/// Blocks are gone for good.
+/// Records that blocks are permanently missing, so that Go peers need a new checkpoint.
 pub(super) fn need(effects: &mut Effects) {
     effects.put(Table::Meta, NEEDED.to_vec(), Vec::new());
     effects.delete(Table::Meta, CHECKPOINT.to_vec());
 }
 
-/// Notes a node of a root. What was deleted under the names of a chunk before that came here is deleted now.
+/// Merges a checkpoint node by indexing it. If an alias was tombstoned before its chunk arrived, the aliased adds are
+/// deleted now.
 pub(super) fn merge(
     node: &Node<'_>,
     multihash: &[u8],
@@ -179,7 +183,7 @@ fn note(name: &str, height: u64, last: &str, multihash: &[u8], effects: &mut Eff
     effects.put(Table::Meta, [NAME, name.as_bytes(), &height.to_be_bytes()].concat(), Vec::new());
 }
 
-/// The block of a node of a root goes.
+/// Removes a chunk from the chunk index when compaction deletes its block.
 pub(super) fn forget(multihash: &[u8], view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
     let row = [CHUNK, multihash].concat();
     if let Some(place) = view.get(Table::Meta, &row)? {
@@ -189,7 +193,8 @@ pub(super) fn forget(multihash: &[u8], view: &dyn KvRead, effects: &mut Effects)
     Ok(())
 }
 
-/// Other names under which originals may know the adds of a key.
+/// Returns the ids of the checkpoint chunks whose key range covers `key`. Go peers may know the key's adds by these
+/// ids.
 pub(super) fn aliases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
     let mut roots = Vec::new();
     view.scan(Table::Meta, NAME, None, &mut |row, _| {
@@ -212,7 +217,7 @@ pub(super) fn aliases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error
     Ok(found)
 }
 
-/// The adds that some dying pairs of a key are other names of.
+/// Maps tombstoned checkpoint entries of a key to the adds that they alias. Both are given as key-id pairs.
 pub(super) fn meant(
     key: &str,
     prefix: &[u8],
@@ -233,13 +238,13 @@ pub(super) fn meant(
     Ok(meant)
 }
 
-/// The name of chunks that are made while a node is the first head. It is not the name of any node.
+/// Derives the name for a series of chunks from the current first head. The name is not a valid node id.
 pub(super) fn name_over(head: &Cid) -> String {
     format!("/ROOT-{}", &spell(&blocks::key(head))[1..])
 }
 
 impl State {
-    /// Begins to make a root, unless one is being made.
+    /// Starts writing a checkpoint unless one is being written.
     pub(super) fn on_root(&mut self) {
         let Some(head) = self.heads.list().first().copied() else { return };
         self.rooting.get_or_insert_with(|| Rooting {
@@ -250,7 +255,7 @@ impl State {
         });
     }
 
-    /// Keys that are in a chunk already have changed.
+    /// Records changes to keys that the checkpoint in progress has already written to a chunk.
     pub(super) fn note_for_root(&mut self, effects: &Effects) {
         if let Some(rooting) = &mut self.rooting {
             let keys = effects.changes.iter().map(super::Change::key);
@@ -258,7 +263,7 @@ impl State {
         }
     }
 
-    /// Makes the next chunk, or the top.
+    /// Writes the next chunk of the checkpoint, or the top node after the last chunk.
     pub(super) fn root_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let Some(mut rooting) = self.rooting.take() else { return Ok(()) };
         let mut writer = ChunkWriter::new(&rooting.name, HEIGHTS[0]);
@@ -274,7 +279,7 @@ impl State {
             self.rooting = Some(rooting);
             return Ok(());
         }
-        // What has changed since the chunks were made goes into further ones, which count more.
+        // Keys that changed after their chunk was written go into extra chunks with a higher priority.
         let mut writer = ChunkWriter::new(&rooting.name, HEIGHTS[1]);
         for key in &rooting.changed {
             match Row::read(key, view)? {
@@ -288,7 +293,7 @@ impl State {
         Ok(Checkpoint::record(height, view, effects)?)
     }
 
-    /// Writes a top with these links and marks, which becomes the only head. Returns its height.
+    /// Writes a top node with these links and marker ids, and makes it the only head. Returns its height.
     pub(super) fn make_top(&mut self, mut links: Vec<Cid>, marks: &[String], effects: &mut Effects) -> u64 {
         links.sort_unstable_by_key(Cid::to_bytes);
         let tombstones = marks.iter().map(|id| Element { key: MARK, id, value: b"" }).collect();
@@ -303,9 +308,9 @@ impl State {
 pub(super) struct ChunkWriter<'a> {
     name: &'a str,
     priority: u64,
-    /// Key, listed adds and value.
+    /// Elements of the next chunk: the key, the concatenated ids of the aliased adds, and the value.
     elements: Vec<(String, String, &'a [u8])>,
-    /// Key and id.
+    /// Tombstones of the next chunk: the key and the id of the add.
     tombstones: Vec<(String, String)>,
     n_bytes: usize,
     chunks: Vec<Cid>,
@@ -316,20 +321,21 @@ impl<'a> ChunkWriter<'a> {
         Self { name, priority, elements: Vec::new(), tombstones: Vec::new(), n_bytes: 0, chunks: Vec::new() }
     }
 
-    /// Whether enough has been written for one step.
+    /// Returns whether enough has been written for one step of background work.
     pub(super) fn is_full(&self) -> bool {
         !self.chunks.is_empty() || self.n_bytes >= CHUNK_BYTES * 9 / 10
     }
 
-    /// Makes Go peers remove the adds `dead` of a key, and gives them the value of the best of the `living` ones.
-    /// A value that they could not fetch is left out, because they would wait for its chunk forever.
+    /// Tombstones the adds `dead` of a key for Go peers, and gives them the value of the winning add in `live`. A value
+    /// that is too large for Go peers to fetch is omitted, because they would wait for its chunk forever.
     pub(super) fn add(&mut self, key: &str, dead: Vec<String>, living: &[AddRef<'a>], effects: &mut Effects) {
         let value = adds::best(living).map(|add| add.value).filter(|value| value.len() <= MAX_VALUE_BYTES);
         let (beside, more) = living.split_at(living.len().min(IDS_BESIDE_VALUE));
         let ids: String = beside.iter().map(AddRef::id).collect();
         let element_bytes = value.map_or(0, |value| Element { key, id: &ids, value }.encoded_len());
         let tombstone_bytes = |id: &String| Element { key, id, value: b"" }.encoded_len();
-        // A Go peer unpins at every tombstone and pins at every new value, so both go into one chunk if they fit.
+        // A Go peer unpins at every tombstone and pins at every new value, so a key's tombstones and value share a
+        // chunk if they fit.
         if self.n_bytes + element_bytes + dead.iter().map(tombstone_bytes).sum::<usize>() > CHUNK_BYTES {
             self.flush(effects);
         }
@@ -353,7 +359,7 @@ impl<'a> ChunkWriter<'a> {
         }
     }
 
-    /// Returns all chunks.
+    /// Writes the last chunk and returns the CIDs of all chunks.
     pub(super) fn finish(mut self, effects: &mut Effects) -> Vec<Cid> {
         self.flush(effects);
         self.chunks

@@ -1,11 +1,11 @@
-//! The add-wins observed-remove set: what a delta changes.
+//! Merges deltas into the add-wins observed-remove set.
 //!
-//! A key has adds, one per node that wrote it; a delete kills the adds it saw. The current value of a key is that
-//! of the living add with the highest priority, among equals the greatest value.
+//! A key has one add for each DAG node that wrote it. A delete tombstones the adds that its writer has observed. The
+//! current value of a key is that of the live add with the highest priority; ties are broken by the greatest value.
 //!
-//! One thing is kept though it breaks that rule, because all replicas must agree with the reference: where one
-//! delta has a key several times, each element is compared with what stood before the delta, so the last one that
-//! wins stays; a later recomputation takes the greatest.
+//! One exception is copied from go-ds-crdt, because all replicas must agree. If a delta contains a key several times,
+//! each element is compared with the value from before the delta, so the last element that beats that value wins. A
+//! later recomputation picks the greatest value instead.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -15,21 +15,21 @@ use wire::crdt_pb::{Delta, Element};
 
 use super::{Change, Effects, Error, adds as recorded, context, keys, root, stand_in};
 
-/// A row of [`Table::Values`]: 8 bytes of priority, big endian; the length of a multihash and the multihash of a node
-/// that added the key; the value. That one add has no row in [`Table::Adds`], which for most keys means that nothing
-/// but this row is written.
+/// A row of [`Table::Values`]: the priority (8 bytes, big endian), the length of a multihash (1 byte), the multihash of
+/// a node that added the key, and the value. This inline add needs no row in [`Table::Adds`], so most keys occupy only
+/// one row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Row<'a> {
-    /// Height of the node the value is from.
+    /// Height of the DAG node that wrote the current value.
     pub priority: u64,
-    /// One of the nodes that added the key, or nothing.
+    /// Multihash of one DAG node that added the key. May be empty.
     pub add: &'a [u8],
     /// The current value.
     pub value: &'a [u8],
 }
 
 impl<'a> Row<'a> {
-    /// Reads a stored row.
+    /// Decodes a row of [`Table::Values`].
     pub fn parse(row: &'a [u8]) -> Result<Self, store::Error> {
         let parts = row.split_first_chunk::<8>().and_then(|(priority, rest)| {
             let (length, rest) = rest.split_first()?;
@@ -42,12 +42,12 @@ impl<'a> Row<'a> {
         })
     }
 
-    /// What counts when values are compared.
+    /// Returns the sort key that decides between values of the same key. The greatest rank wins.
     pub(super) fn rank(&self) -> (u64, &'a [u8]) {
         (self.priority, self.value)
     }
 
-    /// The row of a key.
+    /// Reads the row of `key`, if the key has a value.
     pub(super) fn read(key: &str, view: &'a dyn KvRead) -> Result<Option<Self>, store::Error> {
         view.get(Table::Values, key.as_bytes())?.map(Self::parse).transpose()
     }
@@ -55,7 +55,7 @@ impl<'a> Row<'a> {
     pub(super) fn write(&self, key: &str, effects: &mut Effects) {
         let mut row = Vec::with_capacity(9 + self.add.len() + self.value.len());
         row.extend_from_slice(&self.priority.to_be_bytes());
-        // a multihash that does not fit stays in its table
+        // Callers store an add whose multihash exceeds 255 bytes in `Table::Adds` instead of inline.
         row.push(u8::try_from(self.add.len()).unwrap_or(0));
         row.extend_from_slice(self.add);
         row.extend_from_slice(self.value);
@@ -63,8 +63,8 @@ impl<'a> Row<'a> {
     }
 }
 
-/// Merges the delta of the node with this multihash. Reads the state before the node; all changes are effects. A `lean`
-/// set keeps nothing of adds that are dead and whose nodes are merged: that they are not among the living is enough.
+/// Merges the delta of the DAG node with multihash `node`. `view` shows the state before the node. In compacted mode,
+/// no tombstone is stored for an add whose node is merged, because the causal context already implies the delete.
 pub(super) fn merge(
     delta: &Delta<'_>,
     node: &[u8],
@@ -76,7 +76,7 @@ pub(super) fn merge(
     merge_elements(delta, node, lean, &deleted, view, effects)
 }
 
-/// What the tombstones of a delta leave of each key they name: its row, if any.
+/// For each key that a delta has tombstoned, the row that remains, if any.
 pub(super) type Deleted = HashMap<String, Option<OwnRow>>;
 
 pub(super) struct OwnRow {
@@ -91,7 +91,7 @@ impl OwnRow {
     }
 }
 
-/// A key with tombstones, and the pairs they kill.
+/// A key that a delta has tombstones for, and the key-id pairs of the tombstoned adds.
 struct Dying {
     key: String,
     prefix: Vec<u8>,
@@ -105,7 +105,7 @@ pub(super) fn merge_tombstones(
     effects: &mut Effects,
 ) -> Result<Deleted, Error> {
     let mut deleted = Deleted::new();
-    // in the order of the keys' first tombstones
+    // Tombstones are grouped by key, in the order of each key's first tombstone.
     let mut dying: Vec<Dying> = Vec::new();
     let mut places: HashMap<String, usize> = HashMap::new();
     for tombstone in tombstones {
@@ -126,7 +126,7 @@ pub(super) fn merge_tombstones(
         let before = Row::read(&key, view)?;
         let mut left = best_value(&key, &prefix, &pairs, view)?;
         if left.row.is_some() {
-            // originals may know what lives by other names
+            // A Go peer may have deleted the remaining adds by tombstoning their aliases in checkpoint chunks.
             let meant = root::meant(&key, &prefix, &pairs, view)?;
             if !meant.is_empty() {
                 pairs.extend(meant);
@@ -135,7 +135,7 @@ pub(super) fn merge_tombstones(
         }
         let Best { row: best, is_stand_in } = left;
         stand_in::on_left(&key, is_stand_in, view, effects)?;
-        // the add in the row has no other one
+        // The inline add has no row in `Table::Adds`, so it must either stay inline or be moved to that table.
         let mut add = Vec::new();
         if let Some(row) = before.filter(|row| !row.add.is_empty()) {
             let pair = keys::pair_of_node(prefix.clone(), row.add);
@@ -166,7 +166,8 @@ pub(super) fn merge_tombstones(
             effects.put(Table::Tombs, pair, Vec::new());
         }
         match &left {
-            // also where the add it kills was never here: a walk comes from above, and a daemon may hold the pin still
+            // A delete is reported even if the add never arrived: nodes are merged newest first, and IPFS may still
+            // hold the pin.
             None if !is_news => {}
             None => effects.changes.push(Change::Deleted { key: key.clone() }),
             Some(left) if before.is_some_and(|before| before.value == left.value) => {}
@@ -180,15 +181,16 @@ pub(super) fn merge_tombstones(
     Ok(deleted)
 }
 
-/// What is left of a key.
+/// The winning add of a key after a delete.
 struct Best {
-    /// Priority and value.
+    /// The priority and value of the winning add, or `None` if the key has no value left.
     row: Option<(u64, Vec<u8>)>,
-    /// Whether it is the value of an add that stands in for another.
+    /// Whether the winning add is a conditional add.
     is_stand_in: bool,
 }
 
-/// The best of the adds of a key that live on: neither dead in the store nor dying now. Reads the adding nodes.
+/// Finds the winning add of a key among those that are neither tombstoned already nor in `tombstoned`. Reads their DAG
+/// nodes.
 fn best_value(key: &str, prefix: &[u8], dying: &[Vec<u8>], view: &dyn KvRead) -> Result<Best, Error> {
     let mut best_priority = 0;
     let mut best: &[u8] = b"";
@@ -205,12 +207,12 @@ fn best_value(key: &str, prefix: &[u8], dying: &[Vec<u8>], view: &dyn KvRead) ->
             best = add.value;
         }
     }
-    // an empty best value counts as none, as in the reference
+    // As in go-ds-crdt, an empty winning value means that the key has no value.
     let row = (!best.is_empty()).then(|| (best_priority, best.to_vec()));
     Ok(Best { row, is_stand_in })
 }
 
-/// The recorded adds of a key, as pairs: that of its row, and those of the table.
+/// Returns the key-id pairs of all recorded adds of a key, including tombstoned adds and the inline add of its row.
 fn adds(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     let mut pairs = Vec::new();
     view.scan(Table::Adds, prefix, None, &mut |pair, _| {
@@ -228,7 +230,8 @@ fn adds(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Err
     Ok(pairs)
 }
 
-/// The row of an add that stood in the row of its key: where it lives and its block is not here, with its content.
+/// Encodes the [`Table::Adds`] row for an add that is no longer inline. The row is empty unless the add is live and has
+/// no block.
 fn kept(row: &Row<'_>, lives: bool, view: &dyn KvRead) -> Result<Vec<u8>, Error> {
     if !lives || view.has(Table::Blocks, row.add)? {
         return Ok(Vec::new());
@@ -248,7 +251,7 @@ fn merge_elements(
     for element in &delta.elements {
         let key = keys::clean(element.key);
         let pair = keys::pair_of_node(keys::pair_prefix(&key), node);
-        // what stood before this delta's elements
+        // Each element is compared with the key's row as it was after this delta's tombstones and before its elements.
         let stored = match deleted.get(key.as_ref()) {
             Some(left) => left.as_ref().map(OwnRow::as_row),
             None => Row::read(&key, view)?,
@@ -300,7 +303,7 @@ fn merge_elements(
     Ok(())
 }
 
-/// The adds of a key that no delete has named, as pairs.
+/// Returns the key-id pairs of the adds of a key that are not tombstoned.
 pub(super) fn living_adds(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
     let mut living = Vec::new();
     for pair in adds(key, prefix, view)? {
@@ -311,7 +314,8 @@ pub(super) fn living_adds(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result
     Ok(living)
 }
 
-/// Whether an add is known to be dead: a delete has named it, or its node is merged and it is not among the living.
+/// Returns whether an add is known to be deleted: it has a tombstone, or its node is merged and the add is no longer
+/// recorded.
 pub(super) fn is_dead(key: &str, id: &str, view: &dyn KvRead) -> Result<bool, Error> {
     let prefix = keys::pair_prefix(key);
     let pair = keys::pair(&prefix, id);
@@ -322,12 +326,12 @@ pub(super) fn is_dead(key: &str, id: &str, view: &dyn KvRead) -> Result<bool, Er
     Ok(context::is_merged(node, view)? && !adds(key, &prefix, view)?.contains(&pair))
 }
 
-/// The ids of the living adds of a key: what a delete of it has to name.
+/// Returns the ids of the live adds of a key, which a delete must tombstone.
 pub(super) fn living_ids(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
     let prefix = keys::pair_prefix(key);
     let living = living_adds(key, &prefix, view)?;
     let mut ids: Vec<_> = living.iter().filter_map(|pair| keys::id_of_pair(&pair[prefix.len()..])).collect();
-    // the reference's order: that of the ids as text
+    // go-ds-crdt orders tombstones by the text of their ids.
     ids.sort_unstable();
     Ok(ids)
 }

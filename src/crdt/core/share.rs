@@ -1,8 +1,8 @@
-//! What a replica sends to another one that takes its set ([`super::take`]).
+//! Reads the data that a replica sends in a snapshot transfer. [`super::snapshot_merge`] is the receiving side.
 //!
-//! One snapshot has the extent: heads, what is still looked for, the names of all merged nodes, and deletes of adds that
-//! are not here yet. The rows of the keys follow from any number of later snapshots: what they hold beyond the extent comes
-//! from nodes that the other one will merge too.
+//! The header, the hashes of all merged nodes and the tombstones for unmerged nodes must come from one read
+//! transaction. The entries of the keys may come from any number of later transactions. Any newer data in them belongs
+//! to DAG nodes that the receiver will merge later anyway.
 
 use std::ops::ControlFlow;
 
@@ -13,11 +13,11 @@ use super::repair::Dirt;
 use super::{Error, Heads, Row, context, keys, root, stand_in};
 use crate::protocol::set_pb::{Add, Entry, Extent};
 
-/// Nodes that are known and not merged, with which a set is still given away.
+/// A replica with more rows of unfinished DAG walks than this refuses to serve a snapshot.
 const MAX_UNFINISHED: usize = 64 * 1024;
 
-/// The extent of the set. `None` while it is no state to give away: another one is being taken, much is missing, or the
-/// DAG was marked dirty.
+/// Reads the snapshot header. Returns `None` if this replica cannot serve a snapshot: it is merging one itself, too
+/// many nodes are missing, or the DAG was marked dirty.
 pub fn extent(view: &dyn KvRead) -> Result<Option<Extent>, Error> {
     if context::taking(view)?.is_some() || Dirt::load(view)? == Dirt::Marked {
         return Ok(None);
@@ -42,7 +42,7 @@ pub fn nodes(view: &dyn KvRead, visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>)
     context::scan(view, visit)
 }
 
-/// Visits the deletes of adds whose nodes are not merged, as pairs.
+/// Visits the key-id pairs of the tombstones that refer to unmerged DAG nodes.
 pub fn deletes_ahead(
     view: &dyn KvRead,
     visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,
@@ -62,31 +62,31 @@ pub fn deletes_ahead(
     failure.map_or(Ok(()), Err)
 }
 
-/// A key and its living adds, whose values stay in the store.
+/// A key and its live adds, with the values borrowed from the database.
 pub struct EntryRef<'a> {
-    /// The key.
+    /// The key of the entry.
     pub key: String,
     pub(super) adds: Vec<AddRef<'a>>,
 }
 
 impl EntryRef<'_> {
-    /// An upper bound of its bytes in a frame.
+    /// Returns an upper bound on the encoded size of this entry in a snapshot frame.
     pub fn size(&self) -> usize {
         16 + self.key.len() + self.adds.iter().map(AddRef::size).sum::<usize>()
     }
 
-    /// The multihashes of the nodes that added the key.
+    /// Returns the multihashes of the DAG nodes that added the key.
     pub fn nodes(&self) -> impl Iterator<Item = &[u8]> {
         self.adds.iter().map(|add| add.node.as_slice())
     }
 
-    /// Copies all values.
+    /// Copies the entry, including all its values.
     pub fn to_entry(&self) -> Entry {
         Entry { key: self.key.clone(), adds: self.adds.iter().map(AddRef::to_add).collect() }
     }
 
-    /// Copies the adds in parts of `max_bytes`, or of one add that is larger. The add whose value counts comes first, so
-    /// that the receiver never shows a superseded value.
+    /// Copies the adds in parts of at most `max_bytes`; a larger add gets a part of its own. The winning add comes
+    /// first, so that the receiver never shows a superseded value.
     pub fn into_parts(self, max_bytes: usize) -> impl Iterator<Item = Entry> {
         let Self { key, mut adds } = self;
         adds.sort_by_key(AddRef::rank);
@@ -103,15 +103,15 @@ impl EntryRef<'_> {
     }
 }
 
-/// What fits into the next frame.
+/// The entries for the next snapshot frame.
 pub enum Page<'a> {
-    /// Whole entries. An empty list is the end of the range.
+    /// Complete entries. An empty list marks the end of the key range.
     Entries(Vec<Entry>),
     /// One entry that is larger than a page.
     Large(EntryRef<'a>),
 }
 
-/// The keys of a range (what they begin with) after one, with their adds, up to `max_bytes`.
+/// Reads up to `max_bytes` of entries whose keys start with `range` and are greater than `after`.
 pub fn page<'a>(view: &'a dyn KvRead, range: &str, after: &str, max_bytes: usize) -> Result<Page<'a>, Error> {
     let (mut found, mut large, mut n_bytes) = (Vec::new(), None, 0);
     each_ref(view, range, after, &mut |entry| {
@@ -126,7 +126,7 @@ pub fn page<'a>(view: &'a dyn KvRead, range: &str, after: &str, max_bytes: usize
     Ok(large.map_or(Page::Entries(found), Page::Large))
 }
 
-/// As [`page`], with a large entry copied whole. An empty answer is the end.
+/// Like [`page`], but copies an oversized entry completely. An empty result marks the end of the key range.
 pub fn rows(view: &dyn KvRead, range: &str, after: &str, max_bytes: usize) -> Result<Vec<Entry>, Error> {
     Ok(match page(view, range, after, max_bytes)? {
         Page::Entries(entries) => entries,
@@ -134,7 +134,7 @@ pub fn rows(view: &dyn KvRead, range: &str, after: &str, max_bytes: usize) -> Re
     })
 }
 
-/// As [`each_ref`], with the values copied.
+/// Like [`each_ref`], but copies the values.
 pub fn each(
     view: &dyn KvRead,
     range: &str,
@@ -144,7 +144,7 @@ pub fn each(
     each_ref(view, range, after, &mut |entry| visit(entry.to_entry()))
 }
 
-/// Visits the keys of a range after one, with their adds.
+/// Visits the entries whose keys start with `range` and are greater than `after`.
 pub fn each_ref<'a>(
     view: &'a dyn KvRead,
     range: &str,

@@ -1,17 +1,17 @@
-//! Writes that stand in for an earlier one: a pin that gets other peers, and that no user has pinned again.
+//! Conditional adds: writes that replace an earlier add, for example to reallocate a pin during a repair.
 //!
-//! An add wins over a delete that has not seen it, and the later of two adds over the earlier one. That is right for what
-//! users write. What a peer writes to repair a pin must neither bring back one that was unpinned elsewhere at the same time,
-//! nor undo what was pinned anew there. So such an add names the one it stands in for, and counts as if it were that one:
-//! - where all adds that live stand in for dead ones, the key is deleted again;
-//! - where a later add lives than the one it stands in for, the value of that one is written again.
+//! Normally an add wins over a concurrent delete, and the higher of two adds wins. That is right for a user's pin. But
+//! a repair must neither resurrect a pin that was concurrently unpinned, nor overwrite a concurrent re-pin. So a
+//! conditional add names the plain add that it replaces, its *base*, and conflicts are resolved by a further write:
+//! - If all live adds are conditional and their bases are deleted, the key is deleted again.
+//! - If a live plain add ranks above the base, the value of that add is written again.
 //!
-//! A user's edit is such an add too, with a generation after the name (`name#2`) that counts the edits so far. If the current
-//! value has a lower generation than another living add with the same name, a repair has hidden an edit, and the edit is
-//! written again.
+//! A user's edit is also a conditional add. It appends a generation to the base (`id#2`), which counts the edits so
+//! far. If the current value has a lower generation than another live add with the same base, a repair has hidden an
+//! edit, and the edit is written again.
 //!
-//! These are ordinary nodes, which originals understand. The name travels in the field `id` of an element, which go-ds-crdt
-//! 0.6.8 overwrites in adds (`set.go`, `putElems`).
+//! Go peers merge conditional adds as ordinary adds. The base is stored in the `id` field of the element, which
+//! go-ds-crdt 0.6.8 overwrites in adds (`set.go`, `putElems`).
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -23,24 +23,24 @@ use super::adds::{AddRef, best, living};
 use super::set::{self, Row};
 use super::{Effects, Error, State};
 
-/// Before the key of one whose value may have to be written or deleted again, in [`Table::Meta`].
+/// Key prefix in [`Table::Meta`] for set keys that may have an unresolved conflict.
 const UNSETTLED: &[u8] = store::meta::CRDT_CONFLICT_PREFIX;
 
-/// Before the key of one whose current value is a stand-in's, in [`Table::Meta`].
+/// Key prefix in [`Table::Meta`] for set keys whose current value comes from a conditional add.
 const WINNER: &[u8] = store::meta::CRDT_CONDITIONAL_WINNER_PREFIX;
 
-/// A value that is written only where the key still has the one that was read.
+/// A conditional write, which is only applied if the key still has the value that the caller read.
 #[derive(Debug, Clone, Copy)]
 pub struct Replacement<'a> {
-    /// See [`keys`].
+    /// The key to write.
     pub key: &'a str,
-    /// The value that was read.
+    /// The value that the caller read.
     pub read: &'a [u8],
-    /// The new one.
+    /// The new value.
     pub value: &'a [u8],
 }
 
-/// Splits replacements into runs that are small enough for one node each.
+/// Splits conditional writes into groups that each fit into one DAG node.
 pub fn split_into_nodes<'a, 'b>(items: &'a [Replacement<'b>]) -> impl Iterator<Item = &'a [Replacement<'b>]> {
     let mut rest = items;
     std::iter::from_fn(move || {
@@ -56,8 +56,8 @@ pub fn split_into_nodes<'a, 'b>(items: &'a [Replacement<'b>]) -> impl Iterator<I
 }
 
 impl State {
-    /// Writes the values that still replace what was read, in one node; returns for each whether it does. They are
-    /// `n_edits` generations after the current value, or plain adds if that is `None`.
+    /// Writes, in one DAG node, the items whose key still has the value that was read, and sets [`Effects::replaced`].
+    /// The new adds are `n_edits` generations after the current value, or plain adds if `n_edits` is `None`.
     pub(super) fn on_replace(
         &mut self,
         items: &[Replacement<'_>],
@@ -88,7 +88,8 @@ impl State {
         self.make_node(Delta { elements, ..Delta::default() }, view, effects)
     }
 
-    /// Makes right what a stand-in has brought back or undone.
+    /// Deletes `key` again if a conditional add has resurrected it, or rewrites the value that a conditional add has
+    /// hidden.
     pub(super) fn on_settle(
         &mut self,
         key: &str,
@@ -109,7 +110,8 @@ impl State {
     }
 }
 
-/// Notes what an element means for stand-ins. `wins` is whether its value becomes the current one.
+/// Flags a possible conflict between a merged element and a conditional add. `wins` is whether the element becomes the
+/// current value.
 pub(super) fn on_element(
     key: &str,
     element: &Element<'_>,
@@ -145,12 +147,12 @@ pub(super) fn on_element(
     Ok(())
 }
 
-/// The id of the add that a name stands in for, and the number of edits since that add.
+/// Splits the `id` of a conditional add into the id of its base and the number of edits since the base.
 fn split_name(name: &str) -> (&str, u64) {
     name.split_once('#').and_then(|(id, n)| Some((id, n.parse().ok()?))).unwrap_or((name, 0))
 }
 
-/// The name of an add that replaces `add` with `n_edits` more edits.
+/// Returns the `id` for a conditional add that replaces `add` and is `n_edits` generations later.
 fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
     let name = add.stands_for.map_or_else(|| add.id(), str::to_owned);
     let (original, generation) = split_name(&name);
@@ -160,14 +162,14 @@ fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
     }
 }
 
-/// The stand-in for `original` with the most edits, if it has more than `generation`.
+/// Returns the conditional add of `base` with the highest generation, if that is higher than `generation`.
 fn latest_edit<'a, 'b>(adds: &'b [AddRef<'a>], original: &str, generation: u64) -> Option<&'b AddRef<'a>> {
     let named = adds.iter().filter_map(|add| Some((split_name(add.stands_for?), add)));
     let later = named.filter(|((id, other), _)| *id == original && *other > generation);
     later.max_by_key(|((_, generation), add)| (*generation, add.rank())).map(|(_, add)| add)
 }
 
-/// Notes what a delete has left: nothing, or a value that is a stand-in's or not.
+/// Records whether a key's value comes from a conditional add after a delete. If so, flags a possible conflict.
 pub(super) fn on_left(
     key: &str,
     is_stand_in: bool,
@@ -177,7 +179,8 @@ pub(super) fn on_left(
     on_taken(key, is_stand_in, !is_stand_in, view, effects)
 }
 
-/// Notes a key that was taken from another replica: whether its value is a stand-in's, and whether that is right.
+/// Records whether a key's value comes from a conditional add after a snapshot join. Flags a conflict unless
+/// `is_valid`.
 pub(super) fn on_taken(
     key: &str,
     is_stand_in: bool,
@@ -197,7 +200,7 @@ pub(super) fn on_taken(
     Ok(())
 }
 
-/// Whether the current value of a key is that of a stand-in.
+/// Returns whether the current value of a key comes from a conditional add.
 pub(super) fn is_winner(key: &str, view: &dyn KvRead) -> Result<bool, store::Error> {
     view.has(Table::Meta, &row_of(WINNER, key))
 }
@@ -211,7 +214,7 @@ fn row_of(what: &[u8], key: &str) -> Vec<u8> {
     [what, key.as_bytes()].concat()
 }
 
-/// The keys that were noted and not settled yet.
+/// Returns the keys that are flagged with a possible conflict and not resolved yet.
 pub fn unsettled(view: &dyn KvRead) -> Result<Vec<String>, store::Error> {
     noted(UNSETTLED, view)
 }
@@ -225,7 +228,7 @@ fn noted(what: &[u8], view: &dyn KvRead) -> Result<Vec<String>, store::Error> {
     Ok(found)
 }
 
-/// Forgets all that was noted.
+/// Deletes all conflict flags and all markers of winning conditional adds.
 pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     for what in [UNSETTLED, WINNER] {
         for key in noted(what, transaction.as_read())? {
@@ -235,13 +238,13 @@ pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> 
     Ok(())
 }
 
-/// Whether the current value of a key is the right one.
+/// The result of checking the current value of a key for a conflict with a conditional add.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict<'a> {
     Right,
-    /// What lives stands in for what is dead.
+    /// All live adds are conditional and their bases are deleted, so the key must be deleted again.
     Dead,
-    /// A stand-in hides this later add.
+    /// A conditional add hides this newer add, whose value must be written again.
     Undone(AddRef<'a>),
 }
 
@@ -249,7 +252,7 @@ pub(super) fn judge<'a>(key: &str, view: &'a dyn KvRead) -> Result<Verdict<'a>, 
     judge_adds(&living(key, view)?, |id| set::is_dead(key, id, view))
 }
 
-/// [`judge`], given the living adds and which others are dead.
+/// Like [`evaluate`], but takes the live adds and a predicate that identifies deleted adds.
 pub(super) fn judge_adds<'a>(
     adds: &[AddRef<'a>],
     is_dead: impl Fn(&str) -> Result<bool, Error>,
@@ -268,7 +271,7 @@ pub(super) fn judge_adds<'a>(
     Ok(edit.cloned().map_or(Verdict::Right, Verdict::Undone))
 }
 
-/// Whether it is right that the current value stands in for `original`.
+/// Checks whether a winning conditional add with this `base` conflicts with a plain add or a delete.
 fn judge_original<'a>(
     adds: &[AddRef<'a>],
     original: &str,
@@ -276,10 +279,10 @@ fn judge_original<'a>(
 ) -> Result<Verdict<'a>, Error> {
     let others = || adds.iter().filter(|add| add.stands_for.is_none());
     if !others().any(|add| add.id() == original) && !is_dead(original)? {
-        // not known here yet: its own merge brings it up again
+        // The base has not arrived yet. Merging the base will flag the key again.
         return Ok(Verdict::Right);
     }
-    // the same value written twice at one height is one
+    // Plain adds with the same height and value are equivalent, so either one is a valid base.
     let is_latest = |add: &AddRef<'_>| {
         let named = others().find(|other| other.id() == original);
         named.is_some_and(|named| named.rank() >= add.rank())
@@ -307,7 +310,7 @@ mod tests {
     use super::super::tests::Replica;
     use super::*;
 
-    /// Two replicas with one key, cut off from each other.
+    /// Returns two replicas that share one key and only synchronize when the test tells them to.
     fn two() -> [Replica; 2] {
         let (mut one, mut other) = (Replica::new(), Replica::new());
         one.feed(Event::Put { key: "/K", value: b"read" });
@@ -380,7 +383,7 @@ mod tests {
             replace(&mut other, b"read", b"replaced");
             replace(&mut other, b"replaced", b"z");
             assert_eq!(settled(&mut one, &mut other).as_deref(), Some("edited"));
-            // A repair that has seen the edit stands.
+            // A repair that was made after the edit was merged is not a conflict.
             replace(&mut other, b"edited", b"a repair");
             assert_eq!(settled(&mut one, &mut other).as_deref(), Some("a repair"));
         }

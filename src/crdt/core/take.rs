@@ -1,16 +1,17 @@
-//! Taking the set of another replica, in place of merging its nodes one by one.
+//! Merges a snapshot of another replica's set, instead of merging that replica's DAG nodes one by one.
 //!
-//! Both sets are joined. An add that one of them has and the other has not is new to the other where the other has not
-//! merged its node; else it is dead. So nothing that was written on one side alone is lost, and no delete is undone.
+//! The two sets are joined. If only one replica has an add, the causal context of the other replica decides: if it has
+//! merged the add's node, the add was deleted, and otherwise the add is new. So no write is lost and no delete is
+//! undone.
 //!
 //! ```text
-//!   Begin ─▶ Nodes: what the other has merged ─▶ Deletes: of adds it does not know ─▶ Rows: key by key ─▶ End
-//!                                                                                                 └──▶ Abort
+//!   Begin ─▶ Nodes (causal context) ─▶ Deletes (for unmerged nodes) ─▶ Rows (key by key) ─▶ End
+//!                                                                                     └──▶ Abort
 //! ```
 //!
-//! Until [`Step::End`] the nodes of the other do not count as merged, so after a restart in between all of them are merged,
-//! or taken, again: nothing of that changes what was already joined. Meanwhile local writes go on, and nodes of others
-//! have to wait.
+//! The sender's nodes only count as merged after [`Step::End`]. If the transfer is interrupted, they are merged again
+//! later, from blocks or from another snapshot. That is safe because merging is idempotent. Local writes continue
+//! during the transfer, but the DAG nodes of other peers must wait.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -23,56 +24,56 @@ use super::adds::{self, Add, AddRef};
 use super::{Change, Effects, Error, Row, State, context, keys, root, set, stand_in};
 use crate::protocol::set_pb::{Entry, Extent};
 
-/// Keys of this replica that are looked at in one step.
+/// Maximum number of local keys that one snapshot step examines.
 const MAX_KEYS: usize = 8192;
 
-/// A set is taken early where at least one node in so many is new.
+/// Unless the DAG walk is overdue, a snapshot is only merged if at least one in this many of its nodes is new.
 const MIN_NEW: u64 = 4;
 
-/// Rows removed in one step of what is left of a set that was not taken.
+/// Maximum number of rows examined in one step of the cleanup after an aborted snapshot.
 const SWEPT_ROWS: usize = 4096;
 
-/// A part of the other replica's set.
+/// One step of merging another replica's snapshot.
 #[derive(Debug)]
 pub enum Step<'a> {
-    /// What follows is the set of one replica.
+    /// Starts merging a snapshot.
     Begin,
-    /// Multihashes of nodes it has merged. All come before the first rows.
+    /// Multihashes of DAG nodes that the sender has merged. All of them must arrive before the first rows.
     Nodes(&'a [Vec<u8>]),
-    /// Deletes of adds whose nodes it has not merged, as pairs.
+    /// The sender's tombstones for nodes that it has not merged, as key-id pairs.
     Deletes(&'a [Vec<u8>]),
-    /// All its keys of a range after one (or from the first) up to another (or to the last). Where [`Effects::joined`]
-    /// names a key, the rest is to come again. Ranges that are equal on both sides need not come.
+    /// All of the sender's entries in an interval of keys. If [`Effects::joined`] is set afterwards, the caller must
+    /// repeat the step for the keys after that one. Ranges that are equal on both replicas can be omitted.
     Rows {
-        /// What the keys begin with.
+        /// The common prefix of the keys.
         range: &'a str,
-        /// After which key; empty for the first.
+        /// Exclusive lower bound of the keys; empty for the start of the range.
         after: &'a str,
-        /// Up to which.
+        /// Inclusive upper bound of the keys; `None` for the end of the range.
         to: Option<&'a str>,
-        /// In their order.
+        /// The entries, sorted by key.
         rows: &'a [Entry],
     },
-    /// Some adds of a key that has too many for one frame. The key comes again in [`Step::Rows`] with the remaining ones,
-    /// and only then are adds removed that the other replica no longer has.
+    /// Some adds of a key that has too many for one frame. The remaining adds follow in [`Step::Rows`]. Only that step
+    /// removes the local adds that the sender has deleted.
     Adds(&'a Entry),
-    /// That was all.
+    /// Completes the snapshot, and adopts the heads and unfinished walks from its header.
     End(&'a Extent),
-    /// The rest will not come.
+    /// Abandons the snapshot. Entries that were already merged stay.
     Abort,
 }
 
-/// How far this replica is with the set of another.
+/// The phase of the snapshot merge on this replica.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum Taking {
     #[default]
     No,
     Yes,
-    /// The names of its nodes are being removed, after this one.
+    /// The node hashes of an aborted snapshot are being deleted. The field is the last hash examined.
     Sweeping(Vec<u8>),
 }
 
-/// The adds that [`Step::Adds`] has brought of the key that is being split, as far as they live here.
+/// The live adds that [`Step::Adds`] has delivered so far for a key that is split across frames.
 #[derive(Debug, Default)]
 pub(super) struct SplitEntry {
     key: String,
@@ -80,20 +81,21 @@ pub(super) struct SplitEntry {
 }
 
 impl Taking {
-    /// What the last run has left is not gone on with.
+    /// Loads the snapshot phase. A snapshot that was interrupted by a restart is cleaned up rather than resumed.
     pub(super) fn load(view: &dyn KvRead) -> Result<Self, Error> {
         Ok(if context::taking(view)?.is_some() { Self::Sweeping(Vec::new()) } else { Self::No })
     }
 }
 
 impl State {
-    /// Whether the set of another replica is being taken: nodes of others have to wait.
+    /// Returns whether a snapshot is being merged. DAG nodes of other peers must wait meanwhile.
     pub fn is_taking(&self) -> bool {
         self.taking == Taking::Yes
     }
 
-    /// Whether the set that is being taken brings nodes that are looked for here; all names of its nodes have come. Where
-    /// most of them are merged here, walking on is quicker, unless it is late.
+    /// Returns whether the incoming snapshot is worth merging; call this after all [`Step::Nodes`]. The snapshot must
+    /// cover a node that the DAG walk is waiting for. Unless `is_overdue`, enough of its nodes must also be new, or
+    /// walking is faster.
     pub fn gains(&self, is_late: bool, view: &dyn KvRead) -> Result<bool, Error> {
         let mut gains = false;
         for (claim, _) in self.walk.claims_by_name() {
@@ -121,7 +123,7 @@ impl State {
         }
     }
 
-    /// Whether [`Step::Begin`] may come.
+    /// Returns whether the replica is ready for [`Step::Begin`].
     pub fn can_take(&self) -> bool {
         self.taking == Taking::No
     }
@@ -162,7 +164,7 @@ impl State {
         }
     }
 
-    /// Removes some of the names that a set which was not taken has left.
+    /// Deletes some of the node hashes that an aborted snapshot left behind. Returns whether a cleanup was in progress.
     pub(super) fn sweep_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<bool, Error> {
         let Taking::Sweeping(after) = &mut self.taking else { return Ok(false) };
         let taken = context::taken(view)?;
@@ -171,7 +173,7 @@ impl State {
         view.scan(Table::Merged, b"", from, &mut |node, row| {
             match context::Name::parse(row) {
                 Some(name) if name.merged <= taken => {
-                    // the next set that is taken has the same number
+                    // The next snapshot reuses the number of the aborted one, so the listing must be reset.
                     if name.named > taken {
                         effects.put(Table::Merged, node.to_vec(), context::Name { named: 0, ..name }.row());
                     }
@@ -190,14 +192,14 @@ impl State {
         Ok(true)
     }
 
-    /// From now on the nodes of the other are merged here: heads and walks follow.
+    /// Completes a snapshot: marks the sender's nodes as merged, and updates the heads and the unfinished walks.
     fn on_end(&mut self, extent: &Extent, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let is_here = |cid: &Cid| context::is_merged(&blocks::key(cid), view);
         let is_coming =
             |cid: &Cid| -> Result<bool, Error> { Ok(context::is_coming(&blocks::key(cid), view)?) };
         let theirs = super::walk::Walk::of_rows(&extent.unfinished)?;
         let their_heads: HashSet<Cid> = extent.heads.iter().map(|(head, _)| *head).collect();
-        // the other has built on it
+        // A node that the sender has merged, and that is not one of its heads or future heads, has a descendant there.
         let is_below = |cid: &Cid| -> Result<bool, Error> {
             Ok(!their_heads.contains(cid) && !theirs.has_open_tip(cid) && is_coming(cid)?)
         };
@@ -212,7 +214,8 @@ impl State {
                 self.heads.add(*head, *height, effects);
             }
         }
-        // what the other looks for is looked for here too, for the tip that builds on its own
+        // This replica takes over the sender's unfinished walks. If a local walk has reached the sender's tip, that
+        // walk continues them.
         let mut owners = HashMap::new();
         for (tip, height, is_placed) in theirs.tips() {
             let owner = match self.walk.is_below_tip(&tip) {
@@ -295,7 +298,8 @@ fn on_rows(
 }
 
 impl SplitEntry {
-    /// Stores the adds that are new here. It does not read the key's other adds, so that a part costs what it holds.
+    /// Stores the adds of one part that are new to this replica. The key's other adds are not read, so the cost is
+    /// linear in the part.
     fn add(&mut self, entry: &Entry, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let key = entry.key.as_str();
         if self.key != key {
@@ -328,13 +332,13 @@ impl SplitEntry {
     }
 }
 
-/// Whether an add that does not live here has never been seen here. If it has, it is dead.
+/// Returns whether an add that is not live on this replica is new to it, as opposed to deleted.
 fn is_new(key: &str, add: &Add, view: &dyn KvRead) -> Result<bool, Error> {
     let pair = keys::pair_of_node(keys::pair_prefix(key), &add.node);
     Ok(!view.has(Table::Tombs, &pair)? && !context::is_merged(&add.node, view)?)
 }
 
-/// Joins the adds of a key. `listed` names those of the other replica that came in earlier parts.
+/// Joins the local adds of a key with the sender's adds. `listed` holds the sender's adds that came in earlier parts.
 fn join(
     key: &str,
     theirs: &[Add],
@@ -368,7 +372,7 @@ fn join(
     }
     living.extend(new.iter().cloned());
     let is_plain = living.iter().all(|add| add.stands_for.is_none());
-    // what the other knows may show that a stand-in should not count
+    // Keys with conditional adds are always checked, because the sender's causal context may reveal a conflict.
     if !is_changed && new.is_empty() && is_plain {
         return Ok(());
     }
@@ -392,8 +396,8 @@ fn join(
     Ok(())
 }
 
-/// Writes the row of a key if there is a `winner`, and a row for each add that may have none of its own yet: the new
-/// ones, and the one that the row of the key named before.
+/// Writes the key's row if there is a `winner`. Also writes a row for each add that may not have one yet: the new adds,
+/// and the add that was inline in the key's row before.
 fn write<'a, 'b: 'a>(
     key: &str,
     before: Option<Row<'_>>,

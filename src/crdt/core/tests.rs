@@ -1,4 +1,4 @@
-//! Recorded histories of the reference, replayed; and the core's own habits.
+//! Unit tests of the CRDT core, and replays of histories recorded from go-ds-crdt.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
@@ -10,14 +10,14 @@ use wire::key::spell;
 
 use super::*;
 
-/// A replica without a network: blocks come from `known`, or not at all.
+/// A replica without a network. It can only fetch the blocks in `known`.
 pub(super) struct Replica {
     pub(super) kv: Mem,
     pub(super) state: State,
     pub(super) known: HashMap<Cid, Vec<u8>>,
     pub(super) changes: Vec<Change>,
     pub(super) made: Vec<Cid>,
-    /// Whether it knows nothing but nodes.
+    /// Whether the replica behaves like a Go peer, which only merges plain DAG nodes.
     pub(super) is_original: bool,
 }
 
@@ -28,7 +28,7 @@ impl Replica {
         Self { kv, state, known: HashMap::new(), changes: Vec::new(), made: Vec::new(), is_original: false }
     }
 
-    /// Handles an event and all that follows from it, each in a transaction.
+    /// Handles an event, then serves the resulting fetches from `known` until none are left.
     pub(super) fn feed(&mut self, event: Event<'_>) {
         let mut fetch = self.feed_one(event);
         while let Some(Fetch { cid, .. }) = fetch.pop() {
@@ -40,7 +40,7 @@ impl Replica {
         }
     }
 
-    /// Handles an event, and returns which blocks it needs.
+    /// Handles an event and the background work that follows. Returns the requested fetches.
     pub(super) fn feed_one(&mut self, event: Event<'_>) -> Vec<Fetch> {
         let mut fetch = Vec::new();
         let mut next = Some(event);
@@ -62,13 +62,13 @@ impl Replica {
         fetch
     }
 
-    /// Forgets what is not stored.
+    /// Simulates a restart by reloading the state from the database.
     pub(super) fn restart(&mut self) {
         self.state = kv::read(&self.kv, State::load).unwrap();
         self.state.is_original = self.is_original;
     }
 
-    /// From now on it knows nothing but nodes.
+    /// Makes the replica behave like a Go peer from now on.
     pub(super) fn make_original(&mut self) {
         self.is_original = true;
         self.state.is_original = true;
@@ -86,7 +86,8 @@ impl Replica {
         rows
     }
 
-    /// Pairs of key and id, as the reference spells them; an add may stand in the row of its key.
+    /// Returns the key-id pairs of a table in the text form of go-ds-crdt, including adds that are inline in value
+    /// rows.
     pub(super) fn pairs(&self, table: Table) -> Vec<String> {
         let text = |packed: &[u8]| keys::id_of_pair(packed).unwrap();
         let mut pairs: Vec<_> = self
@@ -110,13 +111,13 @@ impl Replica {
         pairs
     }
 
-    /// The living adds of each key, as deletes name them.
+    /// Returns the ids of the live adds of each key.
     pub(super) fn living(&self, keys: &[&str]) -> Vec<Vec<String>> {
         kv::read(&self.kv, |view| keys.iter().map(|key| set::living_ids(key, view)).collect::<Result<_, _>>())
             .unwrap()
     }
 
-    /// The names of all merged nodes, sorted.
+    /// Returns the sorted multihashes of all merged DAG nodes.
     pub(super) fn merged(&self) -> Vec<Vec<u8>> {
         let mut names = Vec::new();
         kv::read(&self.kv, |view| {
@@ -130,7 +131,7 @@ impl Replica {
         names
     }
 
-    /// Keys with their priorities and values.
+    /// Returns the priority and current value of every key.
     pub(super) fn values(&self) -> BTreeMap<String, (u64, Vec<u8>)> {
         let rows = self.rows(Table::Values).into_iter();
         rows.map(|(key, row)| {
@@ -140,7 +141,7 @@ impl Replica {
         .collect()
     }
 
-    /// The replica as the recordings describe one.
+    /// Describes the replica's state in the JSON format of the recorded histories.
     fn describe(&self) -> Value {
         let values = self.values().into_iter().map(|(key, (priority, value))| {
             (key, serde_json::json!({ "priority": priority, "value": hex::encode(value) }))
@@ -166,7 +167,7 @@ impl Replica {
     }
 }
 
-/// A node as the reference's datastore names it.
+/// Returns the name of a DAG node in a Go peer's datastore.
 fn name(cid: &Cid) -> String {
     spell(&cid.hash().to_bytes())[1..].to_owned()
 }
@@ -199,7 +200,7 @@ fn recorded_histories_end_as_in_the_reference() {
     for line in include_str!("../../../fixtures/crdt/histories.jsonl").lines() {
         let mut history: Value = serde_json::from_str(line).unwrap();
         let replica = replay(&history);
-        // where we do more than the reference, on purpose
+        // A history has an `ours` entry if this implementation deliberately differs from go-ds-crdt.
         let ours = if history["ours"].is_null() { "expected" } else { "ours" };
         history[ours].as_object_mut().unwrap().remove("listed");
         let (found, expected) = (replica.describe(), &history[ours]);
@@ -240,7 +241,7 @@ fn nodes_written_by_the_reference_come_out_the_same() {
     }
 }
 
-/// Writes the deltas of the recorded nodes, as they were written: a node must get the recorded CID.
+/// Repeats the writes of the recorded DAG nodes, and checks that each new node gets the recorded CID.
 #[test]
 fn the_same_writes_give_the_same_nodes() {
     let recorded: Value = serde_json::from_str(include_str!("../../../fixtures/crdt/nodes.json")).unwrap();
@@ -354,7 +355,7 @@ fn cleaning_leaves_nothing() {
     }
 }
 
-/// A chain of three nodes of another peer, from the top.
+/// Lets `replica` fetch a chain of three nodes from another writer. Returns their CIDs, newest first.
 fn chain(replica: &mut Replica) -> Vec<Cid> {
     let mut writer = Replica::new();
     for key in ["/A", "/B", "/C"] {
@@ -456,7 +457,7 @@ fn a_lean_set_keeps_one_row_however_often_a_key_is_written() {
     replica.feed(Event::Compact(0));
     let n_rows = [Table::Values, Table::Adds, Table::Tombs, Table::Blocks].map(|t| replica.rows(t).len());
     assert_eq!(n_rows, [2, 0, 0, 1]);
-    // what is left of it is enough to go on with
+    // The compacted state is sufficient to delete a key after a restart.
     replica.restart();
     replica.feed(Event::Delete { key: "/K" });
     assert_eq!(replica.values().into_keys().collect::<Vec<_>>(), ["/L"]);
@@ -475,7 +476,7 @@ fn a_set_that_does_not_come_whole_changes_nothing_that_matters() {
     assert!(!to.state.can_take() && !to.state.is_taking());
     to.feed(Event::Continue);
     assert!(to.state.can_take() && to.rows(Table::Merged).is_empty());
-    // the names of a set that was given up do not count for the next one
+    // The node hashes of the interrupted snapshot must not count as part of the next snapshot.
     to.feed(Event::Take(Step::Begin));
     to.feed(Event::Take(Step::Rows { range: "", after: "", to: None, rows: &[] }));
     assert_eq!(to.values().len(), 1);

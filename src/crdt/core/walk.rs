@@ -1,8 +1,9 @@
-//! The walk down the DAG from an announced head.
+//! The DAG walk: fetches and merges the ancestors of announced heads.
 //!
-//! A walk starts at a tip and goes on to each parent that is neither processed nor claimed already. Where it meets a
-//! head, the tip takes its place; where it meets processed ground, or the bottom, the tip becomes a head. Nodes are
-//! merged from the top, so a tip's delta counts before all that is beneath it is there.
+//! A walk starts at a *tip*, an announced head that is not merged yet. It *claims* each parent that is neither merged
+//! nor claimed by another walk. If the walk reaches a local head, the tip replaces that head. If it reaches a merged or
+//! claimed node, or a node without parents, the tip becomes an additional head. Nodes are merged newest first, so a
+//! tip's delta is visible before its ancestors have arrived.
 //!
 //! ```text
 //!   announced ─▶ ready ─▶ merged ─▶ its parents are claimed ─▶ ready …
@@ -11,8 +12,8 @@
 //!              waiting ──unavailable──▶ stalled ──announced again, repair──▶ ready
 //! ```
 //!
-//! Claims below a tip are stored with the node that made them, in [`Table::Unfinished`], so a restart goes on where
-//! the walk was. A tip that was never fetched is not: a peer that wants it known announces it again.
+//! Claims are stored in [`Table::Unfinished`] in the transaction that merges the child, so a walk resumes after a
+//! restart. A tip that was never fetched is not stored, because its peer will announce it again.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::ops::ControlFlow;
@@ -24,31 +25,32 @@ use wire::crdt_pb;
 use super::repair::Dirt;
 use super::{Effects, Error, Fetch, State, context, root, set};
 
-/// Announced heads that are looked for at the same time; further ones have to be announced again.
+/// Maximum number of announced heads that are being fetched at once. Further heads are ignored until they are announced
+/// again.
 const MAX_UNFETCHED_TIPS: usize = 1024;
 
-/// First byte of the key of a tip in [`Table::Unfinished`]; its CID follows. The row is its height (8 bytes, big
-/// endian) and whether it is a head yet.
+/// Key tag of a tip in [`Table::Unfinished`]; the tip's CID follows. The value is its height (8 bytes, big endian) and
+/// one byte that says whether it has become a head.
 const TIP: u8 = b't';
 
-/// First byte of the key of a claimed node; its CID follows. The row is the CID of its tip.
+/// Key tag of a claimed node in [`Table::Unfinished`]; the node's CID follows. The value is the CID of its tip.
 const CLAIM: u8 = b'c';
 
 #[derive(Debug, Default)]
 pub(super) struct Walk {
-    /// Nodes that are to be processed, and the tip each was reached from. A tip that is not processed is its own.
+    /// Maps each node that is waiting to be merged to the tip of its walk. An unmerged tip maps to itself.
     claims: HashMap<Cid, Cid>,
-    /// Tips that are processed, with claims left beneath them.
+    /// Merged tips that still have unmerged ancestors.
     tips: HashMap<Cid, Tip>,
-    /// Claims to look at next.
+    /// Claimed nodes to load or fetch next.
     ready: VecDeque<Cid>,
-    /// Blocks that have come for waiting claims.
+    /// Fetched blocks of claimed nodes that are waiting to be merged.
     fetched: VecDeque<(Cid, Vec<u8>)>,
-    /// Claims whose block is being fetched.
+    /// Claimed nodes whose block is being fetched.
     waiting: HashSet<Cid>,
-    /// Claims whose block could not be had.
+    /// Claimed nodes whose block was unavailable.
     stalled: HashSet<Cid>,
-    /// Tips announced while there was no head at all: they become heads before anything else.
+    /// Tips that were announced while this replica had no heads. They become heads as soon as they are merged.
     adopted: HashSet<Cid>,
     n_unfetched_tips: usize,
     pub(super) dirt: Dirt,
@@ -56,12 +58,12 @@ pub(super) struct Walk {
 
 #[derive(Debug, Clone, Copy)]
 struct Tip {
-    /// From its delta; 0 there means the height of whichever node is looked at.
+    /// The priority in the tip's delta. If it is 0, the priority of the node being merged is used instead.
     height: u64,
-    /// Whether it has become a head. It need not be one still.
+    /// Whether the tip has become a head at some point. A descendant may have replaced it since.
     is_placed: bool,
     n_claims: usize,
-    /// The `is_placed` of its row, if it has a row.
+    /// The value of `is_promoted` in the tip's database row, or `None` if the tip is not stored.
     stored: Option<bool>,
 }
 
@@ -84,7 +86,7 @@ fn row_key(kind: u8, cid: &Cid) -> Vec<u8> {
 }
 
 impl Walk {
-    /// What the last run left unfinished is ready at once.
+    /// Loads the unfinished walks from the database and queues all their claimed nodes.
     pub(super) fn load(view: &dyn KvRead) -> Result<Self, Error> {
         let mut walk = Self { dirt: Dirt::load(view)?, ..Self::default() };
         let mut damaged = None;
@@ -133,17 +135,17 @@ impl Walk {
         !self.claims.is_empty()
     }
 
-    /// Claims whose block could not be had.
+    /// Returns the number of claimed nodes whose block was unavailable.
     pub(super) fn n_stalled(&self) -> usize {
         self.stalled.len()
     }
 
-    /// Claims below processed tips.
+    /// Returns the number of claimed nodes, excluding tips that have not been fetched yet.
     pub(super) fn n_unfinished(&self) -> usize {
         self.claims.len() - self.n_unfetched_tips
     }
 
-    /// A block that no walk waits for is dropped.
+    /// Queues a fetched block for merging. A block that no walk is waiting for is dropped.
     pub(super) fn on_block(&mut self, cid: Cid, data: Vec<u8>) {
         if self.waiting.remove(&cid) {
             self.fetched.push_back((cid, data));
@@ -154,7 +156,7 @@ impl Walk {
         self.claims.contains_key(cid)
     }
 
-    /// All that stalled is looked for again.
+    /// Queues all stalled nodes to be fetched again.
     pub(super) fn resume_all(&mut self) {
         let mut stalled: Vec<Cid> = self.stalled.drain().collect();
         stalled.sort_unstable();
@@ -168,7 +170,7 @@ impl Walk {
         self.ready.extend(stalled);
     }
 
-    /// A node below a processed tip is to be processed.
+    /// Records that the walk of `tip` must merge the node `cid`.
     fn claim(&mut self, cid: Cid, tip: &Cid, effects: &mut Effects) {
         effects.put(Table::Unfinished, row_key(CLAIM, &cid), tip.to_bytes());
         if let Some(state) = self.tips.get_mut(tip) {
@@ -177,7 +179,7 @@ impl Walk {
         self.claims.insert(cid, *tip);
     }
 
-    /// What was to be done for a tip is from now on done for a descendant of it.
+    /// Moves the claims of the tip `old` to the tip `new`, which is a descendant of `old`.
     fn absorb(&mut self, old: &Cid, new: &Cid, effects: &mut Effects) {
         let Some(tip) = self.tips.remove(old) else { return };
         if tip.stored.is_some() {
@@ -192,7 +194,7 @@ impl Walk {
         }
     }
 
-    /// Takes a node off the list; it is processed, or forgotten.
+    /// Removes the claim on a node that has been merged or is covered by a snapshot.
     fn release(&mut self, cid: &Cid, effects: &mut Effects) {
         let Some(tip) = self.claims.remove(cid) else { return };
         if tip == *cid {
@@ -205,7 +207,7 @@ impl Walk {
         }
     }
 
-    /// Writes down a tip, or that it is finished.
+    /// Stores a tip that still has claims, or deletes the tip if its walk is finished.
     fn settle(&mut self, tip: &Cid, effects: &mut Effects) {
         let Some(state) = self.tips.get_mut(tip) else { return };
         if state.n_claims > 0 {
@@ -228,7 +230,7 @@ impl Walk {
         }
     }
 
-    /// The walks that rows of [`Table::Unfinished`] describe.
+    /// Decodes the walks in another replica's rows of [`Table::Unfinished`].
     pub(super) fn of_rows(rows: &[(Vec<u8>, Vec<u8>)]) -> Result<Self, Error> {
         let mut walk = Self::default();
         for (key, row) in rows {
@@ -240,36 +242,36 @@ impl Walk {
         Ok(walk)
     }
 
-    /// Tips that are processed, with their heights and whether they have become heads; in the order of their names.
+    /// Returns the merged tips sorted by CID, each with its height and whether it has become a head.
     pub(super) fn tips(&self) -> Vec<(Cid, u64, bool)> {
         let mut tips: Vec<_> = self.tips.iter().map(|(cid, tip)| (*cid, tip.height, tip.is_placed)).collect();
         tips.sort_unstable();
         tips
     }
 
-    /// Claimed nodes and their tips, in the order of their names.
+    /// Returns the claimed nodes and their tips, sorted by CID.
     pub(super) fn claims_by_name(&self) -> Vec<(Cid, Cid)> {
         let mut claims: Vec<_> = self.claims.iter().map(|(cid, tip)| (*cid, *tip)).collect();
         claims.sort_unstable();
         claims
     }
 
-    /// Whether something is missing beneath a processed node.
+    /// Returns whether `cid` is a merged tip that still has unmerged ancestors.
     pub(super) fn has_tip(&self, cid: &Cid) -> bool {
         self.tips.contains_key(cid)
     }
 
-    /// Whether a node is a tip that has not become a head yet.
+    /// Returns whether `cid` is a merged tip that has not become a head yet.
     pub(super) fn has_open_tip(&self, cid: &Cid) -> bool {
         self.tips.get(cid).is_some_and(|tip| !tip.is_placed)
     }
 
-    /// The tip that a claimed node lies beneath, if it does.
+    /// Returns the tip whose walk has claimed `cid` as an ancestor, if there is one.
     pub(super) fn is_below_tip(&self, cid: &Cid) -> Option<Cid> {
         self.claims.get(cid).copied().filter(|tip| tip != cid)
     }
 
-    /// Tips on which others have built never become heads.
+    /// Prevents the tips for which `is_below` holds from becoming heads, because they have descendants.
     pub(super) fn close_tips(&mut self, is_below: impl Fn(&Cid) -> Result<bool, Error>) -> Result<(), Error> {
         for (cid, tip) in &mut self.tips {
             tip.is_placed = tip.is_placed || is_below(cid)?;
@@ -277,12 +279,12 @@ impl Walk {
         Ok(())
     }
 
-    /// Something is missing beneath a processed node.
+    /// Registers a merged node as a tip that has unmerged ancestors.
     pub(super) fn open_tip(&mut self, cid: Cid, height: u64, is_placed: bool) {
         self.tips.entry(cid).or_insert(Tip { height, is_placed, n_claims: 0, stored: None });
     }
 
-    /// [`Walk::settle`] for all tips.
+    /// Calls [`Walk::persist_tip`] for all tips, and clears the dirty flag if all walks are finished.
     pub(super) fn settle_all(&mut self, effects: &mut Effects) {
         for (tip, ..) in self.tips() {
             self.settle(&tip, effects);
@@ -302,8 +304,8 @@ impl Walk {
 }
 
 impl State {
-    /// Tips that are not processed are walked, unfinished ones resumed. While there is no head at all, tips become
-    /// heads at once, so that what is written here meanwhile builds on the cluster's DAG.
+    /// Starts a walk for each unmerged tip, and resumes the stalled walks of known tips. While this replica has no
+    /// heads, a tip becomes a head as soon as it is merged, so that local writes build on the cluster's DAG.
     pub(super) fn on_announced(&mut self, tips: &[Cid], view: &dyn KvRead) -> Result<(), Error> {
         for tip in tips {
             let walk = &mut self.walk;
@@ -325,8 +327,8 @@ impl State {
         Ok(())
     }
 
-    /// A tip that cannot be had is forgotten until it is announced again; below a tip the walk stalls, and the DAG
-    /// is dirty.
+    /// Handles an unavailable block. A tip is dropped until it is announced again. For an ancestor of a tip, the walk
+    /// stalls and the DAG is marked as incomplete.
     pub(super) fn on_unavailable(&mut self, cid: Cid, effects: &mut Effects) {
         if self.walk.waiting.remove(&cid) {
             self.give_up(cid, effects);
@@ -347,7 +349,7 @@ impl State {
         }
     }
 
-    /// Merges the next node whose block is there; asks for the blocks that are not.
+    /// Merges the next claimed node whose block is available, and requests the missing blocks that it encounters.
     pub(super) fn walk_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         while let Some((cid, data)) = self.walk.fetched.pop_front() {
             if self.try_process(cid, &data, view, effects)? {
@@ -371,7 +373,7 @@ impl State {
         Ok(())
     }
 
-    /// Whether the node was merged; one that cannot be read is left out.
+    /// Merges a node and returns `true`, or skips the node and returns `false` if its block cannot be decoded.
     fn try_process(
         &mut self,
         cid: Cid,
@@ -401,7 +403,7 @@ impl State {
         let node = crdt_pb::decode_node(data).map_err(|e| Error::Node(e.to_string()))?;
         let multihash = blocks::key(&cid);
         let is_root = root::is_root(&node);
-        // originals take the nodes of a root for any others
+        // Simulated Go peers merge checkpoint nodes as ordinary nodes.
         #[cfg(test)]
         let is_root = is_root && !self.is_original;
         let parents = if is_root { root::parents(&node) } else { node.links.clone() };
@@ -431,7 +433,7 @@ impl State {
         Ok(())
     }
 
-    /// The claims that have come with the set of another replica are processed ground.
+    /// Marks the claimed nodes that a snapshot covers as processed.
     pub(super) fn ground(
         &mut self,
         has_come: impl Fn(&Cid) -> Result<bool, Error>,
@@ -451,7 +453,7 @@ impl State {
         Ok(())
     }
 
-    /// A walk has come to a parent of a node it merged.
+    /// Continues the walk of `tip` at `parent`, a parent of a node that was just merged.
     pub(super) fn reach(
         &mut self,
         parent: Cid,
@@ -471,7 +473,8 @@ impl State {
         }
         match self.walk.claims.get(&parent) {
             Some(claimed_by) if *claimed_by == parent => {
-                // announced as a tip, and not fetched yet: it is none after all
+                // The parent was announced as a tip and is not fetched yet. It has a child, so it joins the child's
+                // walk.
                 self.walk.n_unfetched_tips -= 1;
                 self.walk.adopted.remove(&parent);
                 self.walk.claim(parent, tip, effects);
@@ -485,7 +488,7 @@ impl State {
         Ok(())
     }
 
-    /// Makes a tip a head, unless it was one and has been built upon since.
+    /// Makes a tip a head, unless it has already been a head and a descendant has replaced it.
     fn place(&mut self, tip: &Cid, height: u64, effects: &mut Effects) {
         let Some(state) = self.walk.tips.get_mut(tip) else { return };
         if !state.is_placed || self.heads.contains(tip) {
@@ -494,7 +497,7 @@ impl State {
         }
     }
 
-    /// A node that is not there was found below a head: it is walked as if that head had just been announced.
+    /// Claims a missing ancestor of `head` that a repair has found, as if the head had just been announced.
     pub(super) fn walk_below(&mut self, missing: Cid, head: Cid, height: u64, effects: &mut Effects) {
         if self.walk.is_claimed(&missing) {
             return;

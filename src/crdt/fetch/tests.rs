@@ -1,14 +1,14 @@
-//! The fetcher against peers that serve, hang or have nothing.
+//! Tests the fetcher against fake peers that serve blocks, hang or have nothing.
 
 use base::task::{GRACE, Tasks};
 
 use super::*;
 
-/// What others have: single blocks, and chains that one peer streams.
+/// A fake network that serves single blocks, and one chain of nodes as a stream.
 #[derive(Default)]
 struct Others {
     blocks: HashMap<Cid, Vec<u8>>,
-    /// The streaming peer, its chain from the top, and how many come before the stream hangs.
+    /// The streaming peer, its chain (newest first), and the number of blocks after which its stream hangs.
     chain: Option<(PeerId, Vec<Vec<u8>>, usize)>,
     requested: Mutex<Vec<Cid>>,
     streams: Mutex<Vec<Request>>,
@@ -58,7 +58,7 @@ impl Exchange for Others {
     }
 }
 
-/// Short enough to wait for, far enough from each other to be distinguished on a busy machine.
+/// Timeouts that keep the tests short, and differ enough to be distinguished on a busy machine.
 const SHORT: Limits = Limits {
     fetch: Duration::from_millis(1500),
     stream: Duration::from_millis(200),
@@ -122,7 +122,7 @@ async fn what_no_peer_serves_is_unavailable_in_the_end_and_holds_up_nothing() {
     assert_eq!(lab.arrivals.recv().await, Some(Arrival::Unavailable(missing)));
     assert!(started.elapsed() >= SHORT.fetch);
     assert_eq!(*lab.others.requested.lock(), [missing, there]);
-    // and may be wanted again
+    // A node that timed out can be requested again.
     lab.want(missing);
     assert_eq!(lab.arrivals.recv().await, Some(Arrival::Unavailable(missing)));
     lab.stop().await;
@@ -229,7 +229,7 @@ async fn streams_are_short_until_they_are_worth_it() {
             assert!(matches!(arrival, Some(Arrival::Block { cid: came, .. }) if came == *cid), "{arrival:?}");
         }
     }
-    // the end of the chain is shorter than what was requested: next time little is requested again
+    // The last stream used less than half of its byte limit, so the next stream starts with the minimum again.
     let requested = |lab: &Lab| lab.others.streams.lock().iter().map(|r| r.max_bytes).collect::<Vec<_>>();
     let mut expected = vec![64 << 10, 512 << 10, 4 << 20];
     assert_eq!(requested(&lab), expected);

@@ -1,4 +1,10 @@
-//! Messages of the two protocols that only Rust peers speak: DAG node streams and snapshot transfer.
+//! Messages of the protocols that only Rust peers speak. The schemas are in `docs/protocols/`.
+//!
+//! | Protocol id | Purpose | Schema |
+//! | --- | --- | --- |
+//! | `/ipfs-cluster-rs/nodes/1.0.0` | Streams a DAG node and its ancestors | `crdt_nodes.proto` |
+//! | `/ipfs-cluster-rs/set/1.0.0` | Transfers snapshots and range digests | `crdt_set.proto` |
+//! | `/ipfs-cluster-rs/confirm/1.0.0` | Confirms merged heads before pruning | `crdt_confirm.proto` |
 
 pub mod nodes_pb;
 pub mod set_pb;

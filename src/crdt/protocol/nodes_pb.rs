@@ -1,36 +1,37 @@
-//! Our own way to fetch nodes of the DAG: many in one answer. Original peers do not speak it.
+//! The node stream protocol, which fetches many DAG nodes with one request. Go peers do not support it.
 //!
-//! The asker names a node, the nodes it has, and how much it takes; the answer is the node and its ancestors, nearest
-//! first, up to those it has: each a length (uvarint) and a block, until the stream ends. Whether a block is the one
-//! that was meant is known by its hash.
+//! The client sends the node that it wants, the nodes that it has, and a byte limit. The server responds with the node
+//! and its ancestors in breadth-first order, stopping at nodes that the client has. Each block is prefixed with its
+//! length as an unsigned varint. The client identifies blocks by hashing them. Schema:
+//! `docs/protocols/crdt_nodes.proto`.
 
 use cluster_compat::types::Cid;
 use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 use wire::pin_pb::parse_cid;
 
-/// The protocol.
+/// The libp2p protocol id of node streams.
 pub const PROTOCOL: &str = "/ipfs-cluster-rs/nodes/1.0.0";
 
-/// Most nodes an asker names as those it has.
+/// Maximum number of nodes that a request lists as already known.
 pub const MAX_HAVE: usize = 256;
 
-/// Longest request: [`MAX_HAVE`] CIDs of the usual 36 bytes, the node and the number, with room.
+/// Maximum size of a request. It leaves a margin above [`MAX_HAVE`] CIDs of the usual 36 bytes.
 pub const MAX_REQUEST_BYTES: usize = 16 * 1024;
 
-/// What an asker wants.
+/// A request for a DAG node and its ancestors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
-    /// The node to begin with.
+    /// The node at which the stream starts.
     pub want: Cid,
-    /// Nodes the asker has, and with them all beneath.
+    /// Nodes that the client already has. The server does not traverse them.
     pub have: Vec<Cid>,
-    /// How many bytes of blocks to send at most; the first node comes whatever its size.
+    /// Maximum total size of the blocks to send. The first block is sent regardless of its size.
     pub max_bytes: u64,
 }
 
 impl Request {
-    /// The bytes of a request. Nodes beyond [`MAX_HAVE`] are left out.
+    /// Encodes the request. Entries of `have` beyond [`MAX_HAVE`] are omitted.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put_bytes(&mut out, 1, &self.want.to_bytes());
@@ -41,7 +42,7 @@ impl Request {
         out
     }
 
-    /// Reads a request.
+    /// Decodes a node stream request.
     pub fn decode(message: &[u8]) -> Result<Self, Error> {
         let cid = |bytes: &[u8]| {
             parse_cid(bytes)

@@ -1,61 +1,63 @@
-//! How a peer of ours gives its whole pinset to another one. Original peers do not speak it.
+//! The snapshot protocol, with which a Rust peer sends its pinset to another Rust peer. Go peers do not support it.
 //!
-//! A request asks for the extent of the set, or for keys after one; the answer is a stream of frames, each a length
-//! (uvarint) and a message, until one marks the end.
+//! A request asks for the snapshot header, for range digests or for entries. The response is a sequence of frames, each
+//! prefixed with its length as an unsigned varint. Schema: `docs/protocols/crdt_set.proto`.
 //!
-//! A request may have a flag ([`set_flag`]) that says its sender reads split responses. Releases without the flag ignore it,
-//! and are sent whole frames. In a split response:
-//! - a frame of rows with the flag holds some adds of one key, and the last ones follow in a frame without it;
-//! - a frame that is still too long, because one value is, travels as fragments ([`fragments`]).
+//! A client sets a flag in its request ([`set_flag`]) if it can read split responses. Older servers ignore the flag,
+//! and older clients get unsplit frames. In a split response:
+//! - A flagged frame of rows holds some adds of one key. The key's last adds follow in a frame without the flag.
+//! - A frame that is still too long, for example because of one large value, is sent as fragments ([`fragments`]).
 
 use cluster_compat::types::Cid;
 use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_bytes_if_any, put_number_if_any, text};
 use wire::pin_pb::parse_cid;
 
-/// The protocol.
+/// The libp2p protocol id of snapshot transfers.
 pub const PROTOCOL: &str = wire::crdt_pb::SNAPSHOT_PROTOCOL;
 
-/// Longest request: some ten thousand ranges, and a key of any length that a node can have.
+/// Maximum size of a snapshot request: thousands of ranges, plus a key as long as a DAG node can hold.
 pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 
-/// The protocol by which a peer asks whether another has merged some heads. The request and the response are lists of
-/// heads, as in an announcement. The response has the heads of the other peer, or none if it cannot confirm.
+/// The libp2p protocol id with which a peer asks whether another peer has merged some heads. The request and the
+/// response are encoded like head announcements. The response holds the responder's heads, or none if it cannot
+/// confirm.
 pub const CONFIRM_PROTOCOL: &str = "/ipfs-cluster-rs/confirm/1.0.0";
 
-/// Longest frame. Releases that do not split responses have the same limit.
+/// Maximum size of a frame. Releases that do not split responses have the same limit.
 pub const MAX_FRAME_BYTES: usize = 8 << 20;
 
-/// Longest frame from an untrusted peer, whose fragments may not add up to more.
+/// Maximum size of a frame from an untrusted peer, after its fragments have been reassembled.
 pub const MAX_UNTRUSTED_FRAME_BYTES: usize = MAX_FRAME_BYTES;
 
-/// Longest single value or node from a trusted peer. Only earlier releases wrote any above 4 MiB.
+/// Maximum size of a streamed DAG node or reassembled frame from a trusted peer. Only earlier releases wrote values
+/// above 4 MiB.
 pub const MAX_ITEM_BYTES: usize = 64 << 20;
 
-/// Bytes of a frame in each of its fragments.
+/// Maximum number of frame bytes in one fragment.
 pub const FRAGMENT_BYTES: usize = 1 << 20;
 
-/// Field 15 with the value 1, at the start of a message.
+/// The encoded flag: protobuf field 15 with the value 1, which must be at the start of a message.
 const FLAG: [u8; 2] = [15 << 3, 1];
 
-/// The field that holds a fragment.
+/// Number of the protobuf field that holds a fragment.
 const FRAGMENT: u8 = 14;
 
-/// Longest name of a node: a multihash of 64 bytes, with room.
+/// Maximum length of a node's multihash: a 64-byte digest, with a margin for the multihash prefix.
 const MAX_NODE_BYTES: usize = 96;
 
-/// What is requested.
+/// A request of the snapshot protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// [`Frame::Extent`], [`Frame::Nodes`] and [`Frame::Deletes`], all of one moment.
+    /// Requests [`Frame::Extent`], [`Frame::Nodes`] and [`Frame::Deletes`], all from one read transaction.
     Extent,
-    /// [`Frame::Digests`] of all ranges of keys.
+    /// Requests [`Frame::Digests`] for all key ranges.
     Digests,
-    /// [`Frame::Rows`] of some ranges, one after another; an empty frame is the end of each.
+    /// Requests [`Frame::Rows`] for some key ranges. An empty frame marks the end of each range.
     Rows {
-        /// What the keys of each begin with, in order.
+        /// The key prefixes of the requested ranges, in order.
         ranges: Vec<String>,
-        /// The last key of the first range that need not come.
+        /// In the first range, only keys greater than this one are sent. Used to resume a transfer.
         after: String,
     },
 }
@@ -63,72 +65,72 @@ pub enum Request {
 /// The digest of a range of keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Digest {
-    /// What the keys begin with.
+    /// The common prefix of the keys in the range.
     pub range: String,
-    /// Of their living adds.
+    /// The digest of the range's keys and their live adds.
     pub digest: [u8; 16],
 }
 
-/// An add of a key.
+/// One add of a key: the value that one DAG node wrote.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Add {
     /// Multihash of the node that added the key.
     pub node: Vec<u8>,
-    /// Height of that node.
+    /// Height of the DAG node that added the key.
     pub priority: u64,
-    /// The value.
+    /// The value that the node wrote.
     pub value: Vec<u8>,
-    /// The id of the add it stands in for, if any.
+    /// For a conditional add, the id of the add that it replaces.
     pub stands_for: Option<String>,
 }
 
-/// A key and its living adds.
+/// A key and its live adds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// The key.
+    /// The key of the entry.
     pub key: String,
-    /// One or more.
+    /// The live adds of the key; never empty.
     pub adds: Vec<Add>,
 }
 
-/// Up to where a set goes.
+/// The header of a snapshot, which describes the state of the sender's DAG.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Extent {
-    /// The heads, with their heights.
+    /// The sender's heads, with their heights.
     pub heads: Vec<(Cid, u64)>,
-    /// What is known of nodes that are looked for: rows of the table of that name.
+    /// The sender's unfinished DAG walks, as the raw keys and values of `Table::Unfinished`.
     pub unfinished: Vec<(Vec<u8>, Vec<u8>)>,
-    /// What is known of the roots that originals begin with: rows as they are stored.
+    /// The sender's index of checkpoint chunks, as raw keys and values of `Table::Meta`.
     pub roots: Vec<(Vec<u8>, Vec<u8>)>,
-    /// How many keys there are, about.
+    /// The number of keys in the sender's set when the header was read.
     pub n_keys: u64,
 }
 
-/// A part of an answer.
+/// One message of a snapshot response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
-    /// The first one of an extent.
+    /// The snapshot header. It is the first frame of the response to [`Request::Extent`].
     Extent(Extent),
-    /// Multihashes of merged nodes.
+    /// Multihashes of DAG nodes that the sender has merged.
     Nodes(Vec<Vec<u8>>),
-    /// Deletes of adds whose nodes are not merged, as the store spells them.
+    /// Tombstones for nodes that the sender has not merged, as key-id pairs in the database encoding.
     Deletes(Vec<Vec<u8>>),
-    /// Ranges of keys, in their order.
+    /// Digests of key ranges, sorted by range.
     Digests(Vec<Digest>),
-    /// Keys, in their order.
+    /// Entries, sorted by key.
     Rows(Vec<Entry>),
-    /// That was all there is.
+    /// The end of the response.
     End,
-    /// There will be no answer now, and why.
+    /// The server refuses the request for the given reason.
     Refused(String),
 }
 
-/// Sets the flag of an encoded request or frame.
+/// Returns a copy of an encoded request or frame with the flag set.
 pub fn set_flag(message: &[u8]) -> Vec<u8> {
     [&FLAG, message].concat()
 }
 
-/// Whether an encoded request or frame has the flag.
+/// Returns whether an encoded request or frame has the flag.
 pub fn has_flag(message: &[u8]) -> bool {
     message.starts_with(&FLAG)
 }
@@ -143,7 +145,7 @@ pub fn fragments(message: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     })
 }
 
-/// The bytes that a message carries, if it is a fragment.
+/// Returns the payload of a message if the message is a fragment.
 pub fn as_fragment(message: &[u8]) -> Option<&[u8]> {
     match Fields::new(message.strip_prefix(&FLAG).unwrap_or(message)).next() {
         Ok(Some((field, Value::Bytes(bytes)))) if field == u32::from(FRAGMENT) => Some(bytes),
@@ -152,7 +154,7 @@ pub fn as_fragment(message: &[u8]) -> Option<&[u8]> {
 }
 
 impl Request {
-    /// The bytes of a request.
+    /// Encodes the request without the flag.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
@@ -167,7 +169,7 @@ impl Request {
         out
     }
 
-    /// Reads a request.
+    /// Decodes a snapshot request.
     pub fn decode(message: &[u8]) -> Result<Self, Error> {
         let (mut kind, mut after, mut ranges) = (0, "", Vec::new());
         let mut fields = Fields::new(message);
@@ -189,7 +191,7 @@ impl Request {
 }
 
 impl Frame {
-    /// The bytes of a frame, without its length.
+    /// Encodes the frame without its length prefix.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
@@ -206,7 +208,7 @@ impl Frame {
         out
     }
 
-    /// Reads a frame.
+    /// Decodes a frame whose length prefix has been removed.
     pub fn decode(message: &[u8]) -> Result<Self, Error> {
         let (mut nodes, mut deletes, mut rows) = (Vec::new(), Vec::new(), Vec::new());
         let mut digests = Vec::new();
@@ -288,7 +290,7 @@ impl Extent {
     }
 }
 
-/// The first two fields of a message: bytes, then bytes or a number.
+/// Decodes a message with two fields. Returns field 1 as bytes, field 2 as bytes, and field 2 as a number.
 fn parts(message: &[u8]) -> Result<(&[u8], &[u8], u64), Error> {
     let (mut first, mut second, mut number): (&[u8], &[u8], u64) = (b"", b"", 0);
     let mut fields = Fields::new(message);
@@ -334,7 +336,7 @@ impl Entry {
         }
     }
 
-    /// Bytes it takes, about.
+    /// Returns the approximate encoded size of the entry.
     pub fn size(&self) -> usize {
         8 + self.key.len() + self.adds.iter().map(Add::size).sum::<usize>()
     }
@@ -403,7 +405,8 @@ mod tests {
 
     #[test]
     fn bad_frames_are_errors() {
-        // a name that is none, a row without adds, an add without a node, a head that is no CID, two kinds in one
+        // The cases: an invalid node hash, an entry without adds, an add without a node, an invalid head, mixed kinds,
+        // a short digest.
         for bad in ["120161", "22030a014b", "22070a014b12021001", "0a050a030a0161", "1a0161220161", "3a0161"]
         {
             assert!(Frame::decode(&hex::decode(bad).unwrap()).is_err(), "{bad}");

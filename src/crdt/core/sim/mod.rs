@@ -1,11 +1,11 @@
-//! Replicas that write, announce, fetch, are cut off and restarted at random must end alike.
+//! Seeded simulation: replicas must converge after random writes, announcements, fetches, partitions and restarts.
 //!
-//! Announcements are lost, doubled, delayed and reordered; a block comes late or not at all, and only from replicas
-//! on the same side of a partition; a restart forgets what is not stored. `SIM_SEED=n cargo test --lib converge` runs
-//! one history, `SIM_HISTORIES=n` that many; a failure prints its seed.
+//! Announcements are lost, duplicated, delayed and reordered. A block arrives late or never, and only from replicas on
+//! the same side of a partition. A restart discards all in-memory state. [`Kind`] selects which mechanisms a history
+//! uses.
 //!
-//! There are three kinds of histories ([`Kind`]): replicas that know nothing but nodes; such beside others that also take each
-//! other's whole sets ([`taking`]); and replicas that remove old blocks besides.
+//! A failure prints its seed. `SIM_SEED=n cargo test -p cluster_crdt --lib sim::` replays one history. The default run
+//! is short; `SIM_HISTORIES=n` runs `n` histories per test.
 
 mod pruning;
 mod rollback;
@@ -20,36 +20,36 @@ use self::taking::Taking;
 use super::tests::Replica;
 use super::*;
 
-/// Histories of one run, a third of each kind.
+/// Default number of simulated histories, a third of each kind.
 const HISTORIES: u64 = 900;
 
-/// Keys that replicas write.
+/// The keys that simulated replicas write.
 const KEYS: [&str; 4] = ["/K0", "/K1", "/K2", "/K3"];
 
-/// What the replicas of a history do.
+/// The mechanisms that the replicas use in a simulated history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// Merge nodes.
+    /// All replicas behave like Go peers and only merge DAG nodes.
     Nodes,
-    /// Also take whole sets, where they are no originals.
+    /// Rust replicas also transfer snapshots, and some replicas behave like Go peers.
     Sets,
-    /// Also forget their history; none is an original.
+    /// Replicas also compact their history. No Go peer is present at the start.
     Lean,
 }
 
 struct World {
     chance: Chance,
     replicas: Vec<Replica>,
-    /// Who is on the other side of the partition, if there is one.
+    /// The replicas on the far side of the network partition. Empty if there is no partition.
     cut_off: BTreeSet<usize>,
-    /// Announcements under way: sender, receiver, heads.
+    /// Announcements in flight: sender, receiver and heads.
     mail: Vec<(usize, usize, Vec<Cid>)>,
-    /// Blocks that a replica waits for.
+    /// Outstanding fetches: the requesting replica and the block.
     fetches: Vec<(usize, Cid)>,
     kind: Kind,
-    /// Nothing goes wrong any more.
+    /// Whether fault injection is switched off so that the replicas can converge.
     is_healing: bool,
-    /// Who is taking a set: nodes of others wait meanwhile.
+    /// Running snapshot transfers by receiving replica. A receiver merges no remote DAG nodes meanwhile.
     taking: BTreeMap<usize, Taking>,
 }
 
@@ -79,7 +79,7 @@ impl World {
         }
     }
 
-    /// Hands an event to a replica. What it asks for is fetched later.
+    /// Passes an event to a replica and queues the fetches that the replica requests.
     fn feed(&mut self, at: usize, event: Event<'_>) {
         let fetch = self.replicas[at].feed_one(event);
         self.fetches.extend(fetch.into_iter().map(|fetch| (at, fetch.cid)));
@@ -89,7 +89,7 @@ impl World {
         self.cut_off.contains(&a) == self.cut_off.contains(&b)
     }
 
-    /// A block that another replica on this side has, as it would be served.
+    /// Returns a block from any other replica that is reachable from the replica `to`.
     fn served(&self, to: usize, cid: &Cid) -> Option<Vec<u8>> {
         let from = (0..self.replicas.len()).filter(|from| *from != to && self.are_together(*from, to));
         from.filter_map(|from| blocks::load(&self.replicas[from].kv, cid).unwrap()).next()
@@ -98,7 +98,7 @@ impl World {
     fn announce(&mut self, from: usize) {
         let heads = self.replicas[from].state.heads().list();
         for to in 0..self.replicas.len() {
-            // one in four is lost, one in eight comes twice
+            // One announcement in four is lost, and one in eight is duplicated.
             if to != from && !self.chance.one_in(4) {
                 self.mail.push((from, to, heads.clone()));
                 if self.chance.one_in(8) {
@@ -114,7 +114,7 @@ impl World {
         match self.chance.below(7) {
             0..=2 => self.feed(at, Event::Put { key, value: value.as_bytes() }),
             3 => self.feed(at, Event::Delete { key }),
-            // originals replace nothing
+            // Go peers do not make conditional writes.
             4..=5 if self.kind == Kind::Lean && self.replicas[at].is_original => {}
             4..=5 => {
                 let stored = self.replicas[at].values();
@@ -128,7 +128,8 @@ impl World {
                 }
             }
             _ => {
-                // several keys, each once: a key written twice in one node is where the reference itself is torn
+                // The batch contains each key at most once, because go-ds-crdt itself can diverge if one node writes a
+                // key twice.
                 let skipped = self.chance.below(KEYS.len());
                 for (i, key) in KEYS.iter().enumerate().filter(|(i, _)| *i != skipped) {
                     let value = (i % 2 == 0).then_some(value.as_bytes());
@@ -199,7 +200,7 @@ impl World {
         }
     }
 
-    /// Removes most of the history.
+    /// Runs a compaction round on a replica, unless the replica is receiving a snapshot.
     fn compact(&mut self, at: usize) {
         if !self.taking.contains_key(&at) {
             let n_kept = self.chance.below(3);
@@ -211,7 +212,7 @@ impl World {
         self.replicas.iter().any(|replica| replica.is_original)
     }
 
-    /// An original joins replicas that have forgotten their history: one of them makes a root.
+    /// Adds a Go peer to replicas that have compacted their history. One replica writes a checkpoint for the Go peer.
     fn welcome(&mut self) {
         self.heal();
         for at in 0..self.replicas.len() {
@@ -229,7 +230,7 @@ impl World {
         self.heal();
     }
 
-    /// What no peer serves any more comes with a set.
+    /// Transfers snapshots to the replicas that still miss DAG nodes.
     fn take_missing(&mut self) {
         for at in 0..self.replicas.len() {
             for from in 0..self.replicas.len() {
@@ -240,7 +241,7 @@ impl World {
         }
     }
 
-    /// The partition heals; everything is announced, repaired and fetched until no replica learns anything new.
+    /// Ends the partition, then announces, repairs and fetches until no replica makes further progress.
     fn heal(&mut self) {
         self.cut_off.clear();
         self.mail.clear();
@@ -281,7 +282,8 @@ fn all_alike(world: &World, seed: u64) {
     let [first, others @ ..] = &world.replicas[..] else { return };
     for other in others {
         if world.kind == Kind::Lean && other.is_original {
-            // it knows adds by other names, and lower ones
+            // A Go peer that joined through a checkpoint has other add ids and priorities, so only values and heads are
+            // compared.
             let of = |replica: &Replica| {
                 replica.values().into_iter().map(|(key, (_, value))| (key, value)).collect::<Vec<_>>()
             };
@@ -307,7 +309,7 @@ fn all_alike(world: &World, seed: u64) {
     }
 }
 
-/// The heads are the nodes that no node has as a parent, as far as that can still be seen.
+/// Checks that the heads are the nodes without children, as far as the remaining blocks show.
 fn heads_are_what_nothing_builds_on(world: &World, seed: u64) {
     let (mut nodes, mut parents) = (BTreeSet::new(), BTreeSet::new());
     for (key, row) in world.replicas.iter().flat_map(|replica| replica.rows(Table::Blocks)) {
@@ -330,7 +332,7 @@ fn nothing_is_left_to_do(world: &World, seed: u64) {
     }
 }
 
-/// A key has a value if and only if one of its adds lives.
+/// Checks that a key has a value if and only if it has a live add.
 fn values_follow_the_rule(world: &World, seed: u64) {
     let replica = &world.replicas[0];
     for key in KEYS {
@@ -343,7 +345,8 @@ fn values_follow_the_rule(world: &World, seed: u64) {
     }
 }
 
-/// What a replacement has brought back or undone is known to every replica, and one of them makes it right.
+/// Checks that every replica has flagged all conflicts of conditional adds, and that one replica can resolve them for
+/// all.
 fn settle(world: &mut World, seed: u64) {
     let is_late = |replica: &Replica| world.kind == Kind::Lean && replica.is_original;
     let n_ours = world.replicas.iter().filter(|replica| !is_late(replica)).count();

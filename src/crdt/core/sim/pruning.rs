@@ -1,4 +1,4 @@
-//! Superseded adds are removed while the replicas keep writing, and no removed add would ever have counted again.
+//! Simulation of pruning during concurrent writes. No pruned add may be one that would have won again later.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -8,20 +8,20 @@ use wire::key::unspell;
 use super::super::prune::{self, Plan};
 use super::*;
 
-/// A plan of the first replica, and the members that have not confirmed it yet.
+/// A pruning plan of the first replica, and the members that have not confirmed it yet.
 struct Round {
     plan: Plan,
     heads: Vec<Cid>,
     unconfirmed: Vec<usize>,
 }
 
-/// What the result would be without pruning can be told from this.
+/// Records enough of a history to determine what the result would have been without pruning.
 #[derive(Default)]
 struct Oracle {
     /// Key, node and priority of each add that was pruned.
     pruned: Vec<(String, Vec<u8>, u64)>,
-    /// The key of each tombstone that a user caused, and all nodes that its writer knew. Without pruning it would have
-    /// named their adds.
+    /// For each tombstone from a user's operation: its key and all nodes known to its writer. Without pruning, the
+    /// writer would have tombstoned the adds of those nodes.
     deletes: Vec<(String, BTreeSet<Vec<u8>>)>,
 }
 
@@ -41,7 +41,8 @@ impl World {
         }
     }
 
-    /// The next step of a round. Replicas often catch up before it, or few rounds would end.
+    /// Performs the next step of a pruning round. Replicas often catch up first, because otherwise few rounds would
+    /// finish.
     fn prune_on(&mut self, round: Option<Round>, oracle: &mut Oracle) -> Option<Round> {
         let n_replicas = self.replicas.len();
         let Some(mut round) = round else {
@@ -91,7 +92,8 @@ fn pruning_never_removes_an_add_that_would_count_again() {
     let n_pruned = AtomicUsize::new(0);
     histories("SIM", 300, |seed| {
         let mut world = World::new(seed * 3 + 2);
-        // The others keep the adds that they overwrite, so that there is something to prune.
+        // The other replicas leave compacted mode and keep the adds that they overwrite, so that there is something to
+        // prune.
         (1..world.replicas.len()).for_each(|at| world.feed(at, Event::Lean(false)));
         let (mut oracle, mut round) = (Oracle::default(), None);
         for _ in 0..150 {

@@ -1,4 +1,4 @@
-//! A Go peer returns on its old datastore after the others have compacted the history.
+//! Simulation of a Go peer that returns with its old datastore after the other peers have compacted the history.
 
 use super::*;
 
@@ -28,7 +28,7 @@ fn a_go_peer_converges_on_its_old_datastore() {
         world.feed(go, Event::Put { key: KEYS[0], value: b"first" });
         world.run_and_heal(40);
         if world.chance.one_in(3) {
-            // No other peer hears of this before the Go peer returns.
+            // The other peers only learn of this write after the Go peer returns.
             world.write(go);
         }
         let old = world.replicas.pop().unwrap();
@@ -41,13 +41,13 @@ fn a_go_peer_converges_on_its_old_datastore() {
 
         world.replicas.push(old);
         if world.chance.one_in(2) {
-            // It follows the heads as far as blocks are left, and misses the writes just before the checkpoint.
+            // The Go peer merges the blocks that still exist, but misses the write just before the checkpoint.
             world.heal();
             world.write(0);
         }
         world.feed(0, Event::Root);
         if world.chance.one_in(2) {
-            // This delete cannot name the chunks yet.
+            // This delete is concurrent with the checkpoint, so it cannot tombstone the checkpoint's chunks.
             world.feed(1, Event::Delete { key: KEYS[1] });
         }
         world.heal();
@@ -63,7 +63,7 @@ fn a_go_peer_converges_on_its_old_datastore() {
         assert_eq!(world.replicas[0].values(), before, "seed {seed}: the corrections changed the pinset");
         assert_eq!(pins(&world.replicas[go]), pins(&world.replicas[0]), "seed {seed}: after the corrections");
 
-        // Nothing old comes back when either kind of peer writes or deletes later.
+        // Later writes and deletes by Go or Rust peers must not resurrect old values.
         for _ in 0..8 {
             let at = world.chance.below(go + 1);
             world.write(at);

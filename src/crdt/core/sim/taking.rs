@@ -1,4 +1,4 @@
-//! Sets that are taken as a whole, from snapshots of different moments, between all else that happens.
+//! Simulated snapshot transfers, whose steps are interleaved with all other events of a history.
 
 use std::ops::ControlFlow;
 
@@ -10,18 +10,18 @@ use super::super::{Error, Event};
 use super::World;
 use crate::protocol::set_pb::{Entry, Extent};
 
-/// A set that is being taken.
+/// A snapshot transfer in progress.
 pub(super) struct Taking {
     from: usize,
     extent: Extent,
-    /// The last key that has come.
+    /// The last key that has been transferred.
     after: String,
-    /// What is still to come of a split entry, last part first.
+    /// The remaining parts of a split entry, in reverse order.
     parts: Vec<Entry>,
 }
 
 impl World {
-    /// A replica begins to take the set of another one, where that gives it away.
+    /// Starts a snapshot transfer from replica `from` to replica `at`, if both are able to.
     pub(super) fn begin_taking(&mut self, at: usize, from: usize) {
         if at == from || self.taking.contains_key(&at) || !self.are_together(at, from) {
             return;
@@ -48,7 +48,7 @@ impl World {
         self.taking.insert(at, Taking { from, extent, after: String::new(), parts: Vec::new() });
     }
 
-    /// The next keys come, or the end.
+    /// Transfers the next part of a snapshot, or completes the transfer. May abort the transfer at random.
     pub(super) fn take_on(&mut self, at: usize) {
         let Some(mut taking) = self.taking.remove(&at) else { return };
         let breaks_off = !self.is_healing && self.chance.one_in(20);
@@ -86,7 +86,7 @@ impl World {
         }
     }
 
-    /// Takes the whole set at once.
+    /// Runs a snapshot transfer to its end without interleaving other events.
     pub(super) fn take_all(&mut self, at: usize, from: usize) {
         self.begin_taking(at, from);
         while self.taking.contains_key(&at) {
