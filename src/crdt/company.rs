@@ -76,35 +76,6 @@ impl AnnouncedHeads {
     }
 }
 
-/// Counts the history maintenance done in one transaction, for logging.
-#[derive(Default)]
-pub(super) struct Maintenance {
-    n_compacted: usize,
-    n_pruned: usize,
-    n_reconciled: usize,
-}
-
-impl Maintenance {
-    pub(super) fn add(&mut self, effects: &core::Effects) {
-        self.n_compacted += effects.n_compacted;
-        self.n_pruned += effects.n_pruned;
-        self.n_reconciled += effects.n_reconciled;
-    }
-
-    pub(super) fn log(&self) {
-        let Self { n_compacted, n_pruned, n_reconciled } = *self;
-        if n_compacted > 0 {
-            debug!(target: "crdt", "removed the blocks of {n_compacted} DAG nodes");
-        }
-        if n_pruned > 0 {
-            info!(target: "crdt", "removed {n_pruned} superseded versions of pins");
-        }
-        if n_reconciled > 0 {
-            info!(target: "crdt", "corrected {n_reconciled} pins that Go peers may hold from before the compaction");
-        }
-    }
-}
-
 /// State that the compaction policy carries from one round to the next.
 #[derive(Default)]
 struct Seen {

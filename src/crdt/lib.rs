@@ -44,13 +44,14 @@ mod inbox;
 mod nodes;
 pub mod offline;
 pub mod protocol;
-mod replicate;
-mod taken;
+mod replication;
+mod snapshot;
 mod taker;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod together;
+mod transaction;
 mod trust;
 mod unfetched;
 mod view;
@@ -83,7 +84,7 @@ use self::digests::Digests;
 use self::fetch::{Arrival, Fetcher, Known as _};
 use self::inbox::Inbox;
 use self::nodes::Stored;
-use self::replicate::{Recent, Replication};
+use self::replication::{Recent, Replication};
 use self::taker::Taker;
 use self::trust::Trust;
 use self::unfetched::Unfetched;

@@ -24,11 +24,11 @@ use tracing::{debug, info, warn};
 
 use super::digests::{Digests, differing};
 use super::nodes::{PATIENCE, read_length_prefixed};
+use super::snapshot::install::{Part, PartOf};
 use super::trust::Trust;
 use crate::protocol::set_pb;
 use crate::protocol::set_pb::{
-    Digest, Entry, Extent, Frame, MAX_FRAME_BYTES, MAX_ITEM_BYTES, MAX_UNTRUSTED_FRAME_BYTES, PROTOCOL,
-    Request,
+    Digest, Entry, Frame, MAX_FRAME_BYTES, MAX_ITEM_BYTES, MAX_UNTRUSTED_FRAME_BYTES, PROTOCOL, Request,
 };
 
 /// How long a DAG walk may take before a snapshot is requested. Most walks finish sooner.
@@ -55,38 +55,6 @@ const MAX_DIGESTS: usize = 256 * 1024;
 
 /// Maximum number of consecutive retries without progress when the transfer of entries fails.
 const MAX_FAILURES: u32 = 5;
-
-/// A request to the worker to perform one step of installing a snapshot.
-pub(super) struct Part {
-    pub(super) step: PartOf,
-    /// Receives whether the transfer should continue.
-    pub(super) respond_to: oneshot::Sender<bool>,
-}
-
-/// An installation step that owns its data. Most variants correspond to the core's [`Step`].
-#[derive(Debug)]
-pub(super) enum PartOf {
-    Begin,
-    Nodes(Vec<Vec<u8>>),
-    Deletes(Vec<Vec<u8>>),
-    /// Asks whether the snapshot is worth installing, after all node hashes have arrived. An overdue walk accepts any
-    /// snapshot that helps.
-    Weigh {
-        is_late: bool,
-    },
-    Rows {
-        range: String,
-        after: String,
-        to: Option<String>,
-        rows: Vec<Entry>,
-    },
-    Adds(Entry),
-    End {
-        extent: Extent,
-        from: PeerId,
-    },
-    Abort,
-}
 
 pub(super) struct Taker {
     pub(super) network: Network,

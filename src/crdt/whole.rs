@@ -9,7 +9,7 @@ use super::commands::History;
 use super::core::{Event, State};
 use super::tests::Peer;
 use super::together::{LIMIT, Member, agree, trusting};
-use super::worker::perform;
+use super::transaction::perform;
 use super::*;
 
 impl Member {

@@ -4,12 +4,14 @@
 //! the key's row if the add is the current one, and otherwise in the add's own row in [`Table::Adds`]. A conditional
 //! add without a block always has its own row.
 
+use std::ops::ControlFlow;
+
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 use wire::crdt_pb::Element;
 use wire::key::spell;
 
-use super::{Error, Row, keys, set};
+use super::{Error, Row, context, keys};
 pub use crate::protocol::set_pb::Add;
 
 /// An add whose content is borrowed from the store or from a frame, so that listing the adds of a key copies no values.
@@ -111,7 +113,7 @@ pub(super) fn read<'a>(
 pub(super) fn living<'a>(key: &str, view: &'a dyn KvRead) -> Result<Vec<AddRef<'a>>, Error> {
     let prefix = keys::pair_prefix(key);
     let mut found = Vec::new();
-    for pair in set::living_adds(key, &prefix, view)? {
+    for pair in living_adds(key, &prefix, view)? {
         found.extend(read(key, &pair, prefix.len(), view)?);
     }
     Ok(found)
@@ -128,4 +130,55 @@ pub(super) fn is_living(key: &str, node: &[u8], view: &dyn KvRead) -> Result<boo
 /// Returns the winning add: the one with the highest priority, with ties broken by the greatest value.
 pub(super) fn best<'a, 'b>(adds: impl IntoIterator<Item = &'b AddRef<'a>>) -> Option<&'b AddRef<'a>> {
     adds.into_iter().max_by_key(|add| add.rank())
+}
+
+/// Returns the key-id pairs of all recorded adds of a key, including tombstoned adds and the inline add of its row.
+pub(super) fn recorded_pairs(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
+    let mut pairs = Vec::new();
+    view.scan(Table::Adds, prefix, None, &mut |pair, _| {
+        pairs.push(pair.to_vec());
+        ControlFlow::Continue(())
+    })?;
+    if let Some(row) = Row::read(key, view)?
+        && !row.add.is_empty()
+    {
+        let pair = keys::pair_of_node(prefix.to_vec(), row.add);
+        if !pairs.contains(&pair) {
+            pairs.push(pair);
+        }
+    }
+    Ok(pairs)
+}
+
+/// Returns the key-id pairs of the adds of a key that are not tombstoned.
+pub(super) fn living_adds(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
+    let mut living = Vec::new();
+    for pair in recorded_pairs(key, prefix, view)? {
+        if !view.has(Table::Tombs, &pair)? {
+            living.push(pair);
+        }
+    }
+    Ok(living)
+}
+
+/// Returns whether an add is known to be deleted: it has a tombstone, or its node is merged and the add is no longer
+/// recorded.
+pub(super) fn is_dead(key: &str, id: &str, view: &dyn KvRead) -> Result<bool, Error> {
+    let prefix = keys::pair_prefix(key);
+    let pair = keys::pair(&prefix, id);
+    if view.has(Table::Tombs, &pair)? {
+        return Ok(true);
+    }
+    let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else { return Ok(false) };
+    Ok(context::is_merged(node, view)? && !recorded_pairs(key, &prefix, view)?.contains(&pair))
+}
+
+/// Returns the ids of the live adds of a key, which a delete must tombstone.
+pub(super) fn living_ids(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
+    let prefix = keys::pair_prefix(key);
+    let living = living_adds(key, &prefix, view)?;
+    let mut ids: Vec<_> = living.iter().filter_map(|pair| keys::id_of_pair(&pair[prefix.len()..])).collect();
+    // go-ds-crdt orders tombstones by the text of their ids.
+    ids.sort_unstable();
+    Ok(ids)
 }

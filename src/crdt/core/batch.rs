@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use store::{KvRead, Table};
 use wire::crdt_pb::{Delta, Element};
 
-use super::{Effects, Error, root, set};
+use super::{Effects, Error, adds, root};
 
 /// A batch whose delta exceeds this size is committed immediately. Go: `MaxBatchDeltaSize`.
 const MAX_DELTA_BYTES: usize = 1024 * 1024;
@@ -138,7 +138,7 @@ impl Batch {
     }
 
     fn kill(&mut self, key: &str, view: &dyn KvRead) -> Result<(), Error> {
-        for id in set::living_ids(key, view)? {
+        for id in adds::living_ids(key, view)? {
             self.delta_bytes += Element { key, id: &id, value: b"" }.encoded_len();
             self.tombstones.push((key.to_owned(), id));
         }

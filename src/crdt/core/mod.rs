@@ -15,10 +15,14 @@
 
 mod adds;
 mod batch;
+mod checkpoint_builder;
 mod compact;
 #[cfg(test)]
 mod compaction_tests;
 mod context;
+mod damage;
+mod effects;
+mod error;
 mod fill;
 #[cfg(test)]
 mod goldens;
@@ -28,6 +32,7 @@ pub mod prune;
 mod reconcile;
 mod repair;
 mod root;
+mod row;
 mod set;
 pub mod share;
 #[cfg(test)]
@@ -49,51 +54,31 @@ use wire::crdt_pb::{Delta, Element};
 pub use self::adds::Add;
 use self::batch::Batch;
 pub use self::batch::MAX_BATCHED_VALUE_BYTES;
+use self::checkpoint_builder::Rooting;
 use self::compact::Compacting;
 pub use self::context::is_merged;
+use self::damage::{DIRTY_KEY, Dirt};
+pub use self::effects::{Change, Effects, Fetch, Write};
+pub use self::error::Error;
 use self::fill::Fill;
 pub use self::heads::Heads;
 use self::reconcile::Reconciling;
 pub use self::reconcile::fetch_tip as reconcile_tip;
-use self::repair::{Dirt, Repair};
-use self::root::Rooting;
+use self::repair::Repair;
 pub use self::root::is_needed as needs_root;
-pub use self::set::Row;
+pub use self::row::Row;
 pub use self::stand_in::{Replacement, split_into_nodes, unsettled};
 use self::take::{SplitEntry, Step, Taking};
 use self::walk::Walk;
 
-/// Key in [`Table::Meta`] that is present while a branch of the DAG is known or suspected to be incomplete.
-const DIRTY_KEY: &[u8] = store::meta::CRDT_DIRTY;
-
 /// Key in [`Table::Meta`] that is present in compacted mode ([`State::is_compacted`]).
 const LEAN_KEY: &[u8] = store::meta::CRDT_COMPACTED;
-
-/// Value of [`DIRTY_KEY`] if [`Table::Unfinished`] lists all missing nodes.
-const UNFINISHED: &[u8] = b"unfinished";
 
 /// Maximum delta size of a locally created DAG node. The rest of a bitswap message is reserved for the links.
 const MAX_DELTA_BYTES: usize = crdt_pb::MAX_VALUE_BYTES + (16 << 10);
 
 /// Tombstone bytes per DAG node when an oversized delta is split into several nodes.
 const SPLIT_TOMBSTONE_BYTES: usize = 512 << 10;
-
-/// An error from handling an event. The caller must reload the core's state from the database afterwards.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// A database operation failed.
-    #[error(transparent)]
-    Store(#[from] store::Error),
-    /// A stored row, or a step of a snapshot, is invalid.
-    #[error("damaged CRDT store: {0}")]
-    Damaged(String),
-    /// The block of a merged DAG node is missing from the database.
-    #[error("damaged CRDT store: the block of node {0} is missing")]
-    MissingBlock(String),
-    /// A fetched block cannot be decoded as a DAG node.
-    #[error("error decoding CRDT node: {0}")]
-    Node(String),
-}
 
 /// An input to the CRDT state machine.
 #[derive(Debug)]
@@ -168,123 +153,6 @@ pub enum Event<'a> {
     /// Writes corrections for Go peers that hold history from before the latest checkpoint, given the heads that they
     /// announced.
     Reconcile(&'a [Cid]),
-}
-
-/// A write to one database row.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Write {
-    /// Inserts or replaces a row, given its table, key and value.
-    Put(Table, Vec<u8>, Vec<u8>),
-    /// Deletes a row, given its table and key.
-    Delete(Table, Vec<u8>),
-}
-
-/// A change of the current value of a key.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Change {
-    /// The key has a new current value, either from a new add or because a tombstone uncovered an older add.
-    Put {
-        /// The changed key.
-        key: String,
-        /// The new value.
-        value: Vec<u8>,
-        /// The previous value, if the key had one.
-        before: Option<Vec<u8>>,
-    },
-    /// The key no longer has a value.
-    Deleted {
-        /// The deleted key.
-        key: String,
-    },
-}
-
-impl Change {
-    /// Returns the key that changed.
-    pub fn key(&self) -> &str {
-        match self {
-            Self::Put { key, .. } | Self::Deleted { key } => key,
-        }
-    }
-}
-
-/// The result of handling an event. The caller applies the writes first, and reports the changes once the writes are
-/// durable.
-#[derive(Debug, Default)]
-pub struct Effects {
-    /// Database writes, to be applied in order in one transaction.
-    pub writes: Vec<Write>,
-    /// Changes of current values, in the order in which they happened.
-    pub changes: Vec<Change>,
-    /// Blocks to fetch. The caller responds to each with [`Event::Block`] or [`Event::Unavailable`].
-    pub fetch: Vec<Fetch>,
-    /// The DAG node that this event created.
-    pub made: Option<Cid>,
-    /// Whether background work remains, in which case the caller sends [`Event::Continue`].
-    pub more: bool,
-    /// Fetched nodes that could not be decoded, with the error to log.
-    pub skipped: Vec<(Cid, Error)>,
-    /// Nodes that the DAG walk has abandoned for now, because they were unavailable or could not be decoded.
-    pub given_up: Vec<Fetch>,
-    /// The DAG node of another peer that this event merged.
-    pub merged: Option<Cid>,
-    /// For each conditional write of the event, whether it was applied.
-    pub replaced: Vec<bool>,
-    /// Keys whose conditional add may conflict with a concurrent update. [`Event::Settle`] resolves each conflict.
-    pub unsettled: Vec<String>,
-    /// If a step merged only some of its snapshot rows, the last key that it covered.
-    pub joined: Option<String>,
-    /// Whether this event completed a snapshot merge, which may have changed the heads.
-    pub is_taken: bool,
-    /// Number of blocks that compaction deleted.
-    pub n_compacted: usize,
-    /// Number of superseded adds that were pruned.
-    pub n_pruned: usize,
-    /// Number of keys that were corrected for Go peers.
-    pub n_reconciled: usize,
-}
-
-/// A request to fetch a block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Fetch {
-    /// The CID of the block.
-    pub cid: Cid,
-    /// The announced head that led to this block. The peer that announced the head probably has the block.
-    pub tip: Cid,
-}
-
-impl Effects {
-    fn put(&mut self, table: Table, key: Vec<u8>, value: Vec<u8>) {
-        self.writes.push(Write::Put(table, key, value));
-    }
-
-    fn delete(&mut self, table: Table, key: Vec<u8>) {
-        self.writes.push(Write::Delete(table, key));
-    }
-
-    /// Returns the keys whose adds or tombstones are changed by the writes. A key may appear more than once.
-    pub fn touched(&self) -> impl Iterator<Item = String> {
-        self.writes.iter().filter_map(|write| {
-            let (Write::Put(table, key, _) | Write::Delete(table, key)) = write;
-            match table {
-                Table::Values => String::from_utf8(key.clone()).ok(),
-                Table::Adds | Table::Tombs => keys::id_of_pair(keys::split_pair(key)?.0),
-                _ => None,
-            }
-        })
-    }
-
-    /// Applies the database writes to `transaction`.
-    pub fn apply(&self, transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
-        for write in &self.writes {
-            match write {
-                Write::Put(table, key, value) => transaction.put(*table, key, value)?,
-                Write::Delete(table, key) => {
-                    transaction.delete(*table, key)?;
-                }
-            }
-        }
-        Ok(())
-    }
 }
 
 /// The in-memory state of one replica. [`State::load`] rebuilds it from the database, except for the progress of
@@ -387,7 +255,7 @@ impl State {
         let mut effects = Effects::default();
         match event {
             Event::Put { key, value } => {
-                let before = if self.is_lean { set::living_ids(key, view)? } else { Vec::new() };
+                let before = if self.is_lean { adds::living_ids(key, view)? } else { Vec::new() };
                 let tombstones = before.iter().map(|id| Element { key, id, value: b"" }).collect();
                 let elements = vec![Element { key, id: "", value }];
                 self.make_node(Delta { elements, tombstones, priority: 0 }, view, &mut effects)?;
@@ -465,7 +333,7 @@ impl State {
     }
 
     fn on_delete(&mut self, key: &str, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-        let mut ids = set::living_ids(key, view)?;
+        let mut ids = adds::living_ids(key, view)?;
         if ids.is_empty() {
             return Ok(());
         }
@@ -475,7 +343,7 @@ impl State {
     }
 
     fn has_living(&self, key: &str, view: &dyn KvRead) -> Result<bool, Error> {
-        Ok(self.batch.has_write_of(key) || !set::living_ids(key, view)?.is_empty())
+        Ok(self.batch.has_write_of(key) || !adds::living_ids(key, view)?.is_empty())
     }
 
     fn on_commit(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {

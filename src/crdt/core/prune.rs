@@ -17,8 +17,8 @@ use wire::crdt_pb::{Delta, Element};
 use wire::key::spell;
 
 use super::adds::{self, AddRef};
-use super::repair::Dirt;
-use super::{Effects, Error, Heads, State, context, keys, set, stand_in};
+use super::damage::Dirt;
+use super::{Effects, Error, Heads, State, context, keys, stand_in};
 
 /// Maximum number of adds examined for one plan. Local writes must wait for the transaction that writes the plan's
 /// tombstones.
@@ -89,7 +89,7 @@ fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Erro
     let living = adds::living(&key, view)?;
     let plain = living.iter().filter(|add| add.stands_for.is_none());
     let Some(plain_height) = plain.map(|add| add.priority).max() else { return Ok(None) };
-    if stand_in::judge_adds(&living, |id| set::is_dead(&key, id, view))? != stand_in::Verdict::Right {
+    if stand_in::judge_adds(&living, |id| adds::is_dead(&key, id, view))? != stand_in::Verdict::Right {
         return Ok(None);
     }
     let height = adds::best(&living).map_or(0, |add| add.priority);

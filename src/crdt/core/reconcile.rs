@@ -20,7 +20,8 @@ use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 use wire::key::{spell, unspell};
 
-use super::root::{self, Checkpoint, ChunkWriter};
+use super::checkpoint_builder::{ChunkWriter, HEIGHTS, name_over};
+use super::root::{self, Checkpoint};
 use super::{Effects, Error, Fetch, Row, State, adds, context, keys};
 
 /// Prefix of the keys in [`Table::Meta`] that store the reconciliation walk. The checkpoint's height and a row tag
@@ -123,7 +124,7 @@ impl State {
         let reconciling = self.reconciling.get_or_insert_default();
         reconciling.has_work = true;
         if !std::mem::take(&mut reconciling.has_advanced) && reconciling.writing.is_none() {
-            reconciling.writing = heads.first().map(root::name_over);
+            reconciling.writing = heads.first().map(name_over);
         }
         Ok(())
     }
@@ -189,7 +190,7 @@ impl State {
             self.on_commit(view, effects)?;
             return Ok(true);
         }
-        let mut writer = ChunkWriter::new(name, root::HEIGHTS[1]);
+        let mut writer = ChunkWriter::new(name, HEIGHTS[1]);
         for (key, mut dead) in stale {
             if writer.is_full() {
                 break;

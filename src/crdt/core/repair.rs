@@ -7,43 +7,14 @@
 use std::collections::{HashSet, VecDeque};
 
 use cluster_compat::types::Cid;
-use store::{KvRead, Table};
+use store::{KvRead, blocks};
 use wire::crdt_pb;
 
-use super::{DIRTY_KEY, Effects, Error, State, UNFINISHED, blocks, context, root};
+use super::damage::Dirt;
+use super::{Effects, Error, State, context, root};
 
 /// Maximum number of nodes checked in one repair step. Other events are handled between steps.
 const NODES_PER_STEP: usize = 256;
-
-/// What is known about missing DAG nodes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Dirt {
-    /// No nodes are known to be missing.
-    #[default]
-    None,
-    /// Nodes are missing, and [`Table::Unfinished`] lists all of them.
-    Unfinished,
-    /// An operator marked the DAG dirty, so the whole DAG must be checked.
-    Marked,
-}
-
-impl Dirt {
-    pub(super) fn load(view: &dyn KvRead) -> Result<Self, store::Error> {
-        Ok(match view.get(Table::Meta, DIRTY_KEY)? {
-            None => Self::None,
-            Some(UNFINISHED) => Self::Unfinished,
-            Some(_) => Self::Marked,
-        })
-    }
-
-    pub(super) fn store(self, effects: &mut Effects) {
-        match self {
-            Self::None => effects.delete(Table::Meta, DIRTY_KEY.to_vec()),
-            Self::Unfinished => effects.put(Table::Meta, DIRTY_KEY.to_vec(), UNFINISHED.to_vec()),
-            Self::Marked => effects.put(Table::Meta, DIRTY_KEY.to_vec(), Vec::new()),
-        }
-    }
-}
 
 /// Progress of a traversal of the whole DAG.
 #[derive(Debug)]

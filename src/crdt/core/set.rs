@@ -8,60 +8,12 @@
 //! later recomputation picks the greatest value instead.
 
 use std::collections::{HashMap, HashSet};
-use std::ops::ControlFlow;
 
 use store::{KvRead, Table};
-use wire::crdt_pb::{Delta, Element};
+use wire::crdt_pb::{Delta, Element, Node};
+use wire::key::spell;
 
-use super::{Change, Effects, Error, adds as recorded, context, keys, root, stand_in};
-
-/// A row of [`Table::Values`]: the priority (8 bytes, big endian), the length of a multihash (1 byte), the multihash of
-/// a node that added the key, and the value. This inline add needs no row in [`Table::Adds`], so most keys occupy only
-/// one row.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Row<'a> {
-    /// Height of the DAG node that wrote the current value.
-    pub priority: u64,
-    /// Multihash of one DAG node that added the key. May be empty.
-    pub add: &'a [u8],
-    /// The current value.
-    pub value: &'a [u8],
-}
-
-impl<'a> Row<'a> {
-    /// Decodes a row of [`Table::Values`].
-    pub fn parse(row: &'a [u8]) -> Result<Self, store::Error> {
-        let parts = row.split_first_chunk::<8>().and_then(|(priority, rest)| {
-            let (length, rest) = rest.split_first()?;
-            let (add, value) = rest.split_at_checked(usize::from(*length))?;
-            Some(Self { priority: u64::from_be_bytes(*priority), add, value })
-        });
-        parts.ok_or_else(|| store::Error::Damaged {
-            table: Table::Values.name(),
-            message: "the row of a value is cut short".into(),
-        })
-    }
-
-    /// Returns the sort key that decides between values of the same key. The greatest rank wins.
-    pub(super) fn rank(&self) -> (u64, &'a [u8]) {
-        (self.priority, self.value)
-    }
-
-    /// Reads the row of `key`, if the key has a value.
-    pub(super) fn read(key: &str, view: &'a dyn KvRead) -> Result<Option<Self>, store::Error> {
-        view.get(Table::Values, key.as_bytes())?.map(Self::parse).transpose()
-    }
-
-    pub(super) fn write(&self, key: &str, effects: &mut Effects) {
-        let mut row = Vec::with_capacity(9 + self.add.len() + self.value.len());
-        row.extend_from_slice(&self.priority.to_be_bytes());
-        // Callers store an add whose multihash exceeds 255 bytes in `Table::Adds` instead of inline.
-        row.push(u8::try_from(self.add.len()).unwrap_or(0));
-        row.extend_from_slice(self.add);
-        row.extend_from_slice(self.value);
-        effects.put(Table::Values, key.as_bytes().to_vec(), row);
-    }
-}
+use super::{Change, Effects, Error, Row, adds, context, keys, root, stand_in};
 
 /// Merges the delta of the DAG node with multihash `node`. `view` shows the state before the node. In compacted mode,
 /// no tombstone is stored for an add whose node is merged, because the causal context already implies the delete.
@@ -196,11 +148,11 @@ fn best_value(key: &str, prefix: &[u8], dying: &[Vec<u8>], view: &dyn KvRead) ->
     let mut best: &[u8] = b"";
     let dying: HashSet<&Vec<u8>> = dying.iter().collect();
     let mut is_stand_in = false;
-    for pair in adds(key, prefix, view)? {
+    for pair in adds::recorded_pairs(key, prefix, view)? {
         if dying.contains(&pair) || view.has(Table::Tombs, &pair)? {
             continue;
         }
-        let Some(add) = recorded::read(key, &pair, prefix.len(), view)? else { continue };
+        let Some(add) = adds::read(key, &pair, prefix.len(), view)? else { continue };
         if add.priority > best_priority || add.priority == best_priority && add.value > best {
             best_priority = add.priority;
             is_stand_in = add.stands_for.is_some();
@@ -212,31 +164,13 @@ fn best_value(key: &str, prefix: &[u8], dying: &[Vec<u8>], view: &dyn KvRead) ->
     Ok(Best { row, is_stand_in })
 }
 
-/// Returns the key-id pairs of all recorded adds of a key, including tombstoned adds and the inline add of its row.
-fn adds(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
-    let mut pairs = Vec::new();
-    view.scan(Table::Adds, prefix, None, &mut |pair, _| {
-        pairs.push(pair.to_vec());
-        ControlFlow::Continue(())
-    })?;
-    if let Some(row) = Row::read(key, view)?
-        && !row.add.is_empty()
-    {
-        let pair = keys::pair_of_node(prefix.to_vec(), row.add);
-        if !pairs.contains(&pair) {
-            pairs.push(pair);
-        }
-    }
-    Ok(pairs)
-}
-
 /// Encodes the [`Table::Adds`] row for an add that is no longer inline. The row is empty unless the add is live and has
 /// no block.
 fn kept(row: &Row<'_>, lives: bool, view: &dyn KvRead) -> Result<Vec<u8>, Error> {
     if !lives || view.has(Table::Blocks, row.add)? {
         return Ok(Vec::new());
     }
-    Ok(recorded::AddRef::of_row(row).row())
+    Ok(adds::AddRef::of_row(row).row())
 }
 
 fn merge_elements(
@@ -303,35 +237,29 @@ fn merge_elements(
     Ok(())
 }
 
-/// Returns the key-id pairs of the adds of a key that are not tombstoned.
-pub(super) fn living_adds(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
-    let mut living = Vec::new();
-    for pair in adds(key, prefix, view)? {
-        if !view.has(Table::Tombs, &pair)? {
-            living.push(pair);
+/// Merges a checkpoint node by indexing it. If an alias was tombstoned before its chunk arrived, the aliased adds are
+/// deleted now.
+pub(super) fn merge_checkpoint_node(
+    node: &Node<'_>,
+    multihash: &[u8],
+    lean: bool,
+    view: &dyn KvRead,
+    effects: &mut Effects,
+) -> Result<(), Error> {
+    let delta = &node.delta;
+    let Some(mark) = delta.tombstones.first() else { return Ok(()) };
+    if !root::covered(node).is_empty() {
+        root::Checkpoint::record(delta.priority, view, effects)?;
+    }
+    let Some(last) = delta.elements.last() else { return Ok(()) };
+    root::note(mark.id, delta.priority, last.key, multihash, effects);
+    let id = spell(multihash);
+    let mut dead = Vec::new();
+    for element in &delta.elements {
+        if view.has(Table::Tombs, &keys::pair(&keys::pair_prefix(element.key), &id))? {
+            dead.extend(root::ids(element.id).map(|id| (element.key, id)));
         }
     }
-    Ok(living)
-}
-
-/// Returns whether an add is known to be deleted: it has a tombstone, or its node is merged and the add is no longer
-/// recorded.
-pub(super) fn is_dead(key: &str, id: &str, view: &dyn KvRead) -> Result<bool, Error> {
-    let prefix = keys::pair_prefix(key);
-    let pair = keys::pair(&prefix, id);
-    if view.has(Table::Tombs, &pair)? {
-        return Ok(true);
-    }
-    let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else { return Ok(false) };
-    Ok(context::is_merged(node, view)? && !adds(key, &prefix, view)?.contains(&pair))
-}
-
-/// Returns the ids of the live adds of a key, which a delete must tombstone.
-pub(super) fn living_ids(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
-    let prefix = keys::pair_prefix(key);
-    let living = living_adds(key, &prefix, view)?;
-    let mut ids: Vec<_> = living.iter().filter_map(|pair| keys::id_of_pair(&pair[prefix.len()..])).collect();
-    // go-ds-crdt orders tombstones by the text of their ids.
-    ids.sort_unstable();
-    Ok(ids)
+    let dead: Vec<_> = dead.iter().map(|(key, id)| Element { key, id, value: b"" }).collect();
+    merge_tombstones(&dead, lean, view, effects).map(drop)
 }

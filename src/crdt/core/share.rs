@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use store::{KvRead, Table};
 
 use super::adds::{self, AddRef};
-use super::repair::Dirt;
+use super::damage::Dirt;
 use super::{Error, Heads, Row, context, keys, root, stand_in};
 use crate::protocol::set_pb::{Add, Entry, Extent};
 

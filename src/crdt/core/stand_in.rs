@@ -19,9 +19,8 @@ use std::ops::ControlFlow;
 use store::{KvRead, KvWrite, Table};
 use wire::crdt_pb::{Delta, Element, MAX_VALUE_BYTES};
 
-use super::adds::{AddRef, best, living};
-use super::set::{self, Row};
-use super::{Effects, Error, State};
+use super::adds::{self, AddRef, best, living};
+use super::{Effects, Error, Row, State};
 
 /// Key prefix in [`Table::Meta`] for set keys that may have an unresolved conflict.
 const UNSETTLED: &[u8] = store::meta::CRDT_CONFLICT_PREFIX;
@@ -136,7 +135,7 @@ pub(super) fn on_element(
         let hides_edit = latest_edit(&adds, original, generation).is_some();
         let originals = adds.iter().filter(|add| add.stands_for.is_none());
         if hides_edit
-            || set::is_dead(key, original, view)?
+            || adds::is_dead(key, original, view)?
             || best(originals).is_some_and(|add| add.id() != original)
         {
             note(key, effects);
@@ -249,7 +248,7 @@ pub(super) enum Verdict<'a> {
 }
 
 pub(super) fn judge<'a>(key: &str, view: &'a dyn KvRead) -> Result<Verdict<'a>, Error> {
-    judge_adds(&living(key, view)?, |id| set::is_dead(key, id, view))
+    judge_adds(&living(key, view)?, |id| adds::is_dead(key, id, view))
 }
 
 /// Like [`evaluate`], but takes the live adds and a predicate that identifies deleted adds.

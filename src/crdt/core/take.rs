@@ -348,7 +348,7 @@ fn join(
 ) -> Result<(), Error> {
     let prefix = keys::pair_prefix(key);
     let before = Row::read(key, view)?;
-    let mine = set::living_adds(key, &prefix, view)?;
+    let mine = adds::living_adds(key, &prefix, view)?;
     let known: HashSet<&[u8]> =
         mine.iter().filter_map(|pair| keys::node_of_pair(&pair[prefix.len()..])).collect();
     let (mut living, mut new, mut is_changed) = (Vec::new(), Vec::new(), false);
@@ -381,7 +381,7 @@ fn join(
         let is_dead = |id: &str| -> Result<bool, Error> {
             let Some(node) = wire::key::unspell(id.as_bytes()) else { return Ok(false) };
             Ok(!living.iter().any(|add| add.node == node)
-                && (set::is_dead(key, id, view)? || context::is_coming(&node, view)?))
+                && (adds::is_dead(key, id, view)? || context::is_coming(&node, view)?))
         };
         let is_right = is_plain || stand_in::judge_adds(&living, is_dead)? == stand_in::Verdict::Right;
         let is_stand_in = winner.is_some_and(|add| add.stands_for.is_some());

@@ -113,8 +113,10 @@ impl Replica {
 
     /// Returns the ids of the live adds of each key.
     pub(super) fn living(&self, keys: &[&str]) -> Vec<Vec<String>> {
-        kv::read(&self.kv, |view| keys.iter().map(|key| set::living_ids(key, view)).collect::<Result<_, _>>())
-            .unwrap()
+        kv::read(&self.kv, |view| {
+            keys.iter().map(|key| adds::living_ids(key, view)).collect::<Result<_, _>>()
+        })
+        .unwrap()
     }
 
     /// Returns the sorted multihashes of all merged DAG nodes.

@@ -22,7 +22,7 @@ use cluster_compat::types::Cid;
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 
-use super::repair::Dirt;
+use super::damage::Dirt;
 use super::{Effects, Error, Fetch, State, context, root, set};
 
 /// Maximum number of announced heads that are being fetched at once. Further heads are ignored until they are announced
@@ -408,7 +408,7 @@ impl State {
         let is_root = is_root && !self.is_original;
         let parents = if is_root { root::parents(&node) } else { node.links.clone() };
         if is_root {
-            root::merge(&node, &multihash, self.is_lean, view, effects)?;
+            set::merge_checkpoint_node(&node, &multihash, self.is_lean, view, effects)?;
         } else {
             set::merge(&node.delta, &multihash, self.is_lean, view, effects)?;
         }

@@ -338,7 +338,7 @@ fn values_follow_the_rule(world: &World, seed: u64) {
     for key in KEYS {
         let (stored, living) = store::kv::read(&replica.kv, |view| {
             let stored = view.has(Table::Values, key.as_bytes())?;
-            Ok::<_, Error>((stored, !set::living_ids(key, view)?.is_empty()))
+            Ok::<_, Error>((stored, !adds::living_ids(key, view)?.is_empty()))
         })
         .unwrap();
         assert_eq!(stored, living, "seed {seed}: key {key}");

@@ -1,6 +1,9 @@
 //! The worker thread, which performs all CRDT writes. It uses group commit: all queued commands share one transaction
 //! and fsync.
 
+mod replicate;
+mod snapshot;
+
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +12,7 @@ use base::observe::metrics;
 use cluster_compat::types::Cid;
 use state::consensus::{Error, PinsetEvent};
 use state::index;
-use store::{Kv, KvWrite, Table, kv, outbox};
+use store::{Kv, kv};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
@@ -17,15 +20,14 @@ use tracing::{error, info};
 use wire::key;
 
 use super::commands::{Cmd, History, OwnReplacement, answer};
-use super::company::Maintenance;
-use super::core::{self, Change, Effects, Event, Row, State, Write};
+use super::core::{self, Event, State};
 use super::digests::Digests;
 use super::events::{reallocated, to_event};
 use super::fetch::Arrival;
 use super::inbox::Inbox;
-use super::replicate::{News, Replication, STORE_PAUSE};
-use super::taken::Progress;
-use super::taker::Part;
+use super::replication::{News, Replication, STORE_PAUSE};
+use super::snapshot::install::{Part, Progress};
+use super::transaction::Done;
 use super::unfetched::Unfetched;
 
 /// Maximum number of commands in one group commit.
@@ -67,26 +69,26 @@ pub(super) struct WorkerArgs {
 }
 
 pub(super) struct Worker {
-    pub(super) kv: Arc<dyn Kv>,
-    pub(super) state: State,
+    kv: Arc<dyn Kv>,
+    state: State,
     commands: mpsc::Receiver<Cmd>,
     inbox: Arc<Inbox>,
     arrivals: mpsc::Receiver<Arrival>,
     parts: mpsc::Receiver<Part>,
-    pub(super) taking: Option<Progress>,
+    taking: Option<Progress>,
     /// When a DAG node of another peer was last merged.
-    pub(super) merged_at: Option<std::time::Instant>,
+    merged_at: Option<std::time::Instant>,
     /// Since when a DAG walk has been unfinished, or `None` if no ancestors are missing.
     walking: watch::Sender<Option<Instant>>,
     repair: Arc<Notify>,
-    pub(super) replication: Replication,
+    replication: Replication,
     unfetched: Arc<Unfetched>,
-    pub(super) digests: Arc<Digests>,
+    digests: Arc<Digests>,
     on_stored: OnStored,
-    pub(super) indexer: index::Indexer,
+    indexer: index::Indexer,
     /// When merging resumes after a failed merge round.
     paused_until: Option<Instant>,
-    pub(super) events: mpsc::Sender<PinsetEvent>,
+    events: mpsc::Sender<PinsetEvent>,
     heads: watch::Sender<Vec<Cid>>,
     /// Number of DAG nodes created since startup. The announcer watches this counter.
     n_made: watch::Sender<usize>,
@@ -97,49 +99,6 @@ pub(super) struct Worker {
     due: watch::Sender<Option<Instant>>,
     /// The result of committing the journal at startup, kept until the worker thread publishes it.
     replayed: Done,
-}
-
-/// The results of a transaction, which are published once the transaction is durable.
-#[derive(Default)]
-pub(super) struct Done {
-    pub(super) changes: Vec<Change>,
-    /// DAG nodes that the transaction created or merged.
-    pub(super) stored: Vec<Cid>,
-    /// DAG nodes that the transaction created locally.
-    pub(super) made: Vec<Cid>,
-    /// The reason and the number of items of each batch commit, for logging.
-    pub(super) commits: Vec<(&'static str, usize)>,
-    /// Keys whose conditional add may conflict with a concurrent update.
-    pub(super) unsettled: Vec<String>,
-    /// For each conditional write command, which of its items were applied.
-    pub(super) replaced: Vec<Vec<bool>>,
-    /// Whether the changes come from a snapshot. Such changes are not logged individually, because there may be
-    /// millions.
-    pub(super) is_taken: bool,
-    /// Keys whose adds have changed.
-    pub(super) touched: Vec<String>,
-    pub(super) maintenance: Maintenance,
-}
-
-impl Done {
-    /// Passes an event to the core, applies the writes and collects the results. Returns the remaining effects for the
-    /// caller to handle.
-    pub(super) fn handle(
-        &mut self,
-        state: &mut State,
-        event: Event<'_>,
-        transaction: &mut dyn KvWrite,
-    ) -> Result<Effects, core::Error> {
-        let mut effects = state.handle(event, transaction.as_read())?;
-        perform(&effects, transaction)?;
-        self.touched.extend(effects.touched());
-        self.changes.append(&mut effects.changes);
-        self.stored.extend(effects.merged.into_iter().chain(effects.made));
-        self.made.extend(effects.made);
-        self.maintenance.add(&effects);
-        self.unsettled.append(&mut effects.unsettled);
-        Ok(effects)
-    }
 }
 
 impl Worker {
@@ -415,7 +374,7 @@ impl Worker {
     }
 
     /// Reloads the core's state from the database, because a failed transaction leaves the in-memory state ahead of it.
-    pub(super) fn reload(&mut self) {
+    fn reload(&mut self) {
         match kv::read(&*self.kv, State::load) {
             Ok(state) => self.state = state,
             Err(cause) => error!(target: "crdt", "error reading the state again: {cause}"),
@@ -430,7 +389,7 @@ impl Worker {
     }
 
     /// Publishes the results of a durable transaction: first the heads, then the pinset events in order.
-    pub(super) fn publish(&mut self, mut done: Done) {
+    fn publish(&mut self, mut done: Done) {
         if !done.touched.is_empty() {
             self.digests.on_changed(std::mem::take(&mut done.touched).into_iter());
         }
@@ -528,32 +487,6 @@ fn commit(kv: &dyn Kv, state: &mut State, why: &'static str, n_items: usize) -> 
         done.handle(state, Event::Commit, transaction)?;
         Ok(done)
     })
-}
-
-/// Applies the writes of an event and updates the index. Also records each changed key in the tracker's outbox, so that
-/// the change reaches IPFS even if the peer crashes before the tracker receives the event.
-pub(super) fn perform(effects: &Effects, transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
-    for write in &effects.writes {
-        match write {
-            Write::Put(Table::Values, key, row) => {
-                let before = stored_value(transaction, key)?;
-                index::changed(transaction, key, before.as_deref(), Some(Row::parse(row)?.value))?;
-                transaction.put(Table::Values, key, row)?;
-            }
-            Write::Delete(Table::Values, key) => {
-                let before = stored_value(transaction, key)?;
-                index::changed(transaction, key, before.as_deref(), None)?;
-                transaction.delete(Table::Values, key)?;
-            }
-            Write::Put(table, key, row) => transaction.put(*table, key, row)?,
-            Write::Delete(table, key) => _ = transaction.delete(*table, key)?,
-        }
-    }
-    effects.changes.iter().try_for_each(|change| outbox::enqueue(transaction, change.key().as_bytes()))
-}
-
-fn stored_value(view: &dyn KvWrite, key: &[u8]) -> Result<Option<Vec<u8>>, store::Error> {
-    view.get(Table::Values, key)?.map(|row| Ok(Row::parse(row)?.value.to_vec())).transpose()
 }
 
 fn from_core(cause: core::Error) -> Error {

@@ -7,39 +7,11 @@ use state::consensus::bulk::Bulk;
 use store::kv;
 use tracing::{error, info};
 
-use super::core::take::Step;
-use super::core::{self, Change, Event};
-use super::taker::{FIRST_PAUSE, Part, PartOf};
-use super::worker::{Done, Worker, perform};
-
-/// Progress of the snapshot that the worker is installing.
-pub(super) struct Progress {
-    since: Instant,
-    /// Whether no remote DAG node had been merged recently when the transfer began, which suggests that no peer serves
-    /// the blocks.
-    was_stuck: bool,
-    bulk: Bulk,
-}
-
-impl PartOf {
-    /// Converts this step into a step for the core. `joined` is the last key that an earlier call has already merged.
-    fn step<'a>(&'a self, joined: Option<&'a str>) -> Option<Step<'a>> {
-        Some(match self {
-            Self::Begin => Step::Begin,
-            Self::Nodes(nodes) => Step::Nodes(nodes),
-            Self::Deletes(pairs) => Step::Deletes(pairs),
-            Self::Weigh { .. } => return None,
-            Self::Rows { range, after, to, rows } => {
-                let after = joined.unwrap_or(after);
-                let rows = &rows[rows.partition_point(|row| row.key.as_str() <= after)..];
-                Step::Rows { range, after, to: to.as_deref(), rows }
-            }
-            Self::Adds(entry) => Step::Adds(entry),
-            Self::End { extent, .. } => Step::End(extent),
-            Self::Abort => Step::Abort,
-        })
-    }
-}
+use super::Worker;
+use crate::core::{self, Change, Event};
+use crate::snapshot::install::{Part, PartOf, Progress};
+use crate::taker::FIRST_PAUSE;
+use crate::transaction::{Done, perform};
 
 impl Worker {
     /// Performs one installation step, and tells the snapshot client whether to continue.

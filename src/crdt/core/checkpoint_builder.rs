@@ -1,0 +1,188 @@
+//! Writes a checkpoint, a few chunks in each step. [`super::checkpoint`] describes the format.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use cluster_compat::types::Cid;
+use store::{KvRead, blocks};
+use wire::crdt_pb::{Delta, Element, MAX_VALUE_BYTES};
+use wire::key::spell;
+
+use super::adds::{self, AddRef};
+use super::root::{Checkpoint, MARK, aliases, note};
+use super::{Effects, Error, MAX_DELTA_BYTES, Row, State, share};
+
+/// Target size of the elements and tombstones in a checkpoint chunk. A larger value gets a chunk of its own.
+const CHUNK_BYTES: usize = 600 * 1024;
+
+/// Maximum number of add ids in an element that also has a value. They take 14 KiB, which fits beside the largest
+/// value.
+const IDS_BESIDE_VALUE: usize = 256;
+
+/// Maximum number of add ids in a chunk that has no value.
+const IDS_PER_CHUNK: usize = 8192;
+
+/// Heights of a checkpoint's regular chunks, and of the chunks that override them with later changes or corrections.
+pub(super) const HEIGHTS: [u64; 2] = [1, 2];
+
+/// Progress of a checkpoint that is being written.
+#[derive(Debug)]
+pub(super) struct Rooting {
+    name: String,
+    /// The last key that has been written to a chunk.
+    after: String,
+    chunks: Vec<Cid>,
+    /// Keys that changed after their chunk was written.
+    changed: BTreeSet<String>,
+}
+
+/// Derives the name for a series of chunks from the current first head. The name is not a valid node id.
+pub(super) fn name_over(head: &Cid) -> String {
+    format!("/ROOT-{}", &spell(&blocks::key(head))[1..])
+}
+
+impl State {
+    /// Starts writing a checkpoint unless one is being written.
+    pub(super) fn on_root(&mut self) {
+        let Some(head) = self.heads.list().first().copied() else { return };
+        self.rooting.get_or_insert_with(|| Rooting {
+            name: name_over(&head),
+            after: String::new(),
+            chunks: Vec::new(),
+            changed: BTreeSet::new(),
+        });
+    }
+
+    /// Records changes to keys that the checkpoint in progress has already written to a chunk.
+    pub(super) fn note_for_root(&mut self, effects: &Effects) {
+        if let Some(rooting) = &mut self.rooting {
+            let keys = effects.changes.iter().map(super::Change::key);
+            rooting.changed.extend(keys.filter(|key| *key <= rooting.after.as_str()).map(str::to_owned));
+        }
+    }
+
+    /// Writes the next chunk of the checkpoint, or the top node after the last chunk.
+    pub(super) fn root_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+        let Some(mut rooting) = self.rooting.take() else { return Ok(()) };
+        let mut writer = ChunkWriter::new(&rooting.name, HEIGHTS[0]);
+        let mut last = None;
+        share::each_ref(view, "", &rooting.after, &mut |entry| {
+            writer.add(&entry.key, Vec::new(), &entry.adds, effects);
+            last = Some(entry.key);
+            if writer.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        rooting.chunks.extend(writer.finish(effects));
+        if let Some(last) = last {
+            rooting.after = last;
+            self.rooting = Some(rooting);
+            return Ok(());
+        }
+        // Keys that changed after their chunk was written go into extra chunks with a higher priority.
+        let mut writer = ChunkWriter::new(&rooting.name, HEIGHTS[1]);
+        for key in &rooting.changed {
+            match Row::read(key, view)? {
+                Some(_) => writer.add(key, Vec::new(), &adds::living(key, view)?, effects),
+                None => writer.add(key, aliases(key, view)?, &[], effects),
+            }
+        }
+        rooting.chunks.extend(writer.finish(effects));
+        let covered: Vec<_> = self.heads.list().iter().map(|head| spell(&blocks::key(head))).collect();
+        let height = self.make_top(rooting.chunks, &covered, effects);
+        Ok(Checkpoint::record(height, view, effects)?)
+    }
+
+    /// Writes a top node with these links and marker ids, and makes it the only head. Returns its height.
+    pub(super) fn make_top(&mut self, mut links: Vec<Cid>, marks: &[String], effects: &mut Effects) -> u64 {
+        links.sort_unstable_by_key(Cid::to_bytes);
+        let tombstones = marks.iter().map(|id| Element { key: MARK, id, value: b"" }).collect();
+        let priority = self.heads.max_height().wrapping_add(1);
+        let top = super::store_node(&links, &Delta { elements: Vec::new(), tombstones, priority }, effects);
+        self.replace_heads(top, priority, effects);
+        priority
+    }
+}
+
+/// Writes keys into chunks that Go peers can fetch, however many adds and tombstones a key has. Keys must come in order.
+pub(super) struct ChunkWriter<'a> {
+    name: &'a str,
+    priority: u64,
+    /// Elements of the next chunk: the key, the concatenated ids of the aliased adds, and the value.
+    elements: Vec<(String, String, &'a [u8])>,
+    /// Tombstones of the next chunk: the key and the id of the add.
+    tombstones: Vec<(String, String)>,
+    n_bytes: usize,
+    chunks: Vec<Cid>,
+}
+
+impl<'a> ChunkWriter<'a> {
+    pub(super) fn new(name: &'a str, priority: u64) -> Self {
+        Self { name, priority, elements: Vec::new(), tombstones: Vec::new(), n_bytes: 0, chunks: Vec::new() }
+    }
+
+    /// Returns whether enough has been written for one step of background work.
+    pub(super) fn is_full(&self) -> bool {
+        !self.chunks.is_empty() || self.n_bytes >= CHUNK_BYTES * 9 / 10
+    }
+
+    /// Tombstones the adds `dead` of a key for Go peers, and gives them the value of the winning add in `live`. A value
+    /// that is too large for Go peers to fetch is omitted, because they would wait for its chunk forever.
+    pub(super) fn add(&mut self, key: &str, dead: Vec<String>, living: &[AddRef<'a>], effects: &mut Effects) {
+        let value = adds::best(living).map(|add| add.value).filter(|value| value.len() <= MAX_VALUE_BYTES);
+        let (beside, more) = living.split_at(living.len().min(IDS_BESIDE_VALUE));
+        let ids: String = beside.iter().map(AddRef::id).collect();
+        let element_bytes = value.map_or(0, |value| Element { key, id: &ids, value }.encoded_len());
+        let tombstone_bytes = |id: &String| Element { key, id, value: b"" }.encoded_len();
+        // A Go peer unpins at every tombstone and pins at every new value, so a key's tombstones and value share a
+        // chunk if they fit.
+        if self.n_bytes + element_bytes + dead.iter().map(tombstone_bytes).sum::<usize>() > CHUNK_BYTES {
+            self.flush(effects);
+        }
+        for id in dead {
+            if self.n_bytes >= CHUNK_BYTES {
+                self.flush(effects);
+            }
+            self.n_bytes += tombstone_bytes(&id);
+            self.tombstones.push((key.to_owned(), id));
+        }
+        let Some(value) = value else { return };
+        if self.n_bytes + element_bytes > MAX_DELTA_BYTES {
+            self.flush(effects);
+        }
+        self.n_bytes += element_bytes;
+        self.elements.push((key.to_owned(), ids, value));
+        for adds in more.chunks(IDS_PER_CHUNK) {
+            let ids: String = adds.iter().map(AddRef::id).collect();
+            let elements = vec![Element { key, id: &ids, value: b"" }];
+            self.chunks.push(write_chunk(self.name, Delta { elements, ..Delta::default() }, effects));
+        }
+    }
+
+    /// Writes the last chunk and returns the CIDs of all chunks.
+    pub(super) fn finish(mut self, effects: &mut Effects) -> Vec<Cid> {
+        self.flush(effects);
+        self.chunks
+    }
+
+    fn flush(&mut self, effects: &mut Effects) {
+        if std::mem::take(&mut self.n_bytes) == 0 {
+            return;
+        }
+        let (elements, tombstones) =
+            (std::mem::take(&mut self.elements), std::mem::take(&mut self.tombstones));
+        let delta = Delta {
+            elements: elements.iter().map(|(key, id, value)| Element { key, id, value }).collect(),
+            tombstones: tombstones.iter().map(|(key, id)| Element { key, id, value: b"" }).collect(),
+            priority: self.priority,
+        };
+        self.chunks.push(write_chunk(self.name, delta, effects));
+    }
+}
+
+fn write_chunk<'a>(name: &'a str, mut delta: Delta<'a>, effects: &mut Effects) -> Cid {
+    delta.tombstones.insert(0, Element { key: MARK, id: name, value: b"" });
+    let chunk = super::store_node(&[], &delta, effects);
+    if let Some(last) = delta.elements.last() {
+        note(name, delta.priority, last.key, &blocks::key(&chunk), effects);
+    }
+    chunk
+}

@@ -1,0 +1,71 @@
+//! The steps in which the snapshot client passes a snapshot to the worker, and the progress of the installation.
+
+use std::time::Instant;
+
+use cluster_compat::types::PeerId;
+use state::consensus::bulk::Bulk;
+use tokio::sync::oneshot;
+
+use crate::core::take::Step;
+use crate::protocol::set_pb::{Entry, Extent};
+
+/// A request to the worker to perform one step of installing a snapshot.
+pub(crate) struct Part {
+    pub(crate) step: PartOf,
+    /// Receives whether the transfer should continue.
+    pub(crate) respond_to: oneshot::Sender<bool>,
+}
+
+/// An installation step that owns its data. Most variants correspond to the core's [`Step`].
+#[derive(Debug)]
+pub(crate) enum PartOf {
+    Begin,
+    Nodes(Vec<Vec<u8>>),
+    Deletes(Vec<Vec<u8>>),
+    /// Asks whether the snapshot is worth installing, after all node hashes have arrived. An overdue walk accepts any
+    /// snapshot that helps.
+    Weigh {
+        is_late: bool,
+    },
+    Rows {
+        range: String,
+        after: String,
+        to: Option<String>,
+        rows: Vec<Entry>,
+    },
+    Adds(Entry),
+    End {
+        extent: Extent,
+        from: PeerId,
+    },
+    Abort,
+}
+
+/// Progress of the snapshot that the worker is installing.
+pub(crate) struct Progress {
+    pub(crate) since: Instant,
+    /// Whether no remote DAG node had been merged recently when the transfer began, which suggests that no peer serves
+    /// the blocks.
+    pub(crate) was_stuck: bool,
+    pub(crate) bulk: Bulk,
+}
+
+impl PartOf {
+    /// Converts this step into a step for the core. `joined` is the last key that an earlier call has already merged.
+    pub(crate) fn step<'a>(&'a self, joined: Option<&'a str>) -> Option<Step<'a>> {
+        Some(match self {
+            Self::Begin => Step::Begin,
+            Self::Nodes(nodes) => Step::Nodes(nodes),
+            Self::Deletes(pairs) => Step::Deletes(pairs),
+            Self::Weigh { .. } => return None,
+            Self::Rows { range, after, to, rows } => {
+                let after = joined.unwrap_or(after);
+                let rows = &rows[rows.partition_point(|row| row.key.as_str() <= after)..];
+                Step::Rows { range, after, to: to.as_deref(), rows }
+            }
+            Self::Adds(entry) => Step::Adds(entry),
+            Self::End { extent, .. } => Step::End(extent),
+            Self::Abort => Step::Abort,
+        })
+    }
+}

@@ -1,0 +1,106 @@
+//! Applies the effects of the CRDT core in a write transaction, and collects what must be published after the commit.
+
+use cluster_compat::types::Cid;
+use state::index;
+use store::{KvWrite, Table, outbox};
+use tracing::{debug, info};
+
+use super::core::{self, Change, Effects, Event, Row, State, Write};
+
+/// The results of a transaction, which are published once the transaction is durable.
+#[derive(Default)]
+pub(super) struct Done {
+    pub(super) changes: Vec<Change>,
+    /// DAG nodes that the transaction created or merged.
+    pub(super) stored: Vec<Cid>,
+    /// DAG nodes that the transaction created locally.
+    pub(super) made: Vec<Cid>,
+    /// The reason and the number of items of each batch commit, for logging.
+    pub(super) commits: Vec<(&'static str, usize)>,
+    /// Keys whose conditional add may conflict with a concurrent update.
+    pub(super) unsettled: Vec<String>,
+    /// For each conditional write command, which of its items were applied.
+    pub(super) replaced: Vec<Vec<bool>>,
+    /// Whether the changes come from a snapshot. Such changes are not logged individually, because there may be
+    /// millions.
+    pub(super) is_taken: bool,
+    /// Keys whose adds have changed.
+    pub(super) touched: Vec<String>,
+    pub(super) maintenance: Maintenance,
+}
+
+impl Done {
+    /// Passes an event to the core, applies the writes and collects the results. Returns the remaining effects for the
+    /// caller to handle.
+    pub(super) fn handle(
+        &mut self,
+        state: &mut State,
+        event: Event<'_>,
+        transaction: &mut dyn KvWrite,
+    ) -> Result<Effects, core::Error> {
+        let mut effects = state.handle(event, transaction.as_read())?;
+        perform(&effects, transaction)?;
+        self.touched.extend(effects.touched());
+        self.changes.append(&mut effects.changes);
+        self.stored.extend(effects.merged.into_iter().chain(effects.made));
+        self.made.extend(effects.made);
+        self.maintenance.add(&effects);
+        self.unsettled.append(&mut effects.unsettled);
+        Ok(effects)
+    }
+}
+
+/// Counts the history maintenance done in one transaction, for logging.
+#[derive(Default)]
+pub(super) struct Maintenance {
+    n_compacted: usize,
+    n_pruned: usize,
+    n_reconciled: usize,
+}
+
+impl Maintenance {
+    pub(super) fn add(&mut self, effects: &core::Effects) {
+        self.n_compacted += effects.n_compacted;
+        self.n_pruned += effects.n_pruned;
+        self.n_reconciled += effects.n_reconciled;
+    }
+
+    pub(super) fn log(&self) {
+        let Self { n_compacted, n_pruned, n_reconciled } = *self;
+        if n_compacted > 0 {
+            debug!(target: "crdt", "removed the blocks of {n_compacted} DAG nodes");
+        }
+        if n_pruned > 0 {
+            info!(target: "crdt", "removed {n_pruned} superseded versions of pins");
+        }
+        if n_reconciled > 0 {
+            info!(target: "crdt", "corrected {n_reconciled} pins that Go peers may hold from before the compaction");
+        }
+    }
+}
+
+/// Applies the writes of an event and updates the index. Also records each changed key in the tracker's outbox, so that
+/// the change reaches IPFS even if the peer crashes before the tracker receives the event.
+pub(super) fn perform(effects: &Effects, transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
+    for write in &effects.writes {
+        match write {
+            Write::Put(Table::Values, key, row) => {
+                let before = stored_value(transaction, key)?;
+                index::changed(transaction, key, before.as_deref(), Some(Row::parse(row)?.value))?;
+                transaction.put(Table::Values, key, row)?;
+            }
+            Write::Delete(Table::Values, key) => {
+                let before = stored_value(transaction, key)?;
+                index::changed(transaction, key, before.as_deref(), None)?;
+                transaction.delete(Table::Values, key)?;
+            }
+            Write::Put(table, key, row) => transaction.put(*table, key, row)?,
+            Write::Delete(table, key) => _ = transaction.delete(*table, key)?,
+        }
+    }
+    effects.changes.iter().try_for_each(|change| outbox::enqueue(transaction, change.key().as_bytes()))
+}
+
+fn stored_value(view: &dyn KvWrite, key: &[u8]) -> Result<Option<Vec<u8>>, store::Error> {
+    view.get(Table::Values, key)?.map(|row| Ok(Row::parse(row)?.value.to_vec())).transpose()
+}

@@ -1,0 +1,125 @@
+//! Merges the DAG nodes of other peers on the worker thread.
+//!
+//! Each round is one transaction. It handles the announced heads and the fetched nodes, and advances the DAG walk as far as
+//! they allow. A prefetched node is merged in the same round as the child that links to it, unless the round is full.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use cluster_compat::types::Cid;
+use store::kv;
+use tracing::{error, info, warn};
+use wire::crdt_pb;
+
+use super::Worker;
+use crate::core::{self, Event};
+use crate::fetch::Arrival;
+use crate::inbox::Announced;
+use crate::replication::News;
+use crate::transaction::Done;
+
+/// Time limit for one merge round, which bounds how long local writes must wait.
+const MAX_ROUND: Duration = Duration::from_millis(100);
+
+/// Maximum number of DAG nodes merged in one round.
+const MAX_ROUND_NODES: usize = 2048;
+
+/// A round merges no further nodes after this many changes, because changes stay in memory until the commit.
+const MAX_ROUND_CHANGES: usize = 4096;
+
+/// A synchronization that takes at least this long is logged.
+const LONG_SYNC: Duration = Duration::from_secs(1);
+
+impl Worker {
+    /// Runs one merge round. Returns `false` if the transaction failed.
+    pub(super) fn replicate(&mut self, news: News) -> bool {
+        let tips: Vec<Cid> = news.announced.iter().map(|announced| node_id(&announced.head)).collect();
+        for announced in news.announced {
+            let head = node_id(&announced.head);
+            self.replication.remember(Announced { head, ..announced });
+        }
+        self.replication.backlog.extend(news.arrivals);
+        match self.merge(&tips, news.repair) {
+            Ok(done) => {
+                self.log_sync(&done);
+                self.publish(done);
+                true
+            }
+            Err(cause) => {
+                error!(target: "crdt", "error merging the updates of other peers: {cause}");
+                self.reload();
+                false
+            }
+        }
+    }
+
+    fn merge(&mut self, tips: &[Cid], repair: bool) -> Result<Done, core::Error> {
+        let started = Instant::now();
+        let (state, replication) = (&mut self.state, &mut self.replication);
+        kv::write(&*self.kv, |transaction| {
+            let mut done = Done::default();
+            let (mut events, mut is_full) = (VecDeque::new(), false);
+            if !tips.is_empty() {
+                events.push_back(Event::Announced(tips));
+            }
+            if repair {
+                events.push_back(Event::Repair);
+            }
+            loop {
+                let arrival = replication.backlog.pop_front_if(|_| !is_full && !state.is_taking());
+                let event = match arrival {
+                    Some(Arrival::Block { cid, data }) => Event::Block { cid, data },
+                    Some(Arrival::Unavailable(cid)) => Event::Unavailable(cid),
+                    None => match events.pop_front() {
+                        Some(event) => event,
+                        None if !is_full && state.has_more() => Event::Continue,
+                        None => return Ok(done),
+                    },
+                };
+                let was_fetched = !matches!(event, Event::Unavailable(_));
+                let effects = done.handle(state, event, transaction)?;
+                for (cid, cause) in effects.skipped {
+                    warn!(target: "crdt", "error processing new head: {cid}: {cause}");
+                }
+                for given_up in effects.given_up.iter().filter(|_| !was_fetched) {
+                    replication.log_unavailable(given_up);
+                }
+                for fetch in effects.fetch {
+                    match replication.fetcher.take_ahead(&fetch.cid) {
+                        Some(data) => replication.backlog.push_front(Arrival::Block { cid: fetch.cid, data }),
+                        None => replication.want(fetch),
+                    }
+                }
+                is_full = started.elapsed() > MAX_ROUND
+                    || done.stored.len() >= MAX_ROUND_NODES
+                    || done.changes.len() >= MAX_ROUND_CHANGES;
+            }
+        })
+    }
+
+    /// Tracks the current synchronization, and logs a summary when a long one has finished.
+    fn log_sync(&mut self, done: &Done) {
+        let (n_merged, since) = self.replication.sync.unwrap_or_else(|| (0, Instant::now()));
+        let n_merged = n_merged + done.stored.len();
+        let is_through = self.state.n_unfinished() == self.state.n_stalled() && !self.state.has_more();
+        if !is_through && n_merged > 0 {
+            self.replication.sync = Some((n_merged, since));
+            return;
+        }
+        self.replication.sync = None;
+        if !self.state.is_walking() {
+            // All walks are finished, so the source peers of the announced heads are no longer needed.
+            self.replication.forget_holders();
+        }
+        let took = since.elapsed();
+        if took >= LONG_SYNC {
+            let height = self.state.heads().max_height();
+            info!(target: "crdt", "merged {n_merged} nodes of other peers in {took:.1?}. Current max-height: {height}");
+        }
+    }
+}
+
+/// Normalizes the CID of a DAG node. Other peers may announce the same multihash with another CID version or codec.
+fn node_id(cid: &Cid) -> Cid {
+    crdt_pb::cid_of_multihash(&cid.hash().to_bytes()).unwrap_or(*cid)
+}
