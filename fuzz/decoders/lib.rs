@@ -86,7 +86,8 @@ fn sets() -> Vec<Vec<u8>> {
     let add =
         set_pb::Add { node: node.clone(), priority: 7, value: vec![1; 80], stands_for: Some("/ID".into()) };
     let rows = vec![(b"key".to_vec(), b"row".to_vec())];
-    let extent = set_pb::Extent { heads: vec![(cid, 3)], unfinished: rows.clone(), roots: rows, n_keys: 5 };
+    let extent =
+        set_pb::SnapshotHeader { heads: vec![(cid, 3)], unfinished: rows.clone(), roots: rows, n_keys: 5 };
     let frames = [
         set_pb::Frame::Extent(extent),
         set_pb::Frame::Nodes(vec![node.clone(), node]),

@@ -20,16 +20,16 @@ use tracing::{debug, warn};
 use wire::crdt_pb;
 
 use super::inbox::Inbox;
-use super::unfetched::Unfetched;
+use super::unfetched::UnfetchedHeads;
 
 /// Minimum interval between announcements. Go peers can keep up with twenty a second.
-const MIN_PAUSE: Duration = Duration::from_millis(50);
+const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Delay before the first repetition of an announcement.
 const FIRST_REPEAT: Duration = Duration::from_secs(1);
 
 /// Factor by which the delay grows with each repetition of an announcement.
-const REPEAT_GROWTH: u32 = 4;
+const BACKOFF_FACTOR: u32 = 4;
 
 /// Maximum number of announced heads remembered between rebroadcasts. Beyond it, some heads are announced redundantly.
 const MAX_SEEN: usize = 10_000;
@@ -43,16 +43,16 @@ pub(super) struct Announcer {
     /// The heads as of the last committed transaction.
     pub(super) heads: watch::Receiver<Vec<Cid>>,
     /// Number of DAG nodes created by this peer. Each increase triggers an announcement.
-    pub(super) n_made: watch::Receiver<usize>,
+    pub(super) n_created: watch::Receiver<usize>,
     /// Gossip messages from trusted peers.
     pub(super) gossip: mpsc::Receiver<Message>,
     /// Passes the heads that other peers announce to the worker.
     pub(super) inbox: Arc<Inbox>,
-    pub(super) unfetched: Arc<Unfetched>,
+    pub(super) unfetched: Arc<UnfetchedHeads>,
     /// Triggers a retry of stalled fetches when a peer subscribes, because the new peer may have the missing blocks.
     pub(super) repair: Arc<Notify>,
     /// Number of other peers subscribed to the gossip topic.
-    pub(super) listeners: watch::Receiver<usize>,
+    pub(super) subscribers: watch::Receiver<usize>,
     pub(super) rebroadcast_interval: Duration,
     /// Given the number of subscribers, returns whether a checkpoint is needed and a subscriber may be a Go peer.
     pub(super) awaits_checkpoint: Box<dyn Fn(usize) -> bool + Send + Sync>,
@@ -63,61 +63,61 @@ pub(super) struct Announcer {
 impl Announcer {
     /// Announces heads until `stop` is cancelled, then sends a final announcement if one is pending.
     pub(super) async fn run(mut self, stop: CancellationToken) {
-        let mut plan = Plan::new(self.rebroadcast_interval, Instant::now(), rand::random());
-        let (mut n_listeners, mut hold_until) = (0, Instant::now());
+        let mut schedule = Schedule::new(self.rebroadcast_interval, Instant::now(), rand::random());
+        let (mut n_subscribers, mut hold_until) = (0, Instant::now());
         let mut has_write = false;
-        self.n_made.mark_unchanged();
+        self.n_created.mark_unchanged();
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
                 // While an announcement is scheduled, further writes are included in it and need not wake this task.
-                changed = self.n_made.changed(), if plan.changed_at.is_none() => match changed {
+                changed = self.n_created.changed(), if schedule.changed_at.is_none() => match changed {
                     Ok(()) => {
                         has_write = true;
-                        plan.announce_soon(Instant::now());
+                        schedule.announce_soon(Instant::now());
                     }
                     Err(_) => break,
                 },
-                () = tokio::time::sleep_until(plan.next()) => {
-                    if plan.changed_at.is_some() {
+                () = tokio::time::sleep_until(schedule.next()) => {
+                    if schedule.changed_at.is_some() {
                         // The worker publishes heads before it counts new nodes, so this announcement covers all
                         // counted nodes.
-                        has_write |= self.n_made.has_changed().unwrap_or(true);
-                        self.n_made.mark_unchanged();
+                        has_write |= self.n_created.has_changed().unwrap_or(true);
+                        self.n_created.mark_unchanged();
                     }
                     let heads = self.heads.borrow().clone();
-                    let due = plan.on_time(Instant::now(), heads, rand::random());
+                    let due = schedule.on_timer(Instant::now(), heads, rand::random());
                     if !std::mem::take(&mut has_write)
                         && Instant::now() < hold_until
-                        && (self.awaits_checkpoint)(n_listeners)
+                        && (self.awaits_checkpoint)(n_subscribers)
                     {
-                        plan.changed_at = Some(Instant::now() + MIN_PAUSE);
+                        schedule.changed_at = Some(Instant::now() + MIN_INTERVAL);
                     } else {
                         self.announce(&due);
                     }
                 }
-                Some(message) = self.gossip.recv() => self.on_gossip(&message, &mut plan),
-                Ok(()) = self.listeners.changed() => {
-                    let n_before = std::mem::replace(&mut n_listeners, *self.listeners.borrow_and_update());
+                Some(message) = self.gossip.recv() => self.on_gossip(&message, &mut schedule),
+                Ok(()) = self.subscribers.changed() => {
+                    let n_before = std::mem::replace(&mut n_subscribers, *self.subscribers.borrow_and_update());
                     // A new subscriber has missed all earlier announcements.
-                    if n_listeners > n_before {
+                    if n_subscribers > n_before {
                         hold_until = Instant::now() + self.max_hold;
-                        plan.announce_soon(Instant::now());
+                        schedule.announce_soon(Instant::now());
                         self.repair.notify_one();
                     }
                 }
             }
         }
-        if plan.changed_at.is_some() || self.n_made.has_changed().unwrap_or(true) {
+        if schedule.changed_at.is_some() || self.n_created.has_changed().unwrap_or(true) {
             self.announce(&self.heads.borrow());
         }
     }
 
-    fn on_gossip(&self, message: &Message, plan: &mut Plan) {
+    fn on_gossip(&self, message: &Message, schedule: &mut Schedule) {
         match crdt_pb::decode_heads(&message.data) {
             Ok(announced) => {
-                plan.on_announced(&announced, &self.heads.borrow());
+                schedule.on_announced(&announced, &self.heads.borrow());
                 self.unfetched.on_fetched(&announced);
                 let n_dropped = self.inbox.put(&announced, &[message.source, message.from]);
                 if n_dropped > 0 {
@@ -143,7 +143,7 @@ impl Announcer {
 }
 
 /// Decides when to announce which heads. The current time and random numbers are arguments, so tests can control them.
-struct Plan {
+struct Schedule {
     rebroadcast_interval: Duration,
     /// When to announce the heads after a change.
     changed_at: Option<Instant>,
@@ -156,9 +156,9 @@ struct Plan {
     seen: HashSet<Cid>,
 }
 
-impl Plan {
-    fn new(rebroadcast_interval: Duration, now: Instant, chance: f64) -> Self {
-        let rebroadcast_at = now + scattered(rebroadcast_interval, chance);
+impl Schedule {
+    fn new(rebroadcast_interval: Duration, now: Instant, random: f64) -> Self {
+        let rebroadcast_at = now + jittered(rebroadcast_interval, random);
         let seen = HashSet::new();
         Self { rebroadcast_interval, changed_at: None, repeat: None, rebroadcast_at, last_at: None, seen }
     }
@@ -169,28 +169,29 @@ impl Plan {
     }
 
     fn announce_soon(&mut self, now: Instant) {
-        self.changed_at.get_or_insert(self.last_at.map_or(now, |at| now.max(at + MIN_PAUSE)));
+        self.changed_at.get_or_insert(self.last_at.map_or(now, |at| now.max(at + MIN_INTERVAL)));
     }
 
     /// Advances the schedule to `now` and returns the heads to announce, which may be none.
-    fn on_time(&mut self, now: Instant, heads: Vec<Cid>, chance: f64) -> Vec<Cid> {
+    fn on_timer(&mut self, now: Instant, heads: Vec<Cid>, random: f64) -> Vec<Cid> {
         let mut due = Vec::new();
         if self.changed_at.is_some_and(|at| at <= now) {
             self.changed_at = None;
-            self.repeat = Some((now + FIRST_REPEAT, FIRST_REPEAT * REPEAT_GROWTH));
+            self.repeat = Some((now + FIRST_REPEAT, FIRST_REPEAT * BACKOFF_FACTOR));
             self.last_at = Some(now);
             due = heads;
         } else if let Some((at, pause)) = self.repeat
             && at <= now
         {
-            self.repeat = (pause < self.rebroadcast_interval).then_some((now + pause, pause * REPEAT_GROWTH));
+            self.repeat =
+                (pause < self.rebroadcast_interval).then_some((now + pause, pause * BACKOFF_FACTOR));
             due = heads;
         } else if self.rebroadcast_at <= now {
-            self.rebroadcast_at = now + scattered(self.rebroadcast_interval, chance);
+            self.rebroadcast_at = now + jittered(self.rebroadcast_interval, random);
             due = heads.into_iter().filter(|head| !self.seen.contains(head)).collect();
             self.seen.clear();
         }
-        self.see(&due);
+        self.mark_seen(&due);
         due
     }
 
@@ -199,10 +200,10 @@ impl Plan {
         if heads.iter().all(|head| announced.contains(head)) {
             self.repeat = None;
         }
-        self.see(announced);
+        self.mark_seen(announced);
     }
 
-    fn see(&mut self, heads: &[Cid]) {
+    fn mark_seen(&mut self, heads: &[Cid]) {
         if self.seen.len() + heads.len() <= MAX_SEEN {
             self.seen.extend(heads);
         }
@@ -210,8 +211,8 @@ impl Plan {
 }
 
 /// Applies up to 30 % of jitter in either direction to `interval`. `random` is between 0 and 1.
-fn scattered(interval: Duration, chance: f64) -> Duration {
-    interval.mul_f64(0.7 + 0.6 * chance)
+fn jittered(interval: Duration, random: f64) -> Duration {
+    interval.mul_f64(0.7 + 0.6 * random)
 }
 
 #[cfg(test)]
@@ -227,23 +228,23 @@ mod tests {
     }
 
     /// An announcement schedule with a simulated clock.
-    struct Lab {
-        plan: Plan,
+    struct Fixture {
+        schedule: Schedule,
         started: Instant,
         heads: Vec<Cid>,
     }
 
-    fn lab(heads: Vec<Cid>) -> Lab {
+    fn fixture(heads: Vec<Cid>) -> Fixture {
         let started = Instant::now();
-        Lab { plan: Plan::new(REBROADCAST, started, 0.5), started, heads }
+        Fixture { schedule: Schedule::new(REBROADCAST, started, 0.5), started, heads }
     }
 
-    impl Lab {
+    impl Fixture {
         /// Advances the clock to the next announcement. Returns the time since the start and the announced heads.
         fn next(&mut self) -> (Duration, Vec<Cid>) {
             loop {
-                let now = self.plan.next();
-                let due = self.plan.on_time(now, self.heads.clone(), 0.5);
+                let now = self.schedule.next();
+                let due = self.schedule.on_timer(now, self.heads.clone(), 0.5);
                 if !due.is_empty() {
                     return (now - self.started, due);
                 }
@@ -252,73 +253,73 @@ mod tests {
     }
 
     #[test]
-    fn many_writes_are_coalesced_and_the_last_heads_announced_again() {
-        let mut lab = lab(vec![]);
+    fn announcements_are_coalesced_and_repeated_with_backoff() {
+        let mut fixture = fixture(vec![]);
         let mut announced = Vec::new();
         for ms in 0..1000 {
-            let now = lab.started + Duration::from_millis(ms);
-            lab.heads = vec![head(ms)];
-            lab.plan.announce_soon(now);
-            while lab.plan.next() <= now {
-                announced.push(lab.plan.on_time(now, lab.heads.clone(), 0.5));
+            let now = fixture.started + Duration::from_millis(ms);
+            fixture.heads = vec![head(ms)];
+            fixture.schedule.announce_soon(now);
+            while fixture.schedule.next() <= now {
+                announced.push(fixture.schedule.on_timer(now, fixture.heads.clone(), 0.5));
             }
         }
         assert_eq!(announced.len(), 20);
-        let (last, heads) = lab.next();
+        let (last, heads) = fixture.next();
         assert_eq!((last, heads), (Duration::from_secs(1), vec![head(999)]));
-        let repeats: Vec<_> = (0..3).map(|_| lab.next().0.as_secs()).collect();
+        let repeats: Vec<_> = (0..3).map(|_| fixture.next().0.as_secs()).collect();
         assert_eq!(repeats, [2, 6, 20], "after 1 s, after 4 s, then the second rebroadcast");
     }
 
     #[test]
-    fn an_unchanged_head_is_announced_at_every_second_tick() {
-        let mut lab = lab(vec![head(1)]);
-        let ticks: Vec<_> = (0..3).map(|_| lab.next().0.as_secs()).collect();
+    fn unchanged_head_is_announced_at_every_second_tick() {
+        let mut fixture = fixture(vec![head(1)]);
+        let ticks: Vec<_> = (0..3).map(|_| fixture.next().0.as_secs()).collect();
         assert_eq!(ticks, [10, 30, 50]);
     }
 
     #[test]
     fn heads_that_others_announce_are_not_announced_again() {
-        let mut lab = lab(vec![head(1)]);
-        lab.plan.announce_soon(lab.started);
-        assert_eq!(lab.next().0, Duration::ZERO);
-        lab.plan.on_announced(&[head(1), head(2)], &[head(1)]);
-        assert_eq!(lab.next().0.as_secs(), 20);
+        let mut fixture = fixture(vec![head(1)]);
+        fixture.schedule.announce_soon(fixture.started);
+        assert_eq!(fixture.next().0, Duration::ZERO);
+        fixture.schedule.on_announced(&[head(1), head(2)], &[head(1)]);
+        assert_eq!(fixture.next().0.as_secs(), 20);
     }
 
     #[test]
-    fn intervals_are_scattered_by_a_third() {
-        for (chance, ms) in [(0.0, 7000), (0.5, 10_000), (1.0, 13_000)] {
-            assert_eq!(scattered(REBROADCAST, chance).as_millis(), ms);
+    fn rebroadcast_interval_has_30_percent_jitter() {
+        for (random, ms) in [(0.0, 7000), (0.5, 10_000), (1.0, 13_000)] {
+            assert_eq!(jittered(REBROADCAST, random).as_millis(), ms);
         }
     }
 
     #[tokio::test]
-    async fn the_first_listener_and_a_stop_bring_the_heads_out() {
+    async fn heads_are_announced_to_new_subscriber_and_on_shutdown() {
         let (heads, heads_rx) = watch::channel(vec![head(1)]);
-        let (n_made, n_made_rx) = watch::channel(0);
+        let (n_created, n_created_rx) = watch::channel(0);
         let (_gossip, gossip_rx) = mpsc::channel(8);
-        let (listeners, listeners_rx) = watch::channel(0);
+        let (subscribers, subscribers_rx) = watch::channel(0);
         let (sink, mut sent) = mpsc::channel(8);
         let announcer = Announcer {
             publish: Arc::new(move |data| sink.try_send(crdt_pb::decode_heads(&data).unwrap()).unwrap()),
             heads: heads_rx,
-            n_made: n_made_rx,
+            n_created: n_created_rx,
             gossip: gossip_rx,
             inbox: Arc::default(),
             unfetched: Arc::default(),
             repair: Arc::default(),
-            listeners: listeners_rx,
+            subscribers: subscribers_rx,
             rebroadcast_interval: Duration::from_secs(3600),
             awaits_checkpoint: Box::new(|_| false),
             max_hold: Duration::ZERO,
         };
         let tasks = base::task::Tasks::new();
         tasks.spawn("announcer", announcer.run(tasks.token()));
-        listeners.send_replace(1);
+        subscribers.send_replace(1);
         assert_eq!(sent.recv().await.unwrap(), [head(1)]);
         heads.send_replace(vec![head(2)]);
-        n_made.send_replace(1);
+        n_created.send_replace(1);
         tasks.stop();
         assert_eq!(sent.recv().await.unwrap(), [head(2)]);
     }

@@ -15,36 +15,36 @@ pub(super) enum Cmd {
     /// Writes a key, or deletes the key if `value` is `None`.
     Write { key: String, value: Option<Vec<u8>>, respond_to: oneshot::Sender<Result<(), Error>> },
     /// Writes each value if its key still has the value that the caller read. Responds with one success flag per item.
-    Replace { items: Vec<OwnReplacement>, respond_to: oneshot::Sender<Result<Vec<bool>, Error>> },
+    Replace { items: Vec<OwnedReplacement>, respond_to: oneshot::Sender<Result<Vec<bool>, Error>> },
     /// Applies a user's edit of a pin as a conditional write ([`Event::Edit`]).
     Edit {
-        item: OwnReplacement,
+        item: OwnedReplacement,
         survives_deletes: bool,
         respond_to: oneshot::Sender<Result<Vec<bool>, Error>>,
     },
     /// Resolves a conflict between a conditional add and a concurrent write or delete ([`Event::Settle`]).
-    Settle { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
+    ResolveConflict { key: String, respond_to: oneshot::Sender<Result<(), Error>> },
     /// Commits the pending batch if it writes `key`, or unconditionally if `key` is `None`.
     Flush { key: Option<String>, respond_to: oneshot::Sender<Result<(), Error>> },
     /// The batch with this deadline has reached its maximum age.
     BatchAge(Instant),
     /// Performs history maintenance for the compaction policy.
-    History(History),
+    History(HistoryCmd),
     /// Commits the pending batch and stops the worker.
     Stop,
 }
 
 /// A history maintenance operation, issued by the compaction policy.
 #[derive(Debug)]
-pub(super) enum History {
+pub(super) enum HistoryCmd {
     /// Leaves compacted mode, so that all DAG nodes are kept from now on.
-    Keep,
+    DisableCompaction,
     /// Enters compacted mode, in which old DAG nodes may be deleted.
-    End,
+    EnableCompaction,
     /// Deletes the blocks of the DAG nodes that already existed `n_kept` compaction rounds ago.
-    Remove { n_kept: usize },
+    Compact { n_kept: usize },
     /// Writes a checkpoint, which replaces the deleted history for Go peers.
-    Root,
+    Checkpoint,
     /// Removes superseded adds ([`Event::Prune`]).
     Prune(Plan),
     /// Writes corrections for returning Go peers ([`Event::Reconcile`]). Old blocks are requested from `go_peers`
@@ -52,13 +52,13 @@ pub(super) enum History {
     Reconcile { heads: Vec<Cid>, go_peers: Vec<PeerId> },
 }
 
-impl History {
+impl HistoryCmd {
     pub(super) fn event(&self) -> Event<'_> {
         match self {
-            Self::Keep => Event::Lean(false),
-            Self::End => Event::Lean(true),
-            Self::Remove { n_kept } => Event::Compact(*n_kept),
-            Self::Root => Event::Root,
+            Self::DisableCompaction => Event::Lean(false),
+            Self::EnableCompaction => Event::Lean(true),
+            Self::Compact { n_kept } => Event::Compact(*n_kept),
+            Self::Checkpoint => Event::Root,
             Self::Prune(plan) => Event::Prune(plan),
             Self::Reconcile { heads, .. } => Event::Reconcile(heads),
         }
@@ -66,19 +66,19 @@ impl History {
 }
 
 /// A conditional write that owns its data, unlike [`Replacement`].
-pub(super) struct OwnReplacement {
+pub(super) struct OwnedReplacement {
     pub(super) key: String,
     pub(super) read: Vec<u8>,
     pub(super) value: Vec<u8>,
 }
 
-impl From<consensus::Replacement> for OwnReplacement {
+impl From<consensus::Replacement> for OwnedReplacement {
     fn from(consensus::Replacement { read, pin }: consensus::Replacement) -> Self {
         Self { key: key::of_cid(&pin.cid), read: read.bytes, value: pin_pb::encode(&pin) }
     }
 }
 
-impl OwnReplacement {
+impl OwnedReplacement {
     pub(super) fn borrowed(&self) -> Replacement<'_> {
         Replacement { key: &self.key, read: &self.read, value: &self.value }
     }
@@ -86,18 +86,18 @@ impl OwnReplacement {
 
 /// Sends the result of a command to its caller, who may no longer be waiting. `replaced` yields the success flags of
 /// the `Replace` and `Edit` commands, in command order.
-pub(super) fn answer(
+pub(super) fn respond(
     command: Cmd,
-    answer: Result<(), Error>,
+    result: Result<(), Error>,
     replaced: Option<&mut dyn Iterator<Item = Vec<bool>>>,
 ) {
     match command {
-        Cmd::Write { respond_to, .. } | Cmd::Settle { respond_to, .. } | Cmd::Flush { respond_to, .. } => {
-            drop(respond_to.send(answer))
-        }
+        Cmd::Write { respond_to, .. }
+        | Cmd::ResolveConflict { respond_to, .. }
+        | Cmd::Flush { respond_to, .. } => drop(respond_to.send(result)),
         Cmd::Replace { respond_to, .. } | Cmd::Edit { respond_to, .. } => {
             let replaced = replaced.and_then(Iterator::next).unwrap_or_default();
-            drop(respond_to.send(answer.map(|()| replaced)));
+            drop(respond_to.send(result.map(|()| replaced)));
         }
         Cmd::BatchAge(_) | Cmd::History(_) | Cmd::Stop => {}
     }

@@ -14,12 +14,12 @@ use wire::crdt_pb::{decode_heads, encode_heads};
 
 use super::commands::Cmd;
 use super::core::{self, prune};
-use super::nodes::{PATIENCE, answer_each, read_request};
+use super::node_stream::{IO_TIMEOUT, answer_each, read_request};
 use super::trust::Trust;
 use crate::protocol::set_pb::CONFIRM_PROTOCOL;
 
 /// Maximum number of confirmation requests that wait to be served.
-const WAITING_REQUESTS: usize = 16;
+const MAX_QUEUED_REQUESTS: usize = 16;
 
 /// Limits on concurrently served confirmation requests. A peer sends at most one per compaction round.
 const REQUESTS: Quota = Quota { per_peer: 1, total: 8 };
@@ -35,20 +35,22 @@ pub(super) fn serve(
     commands: mpsc::Sender<Cmd>,
     tasks: &Tasks,
 ) -> Result<(), net::Error> {
-    let streams = network.accept(&[CONFIRM_PROTOCOL], WAITING_REQUESTS)?;
+    let streams = network.accept(&[CONFIRM_PROTOCOL], MAX_QUEUED_REQUESTS)?;
     let admission = (network.clone(), Admission::new(REQUESTS, REQUESTS));
-    let answer = move |peer, stream| {
-        let (is_trusted, answered) = (trust.is_trusted(&peer), answer(stream, db.clone(), commands.clone()));
-        async move { if is_trusted { answered.await } else { Err(io::Error::other("the peer is not trusted")) } }
+    let respond = move |peer, stream| {
+        let (is_trusted, responding) =
+            (trust.is_trusted(&peer), respond(stream, db.clone(), commands.clone()));
+        async move { if is_trusted { responding.await } else { Err(io::Error::other("the peer is not trusted")) } }
     };
-    tasks.spawn("crdt confirmations", answer_each(streams, "confirmation", admission, answer, tasks.clone()));
+    tasks
+        .spawn("crdt confirmations", answer_each(streams, "confirmation", admission, respond, tasks.clone()));
     Ok(())
 }
 
-async fn answer(mut stream: Stream, db: Db, commands: mpsc::Sender<Cmd>) -> io::Result<()> {
+async fn respond(mut stream: Stream, db: Db, commands: mpsc::Sender<Cmd>) -> io::Result<()> {
     let request = read_request(&mut stream, MAX_MESSAGE_BYTES).await?;
-    let theirs = decode_heads(&request).map_err(io::Error::other)?;
-    let mut heads = complete_heads(&db, theirs).await?;
+    let remote_heads = decode_heads(&request).map_err(io::Error::other)?;
+    let mut heads = complete_heads(&db, remote_heads).await?;
     if !heads.is_empty() {
         // A batched delete may predate the merge of the requested heads, so the heads in the response must include that
         // delete.
@@ -58,8 +60,8 @@ async fn answer(mut stream: Stream, db: Db, commands: mpsc::Sender<Cmd>) -> io::
         flushed.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
         heads = complete_heads(&db, Vec::new()).await?;
     }
-    timeout(PATIENCE, stream.write_all(&encode_heads(&heads))).await??;
-    timeout(PATIENCE, stream.close()).await?
+    timeout(IO_TIMEOUT, stream.write_all(&encode_heads(&heads))).await??;
+    timeout(IO_TIMEOUT, stream.close()).await?
 }
 
 async fn complete_heads(db: &Db, merged: Vec<Cid>) -> io::Result<Vec<Cid>> {
@@ -71,13 +73,21 @@ async fn complete_heads(db: &Db, merged: Vec<Cid>) -> io::Result<Vec<Cid>> {
 }
 
 /// Asks `peer` to confirm that it has merged `heads`. Returns the peer's own heads, or an error if it cannot confirm.
-pub(super) async fn ask(network: &Network, peer: PeerId, heads: &[Cid]) -> io::Result<Vec<Cid>> {
-    let asked = async {
+pub(super) async fn request_confirmation(
+    network: &Network,
+    peer: PeerId,
+    heads: &[Cid],
+) -> io::Result<Vec<Cid>> {
+    let exchange = async {
         let (mut stream, _) = network.open(peer, &[CONFIRM_PROTOCOL]).await.map_err(io::Error::other)?;
         stream.write_all(&encode_heads(heads)).await?;
         stream.close().await?;
         read_request(&mut stream, MAX_MESSAGE_BYTES).await
     };
-    let theirs = decode_heads(&timeout(PATIENCE, asked).await??).map_err(io::Error::other)?;
-    if theirs.is_empty() { Err(io::Error::other("it has not merged all updates yet")) } else { Ok(theirs) }
+    let remote_heads = decode_heads(&timeout(IO_TIMEOUT, exchange).await??).map_err(io::Error::other)?;
+    if remote_heads.is_empty() {
+        Err(io::Error::other("it has not merged all updates yet"))
+    } else {
+        Ok(remote_heads)
+    }
 }

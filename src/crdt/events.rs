@@ -50,14 +50,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tracker_gets_the_cid_in_the_key() {
+    fn pin_event_uses_cid_from_key() {
         let value = pin_pb::encode(&pin(2, "odd"));
         let change = Change::Put { key: key::of_cid(&cid(1)), value, before: None };
         assert!(matches!(to_event(change, true), Some(PinsetEvent::Pinned(pin)) if pin.cid == cid(1)));
     }
 
     #[test]
-    fn rows_that_are_no_pins_are_no_events() {
+    fn invalid_rows_produce_no_events() {
         for (key, value) in [("/NOTACID".to_owned(), vec![]), (key::of_cid(&cid(1)), vec![0xff])] {
             assert!(to_event(Change::Put { key, value, before: None }, true).is_none());
         }

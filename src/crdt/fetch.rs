@@ -46,10 +46,10 @@ const MAX_FETCHES: usize = 256;
 const MAX_FETCHES_PER_PEER: usize = 16;
 
 /// Maximum size of the buffer for streamed nodes that have not been requested yet.
-const MAX_AHEAD_BYTES: usize = 16 << 20;
+const MAX_PREFETCHED_BYTES: usize = 16 << 20;
 
 /// How long prefetched nodes are kept once the fetcher is idle.
-const AHEAD_TTL: Duration = Duration::from_secs(5);
+const PREFETCH_TTL: Duration = Duration::from_secs(5);
 
 /// Initial byte limit of a node stream. It is small because a server whose traversal bypasses the heads in the request
 /// would otherwise send its whole history.
@@ -71,7 +71,7 @@ const STREAM_GRACE: Duration = Duration::from_millis(250);
 const MAX_KNOWN_IN_A_ROW: usize = 32;
 
 /// Delay before retrying a bitswap request that the network layer rejected.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Maximum number of Rust peers that are asked for a node stream before the fetcher falls back to bitswap.
 const MAX_STREAM_ATTEMPTS: usize = 3;
@@ -82,12 +82,12 @@ pub(super) struct Limits {
     fetch: Duration,
     stream: Duration,
     grace: Duration,
-    ahead: Duration,
+    prefetched: Duration,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { fetch: FETCH_TIMEOUT, stream: STREAM_TIMEOUT, grace: STREAM_GRACE, ahead: AHEAD_TTL }
+        Self { fetch: FETCH_TIMEOUT, stream: STREAM_TIMEOUT, grace: STREAM_GRACE, prefetched: PREFETCH_TTL }
     }
 }
 
@@ -125,18 +125,18 @@ pub(super) trait Exchange: Send + Sync + 'static {
     fn streamers(&self, likely: &[PeerId]) -> Vec<PeerId>;
 
     /// Opens a stream of DAG nodes from `peer`.
-    async fn stream(&self, peer: PeerId, request: Request) -> Result<Box<dyn Nodes>, String>;
+    async fn stream(&self, peer: PeerId, request: Request) -> Result<Box<dyn NodeStream>, String>;
 }
 
 /// An incoming stream of DAG nodes.
 #[async_trait]
-pub(super) trait Nodes: Send {
+pub(super) trait NodeStream: Send {
     /// Returns the next block, or `None` at the end of the stream.
     async fn next(&mut self) -> Result<Option<Vec<u8>>, String>;
 }
 
 /// Tells the fetcher which DAG nodes are already merged, so that streams can stop at them.
-pub(super) trait Known: Send + Sync + 'static {
+pub(super) trait LocalDag: Send + Sync + 'static {
     /// Returns the current and recent heads, which a stream request lists as already known.
     fn have(&self) -> Vec<Cid>;
     /// Returns whether a DAG node has been merged.
@@ -152,7 +152,7 @@ pub(super) struct Fetcher {
     /// Wakes the fetching task when a request is queued or parked.
     wanted: Notify,
     /// Wakes a stream that is waiting for space in the prefetch buffer.
-    taken: Notify,
+    prefetch_consumed: Notify,
 }
 
 /// Fetch requests grouped by announcing peer and served round-robin.
@@ -213,8 +213,8 @@ struct State {
     n_streams: usize,
     /// Byte limit for the next node stream.
     stream_bytes: u64,
-    ahead: HashMap<Cid, Vec<u8>>,
-    ahead_bytes: usize,
+    prefetched: HashMap<Cid, Vec<u8>>,
+    prefetched_bytes: usize,
 }
 
 impl Default for State {
@@ -225,8 +225,8 @@ impl Default for State {
             parked: HashMap::new(),
             n_streams: 0,
             stream_bytes: MIN_STREAM_BYTES,
-            ahead: HashMap::new(),
-            ahead_bytes: 0,
+            prefetched: HashMap::new(),
+            prefetched_bytes: 0,
         }
     }
 }
@@ -234,27 +234,27 @@ impl Default for State {
 impl State {
     /// Adapts the byte limit after a stream with the limit `requested` has delivered `new` bytes of unmerged nodes.
     fn on_streamed(&mut self, requested: u64, new: u64) {
-        let was_worth_it = new >= requested / 2;
-        self.stream_bytes = match was_worth_it {
+        let was_useful = new >= requested / 2;
+        self.stream_bytes = match was_useful {
             true => self.stream_bytes.max(requested.saturating_mul(STREAM_GROWTH)).min(MAX_STREAM_BYTES),
             false => MIN_STREAM_BYTES,
         };
     }
 
-    fn forget_ahead(&mut self) {
-        self.ahead = HashMap::new();
-        self.ahead_bytes = 0;
+    fn clear_prefetched(&mut self) {
+        self.prefetched = HashMap::new();
+        self.prefetched_bytes = 0;
     }
 }
 
 impl Fetcher {
     /// Removes a node from the prefetch buffer and returns its block.
-    pub(super) fn take_ahead(&self, cid: &Cid) -> Option<Vec<u8>> {
+    pub(super) fn take_prefetched(&self, cid: &Cid) -> Option<Vec<u8>> {
         let mut state = self.lock();
-        let data = state.ahead.remove(cid)?;
-        state.ahead_bytes -= data.len();
+        let data = state.prefetched.remove(cid)?;
+        state.prefetched_bytes -= data.len();
         drop(state);
-        self.taken.notify_one();
+        self.prefetch_consumed.notify_one();
         Some(data)
     }
 
@@ -277,7 +277,7 @@ impl Fetcher {
     pub(super) async fn run(
         self: Arc<Self>,
         exchange: Arc<dyn Exchange>,
-        known: Arc<dyn Known>,
+        local_dag: Arc<dyn LocalDag>,
         arrivals: mpsc::Sender<Arrival>,
         stop: CancellationToken,
     ) {
@@ -287,9 +287,9 @@ impl Fetcher {
                 && let Some(want) = self.lock().queue.pop()
             {
                 let (cid, peer, limit) = (want.cid, want.announced_by(), self.limits.fetch);
-                let (fetcher, exchange, known, arrivals) = (&self, &exchange, &known, &arrivals);
+                let (fetcher, exchange, local_dag, arrivals) = (&self, &exchange, &local_dag, &arrivals);
                 fetches.push(async move {
-                    let fetched = timeout(limit, fetcher.fetch(want, exchange, known, arrivals)).await;
+                    let fetched = timeout(limit, fetcher.fetch(want, exchange, local_dag, arrivals)).await;
                     fetcher.on_done(&cid, peer);
                     let arrival = match fetched {
                         Ok(Some(data)) => Arrival::Block { cid, data },
@@ -308,7 +308,7 @@ impl Fetcher {
                 Some(()) = fetches.next() => {}
                 () = self.wanted.notified() => {}
                 () = sleep_until(unparked_at.unwrap_or_else(Instant::now)), if unparked_at.is_some() => self.unpark(),
-                () = sleep(self.limits.ahead), if is_idle && !self.lock().ahead.is_empty() => self.lock().forget_ahead(),
+                () = sleep(self.limits.prefetched), if is_idle && !self.lock().prefetched.is_empty() => self.lock().clear_prefetched(),
             }
         }
     }
@@ -345,15 +345,15 @@ impl Fetcher {
         &self,
         want: Want,
         exchange: &Arc<dyn Exchange>,
-        known: &Arc<dyn Known>,
+        local_dag: &Arc<dyn LocalDag>,
         arrivals: &mpsc::Sender<Arrival>,
     ) -> Option<Vec<u8>> {
-        if let Some(data) = self.take_ahead(&want.cid) {
+        if let Some(data) = self.take_prefetched(&want.cid) {
             return Some(data);
         }
         for peer in exchange.streamers(&want.likely).into_iter().take(MAX_STREAM_ATTEMPTS) {
             let streaming = Streaming::begin(self);
-            match streaming.run(&want, peer, exchange, known, arrivals).await {
+            match streaming.run(&want, peer, exchange, local_dag, arrivals).await {
                 Ok(true) => return None,
                 Ok(false) => debug!(target: "crdt", %peer, cid = %want.cid, "peer does not have the node"),
                 Err(cause) => debug!(target: "crdt", %peer, cid = %want.cid, "no stream of nodes: {cause}"),
@@ -365,7 +365,7 @@ impl Fetcher {
                 // The network is stopping or cannot accept the request now. The retries end at the caller's timeout.
                 Err(cause) => debug!(target: "crdt", cid = %want.cid, "cannot fetch a block: {cause}"),
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -384,7 +384,7 @@ impl<'a> Streaming<'a> {
         let mut state = fetcher.lock();
         if state.n_streams == 0 {
             // No stream is open, so the buffered nodes are left over from earlier streams and are probably not needed.
-            state.forget_ahead();
+            state.clear_prefetched();
         }
         state.n_streams += 1;
         drop(state);
@@ -397,37 +397,37 @@ impl<'a> Streaming<'a> {
         want: &Want,
         peer: PeerId,
         exchange: &Arc<dyn Exchange>,
-        known: &Arc<dyn Known>,
+        local_dag: &Arc<dyn LocalDag>,
         arrivals: &mpsc::Sender<Arrival>,
     ) -> Result<bool, String> {
-        let patience = self.fetcher.limits.stream;
+        let idle_timeout = self.fetcher.limits.stream;
         // If the node is merged and only its block is missing, its ancestors are merged too and would be discarded.
-        let is_alone = known.is_processed(&want.cid);
-        let max_bytes = if is_alone { 0 } else { self.fetcher.lock().stream_bytes };
-        let request = Request { want: want.cid, have: known.have(), max_bytes };
-        let late = |_| format!("silent for {patience:?}");
-        let mut nodes = timeout(patience, exchange.stream(peer, request)).await.map_err(late)??;
-        let (mut has_come, mut n_known, mut new_bytes) = (false, 0, 0);
+        let skips_ancestors = local_dag.is_processed(&want.cid);
+        let max_bytes = if skips_ancestors { 0 } else { self.fetcher.lock().stream_bytes };
+        let request = Request { want: want.cid, have: local_dag.have(), max_bytes };
+        let timed_out = |_| format!("silent for {idle_timeout:?}");
+        let mut nodes = timeout(idle_timeout, exchange.stream(peer, request)).await.map_err(timed_out)??;
+        let (mut has_arrived, mut n_known, mut new_bytes) = (false, 0, 0);
         loop {
-            let data = match timeout(patience, nodes.next()).await {
+            let data = match timeout(idle_timeout, nodes.next()).await {
                 Ok(Ok(Some(data))) => data,
                 Ok(Ok(None)) => break,
                 // An error after the wanted node has arrived only ends the prefetching.
-                Ok(Err(_)) | Err(_) if has_come => break,
+                Ok(Err(_)) | Err(_) if has_arrived => break,
                 Ok(Err(cause)) => return Err(cause),
-                Err(elapsed) => return Err(late(elapsed)),
+                Err(elapsed) => return Err(timed_out(elapsed)),
             };
             let cid = node_cid(&data);
             let size = data.len() as u64;
-            if !has_come {
+            if !has_arrived {
                 if cid != want.cid {
                     return Err(format!("sent {cid} instead"));
                 }
-                has_come = true;
+                has_arrived = true;
                 if arrivals.send(Arrival::Block { cid, data }).await.is_err() {
                     break;
                 }
-            } else if known.is_processed(&cid) {
+            } else if local_dag.is_processed(&cid) {
                 n_known += 1;
                 if n_known >= MAX_KNOWN_IN_A_ROW {
                     break;
@@ -440,55 +440,55 @@ impl<'a> Streaming<'a> {
             new_bytes += size;
         }
         self.fetcher.lock().on_streamed(max_bytes, new_bytes);
-        Ok(has_come)
+        Ok(has_arrived)
     }
 
     /// Delivers a streamed node to the worker if it was requested, and otherwise buffers it. Returns `false` if the
     /// buffer stays full or the worker has stopped.
     async fn put(&self, cid: Cid, data: Vec<u8>, arrivals: &mpsc::Sender<Arrival>) -> bool {
-        let data = match self.fetcher.keep(cid, data) {
-            Keep::Kept => return true,
-            Keep::Wanted(data) => return arrivals.send(Arrival::Block { cid, data }).await.is_ok(),
-            Keep::NoRoom(data) => data,
+        let data = match self.fetcher.offer(cid, data) {
+            Offer::Buffered => return true,
+            Offer::Wanted(data) => return arrivals.send(Arrival::Block { cid, data }).await.is_ok(),
+            Offer::BufferFull(data) => data,
         };
         let deadline = Instant::now() + self.fetcher.limits.stream;
         let mut data = data;
         loop {
             tokio::select! {
-                () = self.fetcher.taken.notified() => {}
+                () = self.fetcher.prefetch_consumed.notified() => {}
                 () = sleep_until(deadline) => return false,
             }
-            match self.fetcher.keep(cid, data) {
-                Keep::Kept => return true,
-                Keep::Wanted(data) => return arrivals.send(Arrival::Block { cid, data }).await.is_ok(),
-                Keep::NoRoom(back) => data = back,
+            match self.fetcher.offer(cid, data) {
+                Offer::Buffered => return true,
+                Offer::Wanted(data) => return arrivals.send(Arrival::Block { cid, data }).await.is_ok(),
+                Offer::BufferFull(back) => data = back,
             }
         }
     }
 }
 
-enum Keep {
-    Kept,
+enum Offer {
+    Buffered,
     /// The worker is waiting for this block, so it must be delivered instead of buffered.
     Wanted(Vec<u8>),
-    NoRoom(Vec<u8>),
+    BufferFull(Vec<u8>),
 }
 
 impl Fetcher {
-    fn keep(&self, cid: Cid, data: Vec<u8>) -> Keep {
+    fn offer(&self, cid: Cid, data: Vec<u8>) -> Offer {
         let mut state = self.lock();
         if state.parked.remove(&cid).is_some() {
             state.requested.remove(&cid);
-            return Keep::Wanted(data);
+            return Offer::Wanted(data);
         }
-        if state.ahead_bytes + data.len() > MAX_AHEAD_BYTES {
-            return Keep::NoRoom(data);
+        if state.prefetched_bytes + data.len() > MAX_PREFETCHED_BYTES {
+            return Offer::BufferFull(data);
         }
-        state.ahead_bytes += data.len();
-        if let Some(old) = state.ahead.insert(cid, data) {
-            state.ahead_bytes -= old.len();
+        state.prefetched_bytes += data.len();
+        if let Some(old) = state.prefetched.insert(cid, data) {
+            state.prefetched_bytes -= old.len();
         }
-        Keep::Kept
+        Offer::Buffered
     }
 }
 

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heads_announced_often_are_taken_once_in_their_order() {
+    fn repeated_heads_are_deduplicated_in_arrival_order() {
         let inbox = Inbox::default();
         let heads: Vec<Cid> = (0..3u8).map(|n| node_cid(&[n])).collect();
         let peers: Vec<PeerId> = (0..2).map(|_| PeerId::random()).collect();
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_put_before_anyone_waited_is_reported() {
+    async fn notification_before_wait_is_not_lost() {
         let inbox = Inbox::default();
         inbox.put(&[node_cid(b"a")], &[]);
         inbox.filled().await;
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn made_up_heads_do_not_fill_the_memory() {
+    fn inbox_size_is_bounded() {
         let inbox = Inbox::default();
         let heads: Vec<Cid> = (0..=MAX_WAITING).map(|n| node_cid(&n.to_be_bytes())).collect();
         assert_eq!((inbox.put(&heads, &[]), inbox.take().len()), (1, MAX_WAITING));

@@ -32,31 +32,24 @@
 
 mod announce;
 mod commands;
-mod company;
+mod compaction_policy;
 mod confirm;
 pub mod core;
-mod differing;
-mod digests;
 mod events;
 mod fetch;
-mod give;
 mod inbox;
-mod nodes;
+mod node_stream;
 pub mod offline;
 pub mod protocol;
+mod released;
 mod replication;
 mod snapshot;
-mod taker;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod together;
 mod transaction;
 mod trust;
 mod unfetched;
 mod view;
-#[cfg(test)]
-mod whole;
 mod worker;
 
 use std::sync::Arc;
@@ -78,26 +71,26 @@ use tracing::{error, info};
 use wire::{crdt_pb, key, pin_pb};
 
 use self::announce::Announcer;
-use self::commands::{Cmd, OwnReplacement};
-use self::company::{AnnouncedHeads, Company};
-use self::digests::Digests;
-use self::fetch::{Arrival, Fetcher, Known as _};
+use self::commands::{Cmd, OwnedReplacement};
+use self::compaction_policy::{AnnouncedHeads, CompactionPolicy};
+use self::fetch::{Arrival, Fetcher, LocalDag as _};
 use self::inbox::Inbox;
-use self::nodes::Stored;
-use self::replication::{Recent, Replication};
-use self::taker::Taker;
+use self::node_stream::BlockServer;
+use self::replication::{RecentHeads, Replication};
+use self::snapshot::client::SnapshotClient;
+use self::snapshot::digests::Digests;
 use self::trust::Trust;
-use self::unfetched::Unfetched;
+use self::unfetched::UnfetchedHeads;
 pub use self::view::SetReads;
 use self::worker::{Batching, OnStored, SHUTTING_DOWN, Worker, WorkerArgs};
 use crate::protocol::set_pb;
 
 /// Maximum number of fetched nodes (normally up to 4 MiB each) queued for the worker. A full queue applies backpressure
 /// to fetches.
-const WAITING_NODES: usize = 32;
+const MAX_QUEUED_NODES: usize = 32;
 
 /// Maximum number of commands queued for the worker if batching is off. A full queue makes callers wait.
-const WAITING_WRITES: usize = 1024;
+const MAX_QUEUED_WRITES: usize = 1024;
 
 /// Maximum time to wait for the DAG walks to finish when checking whether this peer has caught up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -141,11 +134,11 @@ pub struct Crdt {
     heads: watch::Receiver<Vec<Cid>>,
     members: Arc<dyn Fn() -> Vec<PeerId> + Send + Sync>,
     trust: Arc<Trust>,
-    unfetched: Arc<Unfetched>,
+    unfetched: Arc<UnfetchedHeads>,
     network: Option<Network>,
     digests: Arc<Digests>,
     /// Number of other peers subscribed to the cluster's gossip topic.
-    listeners: watch::Receiver<usize>,
+    subscribers: watch::Receiver<usize>,
     /// Since when a DAG walk has been unfinished, or `None` if no ancestors are missing.
     walking: watch::Receiver<Option<Instant>>,
     stopped: watch::Receiver<bool>,
@@ -165,20 +158,20 @@ impl Crdt {
         let trust =
             Arc::new(Trust::new(peer, config.trust_all, config.trusted_peers.iter().copied().chain(trusted)));
         if let Some(network) = &network {
-            let (named, trust) = (trust.named().unwrap_or_default(), Arc::clone(&trust));
-            network.reserve_for(Arc::new(move |peer| trust.is_trusted(peer)), named);
+            let (allowlist, trust) = (trust.allowlist().unwrap_or_default(), Arc::clone(&trust));
+            network.reserve_for(Arc::new(move |peer| trust.is_trusted(peer)), allowlist);
         }
         let batching = batching(&config);
         let capacity = match batching {
             Some(_) => usize::try_from(config.batching.max_queue_size).unwrap_or(1).max(1),
-            None => WAITING_WRITES,
+            None => MAX_QUEUED_WRITES,
         };
         let (commands, receiver) = mpsc::channel(capacity);
-        let (arrivals_tx, arrivals) = mpsc::channel(WAITING_NODES);
+        let (arrivals_tx, arrivals) = mpsc::channel(MAX_QUEUED_NODES);
         let (parts_tx, parts) = mpsc::channel(1);
         let (inbox, repair) = (Arc::new(Inbox::default()), Arc::new(Notify::new()));
-        let (unfetched, digests) = (Arc::new(Unfetched::default()), Arc::new(Digests::default()));
-        let (fetcher, recent) = (Arc::new(Fetcher::default()), Arc::new(Recent::new(db.clone())));
+        let (unfetched, digests) = (Arc::new(UnfetchedHeads::default()), Arc::new(Digests::default()));
+        let (fetcher, recent) = (Arc::new(Fetcher::default()), Arc::new(RecentHeads::new(db.clone())));
         let worker = Worker::new(WorkerArgs {
             kv: Arc::new(db.clone()),
             commands: receiver,
@@ -194,9 +187,9 @@ impl Crdt {
             on_stored: on_stored(network.clone()),
             indexer: index::Indexer::start(&tasks, &db, |row| Ok(core::Row::parse(row)?.value)),
         })?;
-        let (heads, n_made, due) = (worker.heads(), worker.n_made(), worker.due());
+        let (heads, n_created, due) = (worker.heads(), worker.n_created(), worker.due());
         let walking = worker.walking();
-        if !worker.state().can_take() {
+        if !worker.state().can_merge_snapshot() {
             info!(target: "crdt", "the pinset of another peer was not taken whole when this one stopped: it is begun anew");
         }
         info!(
@@ -217,22 +210,22 @@ impl Crdt {
             info!(target: "crdt", "'crdt batching' enabled: {size} items / {age}");
             tasks.spawn("crdt batch age", watch_age(due, commands.clone()));
         }
-        let mut listeners = watch::channel(0).1;
-        let (way, known_digests) = (network.clone(), Arc::clone(&digests));
+        let mut subscribers = watch::channel(0).1;
+        let (network_handle, digests_handle) = (network.clone(), Arc::clone(&digests));
         if let Some(network) = &network {
             // The reference is weak to avoid a cycle, because the `members` closure may own the network.
             let (trust, members) = (Arc::clone(&trust), Arc::downgrade(&members));
             network.protect_members(Arc::new(move || {
-                trust.named().or_else(|| Some(members.upgrade()?())).unwrap_or_default()
+                trust.allowlist().or_else(|| Some(members.upgrade()?())).unwrap_or_default()
             }));
         }
         if let Some(network) = network {
-            let stored = Stored { db: db.clone(), unfetched: Arc::clone(&unfetched) };
+            let stored = BlockServer { db: db.clone(), unfetched: Arc::clone(&unfetched) };
             let known = Arc::clone(&recent);
             spawn_fetcher(&tasks, &network, stored, fetcher, recent, arrivals_tx)?;
-            give::serve(&network, db.clone(), Arc::clone(&digests), &tasks)
+            snapshot::server::serve(&network, db.clone(), Arc::clone(&digests), &tasks)
                 .map_err(|cause| Error::Message(cause.to_string()))?;
-            let taker = Taker {
+            let snapshot_client = SnapshotClient {
                 network: network.clone(),
                 trust: Arc::clone(&trust),
                 parts: parts_tx,
@@ -240,11 +233,11 @@ impl Crdt {
                 digests,
                 walking: walking.clone(),
             };
-            spawn_taker(&tasks, taker);
+            spawn_snapshot_client(&tasks, snapshot_client);
             confirm::serve(&network, db.clone(), Arc::clone(&trust), commands.clone(), &tasks)
                 .map_err(|cause| Error::Message(cause.to_string()))?;
             let announced = Arc::new(AnnouncedHeads::default());
-            let company = Company {
+            let policy = CompactionPolicy {
                 me: peer,
                 network: network.clone(),
                 db: db.clone(),
@@ -254,21 +247,21 @@ impl Crdt {
                 trust: Arc::clone(&trust),
                 announced: Arc::clone(&announced),
             };
-            let (awaits_checkpoint, max_hold) = (company.awaits_checkpoint(), company.checkpoint_delay());
-            company.spawn(&tasks);
+            let (awaits_checkpoint, max_hold) = (policy.awaits_checkpoint(), policy.checkpoint_delay());
+            policy.spawn(&tasks);
             spawn_repair(&tasks, config.repair_interval.to_std(), Arc::clone(&repair));
             let topic = topic(&config.cluster_name);
             let gossip = join_topic(&network, &topic, Arc::clone(&trust), known, announced)?;
-            listeners = network.subscribers(&topic).unwrap_or(listeners);
+            subscribers = network.subscribers(&topic).unwrap_or(subscribers);
             let announcer = Announcer {
                 publish: Arc::new(move |data| network.publish(&topic, data)),
                 heads: heads.clone(),
-                n_made,
+                n_created,
                 gossip,
                 inbox,
                 unfetched: Arc::clone(&unfetched),
                 repair,
-                listeners: listeners.clone(),
+                subscribers: subscribers.clone(),
                 rebroadcast_interval: config.rebroadcast_interval.to_std(),
                 awaits_checkpoint,
                 max_hold,
@@ -284,9 +277,9 @@ impl Crdt {
             members,
             trust,
             unfetched,
-            network: way,
-            digests: known_digests,
-            listeners,
+            network: network_handle,
+            digests: digests_handle,
+            subscribers,
             walking,
             stopped,
         }))
@@ -308,9 +301,9 @@ impl Crdt {
     }
 
     async fn write(&self, key: String, value: Option<Vec<u8>>) -> Result<(), Error> {
-        let late = || Error::Message(SHUTTING_DOWN.into());
+        let shutting_down = || Error::Message(SHUTTING_DOWN.into());
         value.as_deref().map_or(Ok(()), check_size)?;
-        let (respond_to, answer) = oneshot::channel();
+        let (respond_to, response) = oneshot::channel();
         let command = Cmd::Write { key, value, respond_to };
         if self.is_batching {
             self.commands.try_send(command).map_err(|refused| match refused {
@@ -318,12 +311,12 @@ impl Crdt {
                     error!(target: "crdt", "{QUEUE_FULL}");
                     Error::Message(QUEUE_FULL.into())
                 }
-                mpsc::error::TrySendError::Closed(_) => late(),
+                mpsc::error::TrySendError::Closed(_) => shutting_down(),
             })?;
         } else {
-            self.commands.send(command).await.map_err(|_| late())?;
+            self.commands.send(command).await.map_err(|_| shutting_down())?;
         }
-        answer.await.unwrap_or_else(|_| Err(late()))
+        response.await.unwrap_or_else(|_| Err(shutting_down()))
     }
 
     /// Sends a command to the worker and waits for the result. Unlike a batched write, it waits if the queue is full.
@@ -331,10 +324,10 @@ impl Crdt {
         &self,
         make: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> Cmd,
     ) -> Result<T, Error> {
-        let late = || Error::Message(SHUTTING_DOWN.into());
-        let (respond_to, answer) = oneshot::channel();
-        self.commands.send(make(respond_to)).await.map_err(|_| late())?;
-        answer.await.unwrap_or_else(|_| Err(late()))
+        let shutting_down = || Error::Message(SHUTTING_DOWN.into());
+        let (respond_to, response) = oneshot::channel();
+        self.commands.send(make(respond_to)).await.map_err(|_| shutting_down())?;
+        response.await.unwrap_or_else(|_| Err(shutting_down()))
     }
 }
 
@@ -349,7 +342,7 @@ impl Consensus for Crdt {
     }
 
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error> {
-        let items: Vec<_> = replacements.into_iter().map(OwnReplacement::from).collect();
+        let items: Vec<_> = replacements.into_iter().map(OwnedReplacement::from).collect();
         items.iter().try_for_each(|item| check_size(&item.value))?;
         self.command(|respond_to| Cmd::Replace { items, respond_to }).await
     }
@@ -359,7 +352,7 @@ impl Consensus for Crdt {
         // A member that has missed a change of the expiry may unpin at the old time, and only a plain add survives that
         // delete.
         let survives_deletes = !expire_at.is_zero() && expire_at != replacement.pin.options.expire_at;
-        let item = OwnReplacement::from(replacement);
+        let item = OwnedReplacement::from(replacement);
         check_size(&item.value)?;
         Ok(self.command(|respond_to| Cmd::Edit { item, survives_deletes, respond_to }).await? == [true])
     }
@@ -389,7 +382,7 @@ impl Consensus for Crdt {
 
     async fn settle(&self, cid: &Cid) -> Result<(), Error> {
         let key = key::of_cid(cid);
-        self.command(|respond_to| Cmd::Settle { key, respond_to }).await
+        self.command(|respond_to| Cmd::ResolveConflict { key, respond_to }).await
     }
 
     fn kind(&self) -> &'static str {
@@ -417,7 +410,8 @@ impl Consensus for Crdt {
         else {
             return Ok(None);
         };
-        let keys = differing::keys(network, &self.db, &self.digests, peer).await.map_err(Error::Message)?;
+        let keys =
+            snapshot::diff::keys(network, &self.db, &self.digests, peer).await.map_err(Error::Message)?;
         Ok(keys.map(|keys| keys.iter().filter_map(|key| key::to_cid(key.as_bytes())).collect()))
     }
 
@@ -447,7 +441,7 @@ impl Consensus for Crdt {
             return Err(Error::Message(format!("the last writes took longer than {STOP_TIMEOUT:?}")));
         }
         // Writes that no other peer has fetched would be unavailable until this peer returns.
-        self.unfetched.wait(self.listeners.clone()).await;
+        self.unfetched.wait(self.subscribers.clone()).await;
         Ok(())
     }
 }
@@ -494,7 +488,7 @@ fn join_topic(
     network: &Network,
     topic: &str,
     trust: Arc<Trust>,
-    known: Arc<Recent>,
+    known: Arc<RecentHeads>,
     announced: Arc<AnnouncedHeads>,
 ) -> Result<mpsc::Receiver<net::Message>, Error> {
     let accepts = move |peer: &PeerId, message: &[u8]| {
@@ -510,21 +504,21 @@ fn join_topic(
 fn spawn_fetcher(
     tasks: &Tasks,
     network: &Network,
-    stored: Stored,
+    stored: BlockServer,
     fetcher: Arc<Fetcher>,
-    recent: Arc<Recent>,
+    recent: Arc<RecentHeads>,
     arrivals: mpsc::Sender<Arrival>,
 ) -> Result<(), Error> {
     network.serve_blocks(Arc::new(stored.clone()));
-    nodes::serve(network, stored, tasks).map_err(|cause| Error::Message(cause.to_string()))?;
+    node_stream::serve(network, stored, tasks).map_err(|cause| Error::Message(cause.to_string()))?;
     let exchange = Arc::new(network.clone());
     tasks.spawn("crdt fetcher", fetcher.run(exchange, recent, arrivals, tasks.token()));
     Ok(())
 }
 
 /// Starts the snapshot client. A transfer that is interrupted by shutdown starts from scratch in the next run.
-fn spawn_taker(tasks: &Tasks, taker: Taker) {
-    tasks.spawn_until_stopped("crdt taker", async move { taker.run().await });
+fn spawn_snapshot_client(tasks: &Tasks, snapshot_client: SnapshotClient) {
+    tasks.spawn_until_stopped("crdt taker", async move { snapshot_client.run().await });
 }
 
 /// Triggers a DAG repair at startup and then every `interval`. As in Go, an interval of 0 disables the periodic repair.

@@ -31,12 +31,16 @@ pub fn import<E: std::fmt::Display>(
         index::clear(transaction)?;
         State::load(transaction.as_read()).map_err(message)
     })?;
-    while !kv::write(kv, |transaction| write_some(&mut state, &mut sorted, transaction))? {}
+    while !kv::write(kv, |transaction| write_next_pins(&mut state, &mut sorted, transaction))? {}
     Ok(n_pins)
 }
 
 /// Writes as many pins as fit into one transaction. Returns whether all pins have been written.
-fn write_some(state: &mut State, sorted: &mut Sorted, transaction: &mut dyn KvWrite) -> Result<bool, Error> {
+fn write_next_pins(
+    state: &mut State,
+    sorted: &mut Sorted,
+    transaction: &mut dyn KvWrite,
+) -> Result<bool, Error> {
     let mut n_bytes = 0;
     while n_bytes < MAX_WRITE_BYTES {
         let Some((key, value)) = sorted.next().map_err(message)? else {
@@ -169,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn an_import_replaces_the_pinset_in_nodes_of_a_megabyte() {
+    fn import_replaces_the_pinset_in_nodes_of_a_megabyte() {
         let store = Arc::new(Mem::new());
         assert_eq!(
             import(&*store, pins(20_000), &Overrides::default(), &std::env::temp_dir()).unwrap(),
@@ -184,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn an_import_that_fails_leaves_the_old_pinset() {
+    fn import_that_fails_leaves_the_old_pinset() {
         let store = Arc::new(Mem::new());
         import(&*store, pins(5), &Overrides::default(), &std::env::temp_dir()).unwrap();
         let before = info(&*store).unwrap();
@@ -195,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn overrides_above_zero_count() {
+    fn import_applies_positive_overrides() {
         let store = Arc::new(Mem::new());
         let peer = PeerId::random();
         let overrides =
@@ -221,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dag_is_drawn_as_the_reference_draws_it() {
+    fn dot_output_matches_go() {
         let store = Mem::new();
         kv::write(&store, |transaction| {
             let mut state = State::load(transaction.as_read()).map_err(message)?;

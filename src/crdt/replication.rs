@@ -10,9 +10,9 @@ use store::{Db, blocks, kv};
 use tracing::{debug, error};
 
 use super::core::{self, Fetch};
-use super::fetch::{Arrival, FETCH_TIMEOUT, Fetcher, Known, Want};
+use super::fetch::{Arrival, FETCH_TIMEOUT, Fetcher, LocalDag, Want};
 use super::inbox::Announced;
-use super::snapshot::install::Part;
+use super::snapshot::install::InstallRequest;
 
 /// Maximum number of heads whose source peers are remembered. Fetches for older heads ask all peers.
 const MAX_HOLDERS: usize = 4096;
@@ -27,12 +27,12 @@ const LOG_AGAIN_AFTER: Duration = Duration::from_secs(600);
 const MAX_LOGGED: usize = 1024;
 
 /// Delay before merging resumes after a round has failed.
-pub(super) const STORE_PAUSE: Duration = Duration::from_secs(5);
+pub(super) const STORE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The worker's state for fetching and merging the DAG nodes of other peers.
 pub(super) struct Replication {
     pub(super) fetcher: Arc<Fetcher>,
-    pub(super) recent: Arc<Recent>,
+    pub(super) recent: Arc<RecentHeads>,
     /// Fetch results that did not fit into the last round. The worker receives no further results until these are
     /// merged.
     pub(super) backlog: VecDeque<Arrival>,
@@ -48,7 +48,7 @@ pub(super) struct Replication {
 }
 
 impl Replication {
-    pub(super) fn new(fetcher: Arc<Fetcher>, recent: Arc<Recent>) -> Self {
+    pub(super) fn new(fetcher: Arc<Fetcher>, recent: Arc<RecentHeads>) -> Self {
         let (holders, holders_order) = (HashMap::new(), VecDeque::new());
         Self {
             fetcher,
@@ -79,7 +79,7 @@ impl Replication {
     }
 
     /// Rate-limits error logs about unavailable nodes. Returns whether to log an error for this announcing peer.
-    fn is_news(&mut self, announced_by: Option<PeerId>) -> bool {
+    fn should_log(&mut self, announced_by: Option<PeerId>) -> bool {
         let now = Instant::now();
         self.logged.retain(|_, at| now.duration_since(*at) < LOG_AGAIN_AFTER);
         if self.logged.len() >= MAX_LOGGED || self.logged.contains_key(&announced_by) {
@@ -93,7 +93,7 @@ impl Replication {
         let Fetch { cid, tip } = given_up;
         let peer = self.holders.get(tip).and_then(|holders| holders.first()).copied();
         let announced_by = peer.map_or_else(|| "another peer".to_owned(), |peer| peer.to_string());
-        if !self.is_news(peer) {
+        if !self.should_log(peer) {
             debug!(target: "crdt", %cid, announced_by, "served by nobody");
         } else if cid == tip {
             error!(
@@ -121,13 +121,13 @@ impl Replication {
 }
 
 /// The current and recent heads. Other peers only need to stream nodes that are newer than these.
-pub(super) struct Recent {
+pub(super) struct RecentHeads {
     db: Db,
     /// Locked by fetches, and by the worker after a commit; never held across an await.
     heads: Mutex<VecDeque<Cid>>,
 }
 
-impl Recent {
+impl RecentHeads {
     pub(super) fn new(db: Db) -> Self {
         Self { db, heads: Mutex::default() }
     }
@@ -141,7 +141,7 @@ impl Recent {
     }
 }
 
-impl Known for Recent {
+impl LocalDag for RecentHeads {
     fn have(&self) -> Vec<Cid> {
         self.heads.lock().iter().rev().copied().collect()
     }
@@ -154,15 +154,15 @@ impl Known for Recent {
 
 /// The replication input that the worker has received since its last round.
 #[derive(Default)]
-pub(super) struct News {
+pub(super) struct RemoteInput {
     pub(super) announced: Vec<Announced>,
     pub(super) arrivals: Vec<Arrival>,
     pub(super) repair: bool,
     /// The next step of a snapshot transfer. The worker handles it before the other input.
-    pub(super) part: Option<Part>,
+    pub(super) part: Option<InstallRequest>,
 }
 
-impl News {
+impl RemoteInput {
     pub(super) fn is_empty(&self) -> bool {
         self.announced.is_empty() && self.arrivals.is_empty() && !self.repair
     }

@@ -9,7 +9,7 @@ use super::core::{self, Change, Effects, Event, Row, State, Write};
 
 /// The results of a transaction, which are published once the transaction is durable.
 #[derive(Default)]
-pub(super) struct Done {
+pub(super) struct Committed {
     pub(super) changes: Vec<Change>,
     /// DAG nodes that the transaction created or merged.
     pub(super) stored: Vec<Cid>,
@@ -23,13 +23,13 @@ pub(super) struct Done {
     pub(super) replaced: Vec<Vec<bool>>,
     /// Whether the changes come from a snapshot. Such changes are not logged individually, because there may be
     /// millions.
-    pub(super) is_taken: bool,
+    pub(super) is_from_snapshot: bool,
     /// Keys whose adds have changed.
     pub(super) touched: Vec<String>,
-    pub(super) maintenance: Maintenance,
+    pub(super) maintenance: MaintenanceStats,
 }
 
-impl Done {
+impl Committed {
     /// Passes an event to the core, applies the writes and collects the results. Returns the remaining effects for the
     /// caller to handle.
     pub(super) fn handle(
@@ -39,7 +39,7 @@ impl Done {
         transaction: &mut dyn KvWrite,
     ) -> Result<Effects, core::Error> {
         let mut effects = state.handle(event, transaction.as_read())?;
-        perform(&effects, transaction)?;
+        apply_effects(&effects, transaction)?;
         self.touched.extend(effects.touched());
         self.changes.append(&mut effects.changes);
         self.stored.extend(effects.merged.into_iter().chain(effects.made));
@@ -52,13 +52,13 @@ impl Done {
 
 /// Counts the history maintenance done in one transaction, for logging.
 #[derive(Default)]
-pub(super) struct Maintenance {
+pub(super) struct MaintenanceStats {
     n_compacted: usize,
     n_pruned: usize,
     n_reconciled: usize,
 }
 
-impl Maintenance {
+impl MaintenanceStats {
     pub(super) fn add(&mut self, effects: &core::Effects) {
         self.n_compacted += effects.n_compacted;
         self.n_pruned += effects.n_pruned;
@@ -81,7 +81,7 @@ impl Maintenance {
 
 /// Applies the writes of an event and updates the index. Also records each changed key in the tracker's outbox, so that
 /// the change reaches IPFS even if the peer crashes before the tracker receives the event.
-pub(super) fn perform(effects: &Effects, transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
+pub(super) fn apply_effects(effects: &Effects, transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     for write in &effects.writes {
         match write {
             Write::Put(Table::Values, key, row) => {

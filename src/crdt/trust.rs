@@ -22,7 +22,7 @@ enum Untrusted {
     /// The peer announced this head at this time, and the head was not merged locally.
     Announced(Cid, Instant),
     /// A warning about the peer has been logged.
-    Named,
+    Logged,
 }
 
 /// Maximum number of untrusted peers that are tracked. Updates of further peers are rejected without a warning.
@@ -33,7 +33,7 @@ const MAX_HEADS: usize = 64;
 
 /// If an untrusted peer's head has not arrived from a trusted peer within this time, the untrusted peer is logged as a
 /// writer.
-const FOREIGN_AFTER: Duration = Duration::from_secs(60);
+const LOG_AFTER: Duration = Duration::from_secs(60);
 
 impl Trust {
     pub(super) fn new(me: PeerId, trusts_all: bool, peers: impl IntoIterator<Item = PeerId>) -> Self {
@@ -59,13 +59,13 @@ impl Trust {
         }
         let mut untrusted = self.untrusted.lock();
         match untrusted.get(peer) {
-            Some(Untrusted::Named) => return false,
+            Some(Untrusted::Logged) => return false,
             Some(Untrusted::Announced(head, _)) if is_known(head) => drop(untrusted.remove(peer)),
-            Some(Untrusted::Announced(_, since)) if now.duration_since(*since) < FOREIGN_AFTER => {
+            Some(Untrusted::Announced(_, since)) if now.duration_since(*since) < LOG_AFTER => {
                 return false;
             }
             Some(Untrusted::Announced(..)) => {
-                untrusted.insert(*peer, Untrusted::Named);
+                untrusted.insert(*peer, Untrusted::Logged);
                 warn!(
                     target: "crdt",
                     "ignoring the pinset updates of {peer}: it is not among the trusted_peers of this peer"
@@ -74,17 +74,17 @@ impl Trust {
             }
             None => {}
         }
-        let news = heads.iter().take(MAX_HEADS).find(|head| !is_known(head));
-        if let Some(head) = news.filter(|_| untrusted.len() < MAX_UNTRUSTED) {
+        let input = heads.iter().take(MAX_HEADS).find(|head| !is_known(head));
+        if let Some(head) = input.filter(|_| untrusted.len() < MAX_UNTRUSTED) {
             untrusted.insert(*peer, Untrusted::Announced(*head, now));
         }
         false
     }
 
     /// Returns the explicitly trusted peers, or `None` if all peers are trusted.
-    pub(super) fn named(&self) -> Option<Vec<PeerId>> {
-        let named = || self.peers.read().iter().copied().collect();
-        (!self.trusts_all).then(named)
+    pub(super) fn allowlist(&self) -> Option<Vec<PeerId>> {
+        let allowlist = || self.peers.read().iter().copied().collect();
+        (!self.trusts_all).then(allowlist)
     }
 
     pub(super) fn add(&self, peer: PeerId) {
@@ -101,23 +101,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn peers_that_write_are_named_and_followers_are_not() {
+    fn untrusted_writers_are_logged_but_followers_are_not() {
         let [me, follower, writer] = std::array::from_fn(|_| PeerId::random());
         let trust = Trust::new(me, false, []);
-        let [ours, late, foreign] = [1_u8, 2, 3].map(|n| wire::crdt_pb::node_cid(&[n]));
+        let [local, late, foreign] = [1_u8, 2, 3].map(|n| wire::crdt_pb::node_cid(&[n]));
         let begun = Instant::now();
         let update = |peer: &PeerId, head, known: &[Cid], seconds| {
             let now = begun + Duration::from_secs(seconds);
             assert!(!trust.accepts_update_of(peer, &[head], now, |head| known.contains(head)));
         };
-        let is_named = |peer: &PeerId| matches!(trust.untrusted.lock().get(peer), Some(Untrusted::Named));
+        let is_logged = |peer: &PeerId| matches!(trust.untrusted.lock().get(peer), Some(Untrusted::Logged));
         for seconds in [0, 30, 90, 150] {
             // The follower announces a trusted peer's head before this peer has merged that head.
-            let known = if seconds < 60 { vec![ours] } else { vec![ours, late] };
+            let known = if seconds < 60 { vec![local] } else { vec![local, late] };
             update(&follower, late, &known, seconds);
             update(&writer, foreign, &known, seconds);
         }
-        assert!(!is_named(&follower) && is_named(&writer));
+        assert!(!is_logged(&follower) && is_logged(&writer));
         assert!(trust.accepts_update_of(&me, &[foreign], begun, |_| false));
     }
 }

@@ -9,20 +9,20 @@ use tracing::warn;
 
 /// Maximum time that shutdown waits for local heads to be fetched. Peers normally fetch an announced head within
 /// milliseconds.
-const PATIENCE: Duration = Duration::from_secs(5);
+const FETCH_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The heads created by this process that no other peer is known to have.
-pub(super) struct Unfetched {
+pub(super) struct UnfetchedHeads {
     heads: watch::Sender<BTreeSet<Cid>>,
 }
 
-impl Default for Unfetched {
+impl Default for UnfetchedHeads {
     fn default() -> Self {
         Self { heads: watch::Sender::new(BTreeSet::new()) }
     }
 }
 
-impl Unfetched {
+impl UnfetchedHeads {
     /// Updates the tracked heads after a commit that created the nodes `made`. Replaced heads are no longer tracked,
     /// because a peer that fetches the new heads also fetches their ancestors.
     pub(super) fn on_heads(&self, made: &[Cid], heads: &[Cid]) {
@@ -48,19 +48,19 @@ impl Unfetched {
     }
 
     /// Waits until all tracked heads have been fetched, no peer is subscribed to the topic, or the timeout expires.
-    pub(super) async fn wait(&self, mut listeners: watch::Receiver<usize>) {
+    pub(super) async fn wait(&self, mut subscribers: watch::Receiver<usize>) {
         let mut heads = self.heads.subscribe();
         let received = async {
             tokio::select! {
                 _ = heads.wait_for(BTreeSet::is_empty) => {}
-                _ = listeners.wait_for(|n_listeners| *n_listeners == 0) => {}
+                _ = subscribers.wait_for(|n_subscribers| *n_subscribers == 0) => {}
             }
         };
-        if tokio::time::timeout(PATIENCE, received).await.is_err() {
+        if tokio::time::timeout(FETCH_WAIT_TIMEOUT, received).await.is_err() {
             let n_heads = self.heads.borrow().len();
             warn!(
                 target: "crdt",
-                "{n_heads} heads written here were fetched by nobody within {PATIENCE:?}; they are announced again \
+                "{n_heads} heads written here were fetched by nobody within {FETCH_WAIT_TIMEOUT:?}; they are announced again \
                  at the next start"
             );
         }
@@ -74,13 +74,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_leaver_waits_for_its_own_newest_heads_only() {
+    async fn shutdown_waits_only_for_latest_local_heads() {
         let [old, new, other] = [1u8, 2, 3].map(|n| node_cid(&[n]));
-        let unfetched = Unfetched::default();
+        let unfetched = UnfetchedHeads::default();
         unfetched.on_heads(&[old], &[old]);
         unfetched.on_heads(&[new], &[new, other]);
         assert_eq!(*unfetched.heads.borrow(), BTreeSet::from([new]));
-        let (_listeners, one) = watch::channel(1);
+        let (_subscribers, one) = watch::channel(1);
         let wait = unfetched.wait(one);
         tokio::pin!(wait);
         assert!(futures::poll!(&mut wait).is_pending());
@@ -91,8 +91,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_without_subscribers_does_not_wait() {
-        let unfetched = Unfetched::default();
+    async fn peer_without_subscribers_does_not_wait() {
+        let unfetched = UnfetchedHeads::default();
         let head = node_cid(b"a");
         unfetched.on_heads(&[head], &[head]);
         unfetched.wait(watch::channel(0).1).await;

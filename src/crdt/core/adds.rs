@@ -11,7 +11,7 @@ use wire::crdt_pb;
 use wire::crdt_pb::Element;
 use wire::key::spell;
 
-use super::{Error, Row, context, keys};
+use super::{Error, Row, causal_context, keys};
 pub use crate::protocol::set_pb::Add;
 
 /// An add whose content is borrowed from the store or from a frame, so that listing the adds of a key copies no values.
@@ -110,17 +110,17 @@ pub(super) fn read<'a>(
 }
 
 /// Returns the live adds of a key.
-pub(super) fn living<'a>(key: &str, view: &'a dyn KvRead) -> Result<Vec<AddRef<'a>>, Error> {
+pub(super) fn live<'a>(key: &str, view: &'a dyn KvRead) -> Result<Vec<AddRef<'a>>, Error> {
     let prefix = keys::pair_prefix(key);
     let mut found = Vec::new();
-    for pair in living_adds(key, &prefix, view)? {
+    for pair in live_pairs(key, &prefix, view)? {
         found.extend(read(key, &pair, prefix.len(), view)?);
     }
     Ok(found)
 }
 
 /// Returns whether the add of `key` by `node` is live, without reading the key's other adds.
-pub(super) fn is_living(key: &str, node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
+pub(super) fn is_live(key: &str, node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
     let pair = keys::pair_of_node(keys::pair_prefix(key), node);
     let is_recorded =
         view.has(Table::Adds, &pair)? || Row::read(key, view)?.is_some_and(|row| row.add == node);
@@ -151,14 +151,14 @@ pub(super) fn recorded_pairs(key: &str, prefix: &[u8], view: &dyn KvRead) -> Res
 }
 
 /// Returns the key-id pairs of the adds of a key that are not tombstoned.
-pub(super) fn living_adds(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
-    let mut living = Vec::new();
+pub(super) fn live_pairs(key: &str, prefix: &[u8], view: &dyn KvRead) -> Result<Vec<Vec<u8>>, Error> {
+    let mut live = Vec::new();
     for pair in recorded_pairs(key, prefix, view)? {
         if !view.has(Table::Tombs, &pair)? {
-            living.push(pair);
+            live.push(pair);
         }
     }
-    Ok(living)
+    Ok(live)
 }
 
 /// Returns whether an add is known to be deleted: it has a tombstone, or its node is merged and the add is no longer
@@ -170,14 +170,14 @@ pub(super) fn is_dead(key: &str, id: &str, view: &dyn KvRead) -> Result<bool, Er
         return Ok(true);
     }
     let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else { return Ok(false) };
-    Ok(context::is_merged(node, view)? && !recorded_pairs(key, &prefix, view)?.contains(&pair))
+    Ok(causal_context::is_merged(node, view)? && !recorded_pairs(key, &prefix, view)?.contains(&pair))
 }
 
 /// Returns the ids of the live adds of a key, which a delete must tombstone.
-pub(super) fn living_ids(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
+pub(super) fn live_ids(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
     let prefix = keys::pair_prefix(key);
-    let living = living_adds(key, &prefix, view)?;
-    let mut ids: Vec<_> = living.iter().filter_map(|pair| keys::id_of_pair(&pair[prefix.len()..])).collect();
+    let live = live_pairs(key, &prefix, view)?;
+    let mut ids: Vec<_> = live.iter().filter_map(|pair| keys::id_of_pair(&pair[prefix.len()..])).collect();
     // go-ds-crdt orders tombstones by the text of their ids.
     ids.sort_unstable();
     Ok(ids)

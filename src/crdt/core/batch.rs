@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use store::{KvRead, Table};
 use wire::crdt_pb::{Delta, Element};
 
-use super::{Effects, Error, adds, root};
+use super::{Effects, Error, adds, checkpoint};
 
 /// A batch whose delta exceeds this size is committed immediately. Go: `MaxBatchDeltaSize`.
 const MAX_DELTA_BYTES: usize = 1024 * 1024;
@@ -56,7 +56,7 @@ impl Batch {
 
     /// Returns whether the batch writes or deletes `key`.
     pub(super) fn touches(&self, key: &str) -> bool {
-        self.has_write_of(key) || self.tombstones.iter().any(|(dying, _)| dying == key)
+        self.has_write_of(key) || self.tombstones.iter().any(|(tombstoned, _)| tombstoned == key)
     }
 
     pub(super) fn is_too_large(&self) -> bool {
@@ -64,7 +64,7 @@ impl Batch {
     }
 
     /// Restores the batch from the journal after a restart.
-    pub(super) fn resume(&mut self, lean: bool, view: &dyn KvRead) -> Result<(), Error> {
+    pub(super) fn resume(&mut self, is_compacted: bool, view: &dyn KvRead) -> Result<(), Error> {
         let mut rows = Vec::new();
         view.scan(Table::Journal, b"", None, &mut |number, row| {
             rows.push((number.to_vec(), row.to_vec()));
@@ -74,7 +74,7 @@ impl Batch {
             let damaged = || Error::Damaged(format!("journal row {} cannot be read", hex::encode(&number)));
             let number = number.as_slice().try_into().map(u64::from_be_bytes).map_err(|_| damaged())?;
             let (key, value) = parse_row(&row).ok_or_else(damaged)?;
-            self.take_in(key, value, lean, view)?;
+            self.insert_item(key, value, is_compacted, view)?;
             if self.journalled.is_empty() {
                 self.journalled.start = number;
             }
@@ -88,11 +88,11 @@ impl Batch {
         key: &str,
         value: Option<&[u8]>,
         is_journalled: bool,
-        lean: bool,
+        is_compacted: bool,
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        self.take_in(key, value, lean, view)?;
+        self.insert_item(key, value, is_compacted, view)?;
         if is_journalled {
             effects.put(Table::Journal, self.journalled.end.to_be_bytes().to_vec(), row(key, value));
             self.journalled.end += 1;
@@ -102,11 +102,11 @@ impl Batch {
 
     /// Adds a write or a delete to the batch. A delete drops the key's pending elements and tombstones its stored adds.
     /// In compacted mode, a write also tombstones the stored adds that it supersedes.
-    fn take_in(
+    fn insert_item(
         &mut self,
         key: &str,
         value: Option<&[u8]>,
-        lean: bool,
+        is_compacted: bool,
         view: &dyn KvRead,
     ) -> Result<(), Error> {
         self.n_items += 1;
@@ -115,7 +115,7 @@ impl Batch {
             self.delta_bytes += element.encoded_len();
             *self.n_by_key.entry(key.to_owned()).or_default() += 1;
             self.elements.push(element);
-            return if lean { self.kill(key, view) } else { Ok(()) };
+            return if is_compacted { self.tombstone_live_adds(key, view) } else { Ok(()) };
         }
         if self.n_by_key.remove(key).is_some() {
             self.elements.retain(|element| {
@@ -126,10 +126,10 @@ impl Batch {
                 stays
             });
         }
-        self.kill(key, view)?;
+        self.tombstone_live_adds(key, view)?;
         // If the key has live adds, the delete must also tombstone their aliases in checkpoint chunks.
-        if self.tombstones.last().is_some_and(|(dying, _)| dying == key) {
-            for id in root::aliases(key, view)? {
+        if self.tombstones.last().is_some_and(|(tombstoned, _)| tombstoned == key) {
+            for id in checkpoint::aliases(key, view)? {
                 self.delta_bytes += Element { key, id: &id, value: b"" }.encoded_len();
                 self.tombstones.push((key.to_owned(), id));
             }
@@ -137,8 +137,8 @@ impl Batch {
         Ok(())
     }
 
-    fn kill(&mut self, key: &str, view: &dyn KvRead) -> Result<(), Error> {
-        for id in adds::living_ids(key, view)? {
+    fn tombstone_live_adds(&mut self, key: &str, view: &dyn KvRead) -> Result<(), Error> {
+        for id in adds::live_ids(key, view)? {
             self.delta_bytes += Element { key, id: &id, value: b"" }.encoded_len();
             self.tombstones.push((key.to_owned(), id));
         }

@@ -9,25 +9,25 @@ use wire::crdt_pb::{Delta, Element, MAX_VALUE_BYTES};
 use wire::key::spell;
 
 use super::adds::{self, AddRef};
-use super::root::{Checkpoint, MARK, aliases, note};
-use super::{Effects, Error, MAX_DELTA_BYTES, Row, State, share};
+use super::checkpoint::{Checkpoint, MARKER_KEY, aliases, index_chunk};
+use super::{Effects, Error, MAX_DELTA_BYTES, Row, State, snapshot_export};
 
 /// Target size of the elements and tombstones in a checkpoint chunk. A larger value gets a chunk of its own.
 const CHUNK_BYTES: usize = 600 * 1024;
 
 /// Maximum number of add ids in an element that also has a value. They take 14 KiB, which fits beside the largest
 /// value.
-const IDS_BESIDE_VALUE: usize = 256;
+const MAX_IDS_WITH_VALUE: usize = 256;
 
 /// Maximum number of add ids in a chunk that has no value.
 const IDS_PER_CHUNK: usize = 8192;
 
 /// Heights of a checkpoint's regular chunks, and of the chunks that override them with later changes or corrections.
-pub(super) const HEIGHTS: [u64; 2] = [1, 2];
+pub(super) const CHUNK_HEIGHTS: [u64; 2] = [1, 2];
 
 /// Progress of a checkpoint that is being written.
 #[derive(Debug)]
-pub(super) struct Rooting {
+pub(super) struct CheckpointBuilder {
     name: String,
     /// The last key that has been written to a chunk.
     after: String,
@@ -37,16 +37,16 @@ pub(super) struct Rooting {
 }
 
 /// Derives the name for a series of chunks from the current first head. The name is not a valid node id.
-pub(super) fn name_over(head: &Cid) -> String {
+pub(super) fn checkpoint_name(head: &Cid) -> String {
     format!("/ROOT-{}", &spell(&blocks::key(head))[1..])
 }
 
 impl State {
     /// Starts writing a checkpoint unless one is being written.
-    pub(super) fn on_root(&mut self) {
+    pub(super) fn on_checkpoint(&mut self) {
         let Some(head) = self.heads.list().first().copied() else { return };
-        self.rooting.get_or_insert_with(|| Rooting {
-            name: name_over(&head),
+        self.checkpoint_builder.get_or_insert_with(|| CheckpointBuilder {
+            name: checkpoint_name(&head),
             after: String::new(),
             chunks: Vec::new(),
             changed: BTreeSet::new(),
@@ -54,47 +54,49 @@ impl State {
     }
 
     /// Records changes to keys that the checkpoint in progress has already written to a chunk.
-    pub(super) fn note_for_root(&mut self, effects: &Effects) {
-        if let Some(rooting) = &mut self.rooting {
+    pub(super) fn track_checkpoint_changes(&mut self, effects: &Effects) {
+        if let Some(checkpoint_builder) = &mut self.checkpoint_builder {
             let keys = effects.changes.iter().map(super::Change::key);
-            rooting.changed.extend(keys.filter(|key| *key <= rooting.after.as_str()).map(str::to_owned));
+            checkpoint_builder
+                .changed
+                .extend(keys.filter(|key| *key <= checkpoint_builder.after.as_str()).map(str::to_owned));
         }
     }
 
     /// Writes the next chunk of the checkpoint, or the top node after the last chunk.
-    pub(super) fn root_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-        let Some(mut rooting) = self.rooting.take() else { return Ok(()) };
-        let mut writer = ChunkWriter::new(&rooting.name, HEIGHTS[0]);
+    pub(super) fn checkpoint_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+        let Some(mut checkpoint_builder) = self.checkpoint_builder.take() else { return Ok(()) };
+        let mut writer = ChunkWriter::new(&checkpoint_builder.name, CHUNK_HEIGHTS[0]);
         let mut last = None;
-        share::each_ref(view, "", &rooting.after, &mut |entry| {
+        snapshot_export::each_ref(view, "", &checkpoint_builder.after, &mut |entry| {
             writer.add(&entry.key, Vec::new(), &entry.adds, effects);
             last = Some(entry.key);
             if writer.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        rooting.chunks.extend(writer.finish(effects));
+        checkpoint_builder.chunks.extend(writer.finish(effects));
         if let Some(last) = last {
-            rooting.after = last;
-            self.rooting = Some(rooting);
+            checkpoint_builder.after = last;
+            self.checkpoint_builder = Some(checkpoint_builder);
             return Ok(());
         }
         // Keys that changed after their chunk was written go into extra chunks with a higher priority.
-        let mut writer = ChunkWriter::new(&rooting.name, HEIGHTS[1]);
-        for key in &rooting.changed {
+        let mut writer = ChunkWriter::new(&checkpoint_builder.name, CHUNK_HEIGHTS[1]);
+        for key in &checkpoint_builder.changed {
             match Row::read(key, view)? {
-                Some(_) => writer.add(key, Vec::new(), &adds::living(key, view)?, effects),
+                Some(_) => writer.add(key, Vec::new(), &adds::live(key, view)?, effects),
                 None => writer.add(key, aliases(key, view)?, &[], effects),
             }
         }
-        rooting.chunks.extend(writer.finish(effects));
-        let covered: Vec<_> = self.heads.list().iter().map(|head| spell(&blocks::key(head))).collect();
-        let height = self.make_top(rooting.chunks, &covered, effects);
+        checkpoint_builder.chunks.extend(writer.finish(effects));
+        let covered_heads: Vec<_> = self.heads.list().iter().map(|head| spell(&blocks::key(head))).collect();
+        let height = self.make_top(checkpoint_builder.chunks, &covered_heads, effects);
         Ok(Checkpoint::record(height, view, effects)?)
     }
 
     /// Writes a top node with these links and marker ids, and makes it the only head. Returns its height.
     pub(super) fn make_top(&mut self, mut links: Vec<Cid>, marks: &[String], effects: &mut Effects) -> u64 {
         links.sort_unstable_by_key(Cid::to_bytes);
-        let tombstones = marks.iter().map(|id| Element { key: MARK, id, value: b"" }).collect();
+        let tombstones = marks.iter().map(|id| Element { key: MARKER_KEY, id, value: b"" }).collect();
         let priority = self.heads.max_height().wrapping_add(1);
         let top = super::store_node(&links, &Delta { elements: Vec::new(), tombstones, priority }, effects);
         self.replace_heads(top, priority, effects);
@@ -126,11 +128,11 @@ impl<'a> ChunkWriter<'a> {
 
     /// Tombstones the adds `dead` of a key for Go peers, and gives them the value of the winning add in `live`. A value
     /// that is too large for Go peers to fetch is omitted, because they would wait for its chunk forever.
-    pub(super) fn add(&mut self, key: &str, dead: Vec<String>, living: &[AddRef<'a>], effects: &mut Effects) {
-        let value = adds::best(living).map(|add| add.value).filter(|value| value.len() <= MAX_VALUE_BYTES);
-        let (beside, more) = living.split_at(living.len().min(IDS_BESIDE_VALUE));
-        let ids: String = beside.iter().map(AddRef::id).collect();
-        let element_bytes = value.map_or(0, |value| Element { key, id: &ids, value }.encoded_len());
+    pub(super) fn add(&mut self, key: &str, dead: Vec<String>, live: &[AddRef<'a>], effects: &mut Effects) {
+        let value = adds::best(live).map(|add| add.value).filter(|value| value.len() <= MAX_VALUE_BYTES);
+        let (beside, more) = live.split_at(live.len().min(MAX_IDS_WITH_VALUE));
+        let listed_ids: String = beside.iter().map(AddRef::id).collect();
+        let element_bytes = value.map_or(0, |value| Element { key, id: &listed_ids, value }.encoded_len());
         let tombstone_bytes = |id: &String| Element { key, id, value: b"" }.encoded_len();
         // A Go peer unpins at every tombstone and pins at every new value, so a key's tombstones and value share a
         // chunk if they fit.
@@ -149,10 +151,10 @@ impl<'a> ChunkWriter<'a> {
             self.flush(effects);
         }
         self.n_bytes += element_bytes;
-        self.elements.push((key.to_owned(), ids, value));
+        self.elements.push((key.to_owned(), listed_ids, value));
         for adds in more.chunks(IDS_PER_CHUNK) {
-            let ids: String = adds.iter().map(AddRef::id).collect();
-            let elements = vec![Element { key, id: &ids, value: b"" }];
+            let listed_ids: String = adds.iter().map(AddRef::id).collect();
+            let elements = vec![Element { key, id: &listed_ids, value: b"" }];
             self.chunks.push(write_chunk(self.name, Delta { elements, ..Delta::default() }, effects));
         }
     }
@@ -179,10 +181,10 @@ impl<'a> ChunkWriter<'a> {
 }
 
 fn write_chunk<'a>(name: &'a str, mut delta: Delta<'a>, effects: &mut Effects) -> Cid {
-    delta.tombstones.insert(0, Element { key: MARK, id: name, value: b"" });
+    delta.tombstones.insert(0, Element { key: MARKER_KEY, id: name, value: b"" });
     let chunk = super::store_node(&[], &delta, effects);
     if let Some(last) = delta.elements.last() {
-        note(name, delta.priority, last.key, &blocks::key(&chunk), effects);
+        index_chunk(name, delta.priority, last.key, &blocks::key(&chunk), effects);
     }
     chunk
 }

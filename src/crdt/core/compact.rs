@@ -11,7 +11,7 @@ use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 
 use super::adds::AddRef;
-use super::{Effects, Error, LEAN_KEY, Row, State, context, keys, reconcile, root};
+use super::{COMPACTED_KEY, Effects, Error, Row, State, causal_context, checkpoint, keys, reconcile};
 
 /// Maximum number of blocks examined in one compaction step.
 const STEP_ROWS: usize = 256;
@@ -21,7 +21,7 @@ const STEP_BYTES: usize = 256 * 1024;
 
 /// Progress of one scan that deletes old blocks.
 #[derive(Debug)]
-pub(super) struct Compacting {
+pub(super) struct CompactionPass {
     /// DAG nodes up to this height may be deleted.
     height: u64,
     /// Multihash of the last block examined.
@@ -31,41 +31,41 @@ pub(super) struct Compacting {
 impl State {
     /// Returns whether the replica is in compacted mode. In that mode it discards what only Go peers need: deleted
     /// adds, old blocks, and the earlier adds of a rewritten key. Merging produces the same set in both modes.
-    pub fn is_lean(&self) -> bool {
-        self.is_lean
+    pub fn is_compacted(&self) -> bool {
+        self.is_compacted
     }
 
-    pub(super) fn on_lean(&mut self, is_lean: bool, effects: &mut Effects) {
-        if self.is_lean == is_lean {
+    pub(super) fn set_compacted(&mut self, is_compacted: bool, effects: &mut Effects) {
+        if self.is_compacted == is_compacted {
             return;
         }
-        self.is_lean = is_lean;
-        if is_lean {
-            self.filling = None;
+        self.is_compacted = is_compacted;
+        if is_compacted {
+            self.backfill = None;
             self.reconciling = None;
-            effects.put(Table::Meta, LEAN_KEY.to_vec(), Vec::new());
+            effects.put(Table::Meta, COMPACTED_KEY.to_vec(), Vec::new());
         } else {
             self.compacting = None;
-            self.heights_before.clear();
-            effects.delete(Table::Meta, LEAN_KEY.to_vec());
+            self.past_max_heights.clear();
+            effects.delete(Table::Meta, COMPACTED_KEY.to_vec());
         }
     }
 
     /// Starts a pass that deletes the blocks of the DAG nodes that already existed `n_kept` calls ago.
     pub(super) fn on_compact(&mut self, n_kept: usize) {
-        if !self.is_lean {
+        if !self.is_compacted {
             return;
         }
-        self.heights_before.push_back(self.heads.max_height());
-        let n_over = self.heights_before.len().saturating_sub(n_kept);
-        let height = self.heights_before.drain(..n_over).next_back();
+        self.past_max_heights.push_back(self.heads.max_height());
+        let n_over = self.past_max_heights.len().saturating_sub(n_kept);
+        let height = self.past_max_heights.drain(..n_over).next_back();
         if let Some(height) = height.filter(|_| self.compacting.is_none()) {
-            self.compacting = Some(Compacting { height, after: Vec::new() });
+            self.compacting = Some(CompactionPass { height, after: Vec::new() });
         }
     }
 
     /// Examines the next blocks of the running compaction pass.
-    pub(super) fn compact_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+    pub(super) fn compaction_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         if reconcile::sweep(view, effects)? {
             return Ok(());
         }
@@ -108,15 +108,15 @@ impl State {
             return Ok(0);
         };
         let Ok(decoded) = crdt_pb::decode_node(&row[1..]) else { return Ok(0) };
-        let is_root = root::is_root(&decoded);
+        let is_checkpoint_node = checkpoint::is_checkpoint_node(&decoded);
         let delta = decoded.delta;
         if delta.priority > height || self.heads.contains(&cid) || self.walk.has_tip(&cid) {
             return Ok(0);
         }
-        if is_root {
-            root::forget(node, view, effects)?;
+        if is_checkpoint_node {
+            checkpoint::forget(node, view, effects)?;
         }
-        for element in delta.elements.iter().filter(|_| !is_root) {
+        for element in delta.elements.iter().filter(|_| !is_checkpoint_node) {
             let key = keys::clean(element.key);
             let pair = keys::pair_of_node(keys::pair_prefix(&key), node);
             let current = Row::read(&key, view)?.filter(|row| row.add == node);
@@ -136,9 +136,13 @@ impl State {
             let Some(greatest) = same.max_by_key(|other| other.value) else { continue };
             effects.put(Table::Adds, pair, AddRef::of_element(node, delta.priority, greatest).row());
         }
-        effects.put(Table::Merged, node.to_vec(), context::Name { merged: 0, named: 0 }.row());
+        effects.put(
+            Table::Merged,
+            node.to_vec(),
+            causal_context::MergedNode { merged_in: 0, listed_in: 0 }.row(),
+        );
         effects.delete(Table::Blocks, node.to_vec());
-        root::need(effects);
+        checkpoint::mark_needed(effects);
         effects.n_compacted += 1;
         Ok(row.len())
     }

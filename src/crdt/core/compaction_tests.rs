@@ -5,7 +5,7 @@ use wire::bitswap_pb::MAX_BLOCK_BYTES;
 
 use super::tests::Replica;
 use super::*;
-use crate::protocol::set_pb::{Entry, Extent};
+use crate::protocol::set_pb::{Entry, SnapshotHeader};
 
 /// Makes the replica `to` merge all DAG nodes of the replica `from`.
 fn receive(from: &Replica, to: &mut Replica) {
@@ -29,11 +29,11 @@ fn with_many_adds(n_adds: u64, value: &[u8]) -> Replica {
     };
     let rows = [Entry { key: "/K".into(), adds: (1..=n_adds).map(add).collect() }];
     let nodes: Vec<_> = rows[0].adds.iter().map(|add| add.node.clone()).collect();
-    let extent = Extent { heads: vec![(cid(n_adds), n_adds)], ..Extent::default() };
+    let header = SnapshotHeader { heads: vec![(cid(n_adds), n_adds)], ..SnapshotHeader::default() };
     let mut replica = Replica::new();
     replica.feed(Event::Lean(true));
     let rows = Step::Rows { range: "", after: "", to: None, rows: &rows };
-    for step in [Step::Begin, Step::Nodes(&nodes), rows, Step::End(&extent)] {
+    for step in [Step::Begin, Step::Nodes(&nodes), rows, Step::End(&header)] {
         replica.feed(Event::Take(step));
     }
     replica
@@ -45,7 +45,7 @@ fn pruning_leaves_one_add_of_a_key_that_was_written_often() {
     let plan = find(&replica).unwrap();
     replica.changes.clear();
     replica.feed(Event::Prune(&plan));
-    assert_eq!(replica.living(&["/K"])[0].len(), 1);
+    assert_eq!(replica.live(&["/K"])[0].len(), 1);
     assert_eq!(replica.values()["/K"], (100, b"new".to_vec()));
     assert!(replica.changes.is_empty() && replica.rows(Table::Adds).is_empty() && find(&replica).is_none());
 }
@@ -74,7 +74,7 @@ fn pruning_keeps_an_add_that_a_late_delete_has_not_seen() {
 }
 
 #[test]
-fn pruning_keeps_the_add_that_a_repair_stands_in_for() {
+fn pruning_keeps_base_of_conditional_add() {
     let mut replica = with_many_adds(3, b"pinned");
     for (read, value) in [(&b"pinned"[..], &b"repaired"[..]), (b"repaired", b"again")] {
         replica.feed(Event::Replace(&[Replacement { key: "/K", read, value }]));
@@ -82,28 +82,28 @@ fn pruning_keeps_the_add_that_a_repair_stands_in_for() {
     let plan = find(&replica).unwrap();
     replica.feed(Event::Prune(&plan));
     replica.feed(Event::Settle { key: "/K" });
-    assert_eq!(replica.living(&["/K"])[0].len(), 2);
+    assert_eq!(replica.live(&["/K"])[0].len(), 2);
     assert_eq!(replica.values()["/K"].1, b"again");
 }
 
 #[test]
-fn the_tombstones_of_many_adds_are_split_into_nodes_that_go_peers_can_fetch() {
+fn large_tombstone_sets_are_split_into_nodes_that_go_peers_can_fetch() {
     let largest = vec![7; crdt_pb::MAX_VALUE_BYTES];
     for (n_adds, value) in [(70_000, None), (1000, Some(&largest))] {
         let (mut replica, mut other) = (with_many_adds(n_adds, b"v"), with_many_adds(n_adds, b"v"));
         replica.feed(value.map_or(Event::Delete { key: "/K" }, |value| Event::Put { key: "/K", value }));
         receive(&replica, &mut other);
-        assert_eq!(other.living(&["/K"])[0].len(), usize::from(value.is_some()));
+        assert_eq!(other.live(&["/K"])[0].len(), usize::from(value.is_some()));
         assert!(other.values() == replica.values());
         assert_eq!(other.rows(Table::Heads), replica.rows(Table::Heads));
     }
 }
 
 #[test]
-fn a_go_peer_reads_and_deletes_a_key_with_many_adds_in_a_checkpoint() {
+fn go_peer_reads_and_deletes_a_key_with_many_adds_in_a_checkpoint() {
     let value = vec![7; crdt_pb::MAX_VALUE_BYTES];
     let (mut replica, mut go) = (with_many_adds(9000, &value), Replica::new());
-    go.make_original();
+    go.make_go_peer();
     replica.feed(Event::Root);
     receive(&replica, &mut go);
     assert!(go.values()["/K"].1 == value);
@@ -113,19 +113,19 @@ fn a_go_peer_reads_and_deletes_a_key_with_many_adds_in_a_checkpoint() {
 }
 
 #[test]
-fn blocks_that_a_checkpoint_replaces_are_not_looked_for_again() {
+fn backfill_skips_blocks_covered_by_checkpoint() {
     let mut replica = with_many_adds(3, b"v");
     replica.feed(Event::Lean(false));
     replica.feed(Event::Repair);
-    assert!(kv::read(&replica.kv, needs_root).unwrap());
+    assert!(kv::read(&replica.kv, needs_checkpoint).unwrap());
     assert!(replica.feed_one(Event::Repair).is_empty());
     replica.feed(Event::Root);
     replica.feed(Event::Repair);
-    assert!(!kv::read(&replica.kv, needs_root).unwrap());
+    assert!(!kv::read(&replica.kv, needs_checkpoint).unwrap());
 }
 
 #[test]
-fn a_pruned_key_is_added_again_for_go_peers_because_they_unpin_for_any_tombstone() {
+fn pruned_key_is_added_again_for_go_peers_because_they_unpin_for_any_tombstone() {
     for is_pruned in [false, true] {
         let mut replica = with_many_adds(3, b"v");
         if is_pruned {

@@ -12,7 +12,7 @@ const UNFINISHED: &[u8] = b"unfinished";
 
 /// What is known about missing DAG nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Dirt {
+pub(super) enum DagDamage {
     /// No nodes are known to be missing.
     #[default]
     None,
@@ -22,7 +22,7 @@ pub(super) enum Dirt {
     Marked,
 }
 
-impl Dirt {
+impl DagDamage {
     pub(super) fn load(view: &dyn KvRead) -> Result<Self, store::Error> {
         Ok(match view.get(Table::Meta, DIRTY_KEY)? {
             None => Self::None,

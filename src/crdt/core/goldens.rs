@@ -49,7 +49,7 @@ fn pinset(replica: Replica) -> Pinset {
 }
 
 #[test]
-fn every_recorded_node_holds_what_the_reference_reads_in_it_and_is_made_again_of_that() {
+fn recorded_nodes_decode_and_encode_as_in_go() {
     let mut blocks = blocks_by_cid();
     for decoded in lines(include_str!("../../../fixtures/crdt/words.jsonl")) {
         let title = text_of(&decoded["cid"]);
@@ -89,11 +89,11 @@ fn delta_len(block: &[u8], n_links: usize) -> usize {
 }
 
 #[test]
-fn recorded_histories_list_what_the_reference_lists() {
+fn recorded_histories_list_same_pins_as_go() {
     for history in histories() {
         // A history has an `ours` entry if this implementation deliberately differs from go-ds-crdt.
-        let ours = if history["ours"].is_null() { "expected" } else { "ours" };
-        let listed = history[ours]["listed"].as_array().unwrap();
+        let variant = if history["ours"].is_null() { "expected" } else { "ours" };
+        let listed = history[variant]["listed"].as_array().unwrap();
         let expected: BTreeMap<_, _> = listed.iter().map(|p| (cid(&p["cid"]), text_of(&p["name"]))).collect();
         let (pins, _) = pinset(replay(&history)).page(None, 10_000).unwrap();
         let found: BTreeMap<_, _> = pins.iter().map(|pin| (pin.cid, pin.options.name.as_str())).collect();
@@ -103,7 +103,7 @@ fn recorded_histories_list_what_the_reference_lists() {
 }
 
 #[test]
-fn the_pins_of_two_writers_are_listed_as_the_reference_lists_them() {
+fn pins_of_two_writers_are_listed_as_in_go() {
     let recorded = two_writers();
     let nodes = recorded["nodes"].as_array().unwrap();
     let mut replica = Replica::new();
@@ -128,7 +128,7 @@ fn uvarint(number: u64) -> Vec<u8> {
 }
 
 /// Returns the datastore rows that a Go peer would have for the state of this replica.
-fn reference_rows(replica: &Replica) -> BTreeMap<String, String> {
+fn go_rows(replica: &Replica) -> BTreeMap<String, String> {
     let mut rows = BTreeMap::from([("/c/crdt_version".to_owned(), "02".to_owned())]);
     let mut put = |key: String, value: &[u8]| rows.insert(key, hex::encode(value));
     for (multihash, row) in replica.rows(Table::Blocks) {
@@ -161,20 +161,20 @@ fn three_recorded_datastores_hold_the_same_rows() {
         let rows = store["rows"].as_array().unwrap().iter();
         let expected: BTreeMap<_, _> =
             rows.map(|row| (text_of(&row[0]).to_owned(), text_of(&row[1]).to_owned())).collect();
-        assert_eq!(reference_rows(&replay(&history)), expected, "history {}", store["name"]);
+        assert_eq!(go_rows(&replay(&history)), expected, "history {}", store["name"]);
     }
     assert_eq!(stores.len(), 3);
 }
 
 /// Replays random histories and compares the rows with those of go-ds-crdt. `tests/it/crdt_oracle.rs` records them.
 #[test]
-fn histories_by_chance_end_as_in_go() {
+fn random_histories_produce_same_rows_as_go() {
     let mut n_histories = 0;
     for history in lines(include_str!("../../../fixtures/crdt/by-chance.jsonl")) {
         let rows = history["rows"].as_object().unwrap().iter();
         let expected: BTreeMap<_, _> =
             rows.map(|(key, value)| (key.clone(), text_of(value).to_owned())).collect();
-        let mut found = reference_rows(&replay(&history));
+        let mut found = go_rows(&replay(&history));
         found.retain(|key, _| !key.starts_with("/c/b/blocks/"));
         assert_eq!(found, expected, "history {}", history["name"]);
         n_histories += 1;
@@ -185,7 +185,7 @@ fn histories_by_chance_end_as_in_go() {
 /// go-ds-crdt ignores an announcement that is a bare CID or has an unknown field. This implementation reads a bare CID
 /// as one head, and skips unknown fields as protobuf specifies.
 #[test]
-fn recorded_broadcasts_of_old_and_coming_peers_are_read() {
+fn legacy_and_extended_broadcasts_are_decoded() {
     let history = histories().find(|history| history["name"] == "legacy-broadcast").unwrap();
     let mut n_broadcasts = 0;
     for step in history["steps"].as_array().unwrap().iter().filter(|step| step.get("broadcast").is_some()) {

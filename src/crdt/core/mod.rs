@@ -14,16 +14,18 @@
 //! - [`Table::Journal`] holds exactly the journalled items of the pending batch.
 
 mod adds;
+mod backfill;
 mod batch;
+mod causal_context;
+mod checkpoint;
 mod checkpoint_builder;
 mod compact;
 #[cfg(test)]
 mod compaction_tests;
-mod context;
+mod conditional_add;
 mod damage;
 mod effects;
 mod error;
-mod fill;
 #[cfg(test)]
 mod goldens;
 mod heads;
@@ -31,14 +33,12 @@ pub mod keys;
 pub mod prune;
 mod reconcile;
 mod repair;
-mod root;
 mod row;
 mod set;
-pub mod share;
 #[cfg(test)]
 mod sim;
-mod stand_in;
-pub mod take;
+pub mod snapshot_export;
+pub mod snapshot_merge;
 #[cfg(test)]
 mod tests;
 mod walk;
@@ -52,27 +52,27 @@ use wire::crdt_pb;
 use wire::crdt_pb::{Delta, Element};
 
 pub use self::adds::Add;
+use self::backfill::Backfill;
 use self::batch::Batch;
 pub use self::batch::MAX_BATCHED_VALUE_BYTES;
-use self::checkpoint_builder::Rooting;
-use self::compact::Compacting;
-pub use self::context::is_merged;
-use self::damage::{DIRTY_KEY, Dirt};
+pub use self::causal_context::is_merged;
+pub use self::checkpoint::is_needed as needs_checkpoint;
+use self::checkpoint_builder::CheckpointBuilder;
+use self::compact::CompactionPass;
+pub use self::conditional_add::{Replacement, split_into_nodes, unsettled};
+use self::damage::{DIRTY_KEY, DagDamage};
 pub use self::effects::{Change, Effects, Fetch, Write};
 pub use self::error::Error;
-use self::fill::Fill;
 pub use self::heads::Heads;
 use self::reconcile::Reconciling;
 pub use self::reconcile::fetch_tip as reconcile_tip;
 use self::repair::Repair;
-pub use self::root::is_needed as needs_root;
 pub use self::row::Row;
-pub use self::stand_in::{Replacement, split_into_nodes, unsettled};
-use self::take::{SplitEntry, Step, Taking};
+use self::snapshot_merge::{SnapshotState, SplitEntry, Step};
 use self::walk::Walk;
 
 /// Key in [`Table::Meta`] that is present in compacted mode ([`State::is_compacted`]).
-const LEAN_KEY: &[u8] = store::meta::CRDT_COMPACTED;
+const COMPACTED_KEY: &[u8] = store::meta::CRDT_COMPACTED;
 
 /// Maximum delta size of a locally created DAG node. The rest of a bitswap message is reserved for the links.
 const MAX_DELTA_BYTES: usize = crdt_pb::MAX_VALUE_BYTES + (16 << 10);
@@ -163,19 +163,19 @@ pub struct State {
     batch: Batch,
     walk: Walk,
     repair: Option<Repair>,
-    taking: Taking,
-    filling: Option<Fill>,
-    compacting: Option<Compacting>,
+    snapshot: SnapshotState,
+    backfill: Option<Backfill>,
+    compacting: Option<CompactionPass>,
     /// The maximum head height at each of the recent [`Event::Compact`] events.
-    heights_before: VecDeque<u64>,
-    rooting: Option<Rooting>,
+    past_max_heights: VecDeque<u64>,
+    checkpoint_builder: Option<CheckpointBuilder>,
     reconciling: Option<Reconciling>,
     split: SplitEntry,
     /// Makes a simulated replica behave like a Go peer, which merges checkpoint nodes as ordinary nodes.
     #[cfg(test)]
-    pub(super) is_original: bool,
+    pub(super) is_go_peer: bool,
     /// Whether the replica is in compacted mode ([`State::is_compacted`]).
-    is_lean: bool,
+    is_compacted: bool,
 }
 
 impl State {
@@ -183,24 +183,24 @@ impl State {
     /// walks.
     pub fn load(view: &dyn KvRead) -> Result<Self, Error> {
         let (heads, walk) = (Heads::load(view)?, Walk::load(view)?);
-        let taking = Taking::load(view)?;
+        let snapshot = SnapshotState::load(view)?;
         let mut state = Self {
             heads,
             batch: Batch::default(),
             walk,
             repair: None,
-            taking,
-            filling: None,
+            snapshot,
+            backfill: None,
             compacting: None,
-            heights_before: VecDeque::new(),
-            rooting: None,
+            past_max_heights: VecDeque::new(),
+            checkpoint_builder: None,
             reconciling: None,
             split: SplitEntry::default(),
             #[cfg(test)]
-            is_original: false,
-            is_lean: view.has(Table::Meta, LEAN_KEY)?,
+            is_go_peer: false,
+            is_compacted: view.has(Table::Meta, COMPACTED_KEY)?,
         };
-        state.batch.resume(state.is_lean, view)?;
+        state.batch.resume(state.is_compacted, view)?;
         Ok(state)
     }
 
@@ -236,16 +236,16 @@ impl State {
 
     /// Returns whether [`Event::Continue`] has work to do.
     pub fn has_more(&self) -> bool {
-        match self.taking {
-            Taking::Yes => false,
-            Taking::Sweeping(_) => true,
-            Taking::No => {
+        match self.snapshot {
+            SnapshotState::Merging => false,
+            SnapshotState::Sweeping(_) => true,
+            SnapshotState::Idle => {
                 self.walk.has_ready()
                     || self.repair.is_some()
                     || self.compacting.is_some()
-                    || self.rooting.is_some()
+                    || self.checkpoint_builder.is_some()
                     || self.reconciling.as_ref().is_some_and(Reconciling::has_more)
-                    || self.filling.as_ref().is_some_and(Fill::has_more)
+                    || self.backfill.as_ref().is_some_and(Backfill::has_more)
             }
         }
     }
@@ -255,16 +255,16 @@ impl State {
         let mut effects = Effects::default();
         match event {
             Event::Put { key, value } => {
-                let before = if self.is_lean { adds::living_ids(key, view)? } else { Vec::new() };
+                let before = if self.is_compacted { adds::live_ids(key, view)? } else { Vec::new() };
                 let tombstones = before.iter().map(|id| Element { key, id, value: b"" }).collect();
                 let elements = vec![Element { key, id: "", value }];
                 self.make_node(Delta { elements, tombstones, priority: 0 }, view, &mut effects)?;
             }
             Event::Delete { key } => self.on_delete(key, view, &mut effects)?,
             // An unjournalled delete of an absent key is a no-op, like `Event::Delete`.
-            Event::Queue { key, value: None, is_journalled: false } if !self.has_living(key, view)? => {}
+            Event::Queue { key, value: None, is_journalled: false } if !self.has_live_add(key, view)? => {}
             Event::Queue { key, value, is_journalled } => {
-                self.batch.add(key, value, is_journalled, self.is_lean, view, &mut effects)?;
+                self.batch.add(key, value, is_journalled, self.is_compacted, view, &mut effects)?;
                 if self.batch.is_too_large() {
                     self.on_commit(view, &mut effects)?;
                 }
@@ -273,77 +273,77 @@ impl State {
             Event::Edit { item, survives_deletes } => {
                 self.on_replace(&[item], (!survives_deletes).then_some(1), view, &mut effects)?;
             }
-            Event::Settle { key } => self.on_settle(key, view, &mut effects)?,
+            Event::Settle { key } => self.resolve_conflict(key, view, &mut effects)?,
             Event::Commit => self.on_commit(view, &mut effects)?,
             Event::Announced(cids) => {
                 self.on_announced(cids, view)?;
-                self.walk_on(view, &mut effects)?;
+                self.walk_step(view, &mut effects)?;
             }
             Event::Block { cid, data } => {
-                if self.is_filling(&cid) {
-                    self.fill(cid, &data, view, &mut effects)?;
+                if self.is_backfilling(&cid) {
+                    self.on_backfill_block(cid, &data, view, &mut effects)?;
                 }
                 self.reconcile_block(&cid, &data, &mut effects);
                 self.walk.on_block(cid, data);
-                self.walk_on(view, &mut effects)?;
+                self.walk_step(view, &mut effects)?;
             }
             Event::Unavailable(cid) => {
-                if self.is_filling(&cid) {
-                    self.fill_without(&cid, view, &mut effects)?;
+                if self.is_backfilling(&cid) {
+                    self.on_backfill_unavailable(&cid, view, &mut effects)?;
                 }
-                self.reconcile_without(cid);
+                self.reconcile_unavailable(cid);
                 self.on_unavailable(cid, &mut effects);
             }
-            Event::Continue => self.go_on(view, &mut effects)?,
+            Event::Continue => self.step(view, &mut effects)?,
             Event::Repair => {
                 self.retry_reconciling();
                 self.on_repair();
             }
-            Event::MarkDirty(true) => self.walk.set_dirt(Dirt::Marked, &mut effects),
-            Event::MarkDirty(false) => self.walk.set_dirt(Dirt::None, &mut effects),
-            Event::Lean(is_lean) => self.on_lean(is_lean, &mut effects),
-            Event::Root => self.on_root(),
+            Event::MarkDirty(true) => self.walk.set_damage(DagDamage::Marked, &mut effects),
+            Event::MarkDirty(false) => self.walk.set_damage(DagDamage::None, &mut effects),
+            Event::Lean(is_compacted) => self.set_compacted(is_compacted, &mut effects),
+            Event::Root => self.on_checkpoint(),
             Event::Prune(plan) => self.on_prune(plan, view, &mut effects)?,
             Event::Reconcile(heads) => self.on_reconcile(heads, view, &mut effects)?,
             Event::Compact(n_kept) => self.on_compact(n_kept),
             Event::Take(step) => self.on_step(&step, view, &mut effects)?,
         }
-        self.note_for_root(&effects);
+        self.track_checkpoint_changes(&effects);
         effects.more = self.has_more();
         Ok(effects)
     }
 
     /// Performs one step of the most urgent background work.
-    fn go_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-        if self.sweep_on(view, effects)? || self.is_taking() {
+    fn step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+        if self.sweep_step(view, effects)? || self.is_merging_snapshot() {
             Ok(())
         } else if self.walk.has_ready() {
-            self.walk_on(view, effects)
+            self.walk_step(view, effects)
         } else if self.repair.is_some() {
-            self.repair_on(view, effects)
-        } else if self.rooting.is_some() {
-            self.root_on(view, effects)
+            self.repair_step(view, effects)
+        } else if self.checkpoint_builder.is_some() {
+            self.checkpoint_step(view, effects)
         } else if self.compacting.is_some() {
-            self.compact_on(view, effects)
+            self.compaction_step(view, effects)
         } else if self.reconciling.as_ref().is_some_and(Reconciling::has_more) {
-            self.reconcile_on(view, effects)
+            self.reconcile_step(view, effects)
         } else {
-            self.fill_on(view, effects)
+            self.backfill_step(view, effects)
         }
     }
 
     fn on_delete(&mut self, key: &str, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-        let mut ids = adds::living_ids(key, view)?;
+        let mut ids = adds::live_ids(key, view)?;
         if ids.is_empty() {
             return Ok(());
         }
-        ids.extend(root::aliases(key, view)?);
+        ids.extend(checkpoint::aliases(key, view)?);
         let tombstones = ids.iter().map(|id| Element { key, id, value: b"" }).collect();
         self.make_node(Delta { tombstones, ..Delta::default() }, view, effects)
     }
 
-    fn has_living(&self, key: &str, view: &dyn KvRead) -> Result<bool, Error> {
-        Ok(self.batch.has_write_of(key) || !adds::living_ids(key, view)?.is_empty())
+    fn has_live_add(&self, key: &str, view: &dyn KvRead) -> Result<bool, Error> {
+        Ok(self.batch.has_write_of(key) || !adds::live_ids(key, view)?.is_empty())
     }
 
     fn on_commit(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
@@ -381,7 +381,7 @@ impl State {
         }
         delta.priority = top.priority;
         let cid = store_node(&parents, &top, effects);
-        set::merge(&delta, &blocks::key(&cid), self.is_lean, view, effects)?;
+        set::merge(&delta, &blocks::key(&cid), self.is_compacted, view, effects)?;
         self.replace_heads(cid, delta.priority, effects);
         Ok(())
     }
@@ -410,8 +410,8 @@ pub fn is_dirty(view: &dyn KvRead) -> Result<bool, store::Error> {
 }
 
 /// Returns whether the stored replica is in compacted mode ([`State::is_compacted`]).
-pub fn is_lean(view: &dyn KvRead) -> Result<bool, store::Error> {
-    view.has(Table::Meta, LEAN_KEY)
+pub fn is_compacted(view: &dyn KvRead) -> Result<bool, store::Error> {
+    view.has(Table::Meta, COMPACTED_KEY)
 }
 
 /// Deletes the set, the DAG and the pending batch. Also clears the tracker's outbox, whose entries would otherwise be
@@ -431,17 +431,17 @@ pub fn clean(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
     for table in tables {
         transaction.clear(table)?;
     }
-    let mut rows: Vec<Vec<u8>> = [DIRTY_KEY, LEAN_KEY, root::CHECKPOINT]
+    let mut rows: Vec<Vec<u8>> = [DIRTY_KEY, COMPACTED_KEY, checkpoint::CHECKPOINT]
         .iter()
-        .chain(&context::ROWS)
+        .chain(&causal_context::ROWS)
         .map(|row| row.to_vec())
         .collect();
-    for prefix in [root::ROWS, reconcile::ROWS] {
+    for prefix in [checkpoint::ROWS, reconcile::ROWS] {
         transaction.scan(Table::Meta, prefix, None, &mut |row, _| {
             rows.push(row.to_vec());
             ControlFlow::Continue(())
         })?;
     }
     rows.iter().try_for_each(|row| transaction.delete(Table::Meta, row).map(drop))?;
-    stand_in::forget(transaction)
+    conditional_add::forget(transaction)
 }

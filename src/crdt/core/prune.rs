@@ -17,8 +17,8 @@ use wire::crdt_pb::{Delta, Element};
 use wire::key::spell;
 
 use super::adds::{self, AddRef};
-use super::damage::Dirt;
-use super::{Effects, Error, Heads, State, context, keys, stand_in};
+use super::damage::DagDamage;
+use super::{Effects, Error, Heads, State, causal_context, conditional_add, keys};
 
 /// Maximum number of adds examined for one plan. Local writes must wait for the transaction that writes the plan's
 /// tombstones.
@@ -44,12 +44,14 @@ struct Superseded {
 /// Returns the current heads if all nodes in `merged` and all ancestors of the heads have been merged, and otherwise
 /// `None`.
 pub fn complete_heads(merged: &[Cid], view: &dyn KvRead) -> Result<Option<Vec<Cid>>, Error> {
-    if view.len(Table::Unfinished)? > 0 || context::taking(view)?.is_some() || Dirt::load(view)? != Dirt::None
+    if view.len(Table::Unfinished)? > 0
+        || causal_context::incoming_snapshot(view)?.is_some()
+        || DagDamage::load(view)? != DagDamage::None
     {
         return Ok(None);
     }
     for node in merged {
-        if !context::is_merged(&blocks::key(node), view)? {
+        if !causal_context::is_merged(&blocks::key(node), view)? {
             return Ok(None);
         }
     }
@@ -86,17 +88,19 @@ pub fn find(cursor: &mut Vec<u8>, view: &dyn KvRead) -> Result<Option<Plan>, Err
 /// conditional adds are based. Adds of equal height all stay, because peers may differ on which one a conditional add
 /// refers to.
 fn superseded(key: String, view: &dyn KvRead) -> Result<Option<Superseded>, Error> {
-    let living = adds::living(&key, view)?;
-    let plain = living.iter().filter(|add| add.stands_for.is_none());
+    let live = adds::live(&key, view)?;
+    let plain = live.iter().filter(|add| add.stands_for.is_none());
     let Some(plain_height) = plain.map(|add| add.priority).max() else { return Ok(None) };
-    if stand_in::judge_adds(&living, |id| adds::is_dead(&key, id, view))? != stand_in::Verdict::Right {
+    if conditional_add::evaluate_adds(&live, |id| adds::is_dead(&key, id, view))?
+        != conditional_add::Verdict::Valid
+    {
         return Ok(None);
     }
-    let height = adds::best(&living).map_or(0, |add| add.priority);
+    let height = adds::best(&live).map_or(0, |add| add.priority);
     let (mut kept, mut removed) = (Vec::new(), Vec::new());
-    for AddRef { node, priority, stands_for, .. } in living {
+    for AddRef { node, priority, stands_for, .. } in live {
         // An add from an aborted snapshot transfer is not an ancestor of the heads, so no member would confirm it.
-        if !context::is_merged(&node, view)? {
+        if !causal_context::is_merged(&node, view)? {
             return Ok(None);
         }
         let needed = if stands_for.is_some() { height } else { plain_height };
@@ -114,18 +118,18 @@ impl State {
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        if !self.is_lean || complete_heads(&plan.heads, view)?.is_none() {
+        if !self.is_compacted || complete_heads(&plan.heads, view)?.is_none() {
             return Ok(());
         }
         let mut dead = Vec::new();
         'keys: for Superseded { key, kept, removed } in &plan.keys {
             for node in kept {
-                if self.batch.touches(key) || !adds::is_living(key, node, view)? {
+                if self.batch.touches(key) || !adds::is_live(key, node, view)? {
                     continue 'keys;
                 }
             }
             for node in removed {
-                if adds::is_living(key, node, view)? {
+                if adds::is_live(key, node, view)? {
                     dead.push((key, spell(node)));
                 }
             }

@@ -20,9 +20,9 @@ use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 use wire::key::{spell, unspell};
 
-use super::checkpoint_builder::{ChunkWriter, HEIGHTS, name_over};
-use super::root::{self, Checkpoint};
-use super::{Effects, Error, Fetch, Row, State, adds, context, keys};
+use super::checkpoint::{self, Checkpoint};
+use super::checkpoint_builder::{CHUNK_HEIGHTS, ChunkWriter, checkpoint_name};
+use super::{Effects, Error, Fetch, Row, State, adds, causal_context, keys};
 
 /// Prefix of the keys in [`Table::Meta`] that store the reconciliation walk. The checkpoint's height and a row tag
 /// follow.
@@ -113,18 +113,18 @@ impl State {
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        let Some(checkpoint) = Checkpoint::load(view)?.filter(|_| !self.is_lean) else { return Ok(()) };
+        let Some(checkpoint) = Checkpoint::load(view)?.filter(|_| !self.is_compacted) else { return Ok(()) };
         let heads = self.heads.list();
         for head in announced.iter().chain(&heads) {
             let node = blocks::key(head);
-            if context::is_merged(&node, view)? {
+            if causal_context::is_merged(&node, view)? {
                 enqueue(&node, checkpoint, view, effects)?;
             }
         }
         let reconciling = self.reconciling.get_or_insert_default();
         reconciling.has_work = true;
         if !std::mem::take(&mut reconciling.has_advanced) && reconciling.writing.is_none() {
-            reconciling.writing = heads.first().map(name_over);
+            reconciling.writing = heads.first().map(checkpoint_name);
         }
         Ok(())
     }
@@ -140,7 +140,7 @@ impl State {
         }
     }
 
-    pub(super) fn reconcile_without(&mut self, cid: Cid) {
+    pub(super) fn reconcile_unavailable(&mut self, cid: Cid) {
         if let Some(reconciling) = &mut self.reconciling
             && reconciling.waiting.remove(&cid)
         {
@@ -156,7 +156,7 @@ impl State {
     }
 
     /// Writes the next corrections, or visits the next queued DAG node.
-    pub(super) fn reconcile_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+    pub(super) fn reconcile_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let (Some(checkpoint), Some(mut reconciling)) = (Checkpoint::load(view)?, self.reconciling.take())
         else {
             return Ok(());
@@ -166,7 +166,7 @@ impl State {
                 let has_more = self.write_corrections(&name, checkpoint, view, effects)?;
                 reconciling.writing = has_more.then_some(name);
             }
-            None => reconciling.walk_on(checkpoint, view, effects)?,
+            None => reconciling.walk_step(checkpoint, view, effects)?,
         }
         self.reconciling = Some(reconciling);
         Ok(())
@@ -190,7 +190,7 @@ impl State {
             self.on_commit(view, effects)?;
             return Ok(true);
         }
-        let mut writer = ChunkWriter::new(name, HEIGHTS[1]);
+        let mut writer = ChunkWriter::new(name, CHUNK_HEIGHTS[1]);
         for (key, mut dead) in stale {
             if writer.is_full() {
                 break;
@@ -199,11 +199,11 @@ impl State {
                 effects.delete(Table::Meta, stale_row(checkpoint, &key, id));
             }
             // All other adds are tombstoned so that the new add wins, which makes the Go peer pin the content again.
-            let living = adds::living(&key, view)?;
-            dead.extend(living.iter().map(adds::AddRef::id).chain(root::aliases(&key, view)?));
+            let live = adds::live(&key, view)?;
+            dead.extend(live.iter().map(adds::AddRef::id).chain(checkpoint::aliases(&key, view)?));
             dead.sort_unstable();
             dead.dedup();
-            writer.add(&key, dead, &living, effects);
+            writer.add(&key, dead, &live, effects);
             effects.n_reconciled += 1;
         }
         let links = [writer.finish(effects), self.heads.list()].concat();
@@ -234,7 +234,7 @@ fn stale_adds(checkpoint: Checkpoint, view: &dyn KvRead) -> Result<Vec<(String, 
 
 impl Reconciling {
     /// Visits the first queued node whose block is stored, and requests the missing blocks of the nodes before it.
-    fn walk_on(
+    fn walk_step(
         &mut self,
         checkpoint: Checkpoint,
         view: &dyn KvRead,
@@ -249,7 +249,7 @@ impl Reconciling {
         })?;
         for cid in queued {
             let node = blocks::key(&cid);
-            if !context::is_merged(&node, view)? {
+            if !causal_context::is_merged(&node, view)? {
                 continue;
             }
             if let Some(block) = blocks::get(view, &node)? {
@@ -274,22 +274,22 @@ impl Reconciling {
     ) -> Result<(), Error> {
         let id = spell(node);
         let decoded = crdt_pb::decode_node(block).map_err(|e| Error::Damaged(format!("node {id}: {e}")))?;
-        for parent in root::parents(&decoded) {
+        for parent in checkpoint::parents(&decoded) {
             enqueue(&blocks::key(&parent), checkpoint, view, effects)?;
         }
         effects.delete(Table::Meta, row(checkpoint, QUEUED, node));
         effects.put(Table::Meta, row(checkpoint, VISITED, node), Vec::new());
-        if !root::is_root(&decoded) {
+        if !checkpoint::is_checkpoint_node(&decoded) {
             mark_missed_chunks(&decoded.delta, checkpoint, view, effects)?;
         }
-        if decoded.delta.priority >= checkpoint.height || root::is_known_chunk(node, view)? {
+        if decoded.delta.priority >= checkpoint.height || checkpoint::is_known_chunk(node, view)? {
             return Ok(());
         }
         self.has_advanced = true;
         for element in &decoded.delta.elements {
             let key = keys::clean(element.key);
             let is_current = Row::read(&key, view)?.is_some_and(|row| row.value == element.value);
-            if !is_current || !adds::is_living(&key, node, view)? {
+            if !is_current || !adds::is_live(&key, node, view)? {
                 effects.put(Table::Meta, stale_row(checkpoint, &key, &id), Vec::new());
             }
         }
@@ -317,7 +317,7 @@ fn mark_missed_chunks(
         if view.has(Table::Values, key.as_bytes())? {
             continue;
         }
-        for id in root::aliases(key, view)? {
+        for id in checkpoint::aliases(key, view)? {
             if view.has(Table::Tombs, &keys::pair(&keys::pair_prefix(key), &id))? {
                 continue;
             }

@@ -10,8 +10,8 @@ use cluster_compat::types::Cid;
 use store::{KvRead, blocks};
 use wire::crdt_pb;
 
-use super::damage::Dirt;
-use super::{Effects, Error, State, context, root};
+use super::damage::DagDamage;
+use super::{Effects, Error, State, causal_context, checkpoint};
 
 /// Maximum number of nodes checked in one repair step. Other events are handled between steps.
 const NODES_PER_STEP: usize = 256;
@@ -29,29 +29,30 @@ impl State {
     /// marked dirty.
     pub(super) fn on_repair(&mut self) {
         self.walk.resume_all();
-        if !self.is_lean {
-            self.start_filling();
+        if !self.is_compacted {
+            self.start_backfill();
         }
-        if self.walk.dirt == Dirt::Marked && self.repair.is_none() {
+        if self.walk.damage == DagDamage::Marked && self.repair.is_none() {
             let queue = self.heads.heights().map(|(head, height)| (head, head, height)).collect();
             self.repair = Some(Repair { queue, seen: HashSet::new() });
         }
     }
 
     /// Checks the next nodes of the full DAG traversal.
-    pub(super) fn repair_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+    pub(super) fn repair_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         let Some(mut repair) = self.repair.take() else { return Ok(()) };
         for _ in 0..NODES_PER_STEP {
             let Some((cid, head, height)) = repair.queue.pop_front() else {
-                let dirt = if self.walk.n_unfinished() == 0 { Dirt::None } else { Dirt::Unfinished };
-                self.walk.set_dirt(dirt, effects);
+                let damage =
+                    if self.walk.n_unfinished() == 0 { DagDamage::None } else { DagDamage::Unfinished };
+                self.walk.set_damage(damage, effects);
                 return Ok(());
             };
             match blocks::get(view, &blocks::key(&cid))? {
                 Some(block) if block.is_processed => {
                     let node = crdt_pb::decode_node(block.data);
                     let node = node.map_err(|e| Error::Damaged(format!("node {cid}: {e}")))?;
-                    for parent in root::parents(&node) {
+                    for parent in checkpoint::parents(&node) {
                         if repair.seen.insert(parent) {
                             repair.queue.push_back((parent, head, height));
                         }
@@ -59,7 +60,7 @@ impl State {
                 }
                 // The node is merged but has no block, because of a snapshot or a compaction. Its ancestors need no
                 // check.
-                _ if context::is_merged(&blocks::key(&cid), view)? => {}
+                _ if causal_context::is_merged(&blocks::key(&cid), view)? => {}
                 _ if cid == head => return Err(Error::MissingBlock(cid.to_string())),
                 _ => self.walk_below(cid, head, height, effects),
             }

@@ -13,38 +13,38 @@ use store::{KvRead, Table};
 use wire::crdt_pb::{Delta, Element, Node};
 use wire::key::spell;
 
-use super::{Change, Effects, Error, Row, adds, context, keys, root, stand_in};
+use super::{Change, Effects, Error, Row, adds, causal_context, checkpoint, conditional_add, keys};
 
 /// Merges the delta of the DAG node with multihash `node`. `view` shows the state before the node. In compacted mode,
 /// no tombstone is stored for an add whose node is merged, because the causal context already implies the delete.
 pub(super) fn merge(
     delta: &Delta<'_>,
     node: &[u8],
-    lean: bool,
+    is_compacted: bool,
     view: &dyn KvRead,
     effects: &mut Effects,
 ) -> Result<(), Error> {
-    let deleted = merge_tombstones(&delta.tombstones, lean, view, effects)?;
-    merge_elements(delta, node, lean, &deleted, view, effects)
+    let deleted = merge_tombstones(&delta.tombstones, is_compacted, view, effects)?;
+    merge_elements(delta, node, is_compacted, &deleted, view, effects)
 }
 
 /// For each key that a delta has tombstoned, the row that remains, if any.
-pub(super) type Deleted = HashMap<String, Option<OwnRow>>;
+pub(super) type Deleted = HashMap<String, Option<OwnedRow>>;
 
-pub(super) struct OwnRow {
+pub(super) struct OwnedRow {
     priority: u64,
     add: Vec<u8>,
     value: Vec<u8>,
 }
 
-impl OwnRow {
+impl OwnedRow {
     fn as_row(&self) -> Row<'_> {
         Row { priority: self.priority, add: &self.add, value: &self.value }
     }
 }
 
 /// A key that a delta has tombstones for, and the key-id pairs of the tombstoned adds.
-struct Dying {
+struct TombstonedKey {
     key: String,
     prefix: Vec<u8>,
     pairs: Vec<Vec<u8>>,
@@ -52,13 +52,13 @@ struct Dying {
 
 pub(super) fn merge_tombstones(
     tombstones: &[Element<'_>],
-    lean: bool,
+    is_compacted: bool,
     view: &dyn KvRead,
     effects: &mut Effects,
 ) -> Result<Deleted, Error> {
     let mut deleted = Deleted::new();
     // Tombstones are grouped by key, in the order of each key's first tombstone.
-    let mut dying: Vec<Dying> = Vec::new();
+    let mut tombstoned: Vec<TombstonedKey> = Vec::new();
     let mut places: HashMap<String, usize> = HashMap::new();
     for tombstone in tombstones {
         let key = keys::clean(tombstone.key);
@@ -66,27 +66,27 @@ pub(super) fn merge_tombstones(
             Some(place) => *place,
             None => {
                 let prefix = keys::pair_prefix(&key);
-                dying.push(Dying { key: key.clone().into_owned(), prefix, pairs: Vec::new() });
-                places.insert(key.into_owned(), dying.len() - 1);
-                dying.len() - 1
+                tombstoned.push(TombstonedKey { key: key.clone().into_owned(), prefix, pairs: Vec::new() });
+                places.insert(key.into_owned(), tombstoned.len() - 1);
+                tombstoned.len() - 1
             }
         };
-        let pair = keys::pair(&dying[place].prefix, tombstone.id);
-        dying[place].pairs.push(pair);
+        let pair = keys::pair(&tombstoned[place].prefix, tombstone.id);
+        tombstoned[place].pairs.push(pair);
     }
-    for Dying { key, prefix, mut pairs } in dying {
+    for TombstonedKey { key, prefix, mut pairs } in tombstoned {
         let before = Row::read(&key, view)?;
         let mut left = best_value(&key, &prefix, &pairs, view)?;
         if left.row.is_some() {
             // A Go peer may have deleted the remaining adds by tombstoning their aliases in checkpoint chunks.
-            let meant = root::meant(&key, &prefix, &pairs, view)?;
-            if !meant.is_empty() {
-                pairs.extend(meant);
+            let aliased_adds = checkpoint::aliased_adds(&key, &prefix, &pairs, view)?;
+            if !aliased_adds.is_empty() {
+                pairs.extend(aliased_adds);
                 left = best_value(&key, &prefix, &pairs, view)?;
             }
         }
-        let Best { row: best, is_stand_in } = left;
-        stand_in::on_left(&key, is_stand_in, view, effects)?;
+        let Winner { row: best, is_conditional } = left;
+        conditional_add::on_tombstoned(&key, is_conditional, view, effects)?;
         // The inline add has no row in `Table::Adds`, so it must either stay inline or be moved to that table.
         let mut add = Vec::new();
         if let Some(row) = before.filter(|row| !row.add.is_empty()) {
@@ -94,33 +94,33 @@ pub(super) fn merge_tombstones(
             let lives = !pairs.contains(&pair) && !view.has(Table::Tombs, &pair)?;
             if lives && best.is_some() {
                 add = row.add.to_vec();
-            } else if lives || !lean {
-                effects.put(Table::Adds, pair, kept(&row, lives, view)?);
+            } else if lives || !is_compacted {
+                effects.put(Table::Adds, pair, displaced_add_row(&row, lives, view)?);
             }
         }
-        let left = best.map(|(priority, value)| OwnRow { priority, add, value });
+        let left = best.map(|(priority, value)| OwnedRow { priority, add, value });
         match &left {
             Some(row) => row.as_row().write(&key, effects),
             None => effects.delete(Table::Values, key.clone().into_bytes()),
         }
-        let mut is_news = before.is_some();
+        let mut is_new_delete = before.is_some();
         for pair in pairs {
             let node = keys::node_of_pair(&pair[prefix.len()..]);
-            let is_over = match node {
-                Some(node) if lean => context::is_merged(node, view)?,
+            let is_forgettable = match node {
+                Some(node) if is_compacted => causal_context::is_merged(node, view)?,
                 _ => false,
             };
-            if is_over {
+            if is_forgettable {
                 effects.delete(Table::Adds, pair);
                 continue;
             }
-            is_news = is_news || !view.has(Table::Tombs, &pair)?;
+            is_new_delete = is_new_delete || !view.has(Table::Tombs, &pair)?;
             effects.put(Table::Tombs, pair, Vec::new());
         }
         match &left {
             // A delete is reported even if the add never arrived: nodes are merged newest first, and IPFS may still
             // hold the pin.
-            None if !is_news => {}
+            None if !is_new_delete => {}
             None => effects.changes.push(Change::Deleted { key: key.clone() }),
             Some(left) if before.is_some_and(|before| before.value == left.value) => {}
             Some(left) => {
@@ -134,39 +134,39 @@ pub(super) fn merge_tombstones(
 }
 
 /// The winning add of a key after a delete.
-struct Best {
+struct Winner {
     /// The priority and value of the winning add, or `None` if the key has no value left.
     row: Option<(u64, Vec<u8>)>,
     /// Whether the winning add is a conditional add.
-    is_stand_in: bool,
+    is_conditional: bool,
 }
 
 /// Finds the winning add of a key among those that are neither tombstoned already nor in `tombstoned`. Reads their DAG
 /// nodes.
-fn best_value(key: &str, prefix: &[u8], dying: &[Vec<u8>], view: &dyn KvRead) -> Result<Best, Error> {
+fn best_value(key: &str, prefix: &[u8], tombstoned: &[Vec<u8>], view: &dyn KvRead) -> Result<Winner, Error> {
     let mut best_priority = 0;
     let mut best: &[u8] = b"";
-    let dying: HashSet<&Vec<u8>> = dying.iter().collect();
-    let mut is_stand_in = false;
+    let tombstoned: HashSet<&Vec<u8>> = tombstoned.iter().collect();
+    let mut is_conditional = false;
     for pair in adds::recorded_pairs(key, prefix, view)? {
-        if dying.contains(&pair) || view.has(Table::Tombs, &pair)? {
+        if tombstoned.contains(&pair) || view.has(Table::Tombs, &pair)? {
             continue;
         }
         let Some(add) = adds::read(key, &pair, prefix.len(), view)? else { continue };
         if add.priority > best_priority || add.priority == best_priority && add.value > best {
             best_priority = add.priority;
-            is_stand_in = add.stands_for.is_some();
+            is_conditional = add.stands_for.is_some();
             best = add.value;
         }
     }
     // As in go-ds-crdt, an empty winning value means that the key has no value.
     let row = (!best.is_empty()).then(|| (best_priority, best.to_vec()));
-    Ok(Best { row, is_stand_in })
+    Ok(Winner { row, is_conditional })
 }
 
 /// Encodes the [`Table::Adds`] row for an add that is no longer inline. The row is empty unless the add is live and has
 /// no block.
-fn kept(row: &Row<'_>, lives: bool, view: &dyn KvRead) -> Result<Vec<u8>, Error> {
+fn displaced_add_row(row: &Row<'_>, lives: bool, view: &dyn KvRead) -> Result<Vec<u8>, Error> {
     if !lives || view.has(Table::Blocks, row.add)? {
         return Ok(Vec::new());
     }
@@ -176,7 +176,7 @@ fn kept(row: &Row<'_>, lives: bool, view: &dyn KvRead) -> Result<Vec<u8>, Error>
 fn merge_elements(
     delta: &Delta<'_>,
     node: &[u8],
-    lean: bool,
+    is_compacted: bool,
     deleted: &Deleted,
     view: &dyn KvRead,
     effects: &mut Effects,
@@ -187,11 +187,11 @@ fn merge_elements(
         let pair = keys::pair_of_node(keys::pair_prefix(&key), node);
         // Each element is compared with the key's row as it was after this delta's tombstones and before its elements.
         let stored = match deleted.get(key.as_ref()) {
-            Some(left) => left.as_ref().map(OwnRow::as_row),
+            Some(left) => left.as_ref().map(OwnedRow::as_row),
             None => Row::read(&key, view)?,
         };
         let is_dead = view.has(Table::Tombs, &pair)?;
-        if is_dead && lean {
+        if is_dead && is_compacted {
             effects.delete(Table::Tombs, pair.clone());
             effects.delete(Table::Adds, pair);
             continue;
@@ -202,16 +202,16 @@ fn merge_elements(
                 None => priority > 0 || !element.value.is_empty(),
             };
         if !is_dead {
-            stand_in::on_element(&key, element, wins, view, effects)?;
+            conditional_add::on_element(&key, element, wins, view, effects)?;
         }
         let fits = node.len() <= usize::from(u8::MAX);
         let add = match stored {
             Some(row) if !row.add.is_empty() => {
-                let is_kept = || view.has(Table::Blocks, row.add);
-                if wins && fits && row.add != node && !is_kept()? {
+                let has_block = || view.has(Table::Blocks, row.add);
+                if wins && fits && row.add != node && !has_block()? {
                     let pair = keys::pair_of_node(keys::pair_prefix(&key), row.add);
                     if view.get(Table::Adds, &pair)?.is_none_or(<[u8]>::is_empty) {
-                        effects.put(Table::Adds, pair, kept(&row, true, view)?);
+                        effects.put(Table::Adds, pair, displaced_add_row(&row, true, view)?);
                     }
                     node
                 } else {
@@ -242,24 +242,24 @@ fn merge_elements(
 pub(super) fn merge_checkpoint_node(
     node: &Node<'_>,
     multihash: &[u8],
-    lean: bool,
+    is_compacted: bool,
     view: &dyn KvRead,
     effects: &mut Effects,
 ) -> Result<(), Error> {
     let delta = &node.delta;
     let Some(mark) = delta.tombstones.first() else { return Ok(()) };
-    if !root::covered(node).is_empty() {
-        root::Checkpoint::record(delta.priority, view, effects)?;
+    if !checkpoint::covered_heads(node).is_empty() {
+        checkpoint::Checkpoint::record(delta.priority, view, effects)?;
     }
     let Some(last) = delta.elements.last() else { return Ok(()) };
-    root::note(mark.id, delta.priority, last.key, multihash, effects);
+    checkpoint::index_chunk(mark.id, delta.priority, last.key, multihash, effects);
     let id = spell(multihash);
     let mut dead = Vec::new();
     for element in &delta.elements {
         if view.has(Table::Tombs, &keys::pair(&keys::pair_prefix(element.key), &id))? {
-            dead.extend(root::ids(element.id).map(|id| (element.key, id)));
+            dead.extend(checkpoint::listed_ids(element.id).map(|id| (element.key, id)));
         }
     }
     let dead: Vec<_> = dead.iter().map(|(key, id)| Element { key, id, value: b"" }).collect();
-    merge_tombstones(&dead, lean, view, effects).map(drop)
+    merge_tombstones(&dead, is_compacted, view, effects).map(drop)
 }

@@ -18,14 +18,14 @@ pub(super) struct Replica {
     pub(super) changes: Vec<Change>,
     pub(super) made: Vec<Cid>,
     /// Whether the replica behaves like a Go peer, which only merges plain DAG nodes.
-    pub(super) is_original: bool,
+    pub(super) is_go_peer: bool,
 }
 
 impl Replica {
     pub(super) fn new() -> Self {
         let kv = Mem::new();
         let state = kv::read(&kv, State::load).unwrap();
-        Self { kv, state, known: HashMap::new(), changes: Vec::new(), made: Vec::new(), is_original: false }
+        Self { kv, state, known: HashMap::new(), changes: Vec::new(), made: Vec::new(), is_go_peer: false }
     }
 
     /// Handles an event, then serves the resulting fetches from `known` until none are left.
@@ -65,13 +65,13 @@ impl Replica {
     /// Simulates a restart by reloading the state from the database.
     pub(super) fn restart(&mut self) {
         self.state = kv::read(&self.kv, State::load).unwrap();
-        self.state.is_original = self.is_original;
+        self.state.is_go_peer = self.is_go_peer;
     }
 
     /// Makes the replica behave like a Go peer from now on.
-    pub(super) fn make_original(&mut self) {
-        self.is_original = true;
-        self.state.is_original = true;
+    pub(super) fn make_go_peer(&mut self) {
+        self.is_go_peer = true;
+        self.state.is_go_peer = true;
     }
 
     pub(super) fn rows(&self, table: Table) -> Vec<(Vec<u8>, Vec<u8>)> {
@@ -112,18 +112,16 @@ impl Replica {
     }
 
     /// Returns the ids of the live adds of each key.
-    pub(super) fn living(&self, keys: &[&str]) -> Vec<Vec<String>> {
-        kv::read(&self.kv, |view| {
-            keys.iter().map(|key| adds::living_ids(key, view)).collect::<Result<_, _>>()
-        })
-        .unwrap()
+    pub(super) fn live(&self, keys: &[&str]) -> Vec<Vec<String>> {
+        kv::read(&self.kv, |view| keys.iter().map(|key| adds::live_ids(key, view)).collect::<Result<_, _>>())
+            .unwrap()
     }
 
     /// Returns the sorted multihashes of all merged DAG nodes.
     pub(super) fn merged(&self) -> Vec<Vec<u8>> {
         let mut names = Vec::new();
         kv::read(&self.kv, |view| {
-            share::nodes(view, &mut |name| {
+            snapshot_export::nodes(view, &mut |name| {
                 names.push(name.to_vec());
                 ControlFlow::Continue(())
             })
@@ -197,15 +195,15 @@ pub(super) fn replay(history: &Value) -> Replica {
 }
 
 #[test]
-fn recorded_histories_end_as_in_the_reference() {
+fn recorded_histories_produce_same_state_as_go() {
     let mut n_histories = 0;
     for line in include_str!("../../../fixtures/crdt/histories.jsonl").lines() {
         let mut history: Value = serde_json::from_str(line).unwrap();
         let replica = replay(&history);
         // A history has an `ours` entry if this implementation deliberately differs from go-ds-crdt.
-        let ours = if history["ours"].is_null() { "expected" } else { "ours" };
-        history[ours].as_object_mut().unwrap().remove("listed");
-        let (found, expected) = (replica.describe(), &history[ours]);
+        let variant = if history["ours"].is_null() { "expected" } else { "ours" };
+        history[variant].as_object_mut().unwrap().remove("listed");
+        let (found, expected) = (replica.describe(), &history[variant]);
         assert_eq!(found, *expected, "history {}", history["name"]);
         n_histories += 1;
     }
@@ -213,7 +211,7 @@ fn recorded_histories_end_as_in_the_reference() {
 }
 
 #[test]
-fn a_history_ends_the_same_when_its_nodes_come_one_by_one() {
+fn merging_nodes_one_by_one_produces_same_values() {
     for line in include_str!("../../../fixtures/crdt/histories.jsonl").lines() {
         let history: Value = serde_json::from_str(line).unwrap();
         let name = history["name"].as_str().unwrap();
@@ -233,7 +231,7 @@ fn a_history_ends_the_same_when_its_nodes_come_one_by_one() {
 }
 
 #[test]
-fn nodes_written_by_the_reference_come_out_the_same() {
+fn go_nodes_round_trip_byte_for_byte() {
     let recorded: Value = serde_json::from_str(include_str!("../../../fixtures/crdt/nodes.json")).unwrap();
     for node in recorded["nodes"].as_array().unwrap() {
         let block = hex::decode(node[1].as_str().unwrap()).unwrap();
@@ -245,10 +243,10 @@ fn nodes_written_by_the_reference_come_out_the_same() {
 
 /// Repeats the writes of the recorded DAG nodes, and checks that each new node gets the recorded CID.
 #[test]
-fn the_same_writes_give_the_same_nodes() {
+fn same_writes_produce_same_cids_as_go() {
     let recorded: Value = serde_json::from_str(include_str!("../../../fixtures/crdt/nodes.json")).unwrap();
     let mut replica = Replica::new();
-    let mut n_made = 0;
+    let mut n_created = 0;
     for recorded in recorded["nodes"].as_array().unwrap().iter().rev() {
         let cid = cid(&recorded[0]);
         let block = hex::decode(recorded[1].as_str().unwrap()).unwrap();
@@ -268,16 +266,16 @@ fn the_same_writes_give_the_same_nodes() {
                 }
             }
             assert_eq!(replica.made[n_before..], [cid]);
-            n_made += 1;
+            n_created += 1;
         }
         replica.known.insert(cid, block);
         replica.feed(Event::Announced(&[cid]));
     }
-    assert!(n_made > 20, "only {n_made} nodes were made over the recorded heads");
+    assert!(n_created > 20, "only {n_created} nodes were made over the recorded heads");
 }
 
 #[test]
-fn a_key_written_once_is_one_row_and_its_add_outlives_it() {
+fn first_add_is_stored_inline_and_recorded_after_delete() {
     let mut replica = Replica::new();
     replica.feed(Event::Put { key: "/K", value: b"v" });
     assert!(replica.rows(Table::Adds).is_empty());
@@ -292,20 +290,20 @@ fn a_key_written_once_is_one_row_and_its_add_outlives_it() {
 }
 
 #[test]
-fn deleting_what_is_not_there_makes_no_node() {
+fn deleting_absent_key_creates_no_node() {
     let mut replica = Replica::new();
     replica.feed(Event::Delete { key: "/AFKREIGH2AKISCAILDCQABSYG3DFR6CHU3FGPREGIYMSCK7E7AQA4S52ZY" });
     assert!(replica.made.is_empty() && replica.state.heads().is_empty());
 }
 
 #[test]
-fn a_delete_takes_back_pending_writes_and_kills_stored_ones() {
+fn batched_delete_cancels_pending_writes_and_tombstones_stored_adds() {
     let mut replica = Replica::new();
     replica.feed(Event::Put { key: "/K", value: b"old" });
     replica.feed(Event::Queue { key: "/K", value: Some(b"new"), is_journalled: true });
     replica.feed(Event::Queue { key: "/L", value: Some(b"other"), is_journalled: true });
     replica.feed(Event::Queue { key: "/K", value: None, is_journalled: true });
-    assert_eq!(replica.rows(Table::Values).len(), 1, "nothing shows before the commit");
+    assert_eq!(replica.rows(Table::Values).len(), 1, "batched writes are invisible before the commit");
     replica.feed(Event::Commit);
     let keys: Vec<_> = replica.rows(Table::Values).into_iter().map(|(key, _)| key).collect();
     assert_eq!(keys, [b"/L"]);
@@ -313,7 +311,7 @@ fn a_delete_takes_back_pending_writes_and_kills_stored_ones() {
 }
 
 #[test]
-fn a_pending_batch_survives_a_restart() {
+fn pending_batch_survives_a_restart() {
     let mut replica = Replica::new();
     replica.feed(Event::Queue { key: "/K", value: Some(b"one"), is_journalled: true });
     replica.feed(Event::Queue { key: "/L", value: None, is_journalled: true });
@@ -328,7 +326,7 @@ fn a_pending_batch_survives_a_restart() {
 }
 
 #[test]
-fn a_batch_that_grows_too_large_is_committed_at_once() {
+fn batch_that_grows_too_large_is_committed_at_once() {
     let mut replica = Replica::new();
     let value = vec![7; 300_000];
     for key in ["/A", "/B", "/C"] {
@@ -370,7 +368,7 @@ fn chain(replica: &mut Replica) -> Vec<Cid> {
 }
 
 #[test]
-fn a_restart_resumes_a_walk_without_a_new_announcement() {
+fn restart_resumes_a_walk_without_a_new_announcement() {
     let mut replica = Replica::new();
     let chain = chain(&mut replica);
     let bottom = replica.known.remove(&chain[2]).unwrap();
@@ -385,7 +383,7 @@ fn a_restart_resumes_a_walk_without_a_new_announcement() {
 }
 
 #[test]
-fn a_set_that_was_marked_dirty_is_walked_whole() {
+fn dirty_flag_triggers_full_dag_walk() {
     let mut replica = Replica::new();
     let chain = chain(&mut replica);
     replica.feed(Event::Announced(&chain[..1]));
@@ -399,7 +397,7 @@ fn a_set_that_was_marked_dirty_is_walked_whole() {
 }
 
 #[test]
-fn a_tip_that_cannot_be_had_is_forgotten_until_it_is_announced_again() {
+fn unavailable_tip_is_dropped_until_announced_again() {
     let mut replica = Replica::new();
     let chain = chain(&mut replica);
     let top = replica.known.remove(&chain[0]).unwrap();
@@ -411,7 +409,7 @@ fn a_tip_that_cannot_be_had_is_forgotten_until_it_is_announced_again() {
 }
 
 #[test]
-fn a_delete_that_leaves_a_value_is_a_change_to_that_value() {
+fn delete_that_uncovers_older_value_is_reported_as_put() {
     let (mut one, mut other) = (Replica::new(), Replica::new());
     one.feed(Event::Put { key: "/K", value: b"one" });
     other.feed(Event::Put { key: "/K", value: b"other" });
@@ -430,7 +428,7 @@ fn a_delete_that_leaves_a_value_is_a_change_to_that_value() {
 }
 
 #[test]
-fn a_delete_is_reported_once_though_the_add_it_kills_was_never_here() {
+fn delete_merged_before_its_add_is_reported_once() {
     let mut one = Replica::new();
     one.feed(Event::Put { key: "/K", value: b"one" });
     let add = one.made[0];
@@ -445,7 +443,7 @@ fn a_delete_is_reported_once_though_the_add_it_kills_was_never_here() {
 }
 
 #[test]
-fn a_lean_set_keeps_one_row_however_often_a_key_is_written() {
+fn compacted_set_keeps_one_row_per_key() {
     let mut replica = Replica::new();
     for value in [&b"non-lean"[..], b"too"] {
         replica.feed(Event::Put { key: "/K", value });
@@ -466,7 +464,7 @@ fn a_lean_set_keeps_one_row_however_often_a_key_is_written() {
 }
 
 #[test]
-fn a_set_that_does_not_come_whole_changes_nothing_that_matters() {
+fn interrupted_snapshot_does_not_affect_next_snapshot() {
     let (mut from, mut to) = (Replica::new(), Replica::new());
     from.feed(Event::Put { key: "/A", value: b"a" });
     to.feed(Event::Put { key: "/B", value: b"b" });
@@ -475,9 +473,9 @@ fn a_set_that_does_not_come_whole_changes_nothing_that_matters() {
     to.feed(Event::Take(Step::Begin));
     to.feed(Event::Take(Step::Nodes(&nodes)));
     to.restart();
-    assert!(!to.state.can_take() && !to.state.is_taking());
+    assert!(!to.state.can_merge_snapshot() && !to.state.is_merging_snapshot());
     to.feed(Event::Continue);
-    assert!(to.state.can_take() && to.rows(Table::Merged).is_empty());
+    assert!(to.state.can_merge_snapshot() && to.rows(Table::Merged).is_empty());
     // The node hashes of the interrupted snapshot must not count as part of the next snapshot.
     to.feed(Event::Take(Step::Begin));
     to.feed(Event::Take(Step::Rows { range: "", after: "", to: None, rows: &[] }));

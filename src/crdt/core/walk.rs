@@ -22,8 +22,8 @@ use cluster_compat::types::Cid;
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 
-use super::damage::Dirt;
-use super::{Effects, Error, Fetch, State, context, root, set};
+use super::damage::DagDamage;
+use super::{Effects, Error, Fetch, State, causal_context, checkpoint, set};
 
 /// Maximum number of announced heads that are being fetched at once. Further heads are ignored until they are announced
 /// again.
@@ -53,7 +53,7 @@ pub(super) struct Walk {
     /// Tips that were announced while this replica had no heads. They become heads as soon as they are merged.
     adopted: HashSet<Cid>,
     n_unfetched_tips: usize,
-    pub(super) dirt: Dirt,
+    pub(super) damage: DagDamage,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -61,7 +61,7 @@ struct Tip {
     /// The priority in the tip's delta. If it is 0, the priority of the node being merged is used instead.
     height: u64,
     /// Whether the tip has become a head at some point. A descendant may have replaced it since.
-    is_placed: bool,
+    is_promoted: bool,
     n_claims: usize,
     /// The value of `is_promoted` in the tip's database row, or `None` if the tip is not stored.
     stored: Option<bool>,
@@ -74,7 +74,7 @@ impl Tip {
 
     fn row(&self) -> Vec<u8> {
         let mut row = self.height.to_be_bytes().to_vec();
-        row.push(u8::from(self.is_placed));
+        row.push(u8::from(self.is_promoted));
         row
     }
 }
@@ -88,7 +88,7 @@ fn row_key(kind: u8, cid: &Cid) -> Vec<u8> {
 impl Walk {
     /// Loads the unfinished walks from the database and queues all their claimed nodes.
     pub(super) fn load(view: &dyn KvRead) -> Result<Self, Error> {
-        let mut walk = Self { dirt: Dirt::load(view)?, ..Self::default() };
+        let mut walk = Self { damage: DagDamage::load(view)?, ..Self::default() };
         let mut damaged = None;
         view.scan(Table::Unfinished, b"", None, &mut |key, row| match walk.load_row(key, row) {
             Some(()) => ControlFlow::Continue(()),
@@ -121,8 +121,8 @@ impl Walk {
             return Some(());
         }
         let (height, rest) = row.split_first_chunk::<8>()?;
-        let (height, is_placed) = (u64::from_be_bytes(*height), rest == [1]);
-        let tip = Tip { height, is_placed, n_claims: 0, stored: Some(is_placed) };
+        let (height, is_promoted) = (u64::from_be_bytes(*height), rest == [1]);
+        let tip = Tip { height, is_promoted, n_claims: 0, stored: Some(is_promoted) };
         self.tips.insert(cid, tip);
         Some(())
     }
@@ -180,7 +180,7 @@ impl Walk {
     }
 
     /// Moves the claims of the tip `old` to the tip `new`, which is a descendant of `old`.
-    fn absorb(&mut self, old: &Cid, new: &Cid, effects: &mut Effects) {
+    fn transfer_claims(&mut self, old: &Cid, new: &Cid, effects: &mut Effects) {
         let Some(tip) = self.tips.remove(old) else { return };
         if tip.stored.is_some() {
             effects.delete(Table::Unfinished, row_key(TIP, old));
@@ -208,11 +208,11 @@ impl Walk {
     }
 
     /// Stores a tip that still has claims, or deletes the tip if its walk is finished.
-    fn settle(&mut self, tip: &Cid, effects: &mut Effects) {
+    fn persist_tip(&mut self, tip: &Cid, effects: &mut Effects) {
         let Some(state) = self.tips.get_mut(tip) else { return };
         if state.n_claims > 0 {
-            if state.stored != Some(state.is_placed) {
-                state.stored = Some(state.is_placed);
+            if state.stored != Some(state.is_promoted) {
+                state.stored = Some(state.is_promoted);
                 effects.put(Table::Unfinished, row_key(TIP, tip), state.row());
             }
             return;
@@ -223,10 +223,10 @@ impl Walk {
         self.tips.remove(tip);
     }
 
-    pub(super) fn set_dirt(&mut self, dirt: Dirt, effects: &mut Effects) {
-        if self.dirt != dirt {
-            self.dirt = dirt;
-            dirt.store(effects);
+    pub(super) fn set_damage(&mut self, damage: DagDamage, effects: &mut Effects) {
+        if self.damage != damage {
+            self.damage = damage;
+            damage.store(effects);
         }
     }
 
@@ -244,13 +244,14 @@ impl Walk {
 
     /// Returns the merged tips sorted by CID, each with its height and whether it has become a head.
     pub(super) fn tips(&self) -> Vec<(Cid, u64, bool)> {
-        let mut tips: Vec<_> = self.tips.iter().map(|(cid, tip)| (*cid, tip.height, tip.is_placed)).collect();
+        let mut tips: Vec<_> =
+            self.tips.iter().map(|(cid, tip)| (*cid, tip.height, tip.is_promoted)).collect();
         tips.sort_unstable();
         tips
     }
 
     /// Returns the claimed nodes and their tips, sorted by CID.
-    pub(super) fn claims_by_name(&self) -> Vec<(Cid, Cid)> {
+    pub(super) fn sorted_claims(&self) -> Vec<(Cid, Cid)> {
         let mut claims: Vec<_> = self.claims.iter().map(|(cid, tip)| (*cid, *tip)).collect();
         claims.sort_unstable();
         claims
@@ -263,7 +264,7 @@ impl Walk {
 
     /// Returns whether `cid` is a merged tip that has not become a head yet.
     pub(super) fn has_open_tip(&self, cid: &Cid) -> bool {
-        self.tips.get(cid).is_some_and(|tip| !tip.is_placed)
+        self.tips.get(cid).is_some_and(|tip| !tip.is_promoted)
     }
 
     /// Returns the tip whose walk has claimed `cid` as an ancestor, if there is one.
@@ -274,23 +275,23 @@ impl Walk {
     /// Prevents the tips for which `is_below` holds from becoming heads, because they have descendants.
     pub(super) fn close_tips(&mut self, is_below: impl Fn(&Cid) -> Result<bool, Error>) -> Result<(), Error> {
         for (cid, tip) in &mut self.tips {
-            tip.is_placed = tip.is_placed || is_below(cid)?;
+            tip.is_promoted = tip.is_promoted || is_below(cid)?;
         }
         Ok(())
     }
 
     /// Registers a merged node as a tip that has unmerged ancestors.
-    pub(super) fn open_tip(&mut self, cid: Cid, height: u64, is_placed: bool) {
-        self.tips.entry(cid).or_insert(Tip { height, is_placed, n_claims: 0, stored: None });
+    pub(super) fn open_tip(&mut self, cid: Cid, height: u64, is_promoted: bool) {
+        self.tips.entry(cid).or_insert(Tip { height, is_promoted, n_claims: 0, stored: None });
     }
 
     /// Calls [`Walk::persist_tip`] for all tips, and clears the dirty flag if all walks are finished.
-    pub(super) fn settle_all(&mut self, effects: &mut Effects) {
+    pub(super) fn persist_tips(&mut self, effects: &mut Effects) {
         for (tip, ..) in self.tips() {
-            self.settle(&tip, effects);
+            self.persist_tip(&tip, effects);
         }
-        if self.dirt == Dirt::Unfinished && self.n_unfinished() == 0 {
-            self.set_dirt(Dirt::None, effects);
+        if self.damage == DagDamage::Unfinished && self.n_unfinished() == 0 {
+            self.set_damage(DagDamage::None, effects);
         }
     }
 
@@ -331,26 +332,26 @@ impl State {
     /// stalls and the DAG is marked as incomplete.
     pub(super) fn on_unavailable(&mut self, cid: Cid, effects: &mut Effects) {
         if self.walk.waiting.remove(&cid) {
-            self.give_up(cid, effects);
+            self.abandon(cid, effects);
         }
     }
 
-    fn give_up(&mut self, cid: Cid, effects: &mut Effects) {
+    fn abandon(&mut self, cid: Cid, effects: &mut Effects) {
         let Some(tip) = self.walk.claims.get(&cid).copied() else { return };
         effects.given_up.push(Fetch { cid, tip });
         match tip {
             tip if tip == cid => self.walk.forget_unfetched(&cid),
             _ => {
                 self.walk.stalled.insert(cid);
-                if self.walk.dirt == Dirt::None {
-                    self.walk.set_dirt(Dirt::Unfinished, effects);
+                if self.walk.damage == DagDamage::None {
+                    self.walk.set_damage(DagDamage::Unfinished, effects);
                 }
             }
         }
     }
 
     /// Merges the next claimed node whose block is available, and requests the missing blocks that it encounters.
-    pub(super) fn walk_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+    pub(super) fn walk_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
         while let Some((cid, data)) = self.walk.fetched.pop_front() {
             if self.try_process(cid, &data, view, effects)? {
                 return Ok(());
@@ -385,7 +386,7 @@ impl State {
             Ok(()) => Ok(true),
             Err(Error::Node(cause)) => {
                 effects.skipped.push((cid, Error::Node(cause)));
-                self.give_up(cid, effects);
+                self.abandon(cid, effects);
                 Ok(false)
             }
             Err(cause) => Err(cause),
@@ -402,45 +403,45 @@ impl State {
         let Some(tip) = self.walk.claims.get(&cid).copied() else { return Ok(()) };
         let node = crdt_pb::decode_node(data).map_err(|e| Error::Node(e.to_string()))?;
         let multihash = blocks::key(&cid);
-        let is_root = root::is_root(&node);
+        let is_checkpoint_node = checkpoint::is_checkpoint_node(&node);
         // Simulated Go peers merge checkpoint nodes as ordinary nodes.
         #[cfg(test)]
-        let is_root = is_root && !self.is_original;
-        let parents = if is_root { root::parents(&node) } else { node.links.clone() };
-        if is_root {
-            set::merge_checkpoint_node(&node, &multihash, self.is_lean, view, effects)?;
+        let is_checkpoint_node = is_checkpoint_node && !self.is_go_peer;
+        let parents = if is_checkpoint_node { checkpoint::parents(&node) } else { node.links.clone() };
+        if is_checkpoint_node {
+            set::merge_checkpoint_node(&node, &multihash, self.is_compacted, view, effects)?;
         } else {
-            set::merge(&node.delta, &multihash, self.is_lean, view, effects)?;
+            set::merge(&node.delta, &multihash, self.is_compacted, view, effects)?;
         }
         effects.put(Table::Blocks, multihash, blocks::row(data, true));
         effects.merged = Some(cid);
         self.walk.release(&cid, effects);
         if tip == cid {
             let height = node.delta.priority;
-            self.walk.tips.insert(tip, Tip { height, is_placed: false, n_claims: 0, stored: None });
+            self.walk.tips.insert(tip, Tip { height, is_promoted: false, n_claims: 0, stored: None });
         }
         let height = self.walk.tips.get(&tip).map_or(0, |tip| tip.height_at(node.delta.priority));
         if self.walk.adopted.remove(&cid) || parents.is_empty() {
-            self.place(&tip, height, effects);
+            self.promote_to_head(&tip, height, effects);
         }
         for parent in parents {
-            self.reach(parent, &tip, height, view, effects)?;
+            self.visit_parent(parent, &tip, height, view, effects)?;
         }
-        self.walk.settle(&tip, effects);
-        if self.walk.dirt == Dirt::Unfinished && self.walk.n_unfinished() == 0 {
-            self.walk.set_dirt(Dirt::None, effects);
+        self.walk.persist_tip(&tip, effects);
+        if self.walk.damage == DagDamage::Unfinished && self.walk.n_unfinished() == 0 {
+            self.walk.set_damage(DagDamage::None, effects);
         }
         Ok(())
     }
 
     /// Marks the claimed nodes that a snapshot covers as processed.
-    pub(super) fn ground(
+    pub(super) fn mark_processed(
         &mut self,
-        has_come: impl Fn(&Cid) -> Result<bool, Error>,
+        is_covered: impl Fn(&Cid) -> Result<bool, Error>,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        for (claim, tip) in self.walk.claims_by_name() {
-            if !has_come(&claim)? {
+        for (claim, tip) in self.walk.sorted_claims() {
+            if !is_covered(&claim)? {
                 continue;
             }
             self.walk.stalled.remove(&claim);
@@ -448,13 +449,13 @@ impl State {
             self.walk.adopted.remove(&claim);
             self.walk.release(&claim, effects);
             let height = self.walk.tips.get(&tip).map_or(0, |tip| tip.height);
-            self.place(&tip, height, effects);
+            self.promote_to_head(&tip, height, effects);
         }
         Ok(())
     }
 
     /// Continues the walk of `tip` at `parent`, a parent of a node that was just merged.
-    pub(super) fn reach(
+    pub(super) fn visit_parent(
         &mut self,
         parent: Cid,
         tip: &Cid,
@@ -464,11 +465,11 @@ impl State {
     ) -> Result<(), Error> {
         if self.heads.contains(&parent) {
             self.heads.remove(&parent, effects);
-            self.place(tip, height, effects);
+            self.promote_to_head(tip, height, effects);
         }
         if is_processed(&parent, view)? {
-            self.walk.absorb(&parent, tip, effects);
-            self.place(tip, height, effects);
+            self.walk.transfer_claims(&parent, tip, effects);
+            self.promote_to_head(tip, height, effects);
             return Ok(());
         }
         match self.walk.claims.get(&parent) {
@@ -479,7 +480,7 @@ impl State {
                 self.walk.adopted.remove(&parent);
                 self.walk.claim(parent, tip, effects);
             }
-            Some(_) => self.place(tip, height, effects),
+            Some(_) => self.promote_to_head(tip, height, effects),
             None => {
                 self.walk.claim(parent, tip, effects);
                 self.walk.ready.push_back(parent);
@@ -489,10 +490,10 @@ impl State {
     }
 
     /// Makes a tip a head, unless it has already been a head and a descendant has replaced it.
-    fn place(&mut self, tip: &Cid, height: u64, effects: &mut Effects) {
+    fn promote_to_head(&mut self, tip: &Cid, height: u64, effects: &mut Effects) {
         let Some(state) = self.walk.tips.get_mut(tip) else { return };
-        if !state.is_placed || self.heads.contains(tip) {
-            state.is_placed = true;
+        if !state.is_promoted || self.heads.contains(tip) {
+            state.is_promoted = true;
             self.heads.add(*tip, height, effects);
         }
     }
@@ -502,13 +503,13 @@ impl State {
         if self.walk.is_claimed(&missing) {
             return;
         }
-        self.walk.tips.entry(head).or_insert(Tip { height, is_placed: true, n_claims: 0, stored: None });
+        self.walk.tips.entry(head).or_insert(Tip { height, is_promoted: true, n_claims: 0, stored: None });
         self.walk.claim(missing, &head, effects);
-        self.walk.settle(&head, effects);
+        self.walk.persist_tip(&head, effects);
         self.walk.ready.push_back(missing);
     }
 }
 
 pub(super) fn is_processed(cid: &Cid, view: &dyn KvRead) -> Result<bool, Error> {
-    Ok(context::is_merged(&blocks::key(cid), view)?)
+    Ok(causal_context::is_merged(&blocks::key(cid), view)?)
 }

@@ -6,7 +6,7 @@ use super::*;
 
 /// A fake network that serves single blocks, and one chain of nodes as a stream.
 #[derive(Default)]
-struct Others {
+struct FakeExchange {
     blocks: HashMap<Cid, Vec<u8>>,
     /// The streaming peer, its chain (newest first), and the number of blocks after which its stream hangs.
     chain: Option<(PeerId, Vec<Vec<u8>>, usize)>,
@@ -20,7 +20,7 @@ struct Chain {
 }
 
 #[async_trait]
-impl Nodes for Chain {
+impl NodeStream for Chain {
     async fn next(&mut self) -> Result<Option<Vec<u8>>, String> {
         match self.left.pop_front() {
             None if self.hangs => std::future::pending().await,
@@ -30,7 +30,7 @@ impl Nodes for Chain {
 }
 
 #[async_trait]
-impl Exchange for Others {
+impl Exchange for FakeExchange {
     async fn block(&self, cid: Cid, _likely: &[PeerId]) -> Result<Vec<u8>, String> {
         self.requested.lock().push(cid);
         match self.blocks.get(&cid) {
@@ -43,7 +43,7 @@ impl Exchange for Others {
         self.chain.iter().map(|(peer, ..)| *peer).collect()
     }
 
-    async fn stream(&self, _peer: PeerId, request: Request) -> Result<Box<dyn Nodes>, String> {
+    async fn stream(&self, _peer: PeerId, request: Request) -> Result<Box<dyn NodeStream>, String> {
         let (_, chain, n) = self.chain.as_ref().ok_or("no streams here")?;
         let mut bytes = 0;
         let left = chain.iter().skip_while(|block| node_cid(block) != request.want).take(*n);
@@ -63,12 +63,12 @@ const SHORT: Limits = Limits {
     fetch: Duration::from_millis(1500),
     stream: Duration::from_millis(200),
     grace: Duration::from_millis(20),
-    ahead: Duration::from_millis(20),
+    prefetched: Duration::from_millis(20),
 };
 
-struct Nothing;
+struct EmptyDag;
 
-impl Known for Nothing {
+impl LocalDag for EmptyDag {
     fn have(&self) -> Vec<Cid> {
         Vec::new()
     }
@@ -78,23 +78,23 @@ impl Known for Nothing {
     }
 }
 
-struct Lab {
+struct Fixture {
     fetcher: Arc<Fetcher>,
-    others: Arc<Others>,
+    fake: Arc<FakeExchange>,
     arrivals: mpsc::Receiver<Arrival>,
     tasks: Tasks,
 }
 
-fn lab(others: Others) -> Lab {
+fn fixture(fake: FakeExchange) -> Fixture {
     let fetcher = Arc::new(Fetcher { limits: SHORT, ..Fetcher::default() });
-    let (others, tasks) = (Arc::new(others), Tasks::new());
+    let (fake, tasks) = (Arc::new(fake), Tasks::new());
     let (arrivals_tx, arrivals) = mpsc::channel(64);
-    let exchange: Arc<dyn Exchange> = others.clone();
-    tasks.spawn("fetcher", fetcher.clone().run(exchange, Arc::new(Nothing), arrivals_tx, tasks.token()));
-    Lab { fetcher, others, arrivals, tasks }
+    let exchange: Arc<dyn Exchange> = fake.clone();
+    tasks.spawn("fetcher", fetcher.clone().run(exchange, Arc::new(EmptyDag), arrivals_tx, tasks.token()));
+    Fixture { fetcher, fake, arrivals, tasks }
 }
 
-impl Lab {
+impl Fixture {
     fn want(&self, cid: Cid) {
         self.fetcher.want(Want { cid, likely: Vec::new() });
     }
@@ -110,35 +110,36 @@ fn block(n: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn what_no_peer_serves_is_unavailable_in_the_end_and_holds_up_nothing() {
+async fn unserved_node_times_out_without_blocking_other_fetches() {
     let (missing, there) = (node_cid(b"missing"), node_cid(&block(1)));
-    let mut lab = lab(Others { blocks: [(there, block(1))].into(), ..Others::default() });
+    let mut fixture = fixture(FakeExchange { blocks: [(there, block(1))].into(), ..FakeExchange::default() });
     let started = Instant::now();
-    lab.want(missing);
-    lab.want(missing);
-    lab.want(there);
-    assert_eq!(lab.arrivals.recv().await, Some(Arrival::Block { cid: there, data: block(1) }));
+    fixture.want(missing);
+    fixture.want(missing);
+    fixture.want(there);
+    assert_eq!(fixture.arrivals.recv().await, Some(Arrival::Block { cid: there, data: block(1) }));
     assert!(started.elapsed() < SHORT.fetch);
-    assert_eq!(lab.arrivals.recv().await, Some(Arrival::Unavailable(missing)));
+    assert_eq!(fixture.arrivals.recv().await, Some(Arrival::Unavailable(missing)));
     assert!(started.elapsed() >= SHORT.fetch);
-    assert_eq!(*lab.others.requested.lock(), [missing, there]);
+    assert_eq!(*fixture.fake.requested.lock(), [missing, there]);
     // A node that timed out can be requested again.
-    lab.want(missing);
-    assert_eq!(lab.arrivals.recv().await, Some(Arrival::Unavailable(missing)));
-    lab.stop().await;
+    fixture.want(missing);
+    assert_eq!(fixture.arrivals.recv().await, Some(Arrival::Unavailable(missing)));
+    fixture.stop().await;
 }
 
 #[tokio::test]
-async fn one_stream_brings_a_chain() {
+async fn chain_is_fetched_with_one_stream() {
     let chain: Vec<_> = (0..100).map(block).collect();
     let cids: Vec<_> = chain.iter().map(|block| node_cid(block)).collect();
-    let mut lab = lab(Others { chain: Some((PeerId::random(), chain, 1000)), ..Others::default() });
+    let mut fixture =
+        fixture(FakeExchange { chain: Some((PeerId::random(), chain, 1000)), ..FakeExchange::default() });
     for cid in cids {
-        let data = match lab.fetcher.take_ahead(&cid) {
+        let data = match fixture.fetcher.take_prefetched(&cid) {
             Some(data) => data,
             None => {
-                lab.want(cid);
-                match lab.arrivals.recv().await {
+                fixture.want(cid);
+                match fixture.arrivals.recv().await {
                     Some(Arrival::Block { data, .. }) => data,
                     other => panic!("{other:?}"),
                 }
@@ -146,96 +147,99 @@ async fn one_stream_brings_a_chain() {
         };
         assert_eq!(node_cid(&data), cid);
     }
-    assert_eq!(lab.others.streams.lock().len(), 1);
-    assert!(lab.others.requested.lock().is_empty());
-    lab.stop().await;
+    assert_eq!(fixture.fake.streams.lock().len(), 1);
+    assert!(fixture.fake.requested.lock().is_empty());
+    fixture.stop().await;
 }
 
 #[tokio::test]
-async fn a_stream_that_hangs_does_not_keep_others_waiting() {
+async fn stream_that_hangs_does_not_keep_others_waiting() {
     let chain: Vec<_> = (0..3).map(block).collect();
     let cids: Vec<_> = chain.iter().map(|block| node_cid(block)).collect();
     let elsewhere = node_cid(b"elsewhere");
-    let mut lab = lab(Others {
+    let mut fixture = fixture(FakeExchange {
         chain: Some((PeerId::random(), chain, 2)),
         blocks: [(elsewhere, b"elsewhere".to_vec())].into(),
-        ..Others::default()
+        ..FakeExchange::default()
     });
     let started = Instant::now();
-    lab.want(cids[0]);
-    assert!(matches!(lab.arrivals.recv().await, Some(Arrival::Block { cid, .. }) if cid == cids[0]));
-    lab.want(elsewhere);
-    assert!(matches!(lab.arrivals.recv().await, Some(Arrival::Block { cid, .. }) if cid == elsewhere));
+    fixture.want(cids[0]);
+    assert!(matches!(fixture.arrivals.recv().await, Some(Arrival::Block { cid, .. }) if cid == cids[0]));
+    fixture.want(elsewhere);
+    assert!(matches!(fixture.arrivals.recv().await, Some(Arrival::Block { cid, .. }) if cid == elsewhere));
     assert!(started.elapsed() < SHORT.fetch, "{:?}", started.elapsed());
-    lab.stop().await;
+    fixture.stop().await;
 }
 
 #[tokio::test]
-async fn what_came_ahead_is_bounded_and_forgotten() {
+async fn prefetch_buffer_is_bounded_and_expires() {
     let chain: Vec<_> = (0..40usize).map(|n| vec![n as u8; 1 << 20]).collect();
     let first = node_cid(&chain[0]);
-    let mut lab = lab(Others { chain: Some((PeerId::random(), chain, 1000)), ..Others::default() });
-    lab.fetcher.lock().stream_bytes = MAX_STREAM_BYTES;
-    lab.want(first);
-    assert!(matches!(lab.arrivals.recv().await, Some(Arrival::Block { .. })));
+    let mut fixture =
+        fixture(FakeExchange { chain: Some((PeerId::random(), chain, 1000)), ..FakeExchange::default() });
+    fixture.fetcher.lock().stream_bytes = MAX_STREAM_BYTES;
+    fixture.want(first);
+    assert!(matches!(fixture.arrivals.recv().await, Some(Arrival::Block { .. })));
     let wait_for = async |n_bytes: usize| {
         let deadline = Instant::now() + Duration::from_secs(30);
-        while lab.fetcher.lock().ahead_bytes != n_bytes {
-            assert!(Instant::now() < deadline, "{} bytes are kept", lab.fetcher.lock().ahead_bytes);
+        while fixture.fetcher.lock().prefetched_bytes != n_bytes {
+            assert!(Instant::now() < deadline, "{} bytes are kept", fixture.fetcher.lock().prefetched_bytes);
             tokio::task::yield_now().await;
         }
     };
-    wait_for(MAX_AHEAD_BYTES).await;
+    wait_for(MAX_PREFETCHED_BYTES).await;
     wait_for(0).await;
-    lab.stop().await;
+    fixture.stop().await;
 }
 
 #[tokio::test]
-async fn a_peer_that_announces_what_no_peer_serves_holds_up_only_itself() {
+async fn bogus_heads_delay_only_their_announcer() {
     let there = node_cid(&block(1));
-    let mut lab = lab(Others { blocks: [(there, block(1))].into(), ..Others::default() });
+    let mut fixture = fixture(FakeExchange { blocks: [(there, block(1))].into(), ..FakeExchange::default() });
     let (liar, honest) = (PeerId::random(), PeerId::random());
     let lies: HashSet<Cid> = (0..MAX_FETCHES_PER_PEER * 2).map(|n| node_cid(&n.to_be_bytes())).collect();
     for cid in &lies {
-        lab.fetcher.want(Want { cid: *cid, likely: vec![liar] });
+        fixture.fetcher.want(Want { cid: *cid, likely: vec![liar] });
     }
     let started = Instant::now();
-    lab.fetcher.want(Want { cid: there, likely: vec![honest, liar] });
-    assert_eq!(lab.arrivals.recv().await, Some(Arrival::Block { cid: there, data: block(1) }));
+    fixture.fetcher.want(Want { cid: there, likely: vec![honest, liar] });
+    assert_eq!(fixture.arrivals.recv().await, Some(Arrival::Block { cid: there, data: block(1) }));
     assert!(started.elapsed() < SHORT.fetch);
     let mut unavailable = HashSet::new();
     while unavailable.len() < lies.len() {
-        match lab.arrivals.recv().await {
+        match fixture.arrivals.recv().await {
             Some(Arrival::Unavailable(cid)) => unavailable.insert(cid),
             other => panic!("{other:?}"),
         };
     }
     assert_eq!(unavailable, lies);
     assert!(started.elapsed() >= SHORT.fetch * 2);
-    assert!(lab.fetcher.lock().queue.by_peer.is_empty() && lab.fetcher.lock().requested.is_empty());
-    lab.stop().await;
+    assert!(fixture.fetcher.lock().queue.by_peer.is_empty() && fixture.fetcher.lock().requested.is_empty());
+    fixture.stop().await;
 }
 
 #[tokio::test]
-async fn streams_are_short_until_they_are_worth_it() {
+async fn stream_size_grows_only_while_streams_deliver_new_nodes() {
     let chain: Vec<Vec<u8>> = (0..1000).map(|n| [block(n), vec![0; 2048]].concat()).collect();
     let cids: Vec<Cid> = chain.iter().map(|block| node_cid(block)).collect();
     let peer = PeerId::random();
-    let mut lab = lab(Others { chain: Some((peer, chain, usize::MAX)), ..Others::default() });
+    let mut fixture =
+        fixture(FakeExchange { chain: Some((peer, chain, usize::MAX)), ..FakeExchange::default() });
     for cid in &cids {
-        if lab.fetcher.take_ahead(cid).is_none() {
-            lab.want(*cid);
-            let arrival = timeout(Duration::from_secs(30), lab.arrivals.recv()).await.unwrap();
+        if fixture.fetcher.take_prefetched(cid).is_none() {
+            fixture.want(*cid);
+            let arrival = timeout(Duration::from_secs(30), fixture.arrivals.recv()).await.unwrap();
             assert!(matches!(arrival, Some(Arrival::Block { cid: came, .. }) if came == *cid), "{arrival:?}");
         }
     }
     // The last stream used less than half of its byte limit, so the next stream starts with the minimum again.
-    let requested = |lab: &Lab| lab.others.streams.lock().iter().map(|r| r.max_bytes).collect::<Vec<_>>();
+    let requested =
+        |fixture: &Fixture| fixture.fake.streams.lock().iter().map(|r| r.max_bytes).collect::<Vec<_>>();
     let mut expected = vec![64 << 10, 512 << 10, 4 << 20];
-    assert_eq!(requested(&lab), expected);
-    lab.want(cids[999]);
-    lab.arrivals.recv().await.unwrap();
+    assert_eq!(requested(&fixture), expected);
+    fixture.want(cids[999]);
+    fixture.arrivals.recv().await.unwrap();
     expected.push(64 << 10);
-    assert_eq!(requested(&lab), expected);
-    lab.stop().await;
+    assert_eq!(requested(&fixture), expected);
+    fixture.stop().await;
 }

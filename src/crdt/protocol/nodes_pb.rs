@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_survive_both_ways() {
+    fn requests_round_trip() {
         for n_have in [0, 1, MAX_HAVE] {
             let have = (0..n_have).map(|n| node_cid(&n.to_be_bytes())).collect();
             let request = Request { want: node_cid(b"tip"), have, max_bytes: 1 << 20 };

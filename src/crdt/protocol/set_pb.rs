@@ -95,7 +95,7 @@ pub struct Entry {
 
 /// The header of a snapshot, which describes the state of the sender's DAG.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Extent {
+pub struct SnapshotHeader {
     /// The sender's heads, with their heights.
     pub heads: Vec<(Cid, u64)>,
     /// The sender's unfinished DAG walks, as the raw keys and values of `Table::Unfinished`.
@@ -110,7 +110,7 @@ pub struct Extent {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
     /// The snapshot header. It is the first frame of the response to [`Request::Extent`].
-    Extent(Extent),
+    Extent(SnapshotHeader),
     /// Multihashes of DAG nodes that the sender has merged.
     Nodes(Vec<Vec<u8>>),
     /// Tombstones for nodes that the sender has not merged, as key-id pairs in the database encoding.
@@ -195,7 +195,7 @@ impl Frame {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
-            Self::Extent(extent) => put_bytes(&mut out, 1, &extent.encode()),
+            Self::Extent(header) => put_bytes(&mut out, 1, &header.encode()),
             Self::Nodes(nodes) => nodes.iter().for_each(|node| put_bytes(&mut out, 2, node)),
             Self::Deletes(pairs) => pairs.iter().for_each(|pair| put_bytes(&mut out, 3, pair)),
             Self::Digests(digests) => digests.iter().for_each(|one| {
@@ -215,7 +215,7 @@ impl Frame {
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {
             match field {
-                (1, Value::Bytes(bytes)) => return Extent::decode(bytes).map(Self::Extent),
+                (1, Value::Bytes(bytes)) => return SnapshotHeader::decode(bytes).map(Self::Extent),
                 (2, Value::Bytes(bytes)) => nodes.push(node(bytes)?.to_vec()),
                 (3, Value::Bytes(bytes)) => deletes.push(bytes.to_vec()),
                 (4, Value::Bytes(bytes)) => rows.push(Entry::decode(bytes)?),
@@ -245,7 +245,7 @@ fn node(bytes: &[u8]) -> Result<&[u8], Error> {
     if is_name { Ok(bytes) } else { Err(malformed(format!("{} is the name of no node", hex::encode(bytes)))) }
 }
 
-impl Extent {
+impl SnapshotHeader {
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (head, height) in &self.heads {
@@ -267,31 +267,31 @@ impl Extent {
     }
 
     fn decode(message: &[u8]) -> Result<Self, Error> {
-        let mut extent = Self::default();
+        let mut header = Self::default();
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next()? {
             match field {
                 (1, Value::Bytes(bytes)) => {
-                    let (first, _, height) = parts(bytes)?;
+                    let (first, _, height) = decode_pair(bytes)?;
                     let head = parse_cid(first)
                         .ok_or_else(|| malformed(format!("invalid CID {} of a head", hex::encode(first))))?;
-                    extent.heads.push((head, height));
+                    header.heads.push((head, height));
                 }
                 (number @ (2 | 4), Value::Bytes(bytes)) => {
-                    let (key, row, _) = parts(bytes)?;
-                    let rows = if number == 2 { &mut extent.unfinished } else { &mut extent.roots };
+                    let (key, row, _) = decode_pair(bytes)?;
+                    let rows = if number == 2 { &mut header.unfinished } else { &mut header.roots };
                     rows.push((key.to_vec(), row.to_vec()));
                 }
-                (3, Value::Varint(number)) => extent.n_keys = number,
+                (3, Value::Varint(number)) => header.n_keys = number,
                 _ => {}
             }
         }
-        Ok(extent)
+        Ok(header)
     }
 }
 
 /// Decodes a message with two fields. Returns field 1 as bytes, field 2 as bytes, and field 2 as a number.
-fn parts(message: &[u8]) -> Result<(&[u8], &[u8], u64), Error> {
+fn decode_pair(message: &[u8]) -> Result<(&[u8], &[u8], u64), Error> {
     let (mut first, mut second, mut number): (&[u8], &[u8], u64) = (b"", b"", 0);
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
@@ -371,7 +371,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_and_frames_survive_both_ways() {
+    fn requests_and_frames_round_trip() {
         for request in [
             Request::Extent,
             Request::Digests,
@@ -382,15 +382,15 @@ mod tests {
         }
         let node = node_cid(b"node").hash().to_bytes();
         let add = |stands_for| Add { node: node.clone(), priority: 7, value: b"v".to_vec(), stands_for };
-        let extent = Extent {
+        let header = SnapshotHeader {
             heads: vec![(node_cid(b"a"), 3), (node_cid(b"b"), 0)],
             unfinished: vec![(b"key".to_vec(), vec![]), (b"other".to_vec(), b"row".to_vec())],
             roots: vec![(b"root".to_vec(), b"place".to_vec())],
             n_keys: 5,
         };
         for frame in [
-            Frame::Extent(extent),
-            Frame::Extent(Extent::default()),
+            Frame::Extent(header),
+            Frame::Extent(SnapshotHeader::default()),
             Frame::Nodes(vec![node.clone(), node.clone()]),
             Frame::Deletes(vec![b"pair".to_vec()]),
             Frame::Digests(vec![Digest { range: "/A".into(), digest: [7; 16] }]),

@@ -3,4 +3,8 @@
 //! [`client`] downloads a snapshot from [`server`], and passes it to the worker in the steps defined in [`install`].
 //! [`digests`] limits the transfer to the key ranges that differ, and [`diff`] lists the differing keys.
 
+pub(crate) mod client;
+pub(crate) mod diff;
+pub(crate) mod digests;
 pub(crate) mod install;
+pub(crate) mod server;

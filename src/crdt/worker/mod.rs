@@ -19,19 +19,19 @@ use tokio::time::Instant;
 use tracing::{error, info};
 use wire::key;
 
-use super::commands::{Cmd, History, OwnReplacement, answer};
+use super::commands::{Cmd, HistoryCmd, OwnedReplacement, respond};
 use super::core::{self, Event, State};
-use super::digests::Digests;
 use super::events::{reallocated, to_event};
 use super::fetch::Arrival;
 use super::inbox::Inbox;
-use super::replication::{News, Replication, STORE_PAUSE};
-use super::snapshot::install::{Part, Progress};
-use super::transaction::Done;
-use super::unfetched::Unfetched;
+use super::replication::{RemoteInput, Replication, STORE_RETRY_DELAY};
+use super::snapshot::digests::Digests;
+use super::snapshot::install::{InstallProgress, InstallRequest};
+use super::transaction::Committed;
+use super::unfetched::UnfetchedHeads;
 
 /// Maximum number of commands in one group commit.
-const GROUP_COMMANDS: usize = 1024;
+const MAX_GROUP_COMMANDS: usize = 1024;
 
 /// Error message for a write that arrives during shutdown. Go: `consensus/crdt/consensus.go`.
 pub(super) const SHUTTING_DOWN: &str = "shutting down. Pin could not be batched";
@@ -57,11 +57,11 @@ pub(super) struct WorkerArgs {
     pub(super) inbox: Arc<Inbox>,
     pub(super) arrivals: mpsc::Receiver<Arrival>,
     /// Installation steps from the snapshot client.
-    pub(super) parts: mpsc::Receiver<Part>,
+    pub(super) parts: mpsc::Receiver<InstallRequest>,
     /// Signals the worker to retry unavailable DAG nodes.
     pub(super) repair: Arc<Notify>,
     pub(super) replication: Replication,
-    pub(super) unfetched: Arc<Unfetched>,
+    pub(super) unfetched: Arc<UnfetchedHeads>,
     pub(super) digests: Arc<Digests>,
     /// Notifies the network of new blocks, because other peers may be waiting for them.
     pub(super) on_stored: OnStored,
@@ -74,15 +74,15 @@ pub(super) struct Worker {
     commands: mpsc::Receiver<Cmd>,
     inbox: Arc<Inbox>,
     arrivals: mpsc::Receiver<Arrival>,
-    parts: mpsc::Receiver<Part>,
-    taking: Option<Progress>,
+    parts: mpsc::Receiver<InstallRequest>,
+    install_progress: Option<InstallProgress>,
     /// When a DAG node of another peer was last merged.
     merged_at: Option<std::time::Instant>,
     /// Since when a DAG walk has been unfinished, or `None` if no ancestors are missing.
     walking: watch::Sender<Option<Instant>>,
     repair: Arc<Notify>,
     replication: Replication,
-    unfetched: Arc<Unfetched>,
+    unfetched: Arc<UnfetchedHeads>,
     digests: Arc<Digests>,
     on_stored: OnStored,
     indexer: index::Indexer,
@@ -91,14 +91,14 @@ pub(super) struct Worker {
     events: mpsc::Sender<PinsetEvent>,
     heads: watch::Sender<Vec<Cid>>,
     /// Number of DAG nodes created since startup. The announcer watches this counter.
-    n_made: watch::Sender<usize>,
+    n_created: watch::Sender<usize>,
     batching: Option<Batching>,
     /// Number of items batched since the last logged batch commit.
     n_batched: usize,
     /// When the pending batch reaches its maximum age.
     due: watch::Sender<Option<Instant>>,
     /// The result of committing the journal at startup, kept until the worker thread publishes it.
-    replayed: Done,
+    replayed: Committed,
 }
 
 impl Worker {
@@ -129,7 +129,7 @@ impl Worker {
             inbox,
             arrivals,
             parts,
-            taking: None,
+            install_progress: None,
             merged_at: None,
             walking: watch::Sender::new(None),
             repair,
@@ -141,13 +141,13 @@ impl Worker {
             paused_until: None,
             events,
             heads,
-            n_made: watch::Sender::new(0),
+            n_created: watch::Sender::new(0),
             batching,
             n_batched: 0,
             due: watch::Sender::new(None),
             replayed,
         };
-        worker.count(&Done::default());
+        worker.update_metrics(&Committed::default());
         Ok(worker)
     }
 
@@ -155,8 +155,8 @@ impl Worker {
         self.heads.subscribe()
     }
 
-    pub(super) fn n_made(&self) -> watch::Receiver<usize> {
-        self.n_made.subscribe()
+    pub(super) fn n_created(&self) -> watch::Receiver<usize> {
+        self.n_created.subscribe()
     }
 
     pub(super) fn walking(&self) -> watch::Receiver<Option<Instant>> {
@@ -177,11 +177,11 @@ impl Worker {
         let replayed = std::mem::take(&mut self.replayed);
         self.publish(replayed);
         match kv::read(&*self.kv, core::unsettled) {
-            Ok(unsettled) => self.publish(Done { unsettled, ..Done::default() }),
+            Ok(unsettled) => self.publish(Committed { unsettled, ..Committed::default() }),
             Err(cause) => error!(target: "crdt", "error reading what is to be deleted again: {cause}"),
         }
         loop {
-            let (mut group, mut news) = runtime.block_on(self.wait());
+            let (mut group, mut input) = runtime.block_on(self.wait());
             let is_closed = group.is_empty() && self.commands.is_closed() && self.commands.is_empty();
             let stops_at = group.iter().position(|command| matches!(command, Cmd::Stop));
             let late = stops_at.map(|at| group.split_off(at));
@@ -192,56 +192,56 @@ impl Worker {
                 self.on_stop(late.unwrap_or_default());
                 return;
             }
-            if let Some(part) = news.part.take() {
-                self.on_part(part);
+            if let Some(part) = input.part.take() {
+                self.on_install_request(part);
             }
-            if (!news.is_empty() || self.has_more()) && !self.replicate(news) {
-                self.paused_until = Some(Instant::now() + STORE_PAUSE);
+            if (!input.is_empty() || self.has_more()) && !self.replicate(input) {
+                self.paused_until = Some(Instant::now() + STORE_RETRY_DELAY);
             }
         }
     }
 
     fn has_more(&self) -> bool {
-        let has_backlog = !self.replication.backlog.is_empty() && !self.state.is_taking();
+        let has_backlog = !self.replication.backlog.is_empty() && !self.state.is_merging_snapshot();
         (has_backlog || self.state.has_more()) && self.paused_until.is_none()
     }
 
     /// Waits for work and returns the queued commands and replication input. Commands have priority.
-    async fn wait(&mut self) -> (Vec<Cmd>, News) {
-        let (mut group, mut news) = (Vec::new(), News::default());
+    async fn wait(&mut self) -> (Vec<Cmd>, RemoteInput) {
+        let (mut group, mut input) = (Vec::new(), RemoteInput::default());
         let is_paused = self.paused_until.is_some();
         // DAG nodes of other peers must wait while a snapshot is being merged.
-        let can_merge = !is_paused && !self.state.is_taking();
+        let can_merge = !is_paused && !self.state.is_merging_snapshot();
         let takes_arrivals = can_merge && self.replication.backlog.is_empty();
         let has_more = self.has_more();
         let repair = Arc::clone(&self.repair);
         let inbox = Arc::clone(&self.inbox);
         tokio::select! {
             biased;
-            _ = self.commands.recv_many(&mut group, GROUP_COMMANDS) => {}
-            Some(part) = self.parts.recv(), if !is_paused => news.part = Some(part),
-            Some(arrival) = self.arrivals.recv(), if takes_arrivals => news.arrivals.push(arrival),
+            _ = self.commands.recv_many(&mut group, MAX_GROUP_COMMANDS) => {}
+            Some(part) = self.parts.recv(), if !is_paused => input.part = Some(part),
+            Some(arrival) = self.arrivals.recv(), if takes_arrivals => input.arrivals.push(arrival),
             () = inbox.filled(), if can_merge => {}
-            () = repair.notified(), if can_merge => news.repair = true,
+            () = repair.notified(), if can_merge => input.repair = true,
             () = tokio::time::sleep_until(self.paused_until.unwrap_or_else(Instant::now)), if is_paused => {
                 self.paused_until = None;
             }
             () = std::future::ready(()), if has_more => {}
         }
         if can_merge {
-            news.announced = self.inbox.take();
+            input.announced = self.inbox.take();
         }
         if takes_arrivals {
-            news.arrivals.extend(std::iter::from_fn(|| self.arrivals.try_recv().ok()));
+            input.arrivals.extend(std::iter::from_fn(|| self.arrivals.try_recv().ok()));
         }
-        (group, news)
+        (group, input)
     }
 
     fn on_stop(&mut self, late: Vec<Cmd>) {
         self.commands.close();
         let queued = std::iter::from_fn(|| self.commands.try_recv().ok()).collect::<Vec<_>>();
         for command in late.into_iter().chain(queued) {
-            answer(command, Err(Error::Message(SHUTTING_DOWN.into())), None);
+            respond(command, Err(Error::Message(SHUTTING_DOWN.into())), None);
         }
         if self.batching.is_some()
             && let Err(cause) = self.commit_batch("shutdown")
@@ -257,7 +257,7 @@ impl Worker {
             Ok(mut done) => {
                 let mut replaced = std::mem::take(&mut done.replaced).into_iter();
                 self.publish(done);
-                group.into_iter().for_each(|command| answer(command, Ok(()), Some(&mut replaced)));
+                group.into_iter().for_each(|command| respond(command, Ok(()), Some(&mut replaced)));
             }
             Err(_) if group.len() > 1 => group.into_iter().for_each(|command| self.on_group(vec![command])),
             Err(cause) => {
@@ -267,27 +267,27 @@ impl Worker {
                     (Some(Cmd::BatchAge(_)), Some(batching)) => {
                         self.due.send_replace(Some(Instant::now() + batching.max_age));
                     }
-                    (Some(command), _) => answer(command, Err(from_core(cause)), None),
+                    (Some(command), _) => respond(command, Err(from_core(cause)), None),
                     (None, _) => {}
                 }
             }
         }
     }
 
-    fn write(&mut self, group: &[Cmd]) -> Result<Done, core::Error> {
+    fn write(&mut self, group: &[Cmd]) -> Result<Committed, core::Error> {
         let (n_batched, due) = (self.n_batched, *self.due.borrow());
         let must_flush = group.iter().any(|command| {
             matches!(command, Cmd::Flush { key, .. } if key.as_ref().is_none_or(|key| self.state.has_pending_write(key)))
         });
         for command in group {
-            if let Cmd::History(History::Reconcile { go_peers, .. }) = command {
+            if let Cmd::History(HistoryCmd::Reconcile { go_peers, .. }) = command {
                 self.replication.go_peers.clone_from(go_peers);
             }
         }
         let (state, batching, n_batched_now) = (&mut self.state, self.batching, &mut self.n_batched);
         let written = kv::write(&*self.kv, |transaction| {
-            let mut done = Done::default();
-            let mut handle = |event: Event<'_>, done: &mut Done| {
+            let mut done = Committed::default();
+            let mut handle = |event: Event<'_>, done: &mut Committed| {
                 done.handle(state, event, transaction).map(|effects| effects.replaced)
             };
             let mut common = HashSet::new();
@@ -337,7 +337,7 @@ impl Worker {
                         *n_batched_now = 0;
                     }
                     (Cmd::Replace { items, .. }, _) => {
-                        let items: Vec<_> = items.iter().map(OwnReplacement::borrowed).collect();
+                        let items: Vec<_> = items.iter().map(OwnedReplacement::borrowed).collect();
                         let mut replaced = Vec::new();
                         for items in core::split_into_nodes(&items) {
                             replaced.extend(handle(Event::Replace(items), &mut done)?);
@@ -349,7 +349,7 @@ impl Worker {
                         let replaced = handle(edit, &mut done)?;
                         done.replaced.push(replaced);
                     }
-                    (Cmd::Settle { key, .. }, _) => {
+                    (Cmd::ResolveConflict { key, .. }, _) => {
                         handle(Event::Settle { key }, &mut done)?;
                     }
                     (Cmd::History(history), _) => {
@@ -381,25 +381,25 @@ impl Worker {
         }
     }
 
-    fn commit_batch(&mut self, why: &'static str) -> Result<(), Error> {
-        let done = commit(&*self.kv, &mut self.state, why, self.n_batched).map_err(from_core)?;
+    fn commit_batch(&mut self, reason: &'static str) -> Result<(), Error> {
+        let done = commit(&*self.kv, &mut self.state, reason, self.n_batched).map_err(from_core)?;
         self.n_batched = 0;
         self.publish(done);
         Ok(())
     }
 
     /// Publishes the results of a durable transaction: first the heads, then the pinset events in order.
-    fn publish(&mut self, mut done: Done) {
+    fn publish(&mut self, mut done: Committed) {
         if !done.touched.is_empty() {
             self.digests.on_changed(std::mem::take(&mut done.touched).into_iter());
         }
-        for (why, n_items) in &done.commits {
-            info!(target: "crdt", "batch commit ({why}): {n_items} items");
+        for (reason, n_items) in &done.commits {
+            info!(target: "crdt", "batch commit ({reason}): {n_items} items");
         }
         done.maintenance.log();
         self.set_due(!done.commits.is_empty());
-        self.count(&done);
-        if !done.stored.is_empty() || done.is_taken {
+        self.update_metrics(&done);
+        if !done.stored.is_empty() || done.is_from_snapshot {
             let heads = self.state.heads().list();
             self.replication.recent.add(&heads);
             self.unfetched.on_heads(&done.made, &heads);
@@ -413,11 +413,11 @@ impl Worker {
             }
         }
         if !done.made.is_empty() {
-            self.n_made.send_modify(|n_made| *n_made += done.made.len());
+            self.n_created.send_modify(|n_created| *n_created += done.made.len());
         }
         for change in done.changes {
             let reallocated = reallocated(&change);
-            for event in to_event(change, !done.is_taken).into_iter().chain(reallocated) {
+            for event in to_event(change, !done.is_from_snapshot).into_iter().chain(reallocated) {
                 if self.events.blocking_send(event).is_err() {
                     return;
                 }
@@ -433,18 +433,18 @@ impl Worker {
     }
 
     /// Updates the metrics, the time of the last merge and the start time of the unfinished DAG walk.
-    fn count(&mut self, done: &Done) {
+    fn update_metrics(&mut self, done: &Committed) {
         let of = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
         if done.stored.len() > done.made.len() {
             self.merged_at = Some(std::time::Instant::now());
         }
         let is_walking = self.state.n_unfinished() > 0;
         self.walking.send_if_modified(|since| {
-            let is_news = since.is_some() != is_walking;
-            if is_news {
+            let has_changed = since.is_some() != is_walking;
+            if has_changed {
                 *since = is_walking.then(Instant::now);
             }
-            is_news
+            has_changed
         });
         metrics::CRDT_NODES_MADE.add(done.made.len() as u64);
         metrics::CRDT_NODES_MERGED.add(done.stored.len().saturating_sub(done.made.len()) as u64);
@@ -472,18 +472,23 @@ impl Worker {
 
 /// Commits the batch that a crash left in the journal. This must happen before the pinset can be read, because the
 /// batched writes were acknowledged. Performs blocking I/O.
-pub(super) fn replay(kv: &dyn Kv, state: &mut State) -> Result<Done, Error> {
+pub(super) fn replay(kv: &dyn Kv, state: &mut State) -> Result<Committed, Error> {
     match state.n_pending() {
-        0 => Ok(Done::default()),
+        0 => Ok(Committed::default()),
         n_items => commit(kv, state, "restart", n_items).map_err(|cause| {
             Error::Message(format!("cannot commit the {n_items} batched writes of the last run: {cause}"))
         }),
     }
 }
 
-fn commit(kv: &dyn Kv, state: &mut State, why: &'static str, n_items: usize) -> Result<Done, core::Error> {
+fn commit(
+    kv: &dyn Kv,
+    state: &mut State,
+    reason: &'static str,
+    n_items: usize,
+) -> Result<Committed, core::Error> {
     kv::write(kv, |transaction| {
-        let mut done = Done { commits: vec![(why, n_items)], ..Done::default() };
+        let mut done = Committed { commits: vec![(reason, n_items)], ..Committed::default() };
         done.handle(state, Event::Commit, transaction)?;
         Ok(done)
     })

@@ -15,8 +15,8 @@ use super::Worker;
 use crate::core::{self, Event};
 use crate::fetch::Arrival;
 use crate::inbox::Announced;
-use crate::replication::News;
-use crate::transaction::Done;
+use crate::replication::RemoteInput;
+use crate::transaction::Committed;
 
 /// Time limit for one merge round, which bounds how long local writes must wait.
 const MAX_ROUND: Duration = Duration::from_millis(100);
@@ -32,14 +32,14 @@ const LONG_SYNC: Duration = Duration::from_secs(1);
 
 impl Worker {
     /// Runs one merge round. Returns `false` if the transaction failed.
-    pub(super) fn replicate(&mut self, news: News) -> bool {
-        let tips: Vec<Cid> = news.announced.iter().map(|announced| node_id(&announced.head)).collect();
-        for announced in news.announced {
+    pub(super) fn replicate(&mut self, input: RemoteInput) -> bool {
+        let tips: Vec<Cid> = input.announced.iter().map(|announced| node_id(&announced.head)).collect();
+        for announced in input.announced {
             let head = node_id(&announced.head);
             self.replication.remember(Announced { head, ..announced });
         }
-        self.replication.backlog.extend(news.arrivals);
-        match self.merge(&tips, news.repair) {
+        self.replication.backlog.extend(input.arrivals);
+        match self.merge(&tips, input.repair) {
             Ok(done) => {
                 self.log_sync(&done);
                 self.publish(done);
@@ -53,11 +53,11 @@ impl Worker {
         }
     }
 
-    fn merge(&mut self, tips: &[Cid], repair: bool) -> Result<Done, core::Error> {
+    fn merge(&mut self, tips: &[Cid], repair: bool) -> Result<Committed, core::Error> {
         let started = Instant::now();
         let (state, replication) = (&mut self.state, &mut self.replication);
         kv::write(&*self.kv, |transaction| {
-            let mut done = Done::default();
+            let mut done = Committed::default();
             let (mut events, mut is_full) = (VecDeque::new(), false);
             if !tips.is_empty() {
                 events.push_back(Event::Announced(tips));
@@ -66,7 +66,7 @@ impl Worker {
                 events.push_back(Event::Repair);
             }
             loop {
-                let arrival = replication.backlog.pop_front_if(|_| !is_full && !state.is_taking());
+                let arrival = replication.backlog.pop_front_if(|_| !is_full && !state.is_merging_snapshot());
                 let event = match arrival {
                     Some(Arrival::Block { cid, data }) => Event::Block { cid, data },
                     Some(Arrival::Unavailable(cid)) => Event::Unavailable(cid),
@@ -85,7 +85,7 @@ impl Worker {
                     replication.log_unavailable(given_up);
                 }
                 for fetch in effects.fetch {
-                    match replication.fetcher.take_ahead(&fetch.cid) {
+                    match replication.fetcher.take_prefetched(&fetch.cid) {
                         Some(data) => replication.backlog.push_front(Arrival::Block { cid: fetch.cid, data }),
                         None => replication.want(fetch),
                     }
@@ -98,11 +98,11 @@ impl Worker {
     }
 
     /// Tracks the current synchronization, and logs a summary when a long one has finished.
-    fn log_sync(&mut self, done: &Done) {
+    fn log_sync(&mut self, done: &Committed) {
         let (n_merged, since) = self.replication.sync.unwrap_or_else(|| (0, Instant::now()));
         let n_merged = n_merged + done.stored.len();
-        let is_through = self.state.n_unfinished() == self.state.n_stalled() && !self.state.has_more();
-        if !is_through && n_merged > 0 {
+        let is_complete = self.state.n_unfinished() == self.state.n_stalled() && !self.state.has_more();
+        if !is_complete && n_merged > 0 {
             self.replication.sync = Some((n_merged, since));
             return;
         }

@@ -9,30 +9,30 @@ use tracing::{error, info};
 
 use super::Worker;
 use crate::core::{self, Change, Event};
-use crate::snapshot::install::{Part, PartOf, Progress};
-use crate::taker::FIRST_PAUSE;
-use crate::transaction::{Done, perform};
+use crate::snapshot::client::INITIAL_BACKOFF;
+use crate::snapshot::install::{InstallProgress, InstallRequest, InstallStep};
+use crate::transaction::{Committed, apply_effects};
 
 impl Worker {
     /// Performs one installation step, and tells the snapshot client whether to continue.
-    pub(super) fn on_part(&mut self, part: Part) {
+    pub(super) fn on_install_request(&mut self, part: InstallRequest) {
         let is_wanted = match &part.step {
-            PartOf::Begin => self.state.can_take(),
-            _ => self.state.is_taking(),
+            InstallStep::Begin => self.state.can_merge_snapshot(),
+            _ => self.state.is_merging_snapshot(),
         };
-        let goes_on = is_wanted
-            && match self.take(&part.step) {
-                Ok(goes_on) => goes_on,
+        let should_continue = is_wanted
+            && match self.install(&part.step) {
+                Ok(should_continue) => should_continue,
                 Err(cause) => {
                     error!(target: "crdt", "error taking the pinset of another peer: {cause}");
                     self.reload();
                     false
                 }
             };
-        if let Some(mut ended) = self.taking.take_if(|_| !self.state.is_taking()) {
+        if let Some(mut ended) = self.install_progress.take_if(|_| !self.state.is_merging_snapshot()) {
             self.send(ended.bulk.end());
         }
-        let _ = part.respond_to.send(goes_on);
+        let _ = part.respond_to.send(should_continue);
     }
 
     fn send(&self, event: Option<PinsetEvent>) {
@@ -42,21 +42,25 @@ impl Worker {
         }
     }
 
-    fn take(&mut self, part: &PartOf) -> Result<bool, core::Error> {
-        if let PartOf::Weigh { is_late } = part {
-            let is_late = *is_late || self.taking.as_ref().is_some_and(|progress| progress.was_stuck);
-            return kv::read(&*self.kv, |view| self.state.gains(is_late, view));
+    fn install(&mut self, part: &InstallStep) -> Result<bool, core::Error> {
+        if let InstallStep::CheckUseful { is_overdue } = part {
+            let is_overdue =
+                *is_overdue || self.install_progress.as_ref().is_some_and(|progress| progress.was_stuck);
+            return kv::read(&*self.kv, |view| self.state.is_snapshot_useful(is_overdue, view));
         }
-        let was_stuck = self.merged_at.is_none_or(|at| at.elapsed() >= FIRST_PAUSE);
+        let was_stuck = self.merged_at.is_none_or(|at| at.elapsed() >= INITIAL_BACKOFF);
         let mut joined: Option<String> = None;
         while let Some(step) = part.step(joined.as_deref()) {
-            let begun =
-                || Progress { since: Instant::now(), was_stuck, bulk: Bulk::new(self.indexer.clone()) };
-            let (state, bulk) = (&mut self.state, &mut self.taking.get_or_insert_with(begun).bulk);
+            let begun = || InstallProgress {
+                since: Instant::now(),
+                was_stuck,
+                bulk: Bulk::new(self.indexer.clone()),
+            };
+            let (state, bulk) = (&mut self.state, &mut self.install_progress.get_or_insert_with(begun).bulk);
             let effects = kv::write(&*self.kv, |transaction| {
                 bulk.prepare(transaction)?;
                 let effects = state.handle(Event::Take(step), transaction.as_read())?;
-                perform(&effects, transaction)?;
+                apply_effects(&effects, transaction)?;
                 Ok::<_, core::Error>(effects)
             })?;
             self.digests.on_changed(effects.touched());
@@ -64,13 +68,13 @@ impl Worker {
             let (mut changes, unsettled) = (effects.changes, effects.unsettled);
             changes.retain(|change| bulk.count(matches!(change, Change::Put { before: None, .. })));
             let others = bulk.progress();
-            self.publish(Done { changes, unsettled, is_taken: true, ..Done::default() });
+            self.publish(Committed { changes, unsettled, is_from_snapshot: true, ..Committed::default() });
             self.send(others);
             if joined.is_none() {
                 break;
             }
         }
-        if let (PartOf::End { from, .. }, Some(progress)) = (part, &self.taking) {
+        if let (InstallStep::End { from, .. }, Some(progress)) = (part, &self.install_progress) {
             let (n_changed, took) = (progress.bulk.n_changed(), progress.since.elapsed());
             info!(target: "crdt", "took the pinset of {from} as a whole: {n_changed} pins changed in {took:.1?}");
         }

@@ -9,14 +9,14 @@
 
 mod pruning;
 mod rollback;
-mod taking;
+mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_compat::testing::chance::{Chance, histories};
 use cluster_compat::types::Cid;
 
-use self::taking::Taking;
+use self::snapshot::Transfer;
 use super::tests::Replica;
 use super::*;
 
@@ -32,25 +32,25 @@ enum Kind {
     /// All replicas behave like Go peers and only merge DAG nodes.
     Nodes,
     /// Rust replicas also transfer snapshots, and some replicas behave like Go peers.
-    Sets,
+    Snapshots,
     /// Replicas also compact their history. No Go peer is present at the start.
-    Lean,
+    Compacted,
 }
 
 struct World {
     chance: Chance,
     replicas: Vec<Replica>,
     /// The replicas on the far side of the network partition. Empty if there is no partition.
-    cut_off: BTreeSet<usize>,
+    partitioned: BTreeSet<usize>,
     /// Announcements in flight: sender, receiver and heads.
-    mail: Vec<(usize, usize, Vec<Cid>)>,
+    announcements: Vec<(usize, usize, Vec<Cid>)>,
     /// Outstanding fetches: the requesting replica and the block.
     fetches: Vec<(usize, Cid)>,
     kind: Kind,
     /// Whether fault injection is switched off so that the replicas can converge.
     is_healing: bool,
     /// Running snapshot transfers by receiving replica. A receiver merges no remote DAG nodes meanwhile.
-    taking: BTreeMap<usize, Taking>,
+    transfers: BTreeMap<usize, Transfer>,
 }
 
 impl World {
@@ -58,24 +58,24 @@ impl World {
         let mut chance = Chance::new(seed);
         let n_replicas = 2 + chance.below(3);
         let mut replicas: Vec<_> = (0..n_replicas).map(|_| Replica::new()).collect();
-        let kind = [Kind::Nodes, Kind::Sets, Kind::Lean][(seed % 3) as usize];
+        let kind = [Kind::Nodes, Kind::Snapshots, Kind::Compacted][(seed % 3) as usize];
         for replica in &mut replicas {
-            if kind == Kind::Nodes || kind == Kind::Sets && chance.one_in(4) {
-                replica.make_original();
-            } else if kind == Kind::Lean {
+            if kind == Kind::Nodes || kind == Kind::Snapshots && chance.one_in(4) {
+                replica.make_go_peer();
+            } else if kind == Kind::Compacted {
                 replica.feed(Event::Lean(true));
             }
         }
-        let (cut_off, taking) = (BTreeSet::new(), BTreeMap::new());
+        let (partitioned, transfers) = (BTreeSet::new(), BTreeMap::new());
         Self {
             chance,
             replicas,
-            cut_off,
-            mail: Vec::new(),
+            partitioned,
+            announcements: Vec::new(),
             fetches: Vec::new(),
             kind,
             is_healing: false,
-            taking,
+            transfers,
         }
     }
 
@@ -85,13 +85,13 @@ impl World {
         self.fetches.extend(fetch.into_iter().map(|fetch| (at, fetch.cid)));
     }
 
-    fn are_together(&self, a: usize, b: usize) -> bool {
-        self.cut_off.contains(&a) == self.cut_off.contains(&b)
+    fn are_connected(&self, a: usize, b: usize) -> bool {
+        self.partitioned.contains(&a) == self.partitioned.contains(&b)
     }
 
     /// Returns a block from any other replica that is reachable from the replica `to`.
     fn served(&self, to: usize, cid: &Cid) -> Option<Vec<u8>> {
-        let from = (0..self.replicas.len()).filter(|from| *from != to && self.are_together(*from, to));
+        let from = (0..self.replicas.len()).filter(|from| *from != to && self.are_connected(*from, to));
         from.filter_map(|from| blocks::load(&self.replicas[from].kv, cid).unwrap()).next()
     }
 
@@ -100,9 +100,9 @@ impl World {
         for to in 0..self.replicas.len() {
             // One announcement in four is lost, and one in eight is duplicated.
             if to != from && !self.chance.one_in(4) {
-                self.mail.push((from, to, heads.clone()));
+                self.announcements.push((from, to, heads.clone()));
                 if self.chance.one_in(8) {
-                    self.mail.push((from, to, heads.clone()));
+                    self.announcements.push((from, to, heads.clone()));
                 }
             }
         }
@@ -115,7 +115,7 @@ impl World {
             0..=2 => self.feed(at, Event::Put { key, value: value.as_bytes() }),
             3 => self.feed(at, Event::Delete { key }),
             // Go peers do not make conditional writes.
-            4..=5 if self.kind == Kind::Lean && self.replicas[at].is_original => {}
+            4..=5 if self.kind == Kind::Compacted && self.replicas[at].is_go_peer => {}
             4..=5 => {
                 let stored = self.replicas[at].values();
                 let items = stored.iter().filter(|(key, _)| *key != KEYS[0]);
@@ -141,12 +141,12 @@ impl World {
     }
 
     fn deliver(&mut self) {
-        if self.mail.is_empty() {
+        if self.announcements.is_empty() {
             return;
         }
-        let letter = self.chance.below(self.mail.len());
-        let (from, to, heads) = self.mail.swap_remove(letter);
-        if self.are_together(from, to) && !self.taking.contains_key(&to) {
+        let index = self.chance.below(self.announcements.len());
+        let (from, to, heads) = self.announcements.swap_remove(index);
+        if self.are_connected(from, to) && !self.transfers.contains_key(&to) {
             self.feed(to, Event::Announced(&heads));
         }
     }
@@ -156,7 +156,7 @@ impl World {
             return;
         }
         let fetch = self.chance.below(self.fetches.len());
-        if self.taking.contains_key(&self.fetches[fetch].0) {
+        if self.transfers.contains_key(&self.fetches[fetch].0) {
             return;
         }
         let (at, cid) = self.fetches.swap_remove(fetch);
@@ -167,9 +167,9 @@ impl World {
     }
 
     fn restart(&mut self, at: usize) {
-        self.taking.remove(&at);
+        self.transfers.remove(&at);
         self.replicas[at].restart();
-        self.fetches.retain(|(asker, _)| *asker != at);
+        self.fetches.retain(|(requester, _)| *requester != at);
         self.feed(at, Event::Continue);
     }
 
@@ -177,12 +177,12 @@ impl World {
         let at = self.chance.below(self.replicas.len());
         if self.kind != Kind::Nodes && self.chance.one_in(3) {
             let from = self.chance.below(self.replicas.len());
-            return match self.taking.contains_key(&at) {
-                true => self.take_on(at),
-                false => self.begin_taking(at, from),
+            return match self.transfers.contains_key(&at) {
+                true => self.transfer_step(at),
+                false => self.begin_transfer(at, from),
             };
         }
-        if self.kind == Kind::Lean && !self.has_original() && self.chance.one_in(8) {
+        if self.kind == Kind::Compacted && !self.has_go_peer() && self.chance.one_in(8) {
             return self.compact(at);
         }
         match self.chance.below(16) {
@@ -191,51 +191,51 @@ impl World {
             6..=8 => self.deliver(),
             9..=12 => self.fetch(),
             13 => self.restart(at),
-            14 if self.taking.contains_key(&at) => {}
+            14 if self.transfers.contains_key(&at) => {}
             14 => self.feed(at, Event::Repair),
-            _ if self.cut_off.is_empty() => {
-                self.cut_off.insert(at);
+            _ if self.partitioned.is_empty() => {
+                self.partitioned.insert(at);
             }
-            _ => self.cut_off.clear(),
+            _ => self.partitioned.clear(),
         }
     }
 
     /// Runs a compaction round on a replica, unless the replica is receiving a snapshot.
     fn compact(&mut self, at: usize) {
-        if !self.taking.contains_key(&at) {
+        if !self.transfers.contains_key(&at) {
             let n_kept = self.chance.below(3);
             self.feed(at, Event::Compact(n_kept));
         }
     }
 
-    fn has_original(&self) -> bool {
-        self.replicas.iter().any(|replica| replica.is_original)
+    fn has_go_peer(&self) -> bool {
+        self.replicas.iter().any(|replica| replica.is_go_peer)
     }
 
     /// Adds a Go peer to replicas that have compacted their history. One replica writes a checkpoint for the Go peer.
-    fn welcome(&mut self) {
+    fn add_go_peer(&mut self) {
         self.heal();
         for at in 0..self.replicas.len() {
             self.feed(at, Event::Lean(false));
         }
         self.heal();
         let at = self.chance.below(self.replicas.len());
-        let needs_root = store::kv::read(&self.replicas[at].kv, needs_root).unwrap();
-        if needs_root {
+        let needs_checkpoint = store::kv::read(&self.replicas[at].kv, needs_checkpoint).unwrap();
+        if needs_checkpoint {
             self.feed(at, Event::Root);
         }
         self.heal();
         self.replicas.push(Replica::new());
-        self.replicas.last_mut().unwrap().make_original();
+        self.replicas.last_mut().unwrap().make_go_peer();
         self.heal();
     }
 
     /// Transfers snapshots to the replicas that still miss DAG nodes.
-    fn take_missing(&mut self) {
+    fn transfer_missing(&mut self) {
         for at in 0..self.replicas.len() {
             for from in 0..self.replicas.len() {
                 if self.replicas[at].state.n_unfinished() > 0 {
-                    self.take_all(at, from);
+                    self.transfer_snapshot(at, from);
                 }
             }
         }
@@ -243,11 +243,11 @@ impl World {
 
     /// Ends the partition, then announces, repairs and fetches until no replica makes further progress.
     fn heal(&mut self) {
-        self.cut_off.clear();
-        self.mail.clear();
+        self.partitioned.clear();
+        self.announcements.clear();
         self.is_healing = true;
-        while let Some(at) = self.taking.keys().next().copied() {
-            self.take_on(at);
+        while let Some(at) = self.transfers.keys().next().copied() {
+            self.transfer_step(at);
         }
         loop {
             let before = self.progress();
@@ -260,11 +260,11 @@ impl World {
             while let Some((at, cid)) = self.fetches.pop() {
                 match self.served(at, &cid) {
                     Some(data) => self.feed(at, Event::Block { cid, data }),
-                    None if self.kind == Kind::Lean => self.feed(at, Event::Unavailable(cid)),
-                    None => panic!("some replica has every block that is known of"),
+                    None if self.kind == Kind::Compacted => self.feed(at, Event::Unavailable(cid)),
+                    None => panic!("no replica serves a known block"),
                 }
             }
-            self.take_missing();
+            self.transfer_missing();
             if self.progress() == before {
                 self.is_healing = false;
                 return;
@@ -278,25 +278,21 @@ impl World {
     }
 }
 
-fn all_alike(world: &World, seed: u64) {
+fn assert_converged(world: &World, seed: u64) {
     let [first, others @ ..] = &world.replicas[..] else { return };
     for other in others {
-        if world.kind == Kind::Lean && other.is_original {
+        if world.kind == Kind::Compacted && other.is_go_peer {
             // A Go peer that joined through a checkpoint has other add ids and priorities, so only values and heads are
             // compared.
             let of = |replica: &Replica| {
                 replica.values().into_iter().map(|(key, (_, value))| (key, value)).collect::<Vec<_>>()
             };
-            assert_eq!(of(first), of(other), "seed {seed}: values of an original");
-            assert_eq!(
-                first.rows(Table::Heads),
-                other.rows(Table::Heads),
-                "seed {seed}: heads of an original"
-            );
+            assert_eq!(of(first), of(other), "seed {seed}: values of a Go peer");
+            assert_eq!(first.rows(Table::Heads), other.rows(Table::Heads), "seed {seed}: heads of a Go peer");
             continue;
         }
         assert_eq!(first.values(), other.values(), "seed {seed}: values");
-        assert_eq!(first.living(&KEYS), other.living(&KEYS), "seed {seed}: living adds");
+        assert_eq!(first.live(&KEYS), other.live(&KEYS), "seed {seed}: live adds");
         assert_eq!(first.merged(), other.merged(), "seed {seed}: merged nodes");
         assert_eq!(first.rows(Table::Heads), other.rows(Table::Heads), "seed {seed}: heads");
         if world.kind != Kind::Nodes {
@@ -310,7 +306,7 @@ fn all_alike(world: &World, seed: u64) {
 }
 
 /// Checks that the heads are the nodes without children, as far as the remaining blocks show.
-fn heads_are_what_nothing_builds_on(world: &World, seed: u64) {
+fn assert_heads_have_no_children(world: &World, seed: u64) {
     let (mut nodes, mut parents) = (BTreeSet::new(), BTreeSet::new());
     for (key, row) in world.replicas.iter().flat_map(|replica| replica.rows(Table::Blocks)) {
         nodes.insert(crdt_pb::cid_of_multihash(&key).unwrap());
@@ -319,12 +315,12 @@ fn heads_are_what_nothing_builds_on(world: &World, seed: u64) {
     let tops: BTreeSet<Cid> = nodes.difference(&parents).copied().collect();
     let heads: BTreeSet<Cid> = world.replicas[0].state.heads().list().into_iter().collect();
     match world.kind {
-        Kind::Lean => assert!(heads.is_subset(&tops), "seed {seed}: heads"),
+        Kind::Compacted => assert!(heads.is_subset(&tops), "seed {seed}: heads"),
         _ => assert_eq!(heads, tops, "seed {seed}: heads"),
     }
 }
 
-fn nothing_is_left_to_do(world: &World, seed: u64) {
+fn assert_no_pending_work(world: &World, seed: u64) {
     for replica in &world.replicas {
         assert_eq!(replica.state.n_unfinished(), 0, "seed {seed}: unfinished");
         assert!(replica.rows(Table::Unfinished).is_empty(), "seed {seed}: table unfinished");
@@ -333,44 +329,48 @@ fn nothing_is_left_to_do(world: &World, seed: u64) {
 }
 
 /// Checks that a key has a value if and only if it has a live add.
-fn values_follow_the_rule(world: &World, seed: u64) {
+fn assert_values_match_live_adds(world: &World, seed: u64) {
     let replica = &world.replicas[0];
     for key in KEYS {
-        let (stored, living) = store::kv::read(&replica.kv, |view| {
+        let (stored, live) = store::kv::read(&replica.kv, |view| {
             let stored = view.has(Table::Values, key.as_bytes())?;
-            Ok::<_, Error>((stored, !adds::living_ids(key, view)?.is_empty()))
+            Ok::<_, Error>((stored, !adds::live_ids(key, view)?.is_empty()))
         })
         .unwrap();
-        assert_eq!(stored, living, "seed {seed}: key {key}");
+        assert_eq!(stored, live, "seed {seed}: key {key}");
     }
 }
 
 /// Checks that every replica has flagged all conflicts of conditional adds, and that one replica can resolve them for
 /// all.
-fn settle(world: &mut World, seed: u64) {
-    let is_late = |replica: &Replica| world.kind == Kind::Lean && replica.is_original;
-    let n_ours = world.replicas.iter().filter(|replica| !is_late(replica)).count();
-    for replica in &world.replicas[..n_ours] {
+fn resolve_conflicts(world: &mut World, seed: u64) {
+    let is_late = |replica: &Replica| world.kind == Kind::Compacted && replica.is_go_peer;
+    let n_rust_peers = world.replicas.iter().filter(|replica| !is_late(replica)).count();
+    for replica in &world.replicas[..n_rust_peers] {
         let (back, noted) = store::kv::read(&replica.kv, |view| {
             let mut back = BTreeSet::new();
             for key in KEYS {
-                if stand_in::judge(key, view)? != stand_in::Verdict::Right {
+                if conditional_add::evaluate(key, view)? != conditional_add::Verdict::Valid {
                     back.insert(key.to_owned());
                 }
             }
-            Ok::<_, Error>((back, stand_in::unsettled(view)?.into_iter().collect::<BTreeSet<_>>()))
+            Ok::<_, Error>((back, conditional_add::unsettled(view)?.into_iter().collect::<BTreeSet<_>>()))
         })
         .unwrap();
-        assert!(back.is_subset(&noted), "seed {seed}: {back:?} are wrong, {noted:?} are noted");
+        assert!(back.is_subset(&noted), "seed {seed}: {back:?} have conflicts, {noted:?} are flagged");
     }
-    let at = world.chance.below(n_ours);
+    let at = world.chance.below(n_rust_peers);
     for key in KEYS {
         world.feed(at, Event::Settle { key });
     }
     world.heal();
     for key in KEYS {
         let judged = store::kv::read(&world.replicas[0].kv, |view| {
-            assert_eq!(stand_in::judge(key, view)?, stand_in::Verdict::Right, "seed {seed}: {key}");
+            assert_eq!(
+                conditional_add::evaluate(key, view)?,
+                conditional_add::Verdict::Valid,
+                "seed {seed}: {key}"
+            );
             Ok::<_, Error>(())
         });
         judged.unwrap();
@@ -382,22 +382,22 @@ fn run(seed: u64) {
     for _ in 0..60 {
         world.step();
     }
-    if world.kind == Kind::Lean && world.chance.one_in(2) {
-        world.welcome();
+    if world.kind == Kind::Compacted && world.chance.one_in(2) {
+        world.add_go_peer();
         for _ in 0..30 {
             world.step();
         }
     }
     world.heal();
-    all_alike(&world, seed);
-    settle(&mut world, seed);
-    all_alike(&world, seed);
-    heads_are_what_nothing_builds_on(&world, seed);
-    nothing_is_left_to_do(&world, seed);
-    values_follow_the_rule(&world, seed);
+    assert_converged(&world, seed);
+    resolve_conflicts(&mut world, seed);
+    assert_converged(&world, seed);
+    assert_heads_have_no_children(&world, seed);
+    assert_no_pending_work(&world, seed);
+    assert_values_match_live_adds(&world, seed);
 }
 
 #[test]
-fn replicas_converge_whatever_is_lost_late_or_restarted() {
+fn replicas_converge_despite_loss_delay_and_restarts() {
     histories("SIM", HISTORIES, run);
 }

@@ -30,8 +30,8 @@ impl World {
         let before: Vec<_> =
             self.replicas.iter().map(|replica| (replica.made.len(), replica.merged())).collect();
         self.step();
-        for (replica, (n_made, merged)) in self.replicas.iter().zip(before) {
-            for cid in &replica.made[n_made..] {
+        for (replica, (n_created, merged)) in self.replicas.iter().zip(before) {
+            for cid in &replica.made[n_created..] {
                 let block = blocks::load(&replica.kv, cid).unwrap().unwrap();
                 for tombstone in crdt_pb::decode_node(&block).unwrap().delta.tombstones {
                     let known = merged.iter().cloned().chain(unspell(tombstone.id.as_bytes()));
@@ -43,17 +43,17 @@ impl World {
 
     /// Performs the next step of a pruning round. Replicas often catch up first, because otherwise few rounds would
     /// finish.
-    fn prune_on(&mut self, round: Option<Round>, oracle: &mut Oracle) -> Option<Round> {
+    fn prune_step(&mut self, round: Option<Round>, oracle: &mut Oracle) -> Option<Round> {
         let n_replicas = self.replicas.len();
         let Some(mut round) = round else {
             let from = self.chance.below(n_replicas);
-            self.take_all(0, from);
+            self.transfer_snapshot(0, from);
             let plan = kv::read(&self.replicas[0].kv, |view| prune::find(&mut Vec::new(), view)).unwrap()?;
             return Some(Round { heads: plan.heads.clone(), plan, unconfirmed: (1..n_replicas).collect() });
         };
         if let Some(&member) = round.unconfirmed.last() {
             if !self.chance.one_in(3) {
-                self.take_all(member, 0);
+                self.transfer_snapshot(member, 0);
             }
             let heads = kv::read(&self.replicas[member].kv, |view| prune::complete_heads(&round.heads, view));
             if let Some(heads) = heads.unwrap() {
@@ -63,23 +63,23 @@ impl World {
             return Some(round);
         }
         if !self.chance.one_in(3) {
-            (1..n_replicas).for_each(|from| self.take_all(0, from));
+            (1..n_replicas).for_each(|from| self.transfer_snapshot(0, from));
         }
-        let before = living(&self.replicas[0]);
+        let before = live(&self.replicas[0]);
         let values = self.replicas[0].values();
         self.feed(0, Event::Prune(&round.plan));
         assert_eq!(self.replicas[0].values(), values);
-        oracle.pruned.extend(before.difference(&living(&self.replicas[0])).cloned());
+        oracle.pruned.extend(before.difference(&live(&self.replicas[0])).cloned());
         None
     }
 }
 
-fn living(replica: &Replica) -> BTreeSet<(String, Vec<u8>, u64)> {
+fn live(replica: &Replica) -> BTreeSet<(String, Vec<u8>, u64)> {
     let read = kv::read(&replica.kv, |view| {
         let mut found = BTreeSet::new();
         for key in KEYS {
             found.extend(
-                adds::living(key, view)?.into_iter().map(|add| (key.to_owned(), add.node, add.priority)),
+                adds::live(key, view)?.into_iter().map(|add| (key.to_owned(), add.node, add.priority)),
             );
         }
         Ok::<_, Error>(found)
@@ -88,7 +88,7 @@ fn living(replica: &Replica) -> BTreeSet<(String, Vec<u8>, u64)> {
 }
 
 #[test]
-fn pruning_never_removes_an_add_that_would_count_again() {
+fn pruning_never_removes_add_that_could_win_again() {
     let n_pruned = AtomicUsize::new(0);
     histories("SIM", 300, |seed| {
         let mut world = World::new(seed * 3 + 2);
@@ -99,11 +99,11 @@ fn pruning_never_removes_an_add_that_would_count_again() {
         for _ in 0..150 {
             world.observed_step(&mut oracle);
             if world.chance.one_in(5) {
-                round = world.prune_on(round, &mut oracle);
+                round = world.prune_step(round, &mut oracle);
             }
         }
         world.heal();
-        all_alike(&world, seed);
+        assert_converged(&world, seed);
         let values = world.replicas[0].values();
         for (key, node, priority) in &oracle.pruned {
             let is_superseded = values.get(key).is_some_and(|(current, _)| current > priority);
@@ -111,9 +111,9 @@ fn pruning_never_removes_an_add_that_would_count_again() {
                 oracle.deletes.iter().any(|(deleted, known)| deleted == key && known.contains(node));
             assert!(is_superseded || is_deleted, "seed {seed}: {key} has lost an add of height {priority}");
         }
-        settle(&mut world, seed);
-        all_alike(&world, seed);
-        values_follow_the_rule(&world, seed);
+        resolve_conflicts(&mut world, seed);
+        assert_converged(&world, seed);
+        assert_values_match_live_adds(&world, seed);
         n_pruned.fetch_add(oracle.pruned.len(), Ordering::Relaxed);
     });
     assert!(n_pruned.into_inner() > 0 || std::env::var_os("SIM_SEED").is_some(), "nothing was pruned");

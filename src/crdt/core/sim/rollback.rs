@@ -18,13 +18,13 @@ impl World {
 }
 
 #[test]
-fn a_go_peer_converges_on_its_old_datastore() {
+fn go_peer_converges_on_its_old_datastore() {
     histories("SIM", 300, |seed| {
         let mut world = World::new(seed * 3 + 2);
         world.feed_all(|| Event::Lean(false));
         let go = world.replicas.len();
         world.replicas.push(Replica::new());
-        world.replicas[go].make_original();
+        world.replicas[go].make_go_peer();
         world.feed(go, Event::Put { key: KEYS[0], value: b"first" });
         world.run_and_heal(40);
         if world.chance.one_in(3) {

@@ -11,7 +11,7 @@ use cluster_compat::types::Cid;
 use store::{KvRead, Table, blocks};
 use wire::crdt_pb;
 
-use super::{Effects, Error, Fetch, State, context, root};
+use super::{Effects, Error, Fetch, State, causal_context, checkpoint};
 
 /// Maximum number of concurrent backfill fetches.
 const MAX_FETCHES: usize = 64;
@@ -24,7 +24,7 @@ const PAGE_NAMES: usize = 256;
 const MAX_MISSING: usize = 64;
 
 #[derive(Debug, Default)]
-pub(super) struct Fill {
+pub(super) struct Backfill {
     /// The last node hash read from [`Table::Merged`].
     after: Vec<u8>,
     is_at_end: bool,
@@ -33,7 +33,7 @@ pub(super) struct Fill {
     n_missing: usize,
 }
 
-impl Fill {
+impl Backfill {
     /// Returns whether the backfill can make progress without waiting for a fetch.
     pub(super) fn has_more(&self) -> bool {
         self.waiting.is_empty()
@@ -42,79 +42,81 @@ impl Fill {
 
 impl State {
     /// Starts a backfill unless one is running.
-    pub(super) fn start_filling(&mut self) {
-        self.filling.get_or_insert_default();
+    pub(super) fn start_backfill(&mut self) {
+        self.backfill.get_or_insert_default();
     }
 
     /// Returns whether the backfill is waiting for the block `cid`.
-    pub(super) fn is_filling(&self, cid: &Cid) -> bool {
-        self.filling.as_ref().is_some_and(|filling| filling.waiting.contains(cid))
+    pub(super) fn is_backfilling(&self, cid: &Cid) -> bool {
+        self.backfill.as_ref().is_some_and(|backfill| backfill.waiting.contains(cid))
     }
 
     /// Stores a backfilled block and requests the next blocks.
-    pub(super) fn fill(
+    pub(super) fn on_backfill_block(
         &mut self,
         cid: Cid,
         data: &[u8],
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        let Some(filling) = &mut self.filling else { return Ok(()) };
-        filling.waiting.remove(&cid);
+        let Some(backfill) = &mut self.backfill else { return Ok(()) };
+        backfill.waiting.remove(&cid);
         let node = blocks::key(&cid);
-        if context::is_merged(&node, view)? && !view.has(Table::Blocks, &node)? {
+        if causal_context::is_merged(&node, view)? && !view.has(Table::Blocks, &node)? {
             if let Ok(decoded) = crdt_pb::decode_node(data) {
-                root::parents(&decoded).into_iter().for_each(|parent| filling.queue.push_front(parent));
+                checkpoint::parents(&decoded)
+                    .into_iter()
+                    .for_each(|parent| backfill.queue.push_front(parent));
             }
             effects.put(Table::Blocks, node.clone(), blocks::row(data, true));
             effects.delete(Table::Merged, node);
         }
-        self.fill_on(view, effects)
+        self.backfill_step(view, effects)
     }
 
     /// Records that no peer served a backfill block, and requests the next blocks.
-    pub(super) fn fill_without(
+    pub(super) fn on_backfill_unavailable(
         &mut self,
         cid: &Cid,
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
-        if let Some(filling) = &mut self.filling {
-            filling.waiting.remove(cid);
-            filling.n_missing += usize::from(!is_covered(&blocks::key(cid), view)?);
-            if filling.n_missing >= MAX_MISSING {
-                self.filling = None;
-                root::need(effects);
+        if let Some(backfill) = &mut self.backfill {
+            backfill.waiting.remove(cid);
+            backfill.n_missing += usize::from(!is_covered(&blocks::key(cid), view)?);
+            if backfill.n_missing >= MAX_MISSING {
+                self.backfill = None;
+                checkpoint::mark_needed(effects);
             }
         }
-        self.fill_on(view, effects)
+        self.backfill_step(view, effects)
     }
 
     /// Requests the next missing blocks, and ends the backfill if none are left.
-    pub(super) fn fill_on(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
-        let Some(filling) = &mut self.filling else { return Ok(()) };
+    pub(super) fn backfill_step(&mut self, view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
+        let Some(backfill) = &mut self.backfill else { return Ok(()) };
         for _ in 0..PAGE_NAMES {
-            if filling.waiting.len() >= MAX_FETCHES {
+            if backfill.waiting.len() >= MAX_FETCHES {
                 break;
             }
-            if filling.queue.is_empty() && !filling.is_at_end {
-                filling.read_names(view)?;
+            if backfill.queue.is_empty() && !backfill.is_at_end {
+                backfill.read_names(view)?;
             }
-            let Some(cid) = filling.queue.pop_front() else { break };
+            let Some(cid) = backfill.queue.pop_front() else { break };
             let node = blocks::key(&cid);
             if !is_covered(&node, view)?
                 && !view.has(Table::Blocks, &node)?
-                && context::is_merged(&node, view)?
-                && filling.waiting.insert(cid)
+                && causal_context::is_merged(&node, view)?
+                && backfill.waiting.insert(cid)
             {
                 effects.fetch.push(Fetch { cid, tip: cid });
             }
         }
-        if filling.is_at_end && filling.queue.is_empty() && filling.waiting.is_empty() {
-            if filling.n_missing > 0 {
-                root::need(effects);
+        if backfill.is_at_end && backfill.queue.is_empty() && backfill.waiting.is_empty() {
+            if backfill.n_missing > 0 {
+                checkpoint::mark_needed(effects);
             }
-            self.filling = None;
+            self.backfill = None;
         }
         Ok(())
     }
@@ -123,14 +125,14 @@ impl State {
 /// Returns whether an existing or future checkpoint replaces the block of a node. Searching for such blocks in vain
 /// would cause one checkpoint after another, and would delay the fetches of [`super::reconcile`] by minutes.
 fn is_covered(node: &[u8], view: &dyn KvRead) -> Result<bool, Error> {
-    if root::is_needed(view)? {
+    if checkpoint::is_needed(view)? {
         return Ok(true);
     }
-    let Some(checkpoint) = root::Checkpoint::load(view)? else { return Ok(false) };
-    Ok(context::name(node, view)?.is_some_and(|name| name.merged <= checkpoint.n_snapshots))
+    let Some(checkpoint) = checkpoint::Checkpoint::load(view)? else { return Ok(false) };
+    Ok(causal_context::merged_node(node, view)?.is_some_and(|name| name.merged_in <= checkpoint.n_snapshots))
 }
 
-impl Fill {
+impl Backfill {
     fn read_names(&mut self, view: &dyn KvRead) -> Result<(), Error> {
         let (mut n_read, mut last) = (0, Vec::new());
         let after = (!self.after.is_empty()).then_some(self.after.as_slice());

@@ -12,17 +12,17 @@ use net::NetworkArgs;
 use store::kv;
 use tempfile::TempDir;
 
-use super::tests::Peer;
-use super::*;
+use super::Peer;
+use crate::*;
 
 /// Timeout for every wait in the multi-peer tests. It is generous enough for a busy machine.
-pub(super) const LIMIT: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A test peer with its network and data directory, which both outlive its CRDT.
 pub(super) struct Member {
     pub(super) network: Network,
     network_tasks: Tasks,
-    pub(super) folder: TempDir,
+    pub(super) dir: TempDir,
     pub(super) peer: Peer,
 }
 
@@ -56,10 +56,10 @@ impl Member {
     }
 
     /// Starts a peer on an existing data directory.
-    pub(super) async fn start_in(folder: TempDir, config: config::Crdt, known: &[&Self]) -> Self {
+    pub(super) async fn start_in(dir: TempDir, config: config::Crdt, known: &[&Self]) -> Self {
         let (network, network_tasks) = network(Keypair::generate_ed25519(), known).await;
-        let peer = Peer::start_in(folder.path(), config, Some(network.clone()));
-        Self { network, network_tasks, folder, peer }
+        let peer = Peer::start_in(dir.path(), config, Some(network.clone()));
+        Self { network, network_tasks, dir, peer }
     }
 
     fn addr(&self) -> Multiaddr {
@@ -75,9 +75,9 @@ impl Member {
     }
 
     /// Waits until this member's heads equal `heads`.
-    pub(super) async fn comes_to(&self, heads: &[Cid]) {
+    pub(super) async fn wait_for_heads(&self, heads: &[Cid]) {
         let mut watch = self.peer.crdt.heads.clone();
-        let reached = tokio::time::timeout(LIMIT, watch.wait_for(|found| found == heads)).await;
+        let reached = tokio::time::timeout(TIMEOUT, watch.wait_for(|found| found == heads)).await;
         assert!(reached.is_ok(), "heads are {:?}, not {heads:?}", self.peer.crdt.heads());
     }
 
@@ -85,14 +85,14 @@ impl Member {
         self.peer.stop().await;
         self.network_tasks.stop();
         self.network_tasks.join(GRACE).await;
-        self.folder
+        self.dir
     }
 }
 
 /// Waits until all members have the same heads, and then until they have the same set. A new peer adopts its first
 /// heads before it has merged their ancestors.
-pub(super) async fn agree(members: &[&Member]) {
-    let deadline = tokio::time::Instant::now() + LIMIT;
+pub(super) async fn wait_for_convergence(members: &[&Member]) {
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     let [first, others @ ..] = members else { return };
     let mut watches: Vec<_> = members.iter().map(|member| member.peer.crdt.heads.clone()).collect();
     loop {
@@ -104,7 +104,7 @@ pub(super) async fn agree(members: &[&Member]) {
         let changed = tokio::time::timeout_at(deadline, futures::future::select_all(changes)).await;
         if changed.is_err() {
             let heads: Vec<_> = members.iter().map(|member| member.peer.crdt.heads()).collect();
-            panic!("they never agreed: {heads:?}");
+            panic!("the heads did not converge: {heads:?}");
         }
     }
     for other in others {
@@ -119,7 +119,7 @@ fn rows(peer: &Peer) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut rows = Vec::new();
     kv::read(&peer.db, |view| {
         view.scan(store::Table::Values, b"", None, &mut |key, row| {
-            rows.push((key.to_vec(), super::core::Row::parse(row).unwrap().value.to_vec()));
+            rows.push((key.to_vec(), crate::core::Row::parse(row).unwrap().value.to_vec()));
             std::ops::ControlFlow::Continue(())
         })
     })
@@ -128,24 +128,24 @@ fn rows(peer: &Peer) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pins_and_unpins_of_each_reach_all() {
+async fn pins_and_unpins_replicate_to_all_peers() {
     let first = Member::start(config::Crdt::default(), &[]).await;
     let second = Member::start(config::Crdt::default(), &[&first]).await;
     let third = Member::start(config::Crdt::default(), &[&first, &second]).await;
     let members = [&first, &second, &third];
     first.pin(1).await;
-    agree(&members).await;
+    wait_for_convergence(&members).await;
     second.pin(2).await;
     third.pin(3).await;
-    agree(&members).await;
+    wait_for_convergence(&members).await;
     assert_eq!(third.peer.pins().await, 3);
     third.unpin(1).await;
-    agree(&members).await;
+    wait_for_convergence(&members).await;
     assert_eq!(first.peer.pins().await, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_all_write_at_once_all_come_to_hold() {
+async fn concurrent_writes_on_all_peers_converge() {
     let first = Member::start(config::Crdt::default(), &[]).await;
     let second = Member::start(config::Crdt::default(), &[&first]).await;
     let third = Member::start(config::Crdt::default(), &[&first, &second]).await;
@@ -153,13 +153,13 @@ async fn what_all_write_at_once_all_come_to_hold() {
     let writes = (0..150).map(|n| members[n as usize % 3].pin(n));
     futures::future::join_all(writes).await;
     let written = StdInstant::now();
-    agree(&members).await;
+    wait_for_convergence(&members).await;
     eprintln!("150 pins on three peers: agreed {:?} after the last", written.elapsed());
     assert_eq!(second.peer.pins().await, 150);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fresh_peer_gets_a_long_history_in_streams() {
+async fn new_peer_fetches_long_history_in_streams() {
     let first = Member::start(config::Crdt::default(), &[]).await;
     // Sequential writes create a chain with one DAG node per pin.
     for n in 0..600 {
@@ -168,48 +168,48 @@ async fn a_fresh_peer_gets_a_long_history_in_streams() {
     first.unpin(7).await;
     let started = StdInstant::now();
     let mut second = Member::start(config::Crdt::default(), &[&first]).await;
-    second.comes_to(&first.peer.crdt.heads()).await;
+    second.wait_for_heads(&first.peer.crdt.heads()).await;
     // The new peer adopts the announced head immediately, so the test must wait for the ancestors separately.
     let mut n_events = 0;
     while n_events < 599 {
-        let event = tokio::time::timeout(LIMIT, second.peer.events.recv()).await;
+        let event = tokio::time::timeout(TIMEOUT, second.peer.events.recv()).await;
         n_events += usize::from(matches!(event.expect("all pins arrive"), Some(PinsetEvent::Pinned(_))));
     }
     eprintln!("a chain of 601 nodes took {:?}", started.elapsed());
-    agree(&[&first, &second]).await;
+    wait_for_convergence(&[&first, &second]).await;
     assert_eq!(second.peer.pins().await, 599);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_was_away_catches_up_and_brings_what_it_wrote_alone() {
+async fn returning_peer_catches_up_and_replicates_its_offline_writes() {
     let first = Member::start(config::Crdt::default(), &[]).await;
     let second = Member::start(config::Crdt::default(), &[&first]).await;
     first.pin(1).await;
-    agree(&[&first, &second]).await;
-    let folder = second.stop().await;
+    wait_for_convergence(&[&first, &second]).await;
+    let dir = second.stop().await;
     first.pin(2).await;
-    let alone = Peer::start_in(folder.path(), config::Crdt::default(), None);
+    let alone = Peer::start_in(dir.path(), config::Crdt::default(), None);
     alone.crdt.log_pin(pin(3, "")).await.unwrap();
     alone.stop().await;
-    let second = Member::start_in(folder, config::Crdt::default(), &[&first]).await;
-    agree(&[&first, &second]).await;
+    let second = Member::start_in(dir, config::Crdt::default(), &[&first]).await;
+    wait_for_convergence(&[&first, &second]).await;
     assert_eq!(first.peer.pins().await, 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_writes_of_an_untrusted_peer_do_not_count() {
+async fn writes_of_untrusted_peer_are_ignored() {
     let first = Member::start(config::Crdt::default(), &[]).await;
     let untrusted = Member::start(config::Crdt::default(), &[&first]).await;
-    let careful = Member::start(trusting(&[first.network.local_peer()]), &[&first, &untrusted]).await;
+    let selective = Member::start(trusting(&[first.network.local_peer()]), &[&first, &untrusted]).await;
     first.pin(1).await;
-    agree(&[&first, &untrusted, &careful]).await;
+    wait_for_convergence(&[&first, &untrusted, &selective]).await;
     let heads = first.peer.crdt.heads();
     untrusted.pin(2).await;
     // The first peer trusts everyone and gets the pin. The selective peer ignores the pin.
-    agree(&[&first, &untrusted]).await;
-    assert_eq!(careful.peer.crdt.heads(), heads);
+    wait_for_convergence(&[&first, &untrusted]).await;
+    assert_eq!(selective.peer.crdt.heads(), heads);
     first.pin(3).await;
     // A write of an untrusted peer is accepted once a trusted peer has built on it.
-    agree(&[&first, &untrusted, &careful]).await;
-    assert!(careful.peer.crdt.pinset().get(&cid(2)).unwrap().is_some());
+    wait_for_convergence(&[&first, &untrusted, &selective]).await;
+    assert!(selective.peer.crdt.pinset().get(&cid(2)).unwrap().is_some());
 }

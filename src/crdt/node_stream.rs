@@ -17,13 +17,13 @@ use tokio::time::timeout;
 use tracing::{debug, error};
 use wire::crdt_pb;
 
-use super::fetch::{Exchange, Nodes};
-use super::unfetched::Unfetched;
+use super::fetch::{Exchange, NodeStream};
+use super::unfetched::UnfetchedHeads;
 use crate::protocol::nodes_pb::{MAX_REQUEST_BYTES, PROTOCOL, Request};
 use crate::protocol::set_pb::MAX_ITEM_BYTES;
 
 /// Maximum number of node stream requests that wait to be served.
-const WAITING_REQUESTS: usize = 64;
+const MAX_QUEUED_REQUESTS: usize = 64;
 
 /// Limits on concurrently served node stream requests.
 const TRUSTED_REQUESTS: Quota = Quota { per_peer: 8, total: 32 };
@@ -37,14 +37,14 @@ const CHUNK_BYTES: usize = 256 * 1024;
 const MAX_NODES: usize = 32 * 1024;
 
 /// Timeout for one read or write on a stream of the CRDT protocols.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts serving node stream requests.
-pub(super) fn serve(network: &Network, stored: Stored, tasks: &Tasks) -> Result<(), net::Error> {
-    let streams = network.accept(&[PROTOCOL], WAITING_REQUESTS)?;
-    let answer = move |_, stream| answer(stream, stored.clone());
+pub(super) fn serve(network: &Network, stored: BlockServer, tasks: &Tasks) -> Result<(), net::Error> {
+    let streams = network.accept(&[PROTOCOL], MAX_QUEUED_REQUESTS)?;
+    let respond = move |_, stream| respond(stream, stored.clone());
     let admission = (network.clone(), Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS));
-    tasks.spawn("crdt nodes", answer_each(streams, "nodes", admission, answer, tasks.clone()));
+    tasks.spawn("crdt nodes", answer_each(streams, "nodes", admission, respond, tasks.clone()));
     Ok(())
 }
 
@@ -53,18 +53,18 @@ pub(super) async fn answer_each<F: Future<Output = io::Result<()>> + Send + 'sta
     requests: mpsc::Receiver<(PeerId, net::Stream)>,
     what: &'static str,
     admission: (Network, Admission),
-    answer: impl Fn(PeerId, net::Stream) -> F,
+    respond: impl Fn(PeerId, net::Stream) -> F,
     tasks: Tasks,
 ) {
-    let answer = |peer, stream| {
-        let answered = answer(peer, stream);
+    let respond = |peer, stream| {
+        let responding = respond(peer, stream);
         async move {
-            if let Err(cause) = answered.await {
+            if let Err(cause) = responding.await {
                 debug!(target: "crdt", %peer, "request for {what}: {cause}");
             }
         }
     };
-    answer::answer_each(requests, format!("crdt {what} request"), admission, tasks, answer).await;
+    answer::answer_each(requests, format!("crdt {what} request"), admission, tasks, respond).await;
 }
 
 /// Reads until the remote side closes its half of the stream. Fails if the message exceeds `max_bytes`.
@@ -74,7 +74,7 @@ pub(super) async fn read_request(
 ) -> io::Result<Vec<u8>> {
     let mut message = Vec::new();
     let mut limited = stream.take(max_bytes as u64 + 1);
-    timeout(PATIENCE, limited.read_to_end(&mut message)).await??;
+    timeout(IO_TIMEOUT, limited.read_to_end(&mut message)).await??;
     if message.len() > max_bytes {
         return Err(io::Error::other(format!("request of more than {max_bytes} bytes")));
     }
@@ -82,7 +82,7 @@ pub(super) async fn read_request(
 }
 
 /// Reads one node stream request and sends the requested blocks.
-async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, stored: Stored) -> io::Result<()> {
+async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, stored: BlockServer) -> io::Result<()> {
     let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
     let request = Request::decode(&message).map_err(io::Error::other)?;
     let mut ancestry = Ancestry::new(&request);
@@ -95,9 +95,9 @@ async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, stored: Stored)
         let chunk;
         (ancestry, chunk) = read.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
         if chunk.is_empty() {
-            return timeout(PATIENCE, stream.close()).await?;
+            return timeout(IO_TIMEOUT, stream.close()).await?;
         }
-        timeout(PATIENCE, stream.write_all(&chunk)).await??;
+        timeout(IO_TIMEOUT, stream.write_all(&chunk)).await??;
         stored.unfetched.on_fetched(&[request.want]);
     }
 }
@@ -161,28 +161,28 @@ impl Exchange for Network {
         candidates.iter().filter(is_streamer).copied().collect()
     }
 
-    async fn stream(&self, peer: PeerId, request: Request) -> Result<Box<dyn Nodes>, String> {
+    async fn stream(&self, peer: PeerId, request: Request) -> Result<Box<dyn NodeStream>, String> {
         let (mut stream, _) = self.open(peer, &[PROTOCOL]).await.map_err(|cause| cause.to_string())?;
         let sent = async {
             stream.write_all(&request.encode()).await?;
             stream.close().await
         };
         sent.await.map_err(|cause| cause.to_string())?;
-        Ok(Box::new(Reading(BufReader::new(stream))))
+        Ok(Box::new(BlockReader(BufReader::new(stream))))
     }
 }
 
 /// Reads the blocks of a node stream response.
-struct Reading<S>(BufReader<S>);
+struct BlockReader<S>(BufReader<S>);
 
 #[async_trait]
-impl<S: AsyncRead + Unpin + Send> Nodes for Reading<S> {
+impl<S: AsyncRead + Unpin + Send> NodeStream for BlockReader<S> {
     async fn next(&mut self) -> Result<Option<Vec<u8>>, String> {
         self.read().await.map_err(|cause| cause.to_string())
     }
 }
 
-impl<S: AsyncRead + Unpin> Reading<S> {
+impl<S: AsyncRead + Unpin> BlockReader<S> {
     async fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
         read_length_prefixed(&mut self.0, MAX_ITEM_BYTES).await
     }
@@ -222,13 +222,13 @@ async fn read_length(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option
 
 /// Serves the stored DAG blocks to other peers.
 #[derive(Clone)]
-pub(super) struct Stored {
+pub(super) struct BlockServer {
     pub(super) db: Db,
     /// Records which local heads other peers have fetched.
-    pub(super) unfetched: Arc<Unfetched>,
+    pub(super) unfetched: Arc<UnfetchedHeads>,
 }
 
-impl net::Blocks for Stored {
+impl net::Blocks for BlockServer {
     fn block(&self, cid: &Cid) -> Option<Vec<u8>> {
         let block = blocks::load(&self.db, cid).unwrap_or_else(|cause| {
             error!(target: "crdt", "cannot serve {cid}: {cause}");
@@ -267,7 +267,7 @@ mod tests {
     }
 
     /// Encodes and decodes the response to `request`, and returns the CIDs of its blocks.
-    async fn answer(store: &Mem, request: &Request) -> Vec<Cid> {
+    async fn respond(store: &Mem, request: &Request) -> Vec<Cid> {
         let (mut ancestry, mut bytes) = (Ancestry::new(request), Vec::new());
         loop {
             let mut chunk = Vec::new();
@@ -277,7 +277,7 @@ mod tests {
             }
             bytes.extend(chunk);
         }
-        let mut reading = Reading(BufReader::new(Cursor::new(bytes)));
+        let mut reading = BlockReader(BufReader::new(Cursor::new(bytes)));
         let mut cids = Vec::new();
         while let Some(block) = reading.next().await.unwrap() {
             cids.push(node_cid(&block));
@@ -286,22 +286,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_goes_from_the_wanted_node_down_to_those_the_asker_has() {
+    async fn response_runs_from_wanted_node_to_known_ancestors() {
         let (store, mut cids) = chain(5000);
         cids.reverse();
         let request = |want: Cid, have: &[Cid], max_bytes| Request { want, have: have.to_vec(), max_bytes };
-        assert_eq!(answer(&store, &request(cids[0], &[], u64::MAX)).await, cids);
-        assert_eq!(answer(&store, &request(cids[10], &cids[15..16], u64::MAX)).await, cids[10..15]);
-        assert_eq!(answer(&store, &request(cids[0], &[], 0)).await, cids[..1]);
-        assert!(answer(&store, &request(node_cid(b"unknown"), &[], u64::MAX)).await.is_empty());
-        let some = answer(&store, &request(cids[0], &[], 1000)).await;
+        assert_eq!(respond(&store, &request(cids[0], &[], u64::MAX)).await, cids);
+        assert_eq!(respond(&store, &request(cids[10], &cids[15..16], u64::MAX)).await, cids[10..15]);
+        assert_eq!(respond(&store, &request(cids[0], &[], 0)).await, cids[..1]);
+        assert!(respond(&store, &request(node_cid(b"unknown"), &[], u64::MAX)).await.is_empty());
+        let some = respond(&store, &request(cids[0], &[], 1000)).await;
         assert!(some.len() > 5 && some.len() < 20 && cids.starts_with(&some), "{}", some.len());
     }
 
     #[tokio::test]
-    async fn broken_answers_are_errors() {
+    async fn malformed_responses_are_errors() {
         for bad in ["05aabb", "8080", "ffffffffffffffffff7f", "818001"] {
-            let mut reading = Reading(BufReader::new(Cursor::new(hex::decode(bad).unwrap())));
+            let mut reading = BlockReader(BufReader::new(Cursor::new(hex::decode(bad).unwrap())));
             assert!(reading.next().await.is_err(), "{bad}");
         }
     }

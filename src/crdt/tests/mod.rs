@@ -1,5 +1,8 @@
 //! Tests of a single CRDT peer on a real database. The submodules test several peers together.
 
+mod replication;
+mod snapshot;
+
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -10,25 +13,25 @@ use store::Table;
 use tempfile::TempDir;
 use wire::crdt_pb;
 
-use super::*;
+use crate::*;
 
 const MAP: u64 = 1 << 30;
 
-pub(super) struct Peer {
-    pub(super) crdt: Arc<Crdt>,
-    pub(super) events: mpsc::Receiver<PinsetEvent>,
-    pub(super) tasks: Tasks,
-    pub(super) db: Db,
+struct Peer {
+    crdt: Arc<Crdt>,
+    events: mpsc::Receiver<PinsetEvent>,
+    tasks: Tasks,
+    db: Db,
 }
 
 impl Peer {
-    fn start(folder: &Path, config: config::Crdt) -> Self {
-        Self::start_in(folder, config, None)
+    fn start(dir: &Path, config: config::Crdt) -> Self {
+        Self::start_in(dir, config, None)
     }
 
-    pub(super) fn start_in(folder: &Path, config: config::Crdt, network: Option<Network>) -> Self {
+    fn start_in(dir: &Path, config: config::Crdt, network: Option<Network>) -> Self {
         let peer = network.as_ref().map_or_else(PeerId::random, Network::local_peer);
-        let db = Db::open(folder, MAP).unwrap();
+        let db = Db::open(dir, MAP).unwrap();
         let (events_tx, events) = mpsc::channel(100_000);
         let tasks = Tasks::new();
         let crdt = Crdt::start(CrdtArgs {
@@ -46,13 +49,13 @@ impl Peer {
     }
 
     /// Stops the peer in the same order as the daemon does, and closes the database.
-    pub(super) async fn stop(self) {
+    async fn stop(self) {
         self.crdt.stop().await.unwrap();
         self.tasks.stop();
         self.tasks.join(GRACE).await;
     }
 
-    pub(super) async fn pins(&self) -> usize {
+    async fn pins(&self) -> usize {
         self.crdt.pinset().page(None, usize::MAX >> 16).unwrap().0.len()
     }
 }
@@ -65,9 +68,9 @@ fn batching(size: i64, age: GoDuration) -> config::Crdt {
 }
 
 fn subject(config: config::Crdt) -> Subject {
-    let folder = TempDir::new().unwrap();
-    let Peer { crdt, events, tasks, .. } = Peer::start(folder.path(), config);
-    Subject { consensus: crdt, events, guard: Box::new((folder, tasks)) }
+    let dir = TempDir::new().unwrap();
+    let Peer { crdt, events, tasks, .. } = Peer::start(dir.path(), config);
+    Subject { consensus: crdt, events, guard: Box::new((dir, tasks)) }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,7 +84,7 @@ async fn passes_the_suite_in_batches_of_one() {
 }
 
 #[test]
-fn the_topic_is_that_of_the_reference() {
+fn topic_name_matches_go() {
     for (name, known) in [
         ("ipfs-cluster", "fzhnp2UwTBkgNabrJi1VanzwgN"),
         ("test", "fzhnJ2vw7NBkaLbPXVHuw1r59o"),
@@ -92,15 +95,15 @@ fn the_topic_is_that_of_the_reference() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pins_and_heads_are_there_after_a_restart() {
-    let folder = TempDir::new().unwrap();
-    let peer = Peer::start(folder.path(), config::Crdt::default());
+async fn pins_and_heads_survive_restart() {
+    let dir = TempDir::new().unwrap();
+    let peer = Peer::start(dir.path(), config::Crdt::default());
     for n in 0..20 {
         peer.crdt.log_pin(pin(n, "kept")).await.unwrap();
     }
     let heads = peer.crdt.heads();
     peer.stop().await;
-    let peer = Peer::start(folder.path(), config::Crdt::default());
+    let peer = Peer::start(dir.path(), config::Crdt::default());
     assert_eq!(peer.pins().await, 20);
     assert_eq!(peer.crdt.heads(), heads);
     let block = store::blocks::load(&peer.db, &heads[0]).unwrap().unwrap();
@@ -109,9 +112,9 @@ async fn pins_and_heads_are_there_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_pins_are_all_there_in_common_nodes() {
-    let folder = TempDir::new().unwrap();
-    let mut peer = Peer::start(folder.path(), config::Crdt::default());
+async fn concurrent_pins_share_nodes() {
+    let dir = TempDir::new().unwrap();
+    let mut peer = Peer::start(dir.path(), config::Crdt::default());
     let writes = (0..500).map(|n| peer.crdt.log_pin(pin(n, "")));
     for written in futures::future::join_all(writes).await {
         written.unwrap();
@@ -125,9 +128,9 @@ async fn concurrent_pins_are_all_there_in_common_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_that_wait_together_end_as_they_would_one_after_another() {
-    let folder = TempDir::new().unwrap();
-    let peer = Peer::start(folder.path(), config::Crdt::default());
+async fn group_commit_preserves_write_order() {
+    let dir = TempDir::new().unwrap();
+    let peer = Peer::start(dir.path(), config::Crdt::default());
     let names = ["first", "second", "third"];
     for round in 0..20 {
         let pins = names.iter().map(|name| peer.crdt.log_pin(pin(round, name)));
@@ -149,9 +152,9 @@ async fn writes_that_wait_together_end_as_they_would_one_after_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_one_after_another_are_nodes_of_their_own() {
-    let folder = TempDir::new().unwrap();
-    let peer = Peer::start(folder.path(), config::Crdt::default());
+async fn sequential_writes_create_one_node_each() {
+    let dir = TempDir::new().unwrap();
+    let peer = Peer::start(dir.path(), config::Crdt::default());
     for n in 0..20 {
         peer.crdt.log_pin(pin(n, "")).await.unwrap();
     }
@@ -160,9 +163,9 @@ async fn writes_one_after_another_are_nodes_of_their_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_becomes_one_node_at_its_size() {
-    let folder = TempDir::new().unwrap();
-    let mut peer = Peer::start(folder.path(), batching(3, GoDuration::from_secs(3600)));
+async fn batch_is_committed_at_max_size() {
+    let dir = TempDir::new().unwrap();
+    let mut peer = Peer::start(dir.path(), batching(3, GoDuration::from_secs(3600)));
     peer.crdt.log_pin(pin(1, "")).await.unwrap();
     peer.crdt.log_pin(pin(2, "")).await.unwrap();
     assert_eq!(peer.pins().await, 0, "reads do not see a pending batch");
@@ -174,9 +177,9 @@ async fn a_batch_becomes_one_node_at_its_size() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_becomes_one_node_at_its_age() {
-    let folder = TempDir::new().unwrap();
-    let mut peer = Peer::start(folder.path(), batching(1000, GoDuration(50_000_000)));
+async fn batch_is_committed_at_max_age() {
+    let dir = TempDir::new().unwrap();
+    let mut peer = Peer::start(dir.path(), batching(1000, GoDuration(50_000_000)));
     for round in 0..3 {
         peer.crdt.log_pin(pin(round, "")).await.unwrap();
         next_event(&mut peer.events, "the batch of one pin, once it is old enough").await;
@@ -187,34 +190,34 @@ async fn a_batch_becomes_one_node_at_its_age() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopping_commits_the_pending_batch() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let config = batching(1000, GoDuration::from_secs(3600));
-    let peer = Peer::start(folder.path(), config.clone());
+    let peer = Peer::start(dir.path(), config.clone());
     peer.crdt.log_pin(pin(1, "")).await.unwrap();
     peer.stop().await;
-    let peer = Peer::start(folder.path(), config);
+    let peer = Peer::start(dir.path(), config);
     assert_eq!(peer.pins().await, 1);
     peer.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_batch_queue_refuses_with_the_references_message() {
-    let folder = TempDir::new().unwrap();
+async fn full_batch_queue_returns_go_error_message() {
+    let dir = TempDir::new().unwrap();
     let mut config = batching(1_000_000, GoDuration::from_secs(3600));
     config.batching.max_queue_size = 1;
-    let peer = Peer::start(folder.path(), config);
+    let peer = Peer::start(dir.path(), config);
     let writes = (0..2000).map(|n| peer.crdt.log_pin(pin(n, "")));
     let refused: Vec<_> =
         futures::future::join_all(writes).await.into_iter().filter_map(|written| written.err()).collect();
-    assert!(!refused.is_empty(), "a queue of one takes 2000 at once");
+    assert!(!refused.is_empty(), "a queue of size 1 accepted 2000 concurrent writes");
     assert_eq!(refused[0].to_string(), QUEUE_FULL);
     peer.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_peer_refuses_with_the_references_message() {
-    let folder = TempDir::new().unwrap();
-    let peer = Peer::start(folder.path(), config::Crdt::default());
+async fn stopped_peer_returns_go_error_message() {
+    let dir = TempDir::new().unwrap();
+    let peer = Peer::start(dir.path(), config::Crdt::default());
     peer.crdt.stop().await.unwrap();
     assert_eq!(peer.crdt.log_pin(pin(1, "")).await.unwrap_err().to_string(), SHUTTING_DOWN);
     assert_eq!(peer.crdt.rm_peer(PeerId::random()).await.unwrap_err().to_string(), NO_REMOVAL);
@@ -222,8 +225,8 @@ async fn a_stopped_peer_refuses_with_the_references_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopping_the_tasks_alone_flushes_too() {
-    let folder = TempDir::new().unwrap();
-    let peer = Peer::start(folder.path(), batching(10, GoDuration::from_secs(3600)));
+    let dir = TempDir::new().unwrap();
+    let peer = Peer::start(dir.path(), batching(10, GoDuration::from_secs(3600)));
     peer.crdt.log_pin(pin(1, "")).await.unwrap();
     peer.tasks.stop();
     peer.tasks.join(GRACE).await;
@@ -231,11 +234,11 @@ async fn stopping_the_tasks_alone_flushes_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trust_follows_the_configuration_and_what_was_added() {
+async fn trust_follows_configuration_and_runtime_changes() {
     let (friend, untrusted) = (PeerId::random(), PeerId::random());
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let config = config::Crdt { trust_all: false, trusted_peers: vec![friend], ..config::Crdt::default() };
-    let peer = Peer::start(folder.path(), config);
+    let peer = Peer::start(dir.path(), config);
     assert!(peer.crdt.is_trusted(&friend) && peer.crdt.is_trusted(&peer.crdt.peer));
     assert!(!peer.crdt.is_trusted(&untrusted));
     peer.crdt.trust(untrusted);
@@ -249,11 +252,11 @@ async fn trust_follows_the_configuration_and_what_was_added() {
 /// The child of the test below: writes until it is killed, and prints what was acknowledged.
 #[test]
 fn child_that_writes_until_killed() {
-    let Ok(folder) = std::env::var("CRDT_CHILD_FOLDER") else { return };
+    let Ok(dir) = std::env::var("CRDT_CHILD_FOLDER") else { return };
     let size = std::env::var("CRDT_CHILD_BATCH").unwrap().parse().unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
-        let peer = Peer::start(Path::new(&folder), batching(size, GoDuration::from_secs(3600)));
+        let peer = Peer::start(Path::new(&dir), batching(size, GoDuration::from_secs(3600)));
         let writers = (0..8u64).map(|writer| {
             let crdt = Arc::clone(&peer.crdt);
             async move {
@@ -267,12 +270,12 @@ fn child_that_writes_until_killed() {
     });
 }
 
-async fn nothing_acknowledged_is_lost_by_a_kill(batch_size: i64) {
+async fn check_kill_loses_no_acknowledged_pin(batch_size: i64) {
     use std::io::{BufRead, BufReader};
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "consensus::crdt::tests::child_that_writes_until_killed", "--nocapture"])
-        .env("CRDT_CHILD_FOLDER", folder.path())
+        .env("CRDT_CHILD_FOLDER", dir.path())
         .env("CRDT_CHILD_BATCH", batch_size.to_string())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -288,7 +291,7 @@ async fn nothing_acknowledged_is_lost_by_a_kill(batch_size: i64) {
     }
     child.wait().unwrap();
     assert!(acknowledged.len() >= 300, "the child ended early");
-    let peer = Peer::start(folder.path(), batching(batch_size, GoDuration::from_secs(3600)));
+    let peer = Peer::start(dir.path(), batching(batch_size, GoDuration::from_secs(3600)));
     for n in acknowledged {
         assert!(peer.crdt.pinset().contains(&cid(n)).unwrap(), "pin {n} was acknowledged and is lost");
     }
@@ -296,25 +299,25 @@ async fn nothing_acknowledged_is_lost_by_a_kill(batch_size: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_process_has_lost_no_acknowledged_pin() {
-    nothing_acknowledged_is_lost_by_a_kill(0).await;
+async fn acknowledged_pins_survive_kill() {
+    check_kill_loses_no_acknowledged_pin(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_process_has_lost_no_batched_pin() {
-    nothing_acknowledged_is_lost_by_a_kill(70).await;
+async fn batched_pins_survive_kill() {
+    check_kill_loses_no_acknowledged_pin(70).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_left_over_is_in_the_pinset_as_soon_as_it_can_be_read() {
+async fn journal_is_committed_before_pinset_is_readable() {
     for config in [config::Crdt::default(), batching(1000, GoDuration::from_secs(3600))] {
-        let folder = TempDir::new().unwrap();
-        let db = Db::open(folder.path(), MAP).unwrap();
+        let dir = TempDir::new().unwrap();
+        let db = Db::open(dir.path(), MAP).unwrap();
         let (key, value) = (key::of_cid(&cid(1)), pin_pb::encode(&pin(1, "left")));
         let row = [&[1][..], &(key.len() as u32).to_be_bytes(), key.as_bytes(), &value].concat();
         store::kv::write(&db, |t| t.put(Table::Journal, &0u64.to_be_bytes(), &row)).unwrap();
         drop(db);
-        let mut peer = Peer::start(folder.path(), config);
+        let mut peer = Peer::start(dir.path(), config);
         assert_eq!((peer.pins().await, peer.crdt.heads().len()), (1, 1));
         next_event(&mut peer.events, "the pin of the last run").await;
         peer.stop().await;
@@ -323,8 +326,8 @@ async fn a_batch_left_over_is_in_the_pinset_as_soon_as_it_can_be_read() {
 
 #[tokio::test]
 async fn batches_and_replacements_of_large_pins_make_nodes_that_go_peers_can_fetch() {
-    let folder = TempDir::new().unwrap();
-    let peer = Peer::start(folder.path(), batching(3, GoDuration::from_secs(3600)));
+    let dir = TempDir::new().unwrap();
+    let peer = Peer::start(dir.path(), batching(3, GoDuration::from_secs(3600)));
     for (n, n_bytes) in [(0, 900 << 10), (1, 3500 << 10), (2, 900 << 10)] {
         peer.crdt.log_pin(pin(n, &"a".repeat(n_bytes))).await.unwrap();
     }

@@ -25,10 +25,10 @@ use wire::crdt_pb;
 use wire::crdt_pb::Node;
 use wire::key::{spell, unspell};
 
-use super::{Effects, Error, context, keys};
+use super::{Effects, Error, causal_context, keys};
 
 /// The key whose tombstone identifies a DAG node as part of a checkpoint.
-pub(super) const MARK: &str = "/ROOT-OF-IPFS-CLUSTER-RS";
+pub(super) const MARKER_KEY: &str = "/ROOT-OF-IPFS-CLUSTER-RS";
 
 /// Prefix of the keys in [`Table::Meta`] that describe checkpoint chunks. These rows are included in a snapshot.
 pub(super) const ROWS: &[u8] = store::meta::CRDT_CHECKPOINT_NAMESPACE;
@@ -40,7 +40,7 @@ const NEEDED: &[u8] = store::meta::CRDT_CHECKPOINT_NEEDED;
 const CHUNK: &[u8] = store::meta::CRDT_CHECKPOINT_CHUNK_PREFIX;
 
 /// Key prefix of the rows that map a chunk's position (checkpoint name, height, last key) to its multihash.
-const PLACE: &[u8] = store::meta::CRDT_CHECKPOINT_POSITION_PREFIX;
+const POSITION: &[u8] = store::meta::CRDT_CHECKPOINT_POSITION_PREFIX;
 
 /// Key prefix of the rows that list the name and height of each series of chunks.
 const NAME: &[u8] = store::meta::CRDT_CHECKPOINT_NAME_PREFIX;
@@ -70,7 +70,8 @@ impl Checkpoint {
     pub(super) fn record(height: u64, view: &dyn KvRead, effects: &mut Effects) -> Result<(), store::Error> {
         effects.delete(Table::Meta, NEEDED.to_vec());
         if Self::load(view)?.is_none_or(|latest| latest.height <= height) {
-            let row = [&height.to_be_bytes()[..], &context::taken(view)?.to_be_bytes()].concat();
+            let row =
+                [&height.to_be_bytes()[..], &causal_context::last_snapshot(view)?.to_be_bytes()].concat();
             effects.put(Table::Meta, CHECKPOINT.to_vec(), row);
         }
         Ok(())
@@ -83,13 +84,13 @@ pub(super) fn is_known_chunk(multihash: &[u8], view: &dyn KvRead) -> Result<bool
 }
 
 /// Returns whether a DAG node is a chunk or the top node of a checkpoint.
-pub(super) fn is_root(node: &Node<'_>) -> bool {
-    node.delta.tombstones.first().is_some_and(|tombstone| tombstone.key == MARK)
+pub(super) fn is_checkpoint_node(node: &Node<'_>) -> bool {
+    node.delta.tombstones.first().is_some_and(|tombstone| tombstone.key == MARKER_KEY)
 }
 
 /// Returns the previous heads that the top node of a checkpoint lists in its marker tombstones.
-pub(super) fn covered(node: &Node<'_>) -> Vec<Cid> {
-    let marks = node.delta.tombstones.iter().filter(|tombstone| tombstone.key == MARK);
+pub(super) fn covered_heads(node: &Node<'_>) -> Vec<Cid> {
+    let marks = node.delta.tombstones.iter().filter(|tombstone| tombstone.key == MARKER_KEY);
     marks.filter_map(|mark| crdt_pb::cid_of_multihash(&unspell(mark.id.as_bytes())?)).collect()
 }
 
@@ -97,19 +98,19 @@ pub(super) fn covered(node: &Node<'_>) -> Vec<Cid> {
 /// heads.
 pub(super) fn parents(node: &Node<'_>) -> Vec<Cid> {
     let mut parents = node.links.clone();
-    if is_root(node) {
-        parents.extend(covered(node));
+    if is_checkpoint_node(node) {
+        parents.extend(covered_heads(node));
     }
     parents
 }
 
 /// Splits the `id` of a chunk's element into the add ids that it lists.
-pub(super) fn ids(list: &str) -> impl Iterator<Item = String> {
+pub(super) fn listed_ids(list: &str) -> impl Iterator<Item = String> {
     list.split('/').filter(|id| !id.is_empty()).map(|id| format!("/{id}"))
 }
 
-fn place(name: &str, height: u64, key: &str) -> Vec<u8> {
-    [PLACE, name.as_bytes(), &height.to_be_bytes(), key.as_bytes()].concat()
+fn position(name: &str, height: u64, key: &str) -> Vec<u8> {
+    [POSITION, name.as_bytes(), &height.to_be_bytes(), key.as_bytes()].concat()
 }
 
 /// Returns whether blocks are missing that no checkpoint replaces.
@@ -118,23 +119,23 @@ pub fn is_needed(view: &dyn KvRead) -> Result<bool, store::Error> {
 }
 
 /// Records that blocks are permanently missing, so that Go peers need a new checkpoint.
-pub(super) fn need(effects: &mut Effects) {
+pub(super) fn mark_needed(effects: &mut Effects) {
     effects.put(Table::Meta, NEEDED.to_vec(), Vec::new());
     effects.delete(Table::Meta, CHECKPOINT.to_vec());
 }
 
-pub(super) fn note(name: &str, height: u64, last: &str, multihash: &[u8], effects: &mut Effects) {
-    let place = place(name, height, last);
-    effects.put(Table::Meta, [CHUNK, multihash].concat(), place.clone());
-    effects.put(Table::Meta, place, multihash.to_vec());
+pub(super) fn index_chunk(name: &str, height: u64, last: &str, multihash: &[u8], effects: &mut Effects) {
+    let position = position(name, height, last);
+    effects.put(Table::Meta, [CHUNK, multihash].concat(), position.clone());
+    effects.put(Table::Meta, position, multihash.to_vec());
     effects.put(Table::Meta, [NAME, name.as_bytes(), &height.to_be_bytes()].concat(), Vec::new());
 }
 
 /// Removes a chunk from the chunk index when compaction deletes its block.
 pub(super) fn forget(multihash: &[u8], view: &dyn KvRead, effects: &mut Effects) -> Result<(), Error> {
     let row = [CHUNK, multihash].concat();
-    if let Some(place) = view.get(Table::Meta, &row)? {
-        effects.delete(Table::Meta, place.to_vec());
+    if let Some(position) = view.get(Table::Meta, &row)? {
+        effects.delete(Table::Meta, position.to_vec());
         effects.delete(Table::Meta, row);
     }
     Ok(())
@@ -143,14 +144,14 @@ pub(super) fn forget(multihash: &[u8], view: &dyn KvRead, effects: &mut Effects)
 /// Returns the ids of the checkpoint chunks whose key range covers `key`. Go peers may know the key's adds by these
 /// ids.
 pub(super) fn aliases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error> {
-    let mut roots = Vec::new();
+    let mut checkpoints = Vec::new();
     view.scan(Table::Meta, NAME, None, &mut |row, _| {
-        roots.extend(row.strip_prefix(NAME).map(<[u8]>::to_vec));
+        checkpoints.extend(row.strip_prefix(NAME).map(<[u8]>::to_vec));
         ControlFlow::Continue(())
     })?;
     let mut found = Vec::new();
-    for root in roots {
-        let prefix = [PLACE, &root].concat();
+    for checkpoint in checkpoints {
+        let prefix = [POSITION, &checkpoint].concat();
         let from = [&prefix, key.as_bytes()].concat();
         if let Some(chunk) = view.get(Table::Meta, &from)? {
             found.push(spell(chunk));
@@ -165,14 +166,14 @@ pub(super) fn aliases(key: &str, view: &dyn KvRead) -> Result<Vec<String>, Error
 }
 
 /// Maps tombstoned checkpoint entries of a key to the adds that they alias. Both are given as key-id pairs.
-pub(super) fn meant(
+pub(super) fn aliased_adds(
     key: &str,
     prefix: &[u8],
-    dying: &[Vec<u8>],
+    tombstoned: &[Vec<u8>],
     view: &dyn KvRead,
 ) -> Result<Vec<Vec<u8>>, Error> {
-    let mut meant = Vec::new();
-    for pair in dying {
+    let mut aliased_adds = Vec::new();
+    for pair in tombstoned {
         let Some(node) = keys::node_of_pair(&pair[prefix.len()..]) else { continue };
         if !is_known_chunk(node, view)? {
             continue;
@@ -180,7 +181,8 @@ pub(super) fn meant(
         let Some(block) = blocks::get(view, node)? else { continue };
         let Ok(node) = crdt_pb::decode_node(block.data) else { continue };
         let elements = node.delta.elements.iter().filter(|element| element.key == key);
-        meant.extend(elements.flat_map(|element| ids(element.id)).map(|id| keys::pair(prefix, &id)));
+        aliased_adds
+            .extend(elements.flat_map(|element| listed_ids(element.id)).map(|id| keys::pair(prefix, &id)));
     }
-    Ok(meant)
+    Ok(aliased_adds)
 }

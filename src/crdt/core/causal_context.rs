@@ -13,36 +13,37 @@ use std::ops::ControlFlow;
 use store::{KvRead, Table, blocks};
 
 /// Key in [`Table::Meta`] for the number of the last completely merged snapshot.
-const TAKEN: &[u8] = store::meta::CRDT_LAST_SNAPSHOT;
+const LAST_SNAPSHOT_KEY: &[u8] = store::meta::CRDT_LAST_SNAPSHOT;
 
 /// Key in [`Table::Meta`] for the number of the incoming snapshot. Present during the merge, and until an aborted
 /// snapshot has been cleaned up.
-const TAKING: &[u8] = store::meta::CRDT_SNAPSHOT_IN_PROGRESS;
+const INCOMING_SNAPSHOT_KEY: &[u8] = store::meta::CRDT_SNAPSHOT_IN_PROGRESS;
 
 /// Encoded size of a snapshot number.
 const NUMBER: usize = size_of::<u32>();
 
 /// The keys in [`Table::Meta`] that belong to the causal context.
-pub(super) const ROWS: [&[u8]; 2] = [TAKEN, TAKING];
+pub(super) const ROWS: [&[u8]; 2] = [LAST_SNAPSHOT_KEY, INCOMING_SNAPSHOT_KEY];
 
 /// A row of [`Table::Merged`], which describes a DAG node without its block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Name {
+pub(super) struct MergedNode {
     /// Number of the snapshot that first covered this node; 0 if the node was merged from its block.
-    pub(super) merged: u32,
+    pub(super) merged_in: u32,
     /// Number of the latest snapshot that listed this node.
-    pub(super) named: u32,
+    pub(super) listed_in: u32,
 }
 
-impl Name {
+impl MergedNode {
     pub(super) fn parse(row: &[u8]) -> Option<Self> {
-        let (merged, named) = row.split_first_chunk::<NUMBER>()?;
-        let (merged, named) = (u32::from_be_bytes(*merged), u32::from_be_bytes(named.try_into().ok()?));
-        Some(Self { merged, named })
+        let (merged_in, listed_in) = row.split_first_chunk::<NUMBER>()?;
+        let (merged_in, listed_in) =
+            (u32::from_be_bytes(*merged_in), u32::from_be_bytes(listed_in.try_into().ok()?));
+        Some(Self { merged_in, listed_in })
     }
 
     pub(super) fn row(self) -> Vec<u8> {
-        [self.merged.to_be_bytes(), self.named.to_be_bytes()].concat()
+        [self.merged_in.to_be_bytes(), self.listed_in.to_be_bytes()].concat()
     }
 }
 
@@ -51,33 +52,33 @@ fn number(key: &[u8], view: &dyn KvRead) -> Result<Option<u32>, store::Error> {
 }
 
 /// Returns the number of the last completely merged snapshot, or 0 if there was none.
-pub(super) fn taken(view: &dyn KvRead) -> Result<u32, store::Error> {
-    Ok(number(TAKEN, view)?.unwrap_or(0))
+pub(super) fn last_snapshot(view: &dyn KvRead) -> Result<u32, store::Error> {
+    Ok(number(LAST_SNAPSHOT_KEY, view)?.unwrap_or(0))
 }
 
 /// Returns the number of the snapshot that is being merged, or that was aborted and is not cleaned up yet.
-pub(super) fn taking(view: &dyn KvRead) -> Result<Option<u32>, store::Error> {
-    number(TAKING, view)
+pub(super) fn incoming_snapshot(view: &dyn KvRead) -> Result<Option<u32>, store::Error> {
+    number(INCOMING_SNAPSHOT_KEY, view)
 }
 
 /// Encodes the key and value that record the last completely merged snapshot.
-pub(super) fn taken_row(number: u32) -> (Vec<u8>, Vec<u8>) {
-    (TAKEN.to_vec(), number.to_be_bytes().to_vec())
+pub(super) fn last_snapshot_row(number: u32) -> (Vec<u8>, Vec<u8>) {
+    (LAST_SNAPSHOT_KEY.to_vec(), number.to_be_bytes().to_vec())
 }
 
 /// Encodes the key and value that record the incoming snapshot.
-pub(super) fn taking_row(number: u32) -> (Vec<u8>, Vec<u8>) {
-    (TAKING.to_vec(), number.to_be_bytes().to_vec())
+pub(super) fn incoming_snapshot_row(number: u32) -> (Vec<u8>, Vec<u8>) {
+    (INCOMING_SNAPSHOT_KEY.to_vec(), number.to_be_bytes().to_vec())
 }
 
 /// Reads the [`Table::Merged`] row of a DAG node.
-pub(super) fn name(node: &[u8], view: &dyn KvRead) -> Result<Option<Name>, store::Error> {
-    Ok(view.get(Table::Merged, node)?.and_then(Name::parse))
+pub(super) fn merged_node(node: &[u8], view: &dyn KvRead) -> Result<Option<MergedNode>, store::Error> {
+    Ok(view.get(Table::Merged, node)?.and_then(MergedNode::parse))
 }
 
 /// Returns whether a [`Table::Merged`] row marks its node as merged, given the number of the last complete snapshot.
-pub(super) fn is_of(row: &[u8], taken: u32) -> bool {
-    Name::parse(row).is_some_and(|name| name.merged <= taken)
+pub(super) fn is_merged_row(row: &[u8], last_snapshot: u32) -> bool {
+    MergedNode::parse(row).is_some_and(|name| name.merged_in <= last_snapshot)
 }
 
 /// Returns whether the DAG node with this multihash has been merged.
@@ -85,16 +86,16 @@ pub fn is_merged(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
     if blocks::get(view, node)?.is_some_and(|block| block.is_processed) {
         return Ok(true);
     }
-    match name(node, view)? {
-        Some(name) => Ok(name.merged <= taken(view)?),
+    match merged_node(node, view)? {
+        Some(name) => Ok(name.merged_in <= last_snapshot(view)?),
         None => Ok(false),
     }
 }
 
 /// Returns whether the incoming snapshot lists a DAG node, which means that the sender has merged the node.
-pub(super) fn is_coming(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
-    match name(node, view)? {
-        Some(name) => Ok(Some(name.named) == taking(view)?),
+pub(super) fn is_in_snapshot(node: &[u8], view: &dyn KvRead) -> Result<bool, store::Error> {
+    match merged_node(node, view)? {
+        Some(name) => Ok(Some(name.listed_in) == incoming_snapshot(view)?),
         None => Ok(false),
     }
 }
@@ -114,10 +115,10 @@ pub(super) fn scan(
     if flow.is_break() {
         return Ok(());
     }
-    let taken = taken(view)?;
+    let last_snapshot = last_snapshot(view)?;
     let mut failure = None;
     view.scan(Table::Merged, b"", None, &mut |node, row| {
-        let is_here = is_of(row, taken);
+        let is_here = is_merged_row(row, last_snapshot);
         match view.has(Table::Blocks, node) {
             Ok(false) if is_here => visit(node),
             Ok(_) => ControlFlow::Continue(()),

@@ -22,33 +22,33 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info, warn};
 
-use super::digests::{Digests, differing};
-use super::nodes::{PATIENCE, read_length_prefixed};
-use super::snapshot::install::{Part, PartOf};
-use super::trust::Trust;
+use crate::node_stream::{IO_TIMEOUT, read_length_prefixed};
 use crate::protocol::set_pb;
 use crate::protocol::set_pb::{
     Digest, Entry, Frame, MAX_FRAME_BYTES, MAX_ITEM_BYTES, MAX_UNTRUSTED_FRAME_BYTES, PROTOCOL, Request,
 };
+use crate::snapshot::digests::{Digests, differing_ranges};
+use crate::snapshot::install::{InstallRequest, InstallStep};
+use crate::trust::Trust;
 
 /// How long a DAG walk may take before a snapshot is requested. Most walks finish sooner.
-pub(super) const FIRST_PAUSE: Duration = Duration::from_secs(2);
+pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Upper limit of the exponential backoff between snapshot attempts for the same walk.
-const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
+const MAX_BACKOFF: Duration = Duration::from_secs(3600);
 
 /// After this time a DAG walk is overdue, and a snapshot is installed even if most of its nodes are already merged.
-const LATE: Duration = Duration::from_secs(60);
+const OVERDUE_AFTER: Duration = Duration::from_secs(60);
 
 /// With fewer local keys than this, the client requests all entries without comparing range digests.
 const MIN_KEYS: u64 = 1000;
 
 /// Divisor of the server's key count. A walk is overdue if this fraction of the keys is missing locally. Range digests
 /// are only compared if at least this fraction is present.
-const LACKING_PART: u64 = 4;
+const MISSING_DIVISOR: u64 = 4;
 
 /// Maximum number of key ranges in one request.
-pub(super) const MAX_RANGES: usize = 4096;
+pub(crate) const MAX_RANGES: usize = 4096;
 
 /// Maximum number of range digests accepted from one peer. Typical pinsets have fewer ranges.
 const MAX_DIGESTS: usize = 256 * 1024;
@@ -56,14 +56,14 @@ const MAX_DIGESTS: usize = 256 * 1024;
 /// Maximum number of consecutive retries without progress when the transfer of entries fails.
 const MAX_FAILURES: u32 = 5;
 
-pub(super) struct Taker {
-    pub(super) network: Network,
-    pub(super) trust: Arc<Trust>,
-    pub(super) parts: mpsc::Sender<Part>,
-    pub(super) db: Db,
-    pub(super) digests: Arc<Digests>,
+pub(crate) struct SnapshotClient {
+    pub(crate) network: Network,
+    pub(crate) trust: Arc<Trust>,
+    pub(crate) parts: mpsc::Sender<InstallRequest>,
+    pub(crate) db: Db,
+    pub(crate) digests: Arc<Digests>,
     /// Since when a DAG walk has been unfinished, or `None` if no ancestors are missing.
-    pub(super) walking: watch::Receiver<Option<Instant>>,
+    pub(crate) walking: watch::Receiver<Option<Instant>>,
 }
 
 /// The reason why a snapshot transfer did not complete.
@@ -80,27 +80,27 @@ impl From<String> for Failure {
     }
 }
 
-impl Taker {
+impl SnapshotClient {
     /// Attempts snapshot transfers, with backoff, whenever a DAG walk takes too long. Returns when the worker has
     /// stopped.
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         loop {
             let Ok(Some(since)) = self.walking.wait_for(Option::is_some).await.map(|since| *since) else {
                 return;
             };
-            let mut pause = FIRST_PAUSE;
+            let mut pause = INITIAL_BACKOFF;
             loop {
                 let mut walking = self.walking.clone();
-                let is_over = async move { walking.wait_for(|now| *now != Some(since)).await.map(drop) };
+                let walk_ended = async move { walking.wait_for(|now| *now != Some(since)).await.map(drop) };
                 tokio::select! {
-                    over = is_over => match over {
+                    over = walk_ended => match over {
                         Ok(()) => break,
                         Err(_) => return,
                     },
                     () = sleep_until(since + pause) => {}
                 }
-                for peer in self.givers() {
-                    match self.take(peer, since.elapsed() >= LATE).await {
+                for peer in self.snapshot_sources() {
+                    match self.transfer(peer, since.elapsed() >= OVERDUE_AFTER).await {
                         Ok(()) => break,
                         Err(Failure::Unwanted) => {}
                         Err(Failure::Peer(cause)) => {
@@ -108,13 +108,13 @@ impl Taker {
                         }
                     }
                 }
-                pause = (pause * 2).min(LONGEST_PAUSE).max(since.elapsed() + FIRST_PAUSE);
+                pause = (pause * 2).min(MAX_BACKOFF).max(since.elapsed() + INITIAL_BACKOFF);
             }
         }
     }
 
     /// Returns the connected, trusted peers that serve snapshots, in random order.
-    pub(super) fn givers(&self) -> Vec<PeerId> {
+    pub(crate) fn snapshot_sources(&self) -> Vec<PeerId> {
         let mut peers = self.network.connected_peers();
         peers.retain(|peer| self.network.speaks(peer, PROTOCOL) && self.trust.is_trusted(peer));
         peers.sort_by_cached_key(|_| rand::random::<u32>());
@@ -122,43 +122,43 @@ impl Taker {
     }
 
     /// Sends an installation step to the worker and waits until the worker has performed it.
-    async fn hand(&self, step: PartOf) -> Result<(), Failure> {
-        let (respond_to, answer) = oneshot::channel();
-        self.parts.send(Part { step, respond_to }).await.map_err(|_| Failure::Unwanted)?;
-        if answer.await.unwrap_or(false) { Ok(()) } else { Err(Failure::Unwanted) }
+    async fn submit(&self, step: InstallStep) -> Result<(), Failure> {
+        let (respond_to, response) = oneshot::channel();
+        self.parts.send(InstallRequest { step, respond_to }).await.map_err(|_| Failure::Unwanted)?;
+        if response.await.unwrap_or(false) { Ok(()) } else { Err(Failure::Unwanted) }
     }
 
-    async fn take(&self, peer: PeerId, is_late: bool) -> Result<(), Failure> {
-        let mut answer = Answer::of(&self.network, peer, &Request::Extent).await?;
-        let extent = match answer.next().await? {
-            Frame::Extent(extent) => extent,
+    async fn transfer(&self, peer: PeerId, is_overdue: bool) -> Result<(), Failure> {
+        let mut response = Response::of(&self.network, peer, &Request::Extent).await?;
+        let header = match response.next().await? {
+            Frame::Extent(header) => header,
             Frame::Refused(cause) => return Err(Failure::Peer(cause)),
             other => return Err(Failure::Peer(format!("sent {other:?} in place of an extent"))),
         };
-        self.hand(PartOf::Begin).await?;
-        let taken = async {
+        self.submit(InstallStep::Begin).await?;
+        let outcome = async {
             loop {
-                match answer.next().await? {
-                    Frame::Nodes(nodes) => self.hand(PartOf::Nodes(nodes)).await?,
-                    Frame::Deletes(pairs) => self.hand(PartOf::Deletes(pairs)).await?,
+                match response.next().await? {
+                    Frame::Nodes(nodes) => self.submit(InstallStep::Nodes(nodes)).await?,
+                    Frame::Deletes(pairs) => self.submit(InstallStep::Deletes(pairs)).await?,
                     Frame::End => break,
                     other => return Err(Failure::Peer(format!("sent {other:?} in place of names"))),
                 }
             }
             // A few missing nodes may hold most of the pins, for example after an import, so the key counts are
             // compared too.
-            let n_lacking = extent.n_keys.saturating_sub(self.n_keys()?);
-            let is_late = is_late || n_lacking >= MIN_KEYS.max(extent.n_keys / LACKING_PART);
-            self.hand(PartOf::Weigh { is_late }).await?;
-            info!(target: "crdt", "taking the pinset of {peer} as a whole: {} pins", extent.n_keys);
-            self.take_rows(peer, extent.n_keys).await?;
-            self.hand(PartOf::End { extent, from: peer }).await
+            let n_missing = header.n_keys.saturating_sub(self.n_keys()?);
+            let is_overdue = is_overdue || n_missing >= MIN_KEYS.max(header.n_keys / MISSING_DIVISOR);
+            self.submit(InstallStep::CheckUseful { is_overdue }).await?;
+            info!(target: "crdt", "taking the pinset of {peer} as a whole: {} pins", header.n_keys);
+            self.transfer_rows(peer, header.n_keys).await?;
+            self.submit(InstallStep::End { header, from: peer }).await
         };
-        let taken = taken.await;
-        if taken.is_err() {
-            let _ = self.hand(PartOf::Abort).await;
+        let outcome = outcome.await;
+        if outcome.is_err() {
+            let _ = self.submit(InstallStep::Abort).await;
         }
-        taken
+        outcome
     }
 
     fn n_keys(&self) -> Result<u64, String> {
@@ -167,41 +167,44 @@ impl Taker {
 
     /// Returns the key ranges that differ from those of `peer`. If few keys are stored locally, returns one range that
     /// covers all keys.
-    async fn differing(&self, peer: PeerId, n_there: u64) -> Result<Vec<String>, Failure> {
-        if self.n_keys()? < MIN_KEYS.max(n_there / LACKING_PART) {
+    async fn differing_ranges(&self, peer: PeerId, n_remote_keys: u64) -> Result<Vec<String>, Failure> {
+        if self.n_keys()? < MIN_KEYS.max(n_remote_keys / MISSING_DIVISOR) {
             return Ok(vec![String::new()]);
         }
-        let theirs = digests_of(&self.network, peer).await?;
+        let remote = fetch_digests(&self.network, peer).await?;
         let (db, digests) = (self.db.clone(), Arc::clone(&self.digests));
-        let ours = tokio::task::spawn_blocking(move || digests.list(&db)).await;
-        let ours = ours.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())?;
-        Ok(differing(&ours, &theirs))
+        let local = tokio::task::spawn_blocking(move || digests.list(&db)).await;
+        let local = local.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())?;
+        Ok(differing_ranges(&local, &remote))
     }
 
     /// Transfers the entries of all differing ranges, and resumes after connection failures.
-    async fn take_rows(&self, peer: PeerId, n_there: u64) -> Result<(), Failure> {
-        let mut rest = Rest { ranges: self.differing(peer, n_there).await?.into(), after: String::new() };
+    async fn transfer_rows(&self, peer: PeerId, n_remote_keys: u64) -> Result<(), Failure> {
+        let mut rest = RemainingRanges {
+            ranges: self.differing_ranges(peer, n_remote_keys).await?.into(),
+            after: String::new(),
+        };
         let mut n_failures = 0;
         loop {
             let before = rest.clone();
-            match self.take_some(peer, &mut rest).await {
+            match self.request_rows(peer, &mut rest).await {
                 Ok(()) => return Ok(()),
                 Err(Failure::Peer(cause)) if n_failures < MAX_FAILURES && self.trust.is_trusted(&peer) => {
                     n_failures = if rest == before { n_failures + 1 } else { 1 };
                     warn!(target: "crdt", "the pinset of {peer} broke off and is gone on with: {cause}");
-                    sleep(FIRST_PAUSE * n_failures).await;
+                    sleep(INITIAL_BACKOFF * n_failures).await;
                 }
                 Err(failure) => return Err(failure),
             }
         }
     }
 
-    async fn take_some(&self, peer: PeerId, rest: &mut Rest) -> Result<(), Failure> {
+    async fn request_rows(&self, peer: PeerId, rest: &mut RemainingRanges) -> Result<(), Failure> {
         while !rest.ranges.is_empty() {
             let ranges = rest.ranges.iter().take(MAX_RANGES).cloned().collect();
             let request = Request::Rows { ranges, after: rest.after.clone() };
-            let mut answer = Answer::of(&self.network, peer, &request).await?;
-            let mut frame = answer.next_flagged().await;
+            let mut response = Response::of(&self.network, peer, &request).await?;
+            let mut frame = response.next_flagged().await;
             loop {
                 let (rows, is_partial) = match frame? {
                     (Frame::Rows(rows), is_partial) => (rows, is_partial),
@@ -209,8 +212,8 @@ impl Taker {
                     (other, _) => return Err(Failure::Peer(format!("sent {other:?} in place of rows"))),
                 };
                 // The next frame is downloaded while the worker writes the current one.
-                let next = async { Ok(answer.next_flagged().await) };
-                ((), frame) = tokio::try_join!(self.take_page(rows, is_partial, rest), next)?;
+                let next = async { Ok(response.next_flagged().await) };
+                ((), frame) = tokio::try_join!(self.submit_page(rows, is_partial, rest), next)?;
             }
         }
         Ok(())
@@ -218,7 +221,12 @@ impl Taker {
 
     /// Validates a frame of entries and submits it to the worker. An empty frame ends the current range. A partial
     /// frame holds some adds of a key whose other adds follow.
-    async fn take_page(&self, rows: Vec<Entry>, is_partial: bool, rest: &mut Rest) -> Result<(), Failure> {
+    async fn submit_page(
+        &self,
+        rows: Vec<Entry>,
+        is_partial: bool,
+        rest: &mut RemainingRanges,
+    ) -> Result<(), Failure> {
         let Some(range) = rest.ranges.front().cloned() else {
             return Err(Failure::Peer("sent more ranges than were requested".into()));
         };
@@ -232,13 +240,13 @@ impl Taker {
         }
         if is_partial {
             for entry in rows {
-                self.hand(PartOf::Adds(entry)).await?;
+                self.submit(InstallStep::Adds(entry)).await?;
             }
             return Ok(());
         }
         let to = rows.last().map(|last| last.key.clone());
         let after = rest.after.clone();
-        self.hand(PartOf::Rows { range, after, to: to.clone(), rows }).await?;
+        self.submit(InstallStep::Rows { range, after, to: to.clone(), rows }).await?;
         match to {
             Some(last) => rest.after = last,
             None => {
@@ -252,18 +260,18 @@ impl Taker {
 
 /// The key ranges that have not been transferred completely.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Rest {
+struct RemainingRanges {
     ranges: VecDeque<String>,
     /// The last key of the first range that has been installed.
     after: String,
 }
 
 /// Requests the digests of all key ranges from `peer`.
-pub(super) async fn digests_of(network: &Network, peer: PeerId) -> Result<Vec<Digest>, String> {
-    let mut answer = Answer::of(network, peer, &Request::Digests).await?;
+pub(crate) async fn fetch_digests(network: &Network, peer: PeerId) -> Result<Vec<Digest>, String> {
+    let mut response = Response::of(network, peer, &Request::Digests).await?;
     let mut digests = Vec::new();
     loop {
-        match answer.next().await? {
+        match response.next().await? {
             Frame::Digests(more) if digests.len() < MAX_DIGESTS => digests.extend(more),
             Frame::Digests(_) => return Err(format!("sent more than {MAX_DIGESTS} digests")),
             Frame::End => return Ok(digests),
@@ -273,14 +281,14 @@ pub(super) async fn digests_of(network: &Network, peer: PeerId) -> Result<Vec<Di
 }
 
 /// Reads the frames of a snapshot response.
-pub(super) struct Answer {
+pub(crate) struct Response {
     stream: BufReader<Stream>,
     /// Maximum size of a frame after its fragments have been reassembled.
     max_joined_bytes: usize,
 }
 
-impl Answer {
-    pub(super) async fn of(network: &Network, peer: PeerId, request: &Request) -> Result<Self, String> {
+impl Response {
+    pub(crate) async fn of(network: &Network, peer: PeerId, request: &Request) -> Result<Self, String> {
         let (mut stream, _) = network.open(peer, &[PROTOCOL]).await.map_err(|cause| cause.to_string())?;
         let sent = async {
             stream.write_all(&set_pb::set_flag(&request.encode())).await?;
@@ -292,17 +300,17 @@ impl Answer {
         Ok(Self { stream: BufReader::with_capacity(256 * 1024, stream), max_joined_bytes })
     }
 
-    pub(super) async fn next(&mut self) -> Result<Frame, String> {
+    pub(crate) async fn next(&mut self) -> Result<Frame, String> {
         Ok(self.next_flagged().await?.0)
     }
 
     /// Reads the next frame and reassembles its fragments. Also returns whether more adds of the same key follow.
-    pub(super) async fn next_flagged(&mut self) -> Result<(Frame, bool), String> {
+    pub(crate) async fn next_flagged(&mut self) -> Result<(Frame, bool), String> {
         let mut joined = Vec::new();
         let message = loop {
-            let read = timeout(PATIENCE, read_length_prefixed(&mut self.stream, MAX_FRAME_BYTES)).await;
+            let read = timeout(IO_TIMEOUT, read_length_prefixed(&mut self.stream, MAX_FRAME_BYTES)).await;
             let message =
-                read.map_err(|_| format!("silent for {PATIENCE:?}"))?.map_err(|cause| cause.to_string())?;
+                read.map_err(|_| format!("silent for {IO_TIMEOUT:?}"))?.map_err(|cause| cause.to_string())?;
             let message = message.ok_or("the stream ended before the answer")?;
             let bytes = match set_pb::as_fragment(&message) {
                 Some(bytes) if !bytes.is_empty() => bytes,

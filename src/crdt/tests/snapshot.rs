@@ -5,24 +5,25 @@ use std::time::Instant as StdInstant;
 use consensus_suite::{cid, pin};
 use store::{Table, kv};
 
-use super::commands::History;
-use super::core::{Event, State};
-use super::tests::Peer;
-use super::together::{LIMIT, Member, agree, trusting};
-use super::transaction::perform;
-use super::*;
+use super::Peer;
+use super::replication::{Member, TIMEOUT, trusting, wait_for_convergence};
+use crate::commands::HistoryCmd;
+use crate::core::{Event, State};
+use crate::snapshot::{client, diff};
+use crate::transaction::apply_effects;
+use crate::*;
 
 impl Member {
     /// Waits until this member has finished its DAG walks. An unpin only removes the versions of a pin that have
     /// arrived.
-    async fn catches_up(&self) {
+    async fn wait_until_caught_up(&self) {
         let mut walking = self.peer.crdt.walking.clone();
-        tokio::time::timeout(LIMIT, walking.wait_for(Option::is_none)).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, walking.wait_for(Option::is_none)).await.unwrap().unwrap();
     }
 
     /// Enters compacted mode and waits until all blocks except the heads have been deleted.
-    async fn forget_history(&self) {
-        for history in [History::End, History::Remove { n_kept: 0 }] {
+    async fn compact_history(&self) {
+        for history in [HistoryCmd::EnableCompaction, HistoryCmd::Compact { n_kept: 0 }] {
             self.peer.crdt.commands.send(Cmd::History(history)).await.unwrap();
         }
         let n_heads = self.peer.crdt.heads().len() as u64;
@@ -31,72 +32,73 @@ impl Member {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(LIMIT, removed).await.expect("old nodes are removed");
+        tokio::time::timeout(TIMEOUT, removed).await.expect("old nodes are removed");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fresh_peer_takes_the_pinset_of_one_whose_history_has_ended() {
+async fn new_peer_installs_snapshot_from_compacted_peer() {
     let first = Member::start(config::Crdt::default(), &[]).await;
     for n in 0..50 {
         first.pin(n).await;
     }
     first.unpin(7).await;
-    first.forget_history().await;
+    first.compact_history().await;
     let mut second = Member::start(config::Crdt::default(), &[&first]).await;
     let mut n_pinned = 0;
     while n_pinned < 49 {
-        let event = tokio::time::timeout(LIMIT, second.peer.events.recv()).await;
+        let event = tokio::time::timeout(TIMEOUT, second.peer.events.recv()).await;
         n_pinned += usize::from(matches!(event.expect("all pins arrive"), Some(PinsetEvent::Pinned(_))));
     }
-    agree(&[&first, &second]).await;
+    wait_for_convergence(&[&first, &second]).await;
     // Both peers can still write and replicate after the snapshot transfer.
     second.unpin(8).await;
     first.pin(7).await;
-    agree(&[&first, &second]).await;
+    wait_for_convergence(&[&first, &second]).await;
     assert_eq!(first.peer.pins().await, 49);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_was_away_while_the_history_ended_loses_nothing_it_wrote() {
+async fn peer_offline_during_compaction_keeps_its_own_writes() {
     let first = Member::start(config::Crdt::default(), &[]).await;
     let second = Member::start(config::Crdt::default(), &[&first]).await;
     for n in 0..10 {
         first.pin(n).await;
     }
-    agree(&[&first, &second]).await;
-    let folder = second.stop().await;
+    wait_for_convergence(&[&first, &second]).await;
+    let dir = second.stop().await;
     // Each peer pins and unpins while the two are disconnected.
-    let alone = Peer::start_in(folder.path(), config::Crdt::default(), None);
+    let alone = Peer::start_in(dir.path(), config::Crdt::default(), None);
     alone.crdt.log_pin(pin(20, "")).await.unwrap();
     alone.crdt.log_unpin(pin(1, "")).await.unwrap();
     alone.stop().await;
     first.unpin(2).await;
     first.pin(21).await;
     first.pin(3).await;
-    first.forget_history().await;
-    let second = Member::start_in(folder, config::Crdt::default(), &[&first]).await;
-    agree(&[&first, &second]).await;
+    first.compact_history().await;
+    let second = Member::start_in(dir, config::Crdt::default(), &[&first]).await;
+    wait_for_convergence(&[&first, &second]).await;
     let is_pinned = |n| first.peer.crdt.pinset().contains(&cid(n)).unwrap();
     assert_eq!([1, 2, 3, 20, 21].map(is_pinned), [false, false, true, true, true]);
     assert_eq!(first.peer.pins().await, 10);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_taken_from_a_peer_that_is_not_trusted() {
+async fn untrusted_peer_is_not_a_snapshot_source() {
     let first = Member::start(config::Crdt::default(), &[]).await;
     let untrusted = Member::start(config::Crdt::default(), &[&first]).await;
     let trusted = first.network.local_peer();
-    let careful = Member::start(trusting(&[trusted]), &[&first, &untrusted]).await;
+    let selective = Member::start(trusting(&[trusted]), &[&first, &untrusted]).await;
     first.pin(1).await;
-    agree(&[&first, &untrusted, &careful]).await;
+    wait_for_convergence(&[&first, &untrusted, &selective]).await;
     let (parts, _parts) = mpsc::channel(1);
-    let trust = Arc::clone(&careful.peer.crdt.trust);
+    let trust = Arc::clone(&selective.peer.crdt.trust);
     let walking = watch::channel(None).1;
-    let (db, digests) = (careful.peer.db.clone(), Arc::default());
-    let taker = Taker { network: careful.network.clone(), trust, parts, db, digests, walking };
-    assert!(careful.network.connected_peers().contains(&untrusted.network.local_peer()));
-    assert_eq!(taker.givers(), [trusted]);
+    let (db, digests) = (selective.peer.db.clone(), Arc::default());
+    let snapshot_client =
+        SnapshotClient { network: selective.network.clone(), trust, parts, db, digests, walking };
+    assert!(selective.network.connected_peers().contains(&untrusted.network.local_peer()));
+    assert_eq!(snapshot_client.snapshot_sources(), [trusted]);
 }
 
 /// Rewrites `n_pins` pins in batches, and then compacts the history.
@@ -110,7 +112,7 @@ fn rewrite(db: &Db, n_pins: u64, round: u64) {
                 effects.apply(t)?;
             }
             state.handle(Event::Commit, t.as_read())?.apply(t)?;
-            Ok::<_, core::Error>(())
+            Ok::<_, crate::core::Error>(())
         })
         .unwrap();
     };
@@ -123,8 +125,8 @@ fn rewrite(db: &Db, n_pins: u64, round: u64) {
     while let Some(event) = next.take() {
         let effects = kv::write(db, |t| {
             let effects = state.handle(event, t.as_read())?;
-            perform(&effects, t)?;
-            Ok::<_, core::Error>(effects)
+            apply_effects(&effects, t)?;
+            Ok::<_, crate::core::Error>(effects)
         });
         next = effects.unwrap().more.then_some(Event::Continue);
     }
@@ -133,17 +135,17 @@ fn rewrite(db: &Db, n_pins: u64, round: u64) {
 /// To run this test as a benchmark:
 /// `CRDT_PINS=10000000 CRDT_REWRITES=10 cargo test -p cluster_crdt --release large_snapshot -- --nocapture`
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fresh_peer_holds_a_large_pinset_in_time_that_follows_its_size() {
+async fn new_peer_installs_large_snapshot() {
     let number = |name| std::env::var(name).ok().and_then(|text: String| text.parse().ok());
     let n_pins = number("CRDT_PINS").unwrap_or(12_000_u64);
     let n_rewrites = number("CRDT_REWRITES").unwrap_or(1_u64);
-    let folder = tempfile::TempDir::new().unwrap();
+    let dir = tempfile::TempDir::new().unwrap();
     {
-        let db = Db::open(folder.path(), 1 << 40).unwrap();
+        let db = Db::open(dir.path(), 1 << 40).unwrap();
         let lean = kv::write(&db, |t| {
             let effects = State::load(t.as_read())?.handle(Event::Lean(true), t.as_read())?;
             effects.apply(t)?;
-            Ok::<_, core::Error>(())
+            Ok::<_, crate::core::Error>(())
         });
         lean.unwrap();
         for round in 0..=n_rewrites {
@@ -154,19 +156,19 @@ async fn a_fresh_peer_holds_a_large_pinset_in_time_that_follows_its_size() {
         }
         kv::write(&db, |t| t.clear(Table::Pending)).unwrap();
     }
-    let first = Member::start_in(folder, config::Crdt::default(), &[]).await;
+    let first = Member::start_in(dir, config::Crdt::default(), &[]).await;
     let begun = StdInstant::now();
     let mut second = Member::start(config::Crdt::default(), &[&first]).await;
     let mut n_pinned = 0;
     while n_pinned < n_pins {
-        let event = tokio::time::timeout(LIMIT, second.peer.events.recv()).await;
+        let event = tokio::time::timeout(TIMEOUT, second.peer.events.recv()).await;
         match event.expect("all pins arrive") {
             Some(PinsetEvent::Pinned(_)) => n_pinned += 1,
             Some(PinsetEvent::ManyPinned { is_over: true }) => break,
             _ => {}
         }
     }
-    second.comes_to(&first.peer.crdt.heads()).await;
+    second.wait_for_heads(&first.peer.crdt.heads()).await;
     let (took, per_pin) = (begun.elapsed(), second.peer.db.size_bytes().unwrap() / n_pins);
     eprintln!("{n_pins} pins on a fresh peer after {took:.1?}, {per_pin} bytes a pin");
     assert_eq!(second.peer.db.len(Table::Values).unwrap(), n_pins);
@@ -191,7 +193,7 @@ async fn silent_streams_of_untrusted_peers_do_not_block_snapshots() {
     }
     let trusted = Member::start(config::Crdt::default(), &[&server]).await;
     server.peer.crdt.trust(trusted.network.local_peer());
-    assert_eq!(taker::digests_of(&trusted.network, id).await.unwrap().len(), 0);
+    assert_eq!(client::fetch_digests(&trusted.network, id).await.unwrap().len(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -203,42 +205,45 @@ async fn large_pins_reach_a_member_as_nodes_and_in_a_snapshot() {
         first.peer.crdt.log_pin(pin(1, &letter.repeat(3_000_000))).await.unwrap();
     }
     first.pin(2).await;
-    agree(&[&first, &second]).await;
+    wait_for_convergence(&[&first, &second]).await;
     second.stop().await;
-    first.forget_history().await;
+    first.compact_history().await;
     let third = Member::start(config::Crdt::default(), &[&first]).await;
-    agree(&[&first, &third]).await;
-    third.catches_up().await;
+    wait_for_convergence(&[&first, &third]).await;
+    third.wait_until_caught_up().await;
     third.unpin(1).await;
-    agree(&[&first, &third]).await;
+    wait_for_convergence(&[&first, &third]).await;
     assert_eq!(first.peer.pins().await, 1);
 }
 
 /// Starts a member whose database has all these versions of pins as live adds.
 async fn member_with(versions: impl IntoIterator<Item = (u64, String)>) -> Member {
-    let folder = tempfile::TempDir::new().unwrap();
-    let db = Db::open(folder.path(), 1 << 30).unwrap();
+    let dir = tempfile::TempDir::new().unwrap();
+    let db = Db::open(dir.path(), 1 << 30).unwrap();
     let written = kv::write(&db, |t| {
         let mut state = State::load(t.as_read())?;
         for (n, name) in versions {
             let (key, value) = (key::of_cid(&cid(n)), pin_pb::encode(&pin(n, &name)));
             state.handle(Event::Put { key: &key, value: &value }, t.as_read())?.apply(t)?;
         }
-        Ok::<_, core::Error>(())
+        Ok::<_, crate::core::Error>(())
     });
     written.unwrap();
     drop(db);
-    Member::start_in(folder, config::Crdt::default(), &[]).await
+    Member::start_in(dir, config::Crdt::default(), &[]).await
 }
 
 /// Sends an encoded snapshot request and returns the raw frames of the response.
-async fn frames(asker: &Member, server: &Member, request: &[u8]) -> Vec<Vec<u8>> {
+async fn frames(requester: &Member, server: &Member, request: &[u8]) -> Vec<Vec<u8>> {
     use futures::AsyncWriteExt as _;
-    let (mut stream, _) = asker.network.open(server.network.local_peer(), &[set_pb::PROTOCOL]).await.unwrap();
+    let (mut stream, _) =
+        requester.network.open(server.network.local_peer(), &[set_pb::PROTOCOL]).await.unwrap();
     stream.write_all(request).await.unwrap();
     stream.close().await.unwrap();
     let mut frames = Vec::new();
-    while let Some(frame) = nodes::read_length_prefixed(&mut stream, set_pb::MAX_FRAME_BYTES).await.unwrap() {
+    while let Some(frame) =
+        node_stream::read_length_prefixed(&mut stream, set_pb::MAX_FRAME_BYTES).await.unwrap()
+    {
         frames.push(frame);
     }
     frames
@@ -253,32 +258,32 @@ async fn many_versions_and_large_values_travel_in_small_frames() {
     let often = (0..150).map(|round| (1, format!("{round:060000}")));
     let first =
         member_with(often.chain([(2, "a".repeat(9 << 20)), (3, String::new()), (4, String::new())])).await;
-    first.forget_history().await;
+    first.compact_history().await;
     let second = Member::start(config::Crdt::default(), &[&first]).await;
-    agree(&[&first, &second]).await;
+    wait_for_convergence(&[&first, &second]).await;
     let id = first.network.local_peer();
-    second.catches_up().await;
+    second.wait_until_caught_up().await;
     assert_eq!(second.peer.crdt.differing(id).await.unwrap(), Some(Vec::new()));
     let split = frames(&second, &first, &set_pb::set_flag(&all_rows())).await;
     assert!(split.iter().all(|frame| frame.len() <= set_pb::FRAGMENT_BYTES + 8));
 
     // The diff must count an entry that is split across frames as one key.
     let alone = Member::start(config::Crdt::default(), &[]).await;
-    let keys = differing::keys(&second.network, &alone.peer.db, &Arc::default(), id).await.unwrap();
+    let keys = diff::keys(&second.network, &alone.peer.db, &Arc::default(), id).await.unwrap();
     assert_eq!(keys.unwrap().len(), 4);
 
     // The unpin only removes the pin everywhere if the snapshot delivered every version.
     second.unpin(1).await;
-    agree(&[&first, &second]).await;
+    wait_for_convergence(&[&first, &second]).await;
     assert_eq!(first.peer.pins().await, 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_that_cannot_read_split_entries_gets_whole_ones_or_the_reason() {
+async fn older_release_gets_unsplit_entries_or_refusal() {
     for (n_versions, fits) in [(100, true), (300, false)] {
         let server = member_with((0..n_versions).map(|round| (1, format!("{round:060000}")))).await;
-        let asker = Member::start(trusting(&[PeerId::random()]), &[&server]).await;
-        let frames = frames(&asker, &server, &all_rows()).await;
+        let requester = Member::start(trusting(&[PeerId::random()]), &[&server]).await;
+        let frames = frames(&requester, &server, &all_rows()).await;
         match set_pb::Frame::decode(&frames[0]).unwrap() {
             set_pb::Frame::Rows(rows) => assert!(fits && rows[0].adds.len() == n_versions),
             set_pb::Frame::Refused(cause) => assert!(!fits && cause.ends_with("upgrade it"), "{cause}"),
@@ -288,7 +293,7 @@ async fn a_release_that_cannot_read_split_entries_gets_whole_ones_or_the_reason(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_confirms_only_merged_heads_to_trusted_peers_and_commits_its_batch_first() {
+async fn member_confirms_only_merged_heads_to_trusted_peers_and_commits_its_batch_first() {
     let first = Member::start(config::Crdt::default(), &[]).await;
     let mut config = trusting(&[first.network.local_peer()]);
     config.batching.max_batch_size = 1000;
@@ -296,12 +301,14 @@ async fn a_member_confirms_only_merged_heads_to_trusted_peers_and_commits_its_ba
     let second = Member::start(config, &[&first]).await;
     let id = second.network.local_peer();
     first.pin(1).await;
-    agree(&[&first, &second]).await;
+    wait_for_convergence(&[&first, &second]).await;
     let heads = first.peer.crdt.heads();
     second.unpin(1).await;
-    assert!(confirm::ask(&first.network, id, &[crdt_pb::node_cid(b"unknown")]).await.is_err());
-    let theirs = confirm::ask(&first.network, id, &heads).await.unwrap();
+    assert!(
+        confirm::request_confirmation(&first.network, id, &[crdt_pb::node_cid(b"unknown")]).await.is_err()
+    );
+    let theirs = confirm::request_confirmation(&first.network, id, &heads).await.unwrap();
     assert!(theirs != heads && theirs == second.peer.crdt.heads());
     second.peer.crdt.distrust(&first.network.local_peer());
-    assert!(confirm::ask(&first.network, id, &heads).await.is_err());
+    assert!(confirm::request_confirmation(&first.network, id, &heads).await.is_err());
 }

@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{debug, error, info};
 
-use super::commands::{Cmd, History};
+use super::commands::{Cmd, HistoryCmd};
 use super::core::prune::{self, Plan};
 use super::trust::Trust;
 use super::{confirm, core};
@@ -39,16 +39,16 @@ const FIRST_PING_TIMEOUT: Duration = Duration::from_secs(30);
 const ROUNDS_KEPT: usize = 2;
 
 /// Key prefix in [`Table::Meta`] for members that were identified as Rust peers. The peer ID follows.
-const OURS: &[u8] = store::meta::CRDT_RUST_PEER_PREFIX;
+const RUST_PEER_PREFIX: &[u8] = store::meta::CRDT_RUST_PEER_PREFIX;
 
 /// Free database pages are released to the file system once they reach the database size divided by this number.
-const FREE_PART: u64 = 4;
+const MIN_FREE_DIVISOR: u64 = 4;
 
 /// Minimum amount of free database space that is worth releasing to the file system.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
 /// The periodic task that inspects the membership and sends history maintenance commands to the worker.
-pub(super) struct Company {
+pub(super) struct CompactionPolicy {
     pub(super) me: PeerId,
     pub(super) network: Network,
     pub(super) db: Db,
@@ -78,11 +78,11 @@ impl AnnouncedHeads {
 
 /// State that the compaction policy carries from one round to the next.
 #[derive(Default)]
-struct Seen {
+struct RoundState {
     /// Since when all members have been Rust peers.
-    ours_since: Option<Instant>,
+    rust_only_since: Option<Instant>,
     /// Connected members that did not advertise the snapshot protocol in the last round.
-    silent: Vec<PeerId>,
+    without_protocol: Vec<PeerId>,
     /// The peer that was last logged as preventing compaction.
     logged: Option<PeerId>,
     /// Where the search for superseded adds continues.
@@ -91,15 +91,15 @@ struct Seen {
     confirmed: Option<Plan>,
 }
 
-impl Company {
+impl CompactionPolicy {
     /// Builds the predicate for [`Announcer::awaits_checkpoint`](super::announce::Announcer::awaits_checkpoint).
     pub(super) fn awaits_checkpoint(&self) -> Box<dyn Fn(usize) -> bool + Send + Sync> {
         let (network, db) = (self.network.clone(), self.db.clone());
         Box::new(move |n_subscribers| {
-            let n_ours =
+            let n_rust_peers =
                 network.connected_peers().iter().filter(|peer| network.speaks(peer, PROTOCOL)).count();
             // A read error can be ignored here, because the worker reports database failures.
-            n_subscribers > n_ours && kv::read(&db, core::needs_root).unwrap_or(false)
+            n_subscribers > n_rust_peers && kv::read(&db, core::needs_checkpoint).unwrap_or(false)
         })
     }
 
@@ -111,74 +111,82 @@ impl Company {
     /// Spawns the task that runs one compaction round per `check_interval`.
     pub(super) fn spawn(self, tasks: &Tasks) {
         tasks.spawn_until_stopped("crdt history", async move {
-            let mut seen = Seen::default();
+            let mut round = RoundState::default();
             loop {
                 tokio::time::sleep(self.config.check_interval.to_std()).await;
-                if let Err(cause) = self.look(&mut seen).await {
+                if let Err(cause) = self.run_round(&mut round).await {
                     error!(target: "crdt", "error looking after the history: {cause}");
                 }
             }
         });
     }
 
-    async fn look(&self, seen: &mut Seen) -> Result<(), core::Error> {
-        let confirmed = seen.confirmed.take();
+    async fn run_round(&self, round: &mut RoundState) -> Result<(), core::Error> {
+        let confirmed = round.confirmed.take();
         let live: Vec<PeerId> = (self.members)().into_iter().filter(|peer| *peer != self.me).collect();
-        let (ours, others): (Vec<_>, Vec<_>) =
+        let (rust_peers, others): (Vec<_>, Vec<_>) =
             live.iter().copied().partition(|peer| self.network.speaks(peer, PROTOCOL));
         // A peer advertises its protocols shortly after connecting, so it only counts as a Go peer in the second round.
         let connected = self.network.connected_peers();
-        let silent: Vec<_> = others.iter().copied().filter(|peer| connected.contains(peer)).collect();
-        let originals = silent.iter().copied().filter(|peer| seen.silent.contains(peer)).collect::<Vec<_>>();
-        seen.silent = silent;
-        let away = note(&self.db, &self.me, &ours, &live)?;
-        let (is_lean, needs_root) = kv::read(&self.db, |view| {
-            Ok::<_, store::Error>((core::is_lean(view)?, core::needs_root(view)?))
+        let without_protocol: Vec<_> =
+            others.iter().copied().filter(|peer| connected.contains(peer)).collect();
+        let go_peers = without_protocol
+            .iter()
+            .copied()
+            .filter(|peer| round.without_protocol.contains(peer))
+            .collect::<Vec<_>>();
+        round.without_protocol = without_protocol;
+        let offline = update_rust_members(&self.db, &self.me, &rust_peers, &live)?;
+        let (is_compacted, needs_checkpoint) = kv::read(&self.db, |view| {
+            Ok::<_, store::Error>((core::is_compacted(view)?, core::needs_checkpoint(view)?))
         })?;
-        if let Some(original) = others.first().or(away.first()) {
-            seen.ours_since = None;
-            let is_original = originals.contains(original) || away.contains(original);
-            if is_original && seen.logged.replace(*original) != Some(*original) {
+        if let Some(go_peer) = others.first().or(offline.first()) {
+            round.rust_only_since = None;
+            let is_go_peer = go_peers.contains(go_peer) || offline.contains(go_peer);
+            if is_go_peer && round.logged.replace(*go_peer) != Some(*go_peer) {
                 info!(
                     target: "crdt",
-                    "{original} is, or may be, an original peer: the history of the pinset is kept while it is a member"
+                    "{go_peer} is, or may be, an original peer: the history of the pinset is kept while it is a member"
                 );
             }
-            if is_lean {
-                self.send(History::Keep).await;
+            if is_compacted {
+                self.send(HistoryCmd::DisableCompaction).await;
             }
             // Only the trusted Rust peer with the lowest ID writes checkpoints. Nodes of an untrusted peer would be
             // ignored.
-            if originals.is_empty() || ours.iter().any(|peer| *peer < self.me && self.trust.is_trusted(peer))
+            if go_peers.is_empty()
+                || rust_peers.iter().any(|peer| *peer < self.me && self.trust.is_trusted(peer))
             {
                 return Ok(());
             }
-            if needs_root {
-                info!(target: "crdt", "writing the whole pinset anew for {}, since its history has ended", originals[0]);
-                self.send(History::Root).await;
+            if needs_checkpoint {
+                info!(target: "crdt", "writing the whole pinset anew for {}, since its history has ended", go_peers[0]);
+                self.send(HistoryCmd::Checkpoint).await;
             } else {
                 let mut announced = std::mem::take(&mut *self.announced.0.lock());
                 let heads = others.iter().filter_map(|peer| announced.remove(peer)).flatten().collect();
-                self.send(History::Reconcile { heads, go_peers: originals }).await;
+                self.send(HistoryCmd::Reconcile { heads, go_peers }).await;
             }
             return Ok(());
         }
-        seen.logged = None;
-        let since = *seen.ours_since.get_or_insert_with(Instant::now);
-        if !is_lean {
+        round.logged = None;
+        let since = *round.rust_only_since.get_or_insert_with(Instant::now);
+        if !is_compacted {
             if since.elapsed() < self.config.delay.to_std() || !self.is_history_long()? {
                 return Ok(());
             }
             info!(target: "crdt", "all members are peers of this program: the history of the pinset ends from now on");
-            self.send(History::End).await;
+            self.send(HistoryCmd::EnableCompaction).await;
         } else {
-            self.send(History::Remove { n_kept: ROUNDS_KEPT }).await;
-            self.give_back().await;
+            self.send(HistoryCmd::Compact { n_kept: ROUNDS_KEPT }).await;
+            self.release_free_space().await;
             // A Go peer unpins at every tombstone, even if the pin has other adds. So pruning waits until blocks have
             // been deleted: from then on, a Go peer that joins gets a checkpoint.
             match confirmed {
-                Some(plan) => self.send(History::Prune(plan)).await,
-                None if needs_root => seen.confirmed = self.plan_pruning(&mut seen.cursor, live).await?,
+                Some(plan) => self.send(HistoryCmd::Prune(plan)).await,
+                None if needs_checkpoint => {
+                    round.confirmed = self.plan_pruning(&mut round.cursor, live).await?
+                }
                 None => {}
             }
         }
@@ -205,10 +213,10 @@ impl Company {
         peers.retain(|peer| *peer != self.me && self.trust.is_trusted(peer));
         peers.sort_unstable();
         peers.dedup();
-        let ours = plan.heads.clone();
+        let local_heads = plan.heads.clone();
         for peer in peers {
-            match confirm::ask(&self.network, peer, &ours).await {
-                Ok(theirs) => plan.heads.extend(theirs),
+            match confirm::request_confirmation(&self.network, peer, &local_heads).await {
+                Ok(remote_heads) => plan.heads.extend(remote_heads),
                 Err(cause) => {
                     debug!(target: "crdt", %peer, "superseded versions of pins are kept: {cause}");
                     return Ok(None);
@@ -225,48 +233,53 @@ impl Company {
         Ok(n_bytes > self.config.min_history_bytes.max(allowed))
     }
 
-    async fn send(&self, history: History) {
+    async fn send(&self, history: HistoryCmd) {
         // Sending only fails if the worker has stopped, and then no maintenance is needed.
         let _ = self.commands.send(Cmd::History(history)).await;
     }
 
     /// Releases free database pages to the file system if compaction has freed enough of them.
-    async fn give_back(&self) {
+    async fn release_free_space(&self) {
         let db = self.db.clone();
-        let given = tokio::task::spawn_blocking(move || {
+        let released = tokio::task::spawn_blocking(move || {
             let free = db.free_bytes()?;
-            let is_much = free >= MIN_FREE_BYTES && free >= db.size_bytes()? / FREE_PART;
-            if is_much { db.punch_holes() } else { Ok(0) }
+            let is_worthwhile = free >= MIN_FREE_BYTES && free >= db.size_bytes()? / MIN_FREE_DIVISOR;
+            if is_worthwhile { db.punch_holes() } else { Ok(0) }
         });
-        if let Ok(Err(cause)) = given.await {
+        if let Ok(Err(cause)) = released.await {
             error!(target: "crdt", "error giving back room on disk: {cause}");
         }
     }
 }
 
 /// Records which members are Rust peers. Returns the offline members that may be Go peers.
-fn note(db: &Db, me: &PeerId, ours: &[PeerId], live: &[PeerId]) -> Result<Vec<PeerId>, store::Error> {
-    let row = |peer: &PeerId| [OURS, &peer.to_bytes()].concat();
+fn update_rust_members(
+    db: &Db,
+    me: &PeerId,
+    rust_peers: &[PeerId],
+    live: &[PeerId],
+) -> Result<Vec<PeerId>, store::Error> {
+    let row = |peer: &PeerId| [RUST_PEER_PREFIX, &peer.to_bytes()].concat();
     let (known, members) = kv::read(db, |view| {
         let mut known = Vec::new();
-        view.scan(Table::Meta, OURS, None, &mut |key, _| {
-            known.extend(key.strip_prefix(OURS).and_then(|id| PeerId::from_bytes(id).ok()));
+        view.scan(Table::Meta, RUST_PEER_PREFIX, None, &mut |key, _| {
+            known.extend(key.strip_prefix(RUST_PEER_PREFIX).and_then(|id| PeerId::from_bytes(id).ok()));
             std::ops::ControlFlow::Continue(())
         })?;
         let members = members::all(view)?.into_iter().map(|member| member.peer);
         Ok::<_, store::Error>((known, members.collect::<Vec<_>>()))
     })?;
-    let gone: Vec<PeerId> =
+    let forgotten: Vec<PeerId> =
         known.iter().copied().filter(|peer| !live.contains(peer) && !members.contains(peer)).collect();
-    let new: Vec<PeerId> = ours.iter().copied().filter(|peer| !known.contains(peer)).collect();
-    if !gone.is_empty() || !new.is_empty() {
+    let new: Vec<PeerId> = rust_peers.iter().copied().filter(|peer| !known.contains(peer)).collect();
+    if !forgotten.is_empty() || !new.is_empty() {
         kv::write(db, |t| {
-            gone.iter().try_for_each(|peer| t.delete(Table::Meta, &row(peer)).map(drop))?;
+            forgotten.iter().try_for_each(|peer| t.delete(Table::Meta, &row(peer)).map(drop))?;
             new.iter().try_for_each(|peer| t.put(Table::Meta, &row(peer), b""))
         })?;
     }
-    let is_away = |peer: &PeerId| peer != me && !live.contains(peer) && !known.contains(peer);
-    Ok(members.into_iter().filter(is_away).collect())
+    let is_offline = |peer: &PeerId| peer != me && !live.contains(peer) && !known.contains(peer);
+    Ok(members.into_iter().filter(is_offline).collect())
 }
 
 #[cfg(test)]
@@ -274,24 +287,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_that_is_away_may_be_an_original_until_it_is_known_or_forgotten() {
-        let folder = tempfile::tempdir().unwrap();
-        let db = Db::open(folder.path(), 1 << 24).unwrap();
-        let [me, ours, unknown] = std::array::from_fn(|_| PeerId::random());
+    fn offline_member_counts_as_go_peer_until_identified_or_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path(), 1 << 24).unwrap();
+        let [me, rust_peers, unknown] = std::array::from_fn(|_| PeerId::random());
         let remember = |peer| {
             let member = members::Member { peer, name: String::new(), seen_at: 1 };
             kv::write(&db, |t| members::put(t, &member)).unwrap();
         };
-        [me, ours, unknown].into_iter().for_each(remember);
-        let note = |ours: &[PeerId], live: &[PeerId]| note(&db, &me, ours, live).unwrap();
-        assert_eq!(note(&[ours], &[ours, unknown]), []);
-        assert_eq!(note(&[], &[]), [unknown]);
+        [me, rust_peers, unknown].into_iter().for_each(remember);
+        let update_rust_members =
+            |rust_peers: &[PeerId], live: &[PeerId]| update_rust_members(&db, &me, rust_peers, live).unwrap();
+        assert_eq!(update_rust_members(&[rust_peers], &[rust_peers, unknown]), []);
+        assert_eq!(update_rust_members(&[], &[]), [unknown]);
         kv::write(&db, |t| members::remove(t, &unknown)).unwrap();
-        assert_eq!(note(&[], &[]), []);
+        assert_eq!(update_rust_members(&[], &[]), []);
         // A Rust peer that was removed from the cluster may rejoin as a Go peer.
-        kv::write(&db, |t| members::remove(t, &ours)).unwrap();
-        assert_eq!(note(&[], &[]), []);
-        remember(ours);
-        assert_eq!(note(&[], &[]), [ours]);
+        kv::write(&db, |t| members::remove(t, &rust_peers)).unwrap();
+        assert_eq!(update_rust_members(&[], &[]), []);
+        remember(rust_peers);
+        assert_eq!(update_rust_members(&[], &[]), [rust_peers]);
     }
 }

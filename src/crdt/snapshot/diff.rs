@@ -9,10 +9,10 @@ use cluster_compat::types::PeerId;
 use net::Network;
 use store::{Db, kv};
 
-use super::core::{self, share};
-use super::digests::{Digests, differing, digest_of_entry};
-use super::taker::{Answer, MAX_RANGES, digests_of};
+use crate::core::{self, snapshot_export};
 use crate::protocol::set_pb::{Frame, Request};
+use crate::snapshot::client::{MAX_RANGES, Response, fetch_digests};
+use crate::snapshot::digests::{Digests, differing_ranges, digest_of_entry};
 
 /// Maximum number of differing keys to report. With more differences, listing all pins is just as cheap.
 const MAX_KEYS: usize = 100_000;
@@ -24,30 +24,31 @@ const MAX_ADDS: usize = 100_000;
 type Row = (String, u128);
 
 /// Returns the keys whose live adds differ between this peer and `peer`, or `None` if there are too many.
-pub(super) async fn keys(
+pub(crate) async fn keys(
     network: &Network,
     db: &Db,
     digests: &Arc<Digests>,
     peer: PeerId,
 ) -> Result<Option<Vec<String>>, String> {
-    let theirs = digests_of(network, peer).await?;
+    let remote = fetch_digests(network, peer).await?;
     let (own_db, own_digests) = (db.clone(), Arc::clone(digests));
-    let ours = tokio::task::spawn_blocking(move || own_digests.list(&own_db)).await;
-    let ours = ours.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())?;
+    let local = tokio::task::spawn_blocking(move || own_digests.list(&own_db)).await;
+    let local = local.map_err(|cause| cause.to_string())?.map_err(|cause| cause.to_string())?;
     let mut found = Vec::new();
-    for ranges in differing(&ours, &theirs).chunks(MAX_RANGES) {
+    for ranges in differing_ranges(&local, &remote).chunks(MAX_RANGES) {
         let request = Request::Rows { ranges: ranges.to_vec(), after: String::new() };
-        let mut answer = Answer::of(network, peer, &request).await?;
+        let mut response = Response::of(network, peer, &request).await?;
         for range in ranges {
             let mut after = String::new();
             loop {
-                let Some(rows) = next_rows(&mut answer).await.map_err(|cause| format!("{peer}: {cause}"))?
+                let Some(rows) =
+                    next_rows(&mut response).await.map_err(|cause| format!("{peer}: {cause}"))?
                 else {
                     return Ok(None);
                 };
                 let last = rows.last().map(|(key, _)| key.clone());
-                let ours = until(db.clone(), range.clone(), after, last.clone()).await?;
-                found.extend(between(&ours, &rows));
+                let local = local_rows(db.clone(), range.clone(), after, last.clone()).await?;
+                found.extend(differing_keys(&local, &rows));
                 if found.len() > MAX_KEYS {
                     return Ok(None);
                 }
@@ -60,10 +61,10 @@ pub(super) async fn keys(
 }
 
 /// Reads the next keys of a response and computes their digests. Returns `None` if a key has too many adds.
-async fn next_rows(answer: &mut Answer) -> Result<Option<Vec<Row>>, String> {
+async fn next_rows(response: &mut Response) -> Result<Option<Vec<Row>>, String> {
     let mut nodes = Vec::new();
     while nodes.len() <= MAX_ADDS {
-        let (Frame::Rows(rows), is_partial) = answer.next_flagged().await? else {
+        let (Frame::Rows(rows), is_partial) = response.next_flagged().await? else {
             return Err("sent no rows of a range".into());
         };
         if is_partial && rows.is_empty() {
@@ -87,11 +88,11 @@ async fn next_rows(answer: &mut Answer) -> Result<Option<Vec<Row>>, String> {
 
 /// Returns the local keys of `range` with their digests, from `after` (exclusive) to `last` (inclusive) or the end of
 /// the range.
-async fn until(db: Db, range: String, after: String, last: Option<String>) -> Result<Vec<Row>, String> {
+async fn local_rows(db: Db, range: String, after: String, last: Option<String>) -> Result<Vec<Row>, String> {
     let read = tokio::task::spawn_blocking(move || {
         let mut found = Vec::new();
         kv::read(&db, |view| {
-            share::each_ref(view, &range, &after, &mut |entry| {
+            snapshot_export::each_ref(view, &range, &after, &mut |entry| {
                 if last.as_ref().is_some_and(|last| entry.key > *last) || found.len() > MAX_KEYS {
                     return ControlFlow::Break(());
                 }
@@ -106,9 +107,9 @@ async fn until(db: Db, range: String, after: String, last: Option<String>) -> Re
 }
 
 /// Returns the keys that are in only one of two lists, or that have different digests in them.
-fn between(ours: &[Row], theirs: &[Row]) -> Vec<String> {
+fn differing_keys(local: &[Row], remote: &[Row]) -> Vec<String> {
     let mut digests: BTreeMap<&str, [Option<u128>; 2]> = BTreeMap::new();
-    for (side, entries) in [ours, theirs].into_iter().enumerate() {
+    for (side, entries) in [local, remote].into_iter().enumerate() {
         for (key, digest) in entries {
             digests.entry(key).or_default()[side] = Some(*digest);
         }

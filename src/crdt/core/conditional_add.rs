@@ -19,7 +19,7 @@ use std::ops::ControlFlow;
 use store::{KvRead, KvWrite, Table};
 use wire::crdt_pb::{Delta, Element, MAX_VALUE_BYTES};
 
-use super::adds::{self, AddRef, best, living};
+use super::adds::{self, AddRef, best, live};
 use super::{Effects, Error, Row, State};
 
 /// Key prefix in [`Table::Meta`] for set keys that may have an unresolved conflict.
@@ -70,7 +70,7 @@ impl State {
             let is_as_read = Row::read(item.key, view)?.is_some_and(|row| row.value == item.read)
                 && !self.batch.touches(item.key)
                 && seen.insert(item.key);
-            let current = if is_as_read { best(&living(item.key, view)?).cloned() } else { None };
+            let current = if is_as_read { best(&live(item.key, view)?).cloned() } else { None };
             names.push(
                 current.map(|add| n_edits.map(|n_edits| name_after(&add, n_edits)).unwrap_or_default()),
             );
@@ -89,18 +89,18 @@ impl State {
 
     /// Deletes `key` again if a conditional add has resurrected it, or rewrites the value that a conditional add has
     /// hidden.
-    pub(super) fn on_settle(
+    pub(super) fn resolve_conflict(
         &mut self,
         key: &str,
         view: &dyn KvRead,
         effects: &mut Effects,
     ) -> Result<(), Error> {
         effects.delete(Table::Meta, row_of(UNSETTLED, key));
-        match judge(key, view)? {
-            Verdict::Right => Ok(()),
+        match evaluate(key, view)? {
+            Verdict::Valid => Ok(()),
             Verdict::Dead => self.on_delete(key, view, effects),
-            Verdict::Undone(add) if add.value.len() > MAX_VALUE_BYTES => Ok(()),
-            Verdict::Undone(add) => {
+            Verdict::Hides(add) if add.value.len() > MAX_VALUE_BYTES => Ok(()),
+            Verdict::Hides(add) => {
                 let id = name_after(&add, 0);
                 let elements = vec![Element { key, id: &id, value: add.value }];
                 self.make_node(Delta { elements, ..Delta::default() }, view, effects)
@@ -119,29 +119,29 @@ pub(super) fn on_element(
     effects: &mut Effects,
 ) -> Result<(), Error> {
     let row = row_of(WINNER, key);
-    let was_stand_in = view.has(Table::Meta, &row)?;
+    let was_conditional = view.has(Table::Meta, &row)?;
     if element.id.is_empty() {
         match wins {
-            true if was_stand_in => effects.delete(Table::Meta, row),
-            false if was_stand_in => note(key, effects),
+            true if was_conditional => effects.delete(Table::Meta, row),
+            false if was_conditional => flag_conflict(key, effects),
             _ => {}
         }
         return Ok(());
     }
-    let (original, generation) = split_name(element.id);
+    let (base, generation) = split_name(element.id);
     if wins {
         effects.put(Table::Meta, row, Vec::new());
-        let adds = living(key, view)?;
-        let hides_edit = latest_edit(&adds, original, generation).is_some();
-        let originals = adds.iter().filter(|add| add.stands_for.is_none());
+        let adds = live(key, view)?;
+        let hides_edit = latest_edit(&adds, base, generation).is_some();
+        let plain_adds = adds.iter().filter(|add| add.stands_for.is_none());
         if hides_edit
-            || adds::is_dead(key, original, view)?
-            || best(originals).is_some_and(|add| add.id() != original)
+            || adds::is_dead(key, base, view)?
+            || best(plain_adds).is_some_and(|add| add.id() != base)
         {
-            note(key, effects);
+            flag_conflict(key, effects);
         }
     } else if generation > 0 {
-        note(key, effects);
+        flag_conflict(key, effects);
     }
     Ok(())
 }
@@ -154,47 +154,47 @@ fn split_name(name: &str) -> (&str, u64) {
 /// Returns the `id` for a conditional add that replaces `add` and is `n_edits` generations later.
 fn name_after(add: &AddRef<'_>, n_edits: u64) -> String {
     let name = add.stands_for.map_or_else(|| add.id(), str::to_owned);
-    let (original, generation) = split_name(&name);
+    let (base, generation) = split_name(&name);
     match generation.saturating_add(n_edits) {
-        0 => original.to_owned(),
-        generation => format!("{original}#{generation}"),
+        0 => base.to_owned(),
+        generation => format!("{base}#{generation}"),
     }
 }
 
 /// Returns the conditional add of `base` with the highest generation, if that is higher than `generation`.
-fn latest_edit<'a, 'b>(adds: &'b [AddRef<'a>], original: &str, generation: u64) -> Option<&'b AddRef<'a>> {
+fn latest_edit<'a, 'b>(adds: &'b [AddRef<'a>], base: &str, generation: u64) -> Option<&'b AddRef<'a>> {
     let named = adds.iter().filter_map(|add| Some((split_name(add.stands_for?), add)));
-    let later = named.filter(|((id, other), _)| *id == original && *other > generation);
+    let later = named.filter(|((id, other), _)| *id == base && *other > generation);
     later.max_by_key(|((_, generation), add)| (*generation, add.rank())).map(|(_, add)| add)
 }
 
 /// Records whether a key's value comes from a conditional add after a delete. If so, flags a possible conflict.
-pub(super) fn on_left(
+pub(super) fn on_tombstoned(
     key: &str,
-    is_stand_in: bool,
+    is_conditional: bool,
     view: &dyn KvRead,
     effects: &mut Effects,
 ) -> Result<(), Error> {
-    on_taken(key, is_stand_in, !is_stand_in, view, effects)
+    on_joined(key, is_conditional, !is_conditional, view, effects)
 }
 
 /// Records whether a key's value comes from a conditional add after a snapshot join. Flags a conflict unless
 /// `is_valid`.
-pub(super) fn on_taken(
+pub(super) fn on_joined(
     key: &str,
-    is_stand_in: bool,
-    is_right: bool,
+    is_conditional: bool,
+    is_valid: bool,
     view: &dyn KvRead,
     effects: &mut Effects,
 ) -> Result<(), Error> {
     let row = row_of(WINNER, key);
-    if is_stand_in {
+    if is_conditional {
         effects.put(Table::Meta, row, Vec::new());
     } else if view.has(Table::Meta, &row)? {
         effects.delete(Table::Meta, row);
     }
-    if !is_right {
-        note(key, effects);
+    if !is_valid {
+        flag_conflict(key, effects);
     }
     Ok(())
 }
@@ -204,24 +204,24 @@ pub(super) fn is_winner(key: &str, view: &dyn KvRead) -> Result<bool, store::Err
     view.has(Table::Meta, &row_of(WINNER, key))
 }
 
-fn note(key: &str, effects: &mut Effects) {
+fn flag_conflict(key: &str, effects: &mut Effects) {
     effects.put(Table::Meta, row_of(UNSETTLED, key), Vec::new());
     effects.unsettled.push(key.to_owned());
 }
 
-fn row_of(what: &[u8], key: &str) -> Vec<u8> {
-    [what, key.as_bytes()].concat()
+fn row_of(prefix: &[u8], key: &str) -> Vec<u8> {
+    [prefix, key.as_bytes()].concat()
 }
 
 /// Returns the keys that are flagged with a possible conflict and not resolved yet.
 pub fn unsettled(view: &dyn KvRead) -> Result<Vec<String>, store::Error> {
-    noted(UNSETTLED, view)
+    flagged_keys(UNSETTLED, view)
 }
 
-fn noted(what: &[u8], view: &dyn KvRead) -> Result<Vec<String>, store::Error> {
+fn flagged_keys(prefix: &[u8], view: &dyn KvRead) -> Result<Vec<String>, store::Error> {
     let mut found = Vec::new();
-    view.scan(Table::Meta, what, None, &mut |row, _| {
-        found.extend(row.get(what.len()..).and_then(|key| String::from_utf8(key.to_vec()).ok()));
+    view.scan(Table::Meta, prefix, None, &mut |row, _| {
+        found.extend(row.get(prefix.len()..).and_then(|key| String::from_utf8(key.to_vec()).ok()));
         ControlFlow::Continue(())
     })?;
     Ok(found)
@@ -229,9 +229,9 @@ fn noted(what: &[u8], view: &dyn KvRead) -> Result<Vec<String>, store::Error> {
 
 /// Deletes all conflict flags and all markers of winning conditional adds.
 pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> {
-    for what in [UNSETTLED, WINNER] {
-        for key in noted(what, transaction.as_read())? {
-            transaction.delete(Table::Meta, &row_of(what, &key))?;
+    for prefix in [UNSETTLED, WINNER] {
+        for key in flagged_keys(prefix, transaction.as_read())? {
+            transaction.delete(Table::Meta, &row_of(prefix, &key))?;
         }
     }
     Ok(())
@@ -240,60 +240,60 @@ pub(super) fn forget(transaction: &mut dyn KvWrite) -> Result<(), store::Error> 
 /// The result of checking the current value of a key for a conflict with a conditional add.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict<'a> {
-    Right,
+    Valid,
     /// All live adds are conditional and their bases are deleted, so the key must be deleted again.
     Dead,
     /// A conditional add hides this newer add, whose value must be written again.
-    Undone(AddRef<'a>),
+    Hides(AddRef<'a>),
 }
 
-pub(super) fn judge<'a>(key: &str, view: &'a dyn KvRead) -> Result<Verdict<'a>, Error> {
-    judge_adds(&living(key, view)?, |id| adds::is_dead(key, id, view))
+pub(super) fn evaluate<'a>(key: &str, view: &'a dyn KvRead) -> Result<Verdict<'a>, Error> {
+    evaluate_adds(&live(key, view)?, |id| adds::is_dead(key, id, view))
 }
 
 /// Like [`evaluate`], but takes the live adds and a predicate that identifies deleted adds.
-pub(super) fn judge_adds<'a>(
+pub(super) fn evaluate_adds<'a>(
     adds: &[AddRef<'a>],
     is_dead: impl Fn(&str) -> Result<bool, Error>,
 ) -> Result<Verdict<'a>, Error> {
     let Some(name) = best(adds).and_then(|add| add.stands_for) else {
-        return Ok(Verdict::Right);
+        return Ok(Verdict::Valid);
     };
-    let (original, generation) = split_name(name);
-    let edit = match judge_original(adds, original, is_dead)? {
-        Verdict::Right => latest_edit(adds, original, generation),
-        Verdict::Undone(add) => {
-            return Ok(Verdict::Undone(latest_edit(adds, &add.id(), 0).cloned().unwrap_or(add)));
+    let (base, generation) = split_name(name);
+    let edit = match evaluate_base(adds, base, is_dead)? {
+        Verdict::Valid => latest_edit(adds, base, generation),
+        Verdict::Hides(add) => {
+            return Ok(Verdict::Hides(latest_edit(adds, &add.id(), 0).cloned().unwrap_or(add)));
         }
         Verdict::Dead => return Ok(Verdict::Dead),
     };
-    Ok(edit.cloned().map_or(Verdict::Right, Verdict::Undone))
+    Ok(edit.cloned().map_or(Verdict::Valid, Verdict::Hides))
 }
 
 /// Checks whether a winning conditional add with this `base` conflicts with a plain add or a delete.
-fn judge_original<'a>(
+fn evaluate_base<'a>(
     adds: &[AddRef<'a>],
-    original: &str,
+    base: &str,
     is_dead: impl Fn(&str) -> Result<bool, Error>,
 ) -> Result<Verdict<'a>, Error> {
     let others = || adds.iter().filter(|add| add.stands_for.is_none());
-    if !others().any(|add| add.id() == original) && !is_dead(original)? {
+    if !others().any(|add| add.id() == base) && !is_dead(base)? {
         // The base has not arrived yet. Merging the base will flag the key again.
-        return Ok(Verdict::Right);
+        return Ok(Verdict::Valid);
     }
     // Plain adds with the same height and value are equivalent, so either one is a valid base.
     let is_latest = |add: &AddRef<'_>| {
-        let named = others().find(|other| other.id() == original);
+        let named = others().find(|other| other.id() == base);
         named.is_some_and(|named| named.rank() >= add.rank())
     };
     match best(others()) {
-        Some(add) if is_latest(add) => Ok(Verdict::Right),
-        Some(add) => Ok(Verdict::Undone(add.clone())),
+        Some(add) if is_latest(add) => Ok(Verdict::Valid),
+        Some(add) => Ok(Verdict::Hides(add.clone())),
         None => {
             let names = adds.iter().filter_map(|add| add.stands_for);
             for name in names {
                 if !is_dead(split_name(name).0)? {
-                    return Ok(Verdict::Right);
+                    return Ok(Verdict::Valid);
                 }
             }
             Ok(Verdict::Dead)
@@ -310,7 +310,7 @@ mod tests {
     use super::*;
 
     /// Returns two replicas that share one key and only synchronize when the test tells them to.
-    fn two() -> [Replica; 2] {
+    fn two_replicas() -> [Replica; 2] {
         let (mut one, mut other) = (Replica::new(), Replica::new());
         one.feed(Event::Put { key: "/K", value: b"read" });
         exchange(&mut one, &mut other);
@@ -335,7 +335,7 @@ mod tests {
         replica.feed(Event::Replace(&[Replacement { key: "/K", read, value }]));
     }
 
-    fn settled(one: &mut Replica, other: &mut Replica) -> Option<String> {
+    fn resolved(one: &mut Replica, other: &mut Replica) -> Option<String> {
         exchange(one, other);
         one.feed(Event::Settle { key: "/K" });
         exchange(one, other);
@@ -347,27 +347,27 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_was_deleted_while_it_was_replaced_is_deleted() {
-        let [mut one, mut other] = two();
+    fn concurrent_delete_wins_over_conditional_write() {
+        let [mut one, mut other] = two_replicas();
         one.feed(Event::Delete { key: "/K" });
         replace(&mut other, b"read", b"replaced");
         replace(&mut other, b"replaced", b"again");
-        assert_eq!(settled(&mut one, &mut other), None);
+        assert_eq!(resolved(&mut one, &mut other), None);
     }
 
     #[test]
-    fn a_value_that_was_written_meanwhile_counts() {
-        let [mut one, mut other] = two();
+    fn concurrent_put_wins_over_conditional_write() {
+        let [mut one, mut other] = two_replicas();
         one.feed(Event::Put { key: "/K", value: b"anew" });
         replace(&mut other, b"read", b"replaced");
         replace(&mut other, b"replaced", b"z");
-        assert_eq!(settled(&mut one, &mut other).as_deref(), Some("anew"));
+        assert_eq!(resolved(&mut one, &mut other).as_deref(), Some("anew"));
 
-        let [mut one, mut other] = two();
+        let [mut one, mut other] = two_replicas();
         one.feed(Event::Delete { key: "/K" });
         one.feed(Event::Put { key: "/K", value: b"anew" });
         replace(&mut other, b"read", b"replaced");
-        assert_eq!(settled(&mut one, &mut other).as_deref(), Some("anew"));
+        assert_eq!(resolved(&mut one, &mut other).as_deref(), Some("anew"));
     }
 
     fn edit(replica: &mut Replica, read: &[u8], value: &[u8], survives_deletes: bool) {
@@ -375,32 +375,32 @@ mod tests {
     }
 
     #[test]
-    fn an_edit_wins_over_any_number_of_concurrent_repairs() {
+    fn edit_wins_over_any_number_of_concurrent_repairs() {
         for survives_deletes in [false, true] {
-            let [mut one, mut other] = two();
+            let [mut one, mut other] = two_replicas();
             edit(&mut one, b"read", b"edited", survives_deletes);
             replace(&mut other, b"read", b"replaced");
             replace(&mut other, b"replaced", b"z");
-            assert_eq!(settled(&mut one, &mut other).as_deref(), Some("edited"));
+            assert_eq!(resolved(&mut one, &mut other).as_deref(), Some("edited"));
             // A repair that was made after the edit was merged is not a conflict.
             replace(&mut other, b"edited", b"a repair");
-            assert_eq!(settled(&mut one, &mut other).as_deref(), Some("a repair"));
+            assert_eq!(resolved(&mut one, &mut other).as_deref(), Some("a repair"));
         }
     }
 
     #[test]
     fn only_an_edit_of_the_expiry_wins_over_a_concurrent_delete() {
         for (survives_deletes, expected) in [(false, None), (true, Some("edited"))] {
-            let [mut one, mut other] = two();
+            let [mut one, mut other] = two_replicas();
             edit(&mut one, b"read", b"edited", survives_deletes);
             other.feed(Event::Delete { key: "/K" });
-            assert_eq!(settled(&mut one, &mut other).as_deref(), expected);
+            assert_eq!(resolved(&mut one, &mut other).as_deref(), expected);
         }
     }
 
     #[test]
-    fn nothing_is_replaced_that_is_not_as_it_was_read() {
-        let [mut one, _] = two();
+    fn conditional_write_is_skipped_if_value_changed() {
+        let [mut one, _] = two_replicas();
         replace(&mut one, b"something else", b"replaced");
         one.feed(Event::Queue { key: "/K", value: None, is_journalled: true });
         replace(&mut one, b"read", b"replaced");

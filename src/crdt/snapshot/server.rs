@@ -12,15 +12,15 @@ use store::{Db, kv};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::core::share::Page;
-use super::core::{self, share};
-use super::digests::Digests;
-use super::nodes::{PATIENCE, answer_each, read_request};
+use crate::core::snapshot_export::Page;
+use crate::core::{self, snapshot_export};
+use crate::node_stream::{IO_TIMEOUT, answer_each, read_request};
 use crate::protocol::set_pb;
 use crate::protocol::set_pb::{FRAGMENT_BYTES, Frame, MAX_FRAME_BYTES, MAX_REQUEST_BYTES, PROTOCOL, Request};
+use crate::snapshot::digests::Digests;
 
 /// Maximum number of snapshot requests that wait to be served.
-const WAITING_REQUESTS: usize = 16;
+const MAX_QUEUED_REQUESTS: usize = 16;
 
 /// Limits on concurrently served snapshot requests. Each one reads as fast as the disk and the client allow.
 const TRUSTED_REQUESTS: Quota = Quota { per_peer: 2, total: 8 };
@@ -34,50 +34,50 @@ const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(300);
 const PAGE_BYTES: usize = 512 * 1024;
 
 /// Maximum number of range digests in one frame.
-const DIGESTS: usize = 8192;
+const DIGESTS_PER_FRAME: usize = 8192;
 
 /// Maximum number of encoded frames that wait to be sent. A slow client exerts backpressure on the database reader.
-const FRAMES_AHEAD: usize = 4;
+const MAX_BUFFERED_FRAMES: usize = 4;
 
 /// Starts serving snapshot requests.
-pub(super) fn serve(
+pub(crate) fn serve(
     network: &Network,
     db: Db,
     digests: Arc<Digests>,
     tasks: &Tasks,
 ) -> Result<(), net::Error> {
-    let streams = network.accept(&[PROTOCOL], WAITING_REQUESTS)?;
+    let streams = network.accept(&[PROTOCOL], MAX_QUEUED_REQUESTS)?;
     let admission = (network.clone(), Admission::new(TRUSTED_REQUESTS, UNTRUSTED_REQUESTS));
     let network = network.clone();
-    let answer = move |peer, stream| {
-        let answered = answer(stream, db.clone(), Arc::clone(&digests));
+    let respond = move |peer, stream| {
+        let responding = respond(stream, db.clone(), Arc::clone(&digests));
         let is_trusted = network.has_trusted_quota(&peer);
-        async move { if is_trusted { answered.await } else { timeout(UNTRUSTED_TIMEOUT, answered).await? } }
+        async move { if is_trusted { responding.await } else { timeout(UNTRUSTED_TIMEOUT, responding).await? } }
     };
-    tasks.spawn("crdt sets", answer_each(streams, "set", admission, answer, tasks.clone()));
+    tasks.spawn("crdt sets", answer_each(streams, "set", admission, respond, tasks.clone()));
     Ok(())
 }
 
 /// Reads one snapshot request from `stream` and sends the response.
-async fn answer(
+async fn respond(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     db: Db,
     digests: Arc<Digests>,
 ) -> io::Result<()> {
     let message = read_request(&mut stream, MAX_REQUEST_BYTES).await?;
     let request = Request::decode(&message).map_err(io::Error::other)?;
-    let (out, mut frames) = mpsc::channel(FRAMES_AHEAD);
-    let out = Out { frames: out, can_split: set_pb::has_flag(&message) };
-    let reading = tokio::task::spawn_blocking(move || give(&db, &digests, request, &out));
+    let (out, mut frames) = mpsc::channel(MAX_BUFFERED_FRAMES);
+    let out = FrameSink { frames: out, can_split: set_pb::has_flag(&message) };
+    let reading = tokio::task::spawn_blocking(move || send_response(&db, &digests, request, &out));
     while let Some(frame) = frames.recv().await {
-        timeout(PATIENCE, stream.write_all(&frame)).await??;
+        timeout(IO_TIMEOUT, stream.write_all(&frame)).await??;
     }
     reading.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
-    timeout(PATIENCE, stream.close()).await?
+    timeout(IO_TIMEOUT, stream.close()).await?
 }
 
 /// Passes encoded frames from the database reader to the network task. Sending returns `Break` once the client is gone.
-struct Out {
+struct FrameSink {
     frames: mpsc::Sender<Vec<u8>>,
     /// Whether the client supports split entries and fragmented frames.
     can_split: bool,
@@ -85,12 +85,12 @@ struct Out {
 
 /// Node hashes or tombstones that are being collected for one frame.
 #[derive(Default)]
-struct Names {
+struct FrameBuffer {
     items: Vec<Vec<u8>>,
     n_bytes: usize,
 }
 
-impl Out {
+impl FrameSink {
     fn send(&self, frame: &Frame) -> ControlFlow<()> {
         self.send_encoded(&frame.encode())
     }
@@ -112,14 +112,14 @@ impl Out {
     }
 
     /// Adds an item to `buffer`, and sends the buffer as a frame when it is full.
-    fn add(&self, names: &mut Names, item: &[u8], make: fn(Vec<Vec<u8>>) -> Frame) -> ControlFlow<()> {
-        names.items.push(item.to_vec());
-        names.n_bytes += item.len();
-        if names.n_bytes < PAGE_BYTES { ControlFlow::Continue(()) } else { self.finish(names, make) }
+    fn add(&self, buffer: &mut FrameBuffer, item: &[u8], make: fn(Vec<Vec<u8>>) -> Frame) -> ControlFlow<()> {
+        buffer.items.push(item.to_vec());
+        buffer.n_bytes += item.len();
+        if buffer.n_bytes < PAGE_BYTES { ControlFlow::Continue(()) } else { self.finish(buffer, make) }
     }
 
-    fn finish(&self, names: &mut Names, make: fn(Vec<Vec<u8>>) -> Frame) -> ControlFlow<()> {
-        let items = std::mem::take(names).items;
+    fn finish(&self, buffer: &mut FrameBuffer, make: fn(Vec<Vec<u8>>) -> Frame) -> ControlFlow<()> {
+        let items = std::mem::take(buffer).items;
         if items.is_empty() { ControlFlow::Continue(()) } else { self.send(&make(items)) }
     }
 
@@ -158,11 +158,11 @@ impl Out {
 }
 
 /// Reads the requested data from the database and sends it as frames. Performs blocking I/O.
-fn give(db: &Db, digests: &Digests, request: Request, out: &Out) -> Result<(), core::Error> {
+fn send_response(db: &Db, digests: &Digests, request: Request, out: &FrameSink) -> Result<(), core::Error> {
     match request {
-        Request::Extent => kv::read(db, |view| give_extent(view, out)),
+        Request::Extent => kv::read(db, |view| send_header(view, out)),
         Request::Digests => {
-            for digests in digests.list(db)?.chunks(DIGESTS) {
+            for digests in digests.list(db)?.chunks(DIGESTS_PER_FRAME) {
                 if out.send(&Frame::Digests(digests.to_vec())).is_break() {
                     return Ok(());
                 }
@@ -170,17 +170,17 @@ fn give(db: &Db, digests: &Digests, request: Request, out: &Out) -> Result<(), c
             let _ = out.send(&Frame::End);
             Ok(())
         }
-        Request::Rows { ranges, after } => give_rows(db, &ranges, after, out),
+        Request::Rows { ranges, after } => send_rows(db, &ranges, after, out),
     }
 }
 
-fn give_rows(db: &Db, ranges: &[String], mut after: String, out: &Out) -> Result<(), core::Error> {
+fn send_rows(db: &Db, ranges: &[String], mut after: String, out: &FrameSink) -> Result<(), core::Error> {
     for range in ranges {
         loop {
             // All parts of a large entry are sent within one read transaction. Other pages are sent after the
             // transaction has ended.
             let sent = kv::read(db, |view| {
-                Ok::<_, core::Error>(match share::page(view, range, &after, PAGE_BYTES)? {
+                Ok::<_, core::Error>(match snapshot_export::page(view, range, &after, PAGE_BYTES)? {
                     Page::Entries(rows) => Err(rows),
                     large => Ok(out.send_page(large)),
                 })
@@ -197,15 +197,15 @@ fn give_rows(db: &Db, ranges: &[String], mut after: String, out: &Out) -> Result
     Ok(())
 }
 
-fn give_extent(view: &dyn store::KvRead, out: &Out) -> Result<(), core::Error> {
-    let Some(extent) = share::extent(view)? else {
+fn send_header(view: &dyn store::KvRead, out: &FrameSink) -> Result<(), core::Error> {
+    let Some(header) = snapshot_export::header(view)? else {
         let _ = out.send(&Frame::Refused("its own pinset is not whole".into()));
         return Ok(());
     };
-    let mut flow = out.send(&Frame::Extent(extent));
-    let mut items = Names::default();
+    let mut flow = out.send(&Frame::Extent(header));
+    let mut items = FrameBuffer::default();
     if flow.is_continue() {
-        share::nodes(view, &mut |node| {
+        snapshot_export::nodes(view, &mut |node| {
             flow = out.add(&mut items, node, Frame::Nodes);
             flow
         })?;
@@ -214,7 +214,7 @@ fn give_extent(view: &dyn store::KvRead, out: &Out) -> Result<(), core::Error> {
         flow = out.finish(&mut items, Frame::Nodes);
     }
     if flow.is_continue() {
-        share::deletes_ahead(view, &mut |pair| {
+        snapshot_export::deletes_ahead(view, &mut |pair| {
             flow = out.add(&mut items, pair, Frame::Deletes);
             flow
         })?;

@@ -11,27 +11,27 @@ use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest as _, Sha256};
 use store::{Db, KvRead, Table, kv};
 
-use super::core::{self, share};
+use crate::core::{self, snapshot_export};
 use crate::protocol::set_pb::Digest;
 
 /// Common prefix of the keys of all version 0 CIDs.
-const V0: &str = "/CIQ";
+const V0_PREFIX: &str = "/CIQ";
 
 /// Length of the range prefix for version 0 CIDs. Three base32 digits of the hash give up to 2^15 ranges.
-const V0_BYTES: usize = 7;
+const V0_RANGE_BYTES: usize = 7;
 
 /// Length of the range prefix for other CIDs, in which the version, codec and hash type come before the hash.
-const BYTES: usize = 10;
+const RANGE_BYTES: usize = 10;
 
 /// Maximum number of cached range digests. Typical pinsets have fewer ranges.
 const MAX_RANGES: usize = 128 * 1024;
 
 /// Time after which the computation of digests starts a new read transaction.
-const LONGEST_READ: Duration = Duration::from_millis(100);
+const MAX_READ_DURATION: Duration = Duration::from_millis(100);
 
 /// A cache of range digests that is invalidated by commits.
 #[derive(Default)]
-pub(super) struct Digests {
+pub(crate) struct Digests {
     /// Locked briefly by readers, and by the worker after a commit; never held across an await.
     state: Mutex<State>,
 }
@@ -40,40 +40,40 @@ pub(super) struct Digests {
 struct State {
     /// Number of commits that have changed the set. Serves as a logical clock for cache invalidation.
     n_commits: u64,
-    by_range: HashMap<String, Known>,
+    by_range: HashMap<String, CachedDigest>,
     /// The value of `n_commits` when the cache was last cleared.
-    forgotten_at: u64,
+    cleared_at: u64,
 }
 
-struct Known {
+struct CachedDigest {
     /// The value of `n_commits` when the range last changed.
     changed_at: u64,
     digest: Option<[u8; 16]>,
 }
 
 /// Returns the prefix that identifies the digest range of a key.
-pub(super) fn range_of(key: &str) -> &str {
-    let length = if key.starts_with(V0) { V0_BYTES } else { BYTES };
+pub(crate) fn range_of(key: &str) -> &str {
+    let length = if key.starts_with(V0_PREFIX) { V0_RANGE_BYTES } else { RANGE_BYTES };
     let length = (0..=length.min(key.len())).rev().find(|at| key.is_char_boundary(*at));
     &key[..length.unwrap_or(0)]
 }
 
 impl Digests {
     /// Invalidates the cached digests for `keys`. Call this after the changes to their adds have been committed.
-    pub(super) fn on_changed(&self, keys: impl Iterator<Item = String>) {
+    pub(crate) fn on_changed(&self, keys: impl Iterator<Item = String>) {
         let mut state = self.lock();
         state.n_commits += 1;
         let now = state.n_commits;
         for key in keys {
             let range = range_of(&key);
             match state.by_range.get_mut(range) {
-                Some(known) => *known = Known { changed_at: now, digest: None },
+                Some(cached) => *cached = CachedDigest { changed_at: now, digest: None },
                 None => {
                     if state.by_range.len() >= MAX_RANGES {
                         state.by_range.clear();
-                        state.forgotten_at = now;
+                        state.cleared_at = now;
                     }
-                    state.by_range.insert(range.to_owned(), Known { changed_at: now, digest: None });
+                    state.by_range.insert(range.to_owned(), CachedDigest { changed_at: now, digest: None });
                 }
             }
         }
@@ -81,40 +81,41 @@ impl Digests {
 
     /// Returns the digests of all non-empty ranges, in key order. Performs blocking I/O; the first call reads the whole
     /// set.
-    pub(super) fn list(&self, db: &Db) -> Result<Vec<Digest>, core::Error> {
+    pub(crate) fn list(&self, db: &Db) -> Result<Vec<Digest>, core::Error> {
         let (mut found, mut after) = (Vec::new(), String::new());
         loop {
             let n_commits = self.lock().n_commits;
             let begun = Instant::now();
-            let is_over = kv::read(db, |view| {
-                while begun.elapsed() < LONGEST_READ {
+            let is_complete = kv::read(db, |view| {
+                while begun.elapsed() < MAX_READ_DURATION {
                     let Some(range) = next_range(view, &after)? else { return Ok::<_, core::Error>(true) };
-                    let known = self.lock().by_range.get(&range).and_then(|known| known.digest);
-                    let digest = match known {
+                    let cached = self.lock().by_range.get(&range).and_then(|cached| cached.digest);
+                    let digest = match cached {
                         Some(digest) => digest,
                         None => digest_of(view, &range)?,
                     };
-                    self.keep(&range, digest, n_commits);
+                    self.cache(&range, digest, n_commits);
                     after.clone_from(&range);
                     found.push(Digest { range, digest });
                 }
                 Ok(false)
             })?;
-            if is_over {
+            if is_complete {
                 return Ok(found);
             }
         }
     }
 
     /// Caches a digest that was computed after commit number `n_commits`, unless its range may have changed since.
-    fn keep(&self, range: &str, digest: [u8; 16], n_commits: u64) {
+    fn cache(&self, range: &str, digest: [u8; 16], n_commits: u64) {
         let mut state = self.lock();
-        if state.forgotten_at > n_commits || state.by_range.len() >= MAX_RANGES {
+        if state.cleared_at > n_commits || state.by_range.len() >= MAX_RANGES {
             return;
         }
-        let known = state.by_range.entry(range.to_owned()).or_insert(Known { changed_at: 0, digest: None });
-        if known.changed_at <= n_commits {
-            known.digest = Some(digest);
+        let cached =
+            state.by_range.entry(range.to_owned()).or_insert(CachedDigest { changed_at: 0, digest: None });
+        if cached.changed_at <= n_commits {
+            cached.digest = Some(digest);
         }
     }
 
@@ -139,7 +140,7 @@ fn next_range(view: &dyn KvRead, after: &str) -> Result<Option<String>, store::E
 /// Computes the digest of a range as the wrapping sum of the digests of its keys.
 fn digest_of(view: &dyn KvRead, range: &str) -> Result<[u8; 16], core::Error> {
     let mut sum = 0_u128;
-    share::each_ref(view, range, "", &mut |entry| {
+    snapshot_export::each_ref(view, range, "", &mut |entry| {
         sum = sum.wrapping_add(digest_of_entry(&entry.key, entry.nodes()));
         ControlFlow::Continue(())
     })?;
@@ -147,7 +148,7 @@ fn digest_of(view: &dyn KvRead, range: &str) -> Result<[u8; 16], core::Error> {
 }
 
 /// Computes the digest of a key from the key and the node hashes of its live adds.
-pub(super) fn digest_of_entry<'a>(key: &str, nodes: impl Iterator<Item = &'a [u8]>) -> u128 {
+pub(crate) fn digest_of_entry<'a>(key: &str, nodes: impl Iterator<Item = &'a [u8]>) -> u128 {
     let mut hash = Sha256::new();
     hash.update(key.as_bytes());
     let mut nodes: Vec<_> = nodes.collect();
@@ -158,12 +159,13 @@ pub(super) fn digest_of_entry<'a>(key: &str, nodes: impl Iterator<Item = &'a [u8
 }
 
 /// Returns the sorted ranges whose digest differs between two lists or is missing from one list.
-pub(super) fn differing(ours: &[Digest], theirs: &[Digest]) -> Vec<String> {
-    let known: HashMap<&str, [u8; 16]> = ours.iter().map(|one| (one.range.as_str(), one.digest)).collect();
-    let named: HashMap<&str, [u8; 16]> = theirs.iter().map(|one| (one.range.as_str(), one.digest)).collect();
-    let all = ours.iter().chain(theirs).map(|one| one.range.as_str());
+pub(crate) fn differing_ranges(local: &[Digest], remote: &[Digest]) -> Vec<String> {
+    let cached: HashMap<&str, [u8; 16]> = local.iter().map(|one| (one.range.as_str(), one.digest)).collect();
+    let remote_by_range: HashMap<&str, [u8; 16]> =
+        remote.iter().map(|one| (one.range.as_str(), one.digest)).collect();
+    let all = local.iter().chain(remote).map(|one| one.range.as_str());
     let mut ranges: Vec<String> =
-        all.filter(|range| known.get(range) != named.get(range)).map(str::to_owned).collect();
+        all.filter(|range| cached.get(range) != remote_by_range.get(range)).map(str::to_owned).collect();
     ranges.sort_unstable();
     ranges.dedup();
     ranges
@@ -174,22 +176,22 @@ mod tests {
     use consensus_suite::cid;
     use wire::key;
 
-    use super::super::core::{Event, State as Core};
     use super::*;
+    use crate::core::{Event, State as Core};
 
-    struct Lab {
-        _folder: tempfile::TempDir,
+    struct Fixture {
+        _dir: tempfile::TempDir,
         db: Db,
         digests: Digests,
     }
 
-    fn lab() -> Lab {
-        let folder = tempfile::tempdir().unwrap();
-        let db = Db::open(folder.path(), 1 << 30).unwrap();
-        Lab { _folder: folder, db, digests: Digests::default() }
+    fn fixture() -> Fixture {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path(), 1 << 30).unwrap();
+        Fixture { _dir: dir, db, digests: Digests::default() }
     }
 
-    impl Lab {
+    impl Fixture {
         fn put(&self, n: u64, value: &[u8]) {
             let key = key::of_cid(&cid(n));
             kv::write(&self.db, |t| {
@@ -204,33 +206,33 @@ mod tests {
     }
 
     #[test]
-    fn ranges_differ_where_keys_do() {
-        let [one, other] = [lab(), lab()];
+    fn digests_differ_only_for_ranges_with_differing_keys() {
+        let [one, other] = [fixture(), fixture()];
         for n in 0..200 {
             one.put(n, b"v");
             other.put(n, b"v");
         }
-        let list = |lab: &Lab| lab.digests.list(&lab.db).unwrap();
+        let list = |fixture: &Fixture| fixture.digests.list(&fixture.db).unwrap();
         assert!(list(&one).len() > 100);
-        assert!(differing(&list(&one), &list(&other)).is_empty());
+        assert!(differing_ranges(&list(&one), &list(&other)).is_empty());
         one.put(7, b"other");
         other.put(1000, b"v");
         let mut expected: Vec<_> =
             [7, 1000].map(|n| range_of(&key::of_cid(&cid(n))).to_owned()).into_iter().collect();
         expected.sort_unstable();
-        assert_eq!(differing(&list(&one), &list(&other)), expected);
+        assert_eq!(differing_ranges(&list(&one), &list(&other)), expected);
         // Cached digests must equal freshly computed digests.
         assert_eq!(list(&one), Digests::default().list(&one.db).unwrap());
     }
 
     #[test]
-    fn a_digest_that_was_read_before_a_change_is_not_kept() {
+    fn stale_digest_is_not_cached() {
         let digests = Digests::default();
         let key = key::of_cid(&cid(1));
         digests.on_changed([key.clone()].into_iter());
-        digests.keep(range_of(&key), [1; 16], 0);
+        digests.cache(range_of(&key), [1; 16], 0);
         assert!(digests.lock().by_range[range_of(&key)].digest.is_none());
-        digests.keep(range_of(&key), [1; 16], 1);
+        digests.cache(range_of(&key), [1; 16], 1);
         assert!(digests.lock().by_range[range_of(&key)].digest.is_some());
     }
 }

@@ -9,17 +9,17 @@ use std::ops::ControlFlow;
 use store::{KvRead, Table};
 
 use super::adds::{self, AddRef};
-use super::damage::Dirt;
-use super::{Error, Heads, Row, context, keys, root, stand_in};
-use crate::protocol::set_pb::{Add, Entry, Extent};
+use super::damage::DagDamage;
+use super::{Error, Heads, Row, causal_context, checkpoint, conditional_add, keys};
+use crate::protocol::set_pb::{Add, Entry, SnapshotHeader};
 
 /// A replica with more rows of unfinished DAG walks than this refuses to serve a snapshot.
 const MAX_UNFINISHED: usize = 64 * 1024;
 
 /// Reads the snapshot header. Returns `None` if this replica cannot serve a snapshot: it is merging one itself, too
 /// many nodes are missing, or the DAG was marked dirty.
-pub fn extent(view: &dyn KvRead) -> Result<Option<Extent>, Error> {
-    if context::taking(view)?.is_some() || Dirt::load(view)? == Dirt::Marked {
+pub fn header(view: &dyn KvRead) -> Result<Option<SnapshotHeader>, Error> {
+    if causal_context::incoming_snapshot(view)?.is_some() || DagDamage::load(view)? == DagDamage::Marked {
         return Ok(None);
     }
     let mut unfinished = Vec::new();
@@ -29,17 +29,17 @@ pub fn extent(view: &dyn KvRead) -> Result<Option<Extent>, Error> {
     })?;
     let heads = Heads::load(view)?.heights().collect();
     let mut roots = Vec::new();
-    view.scan(Table::Meta, root::ROWS, None, &mut |key, row| {
+    view.scan(Table::Meta, checkpoint::ROWS, None, &mut |key, row| {
         roots.push((key.to_vec(), row.to_vec()));
         ControlFlow::Continue(())
     })?;
     let n_keys = view.len(Table::Values)?;
-    Ok((unfinished.len() <= MAX_UNFINISHED).then_some(Extent { heads, unfinished, roots, n_keys }))
+    Ok((unfinished.len() <= MAX_UNFINISHED).then_some(SnapshotHeader { heads, unfinished, roots, n_keys }))
 }
 
 /// Visits the multihashes of all merged nodes.
 pub fn nodes(view: &dyn KvRead, visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>) -> Result<(), store::Error> {
-    context::scan(view, visit)
+    causal_context::scan(view, visit)
 }
 
 /// Visits the key-id pairs of the tombstones that refer to unmerged DAG nodes.
@@ -50,7 +50,7 @@ pub fn deletes_ahead(
     let mut failure = None;
     view.scan(Table::Tombs, b"", None, &mut |pair, _| {
         let node = keys::split_pair(pair).and_then(|(_, id)| keys::node_of_pair(id));
-        match node.map_or(Ok(false), |node| context::is_merged(node, view)) {
+        match node.map_or(Ok(false), |node| causal_context::is_merged(node, view)) {
             Ok(true) => ControlFlow::Continue(()),
             Ok(false) => visit(pair),
             Err(cause) => {
@@ -173,8 +173,8 @@ fn entry<'a>(key: &[u8], view: &'a dyn KvRead) -> Result<EntryRef<'a>, Error> {
         ControlFlow::Break(())
     })?;
     let adds = match only {
-        Some(row) if !stand_in::is_winner(&key, view)? => vec![AddRef::of_row(&row)],
-        _ => adds::living(&key, view)?,
+        Some(row) if !conditional_add::is_winner(&key, view)? => vec![AddRef::of_row(&row)],
+        _ => adds::live(&key, view)?,
     };
     Ok(EntryRef { key, adds })
 }

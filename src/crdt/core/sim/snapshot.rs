@@ -1,0 +1,96 @@
+//! Simulated snapshot transfers, whose steps are interleaved with all other events of a history.
+
+use std::ops::ControlFlow;
+
+use store::kv;
+
+use super::super::snapshot_export::{self, Page};
+use super::super::snapshot_merge::Step;
+use super::super::{Error, Event};
+use super::World;
+use crate::protocol::set_pb::{Entry, SnapshotHeader};
+
+/// A snapshot transfer in progress.
+pub(super) struct Transfer {
+    from: usize,
+    header: SnapshotHeader,
+    /// The last key that has been transferred.
+    after: String,
+    /// The remaining parts of a split entry, in reverse order.
+    parts: Vec<Entry>,
+}
+
+impl World {
+    /// Starts a snapshot transfer from replica `from` to replica `at`, if both are able to.
+    pub(super) fn begin_transfer(&mut self, at: usize, from: usize) {
+        if at == from || self.transfers.contains_key(&at) || !self.are_connected(at, from) {
+            return;
+        }
+        if self.replicas[at].is_go_peer || self.replicas[from].is_go_peer {
+            return;
+        }
+        let (mut nodes, mut deletes) = (Vec::new(), Vec::new());
+        let header = kv::read(&self.replicas[from].kv, |view| {
+            snapshot_export::nodes(view, &mut |node| {
+                nodes.push(node.to_vec());
+                ControlFlow::Continue(())
+            })?;
+            snapshot_export::deletes_ahead(view, &mut |pair| {
+                deletes.push(pair.to_vec());
+                ControlFlow::Continue(())
+            })?;
+            snapshot_export::header(view)
+        });
+        let Some(header) = header.unwrap() else { return };
+        for step in [Step::Begin, Step::Nodes(&nodes), Step::Deletes(&deletes)] {
+            self.feed(at, Event::Take(step));
+        }
+        self.transfers.insert(at, Transfer { from, header, after: String::new(), parts: Vec::new() });
+    }
+
+    /// Transfers the next part of a snapshot, or completes the transfer. May abort the transfer at random.
+    pub(super) fn transfer_step(&mut self, at: usize) {
+        let Some(mut transfers) = self.transfers.remove(&at) else { return };
+        let aborts = !self.is_healing && self.chance.one_in(20);
+        if !self.are_connected(at, transfers.from) || aborts {
+            return self.feed(at, Event::Take(Step::Abort));
+        }
+        if transfers.parts.is_empty() {
+            let part_bytes = [1, 200, usize::MAX][self.chance.below(3)];
+            let parts = kv::read(&self.replicas[transfers.from].kv, |view| {
+                Ok::<_, Error>(match snapshot_export::page(view, "", &transfers.after, 1)? {
+                    Page::Large(entry) => entry.into_parts(part_bytes).collect(),
+                    Page::Entries(entries) => entries,
+                })
+            });
+            transfers.parts = parts.unwrap();
+            transfers.parts.reverse();
+        }
+        let rows = Vec::from_iter(transfers.parts.pop());
+        if !transfers.parts.is_empty() {
+            self.feed(at, Event::Take(Step::Adds(&rows[0])));
+            self.transfers.insert(at, transfers);
+            return;
+        }
+        let to = rows.last().map(|entry| entry.key.clone());
+        self.feed(
+            at,
+            Event::Take(Step::Rows { range: "", after: &transfers.after, to: to.as_deref(), rows: &rows }),
+        );
+        match to {
+            Some(last) => {
+                transfers.after = last;
+                self.transfers.insert(at, transfers);
+            }
+            None => self.feed(at, Event::Take(Step::End(&transfers.header))),
+        }
+    }
+
+    /// Runs a snapshot transfer to its end without interleaving other events.
+    pub(super) fn transfer_snapshot(&mut self, at: usize, from: usize) {
+        self.begin_transfer(at, from);
+        while self.transfers.contains_key(&at) {
+            self.transfer_step(at);
+        }
+    }
+}
