@@ -488,6 +488,7 @@ impl Fetcher {
         if let Some(old) = state.prefetched.insert(cid, data) {
             state.prefetched_bytes -= old.len();
         }
+        debug_assert!(state.prefetched_bytes <= MAX_PREFETCHED_BYTES, "the prefetch buffer is bounded");
         Offer::Buffered
     }
 }

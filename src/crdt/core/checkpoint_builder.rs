@@ -100,6 +100,10 @@ impl State {
         let priority = self.heads.max_height().wrapping_add(1);
         let top = super::store_node(&links, &Delta { elements: Vec::new(), tombstones, priority }, effects);
         self.replace_heads(top, priority, effects);
+        debug_assert!(
+            effects.changes.is_empty(),
+            "checkpoints and corrections must not change the local pinset"
+        );
         priority
     }
 }

@@ -141,6 +141,7 @@ impl State {
             node.to_vec(),
             causal_context::MergedNode { merged_in: 0, listed_in: 0 }.row(),
         );
+        debug_assert!(self.is_compacted && !self.heads.contains(&cid), "compaction must keep the heads");
         effects.delete(Table::Blocks, node.to_vec());
         checkpoint::mark_needed(effects);
         effects.n_compacted += 1;

@@ -310,7 +310,24 @@ impl State {
         }
         self.track_checkpoint_changes(&effects);
         effects.more = self.has_more();
+        self.debug_assert_invariants(&effects);
         Ok(effects)
+    }
+
+    /// Checks invariants of `docs/design/crdt.md` that no input can violate.
+    fn debug_assert_invariants(&self, effects: &Effects) {
+        debug_assert!(
+            effects.made.is_none_or(|node| self.heads.list() == [node]),
+            "a local node must become the only head"
+        );
+        debug_assert!(
+            self.is_compacted || self.compacting.is_none(),
+            "blocks are only deleted in compacted mode"
+        );
+        debug_assert!(
+            !self.is_compacted || self.backfill.is_none() && self.reconciling.is_none(),
+            "old blocks are not fetched in compacted mode"
+        );
     }
 
     /// Performs one step of the most urgent background work.

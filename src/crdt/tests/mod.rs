@@ -249,34 +249,36 @@ async fn trust_follows_configuration_and_runtime_changes() {
     peer.stop().await;
 }
 
-/// The child of the test below: writes until it is killed, and prints what was acknowledged.
-#[test]
-fn child_that_writes_until_killed() {
-    let Ok(dir) = std::env::var("CRDT_CHILD_FOLDER") else { return };
-    let size = std::env::var("CRDT_CHILD_BATCH").unwrap().parse().unwrap();
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(async {
-        let peer = Peer::start(Path::new(&dir), batching(size, GoDuration::from_secs(3600)));
-        let writers = (0..8u64).map(|writer| {
-            let crdt = Arc::clone(&peer.crdt);
-            async move {
-                for n in (writer * 1_000_000)..(writer + 1) * 1_000_000 {
-                    crdt.log_pin(pin(n, "acknowledged")).await.unwrap();
-                    println!("acknowledged {n}");
-                }
+/// Selects the child role of the kill tests. The value is the data directory.
+const CHILD_DIR_VAR: &str = "CRDT_CHILD_DIR";
+
+/// The child role: writes pins until the process is killed, and prints the number of each acknowledged pin.
+async fn write_until_killed(dir: &Path, batch_size: i64) {
+    let peer = Peer::start(dir, batching(batch_size, GoDuration::from_secs(3600)));
+    let writers = (0..8u64).map(|writer| {
+        let crdt = Arc::clone(&peer.crdt);
+        async move {
+            for n in (writer * 1_000_000)..(writer + 1) * 1_000_000 {
+                crdt.log_pin(pin(n, "acknowledged")).await.unwrap();
+                println!("acknowledged {n}");
             }
-        });
-        futures::future::join_all(writers).await;
+        }
     });
+    futures::future::join_all(writers).await;
 }
 
-async fn check_kill_loses_no_acknowledged_pin(batch_size: i64) {
+/// Runs the test `test_name` again in a child process that writes pins, kills the child, and checks its database.
+async fn check_kill_loses_no_acknowledged_pin(test_name: &str, batch_size: i64) {
     use std::io::{BufRead, BufReader};
+
+    if let Some(dir) = std::env::var_os(CHILD_DIR_VAR) {
+        return write_until_killed(Path::new(&dir), batch_size).await;
+    }
+    let (_crate_name, module) = module_path!().split_once("::").unwrap();
     let dir = TempDir::new().unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "consensus::crdt::tests::child_that_writes_until_killed", "--nocapture"])
-        .env("CRDT_CHILD_FOLDER", dir.path())
-        .env("CRDT_CHILD_BATCH", batch_size.to_string())
+        .args(["--exact", &format!("{module}::{test_name}"), "--nocapture"])
+        .env(CHILD_DIR_VAR, dir.path())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
@@ -300,12 +302,12 @@ async fn check_kill_loses_no_acknowledged_pin(batch_size: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_pins_survive_kill() {
-    check_kill_loses_no_acknowledged_pin(0).await;
+    check_kill_loses_no_acknowledged_pin("acknowledged_pins_survive_kill", 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn batched_pins_survive_kill() {
-    check_kill_loses_no_acknowledged_pin(70).await;
+    check_kill_loses_no_acknowledged_pin("batched_pins_survive_kill", 70).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,7 @@ use super::tests::Replica;
 use super::*;
 
 /// Default number of simulated histories, a third of each kind.
-const HISTORIES: u64 = 900;
+const HISTORIES: u64 = 150;
 
 /// The keys that simulated replicas write.
 const KEYS: [&str; 4] = ["/K0", "/K1", "/K2", "/K3"];

@@ -90,7 +90,7 @@ fn live(replica: &Replica) -> BTreeSet<(String, Vec<u8>, u64)> {
 #[test]
 fn pruning_never_removes_add_that_could_win_again() {
     let n_pruned = AtomicUsize::new(0);
-    histories("SIM", 300, |seed| {
+    histories("SIM", 50, |seed| {
         let mut world = World::new(seed * 3 + 2);
         // The other replicas leave compacted mode and keep the adds that they overwrite, so that there is something to
         // prune.

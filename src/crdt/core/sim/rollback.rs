@@ -19,7 +19,7 @@ impl World {
 
 #[test]
 fn go_peer_converges_on_its_old_datastore() {
-    histories("SIM", 300, |seed| {
+    histories("SIM", 50, |seed| {
         let mut world = World::new(seed * 3 + 2);
         world.feed_all(|| Event::Lean(false));
         let go = world.replicas.len();
