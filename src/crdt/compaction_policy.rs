@@ -60,7 +60,8 @@ pub(super) struct CompactionPolicy {
     pub(super) announced: Arc<AnnouncedHeads>,
 }
 
-/// The heads that each peer announced since the last round. Untrusted peers are included, since followers roll back too.
+/// The heads that each peer announced since the last round. Untrusted peers are included, because a follower can also
+/// be a Go peer with an old datastore.
 #[derive(Default)]
 pub(super) struct AnnouncedHeads(
     /// Locked by the gossip validator and once per compaction round; never held across an await.

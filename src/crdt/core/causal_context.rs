@@ -78,7 +78,7 @@ pub(super) fn merged_node(node: &[u8], view: &dyn KvRead) -> Result<Option<Merge
 
 /// Returns whether a [`Table::Merged`] row marks its node as merged, given the number of the last complete snapshot.
 pub(super) fn is_merged_row(row: &[u8], last_snapshot: u32) -> bool {
-    MergedNode::parse(row).is_some_and(|name| name.merged_in <= last_snapshot)
+    MergedNode::parse(row).is_some_and(|node| node.merged_in <= last_snapshot)
 }
 
 /// Returns whether the DAG node with this multihash has been merged.

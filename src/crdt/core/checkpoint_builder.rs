@@ -108,7 +108,7 @@ impl State {
     }
 }
 
-/// Writes keys into chunks that Go peers can fetch, however many adds and tombstones a key has. Keys must come in order.
+/// Writes keys into chunks that Go peers can fetch, however many adds and tombstones a key has. Keys must be sorted.
 pub(super) struct ChunkWriter<'a> {
     name: &'a str,
     priority: u64,

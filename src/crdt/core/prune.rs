@@ -6,8 +6,8 @@
 //! 1. [`find`] lists superseded adds and the heads above them.
 //! 2. Every member confirms that it has merged those heads, and returns its own heads ([`complete_heads`]). A member's
 //!    later deletes tombstone both adds, and its earlier deletes are ancestors of the heads that it returned.
-//! 3. When those heads are merged here, [`Event::Prune`](super::Event::Prune) writes ordinary tombstones for the adds that
-//!    are still superseded.
+//! 3. Once those heads are merged locally, [`Event::Prune`](super::Event::Prune) writes ordinary tombstones for the
+//!    adds that are still superseded.
 
 use std::ops::ControlFlow;
 

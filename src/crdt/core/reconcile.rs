@@ -4,7 +4,7 @@
 //! tombstone that names the add's node, and this replica no longer knows which nodes added a key. But the Go peer still
 //! serves the blocks:
 //!
-//! 1. The DAG is walked down from the heads that Go peers announce, and from the local ones. Missing blocks are fetched.
+//! 1. The DAG is walked from the local heads and from those that Go peers announce. Missing blocks are fetched.
 //! 2. An add below the checkpoint is stale if this replica has deleted it, or if its key now has another value. The add
 //!    of a chunk is stale if a concurrent delete has removed its key without naming the chunk.
 //! 3. For each key with a stale add, a chunk removes all adds that Go peers may have, and adds the current value.

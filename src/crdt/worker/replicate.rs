@@ -1,7 +1,7 @@
 //! Merges the DAG nodes of other peers on the worker thread.
 //!
-//! Each round is one transaction. It handles the announced heads and the fetched nodes, and advances the DAG walk as far as
-//! they allow. A prefetched node is merged in the same round as the child that links to it, unless the round is full.
+//! Each round is one transaction. It handles the announced heads and the fetched nodes, and advances the DAG walk as
+//! far as they allow. A prefetched node is merged in the same round as its child, unless the round is full.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

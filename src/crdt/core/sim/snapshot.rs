@@ -50,39 +50,39 @@ impl World {
 
     /// Transfers the next part of a snapshot, or completes the transfer. May abort the transfer at random.
     pub(super) fn transfer_step(&mut self, at: usize) {
-        let Some(mut transfers) = self.transfers.remove(&at) else { return };
+        let Some(mut transfer) = self.transfers.remove(&at) else { return };
         let aborts = !self.is_healing && self.chance.one_in(20);
-        if !self.are_connected(at, transfers.from) || aborts {
+        if !self.are_connected(at, transfer.from) || aborts {
             return self.feed(at, Event::Take(Step::Abort));
         }
-        if transfers.parts.is_empty() {
+        if transfer.parts.is_empty() {
             let part_bytes = [1, 200, usize::MAX][self.chance.below(3)];
-            let parts = kv::read(&self.replicas[transfers.from].kv, |view| {
-                Ok::<_, Error>(match snapshot_export::page(view, "", &transfers.after, 1)? {
+            let parts = kv::read(&self.replicas[transfer.from].kv, |view| {
+                Ok::<_, Error>(match snapshot_export::page(view, "", &transfer.after, 1)? {
                     Page::Large(entry) => entry.into_parts(part_bytes).collect(),
                     Page::Entries(entries) => entries,
                 })
             });
-            transfers.parts = parts.unwrap();
-            transfers.parts.reverse();
+            transfer.parts = parts.unwrap();
+            transfer.parts.reverse();
         }
-        let rows = Vec::from_iter(transfers.parts.pop());
-        if !transfers.parts.is_empty() {
+        let rows = Vec::from_iter(transfer.parts.pop());
+        if !transfer.parts.is_empty() {
             self.feed(at, Event::Take(Step::Adds(&rows[0])));
-            self.transfers.insert(at, transfers);
+            self.transfers.insert(at, transfer);
             return;
         }
         let to = rows.last().map(|entry| entry.key.clone());
         self.feed(
             at,
-            Event::Take(Step::Rows { range: "", after: &transfers.after, to: to.as_deref(), rows: &rows }),
+            Event::Take(Step::Rows { range: "", after: &transfer.after, to: to.as_deref(), rows: &rows }),
         );
         match to {
             Some(last) => {
-                transfers.after = last;
-                self.transfers.insert(at, transfers);
+                transfer.after = last;
+                self.transfers.insert(at, transfer);
             }
-            None => self.feed(at, Event::Take(Step::End(&transfers.header))),
+            None => self.feed(at, Event::Take(Step::End(&transfer.header))),
         }
     }
 
