@@ -1,21 +1,21 @@
-//! Chance, which a simulation can seed.
+//! Random numbers for the Raft code. A simulation can seed them to make a run reproducible.
 
 #[cfg(test)]
 use std::cell::RefCell;
 
 #[cfg(test)]
 thread_local! {
-    /// The generator of the simulation that runs on this thread.
+    /// The seeded generator of the simulation that runs on this thread, if there is one.
     static SEEDED: RefCell<Option<rand::rngs::StdRng>> = const { RefCell::new(None) };
 }
 
-/// From here on this thread has the chances of a seed.
+/// Makes all later random numbers on this thread a function of `seed`.
 #[cfg(test)]
 pub(super) fn seed(seed: u64) {
     SEEDED.with_borrow_mut(|rng| *rng = Some(rand::SeedableRng::seed_from_u64(seed)));
 }
 
-/// Some bytes.
+/// Returns `N` random bytes.
 pub(super) fn bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     #[cfg(test)]
@@ -27,7 +27,7 @@ pub(super) fn bytes<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// Some number from 0 to below 1.
+/// Returns a random number that is at least 0 and less than 1.
 pub(super) fn fraction() -> f32 {
     f32::from(u16::from_be_bytes(bytes())) / 65_536.0
 }

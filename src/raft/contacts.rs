@@ -1,7 +1,7 @@
-//! Addresses of members that leave.
+//! Removes departed members from the address book.
 //!
-//! Where a member went is forgotten as soon as it is none. One that begins anew is taken out and let in again: it gets its
-//! addresses back.
+//! A member's addresses are removed as soon as it leaves the membership. A member that lost its state is removed and
+//! then added again, so the addresses are restored if the member returns shortly afterwards.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use tracing::debug;
 
 use super::member::Local;
 
-/// How long a member that begins anew may be away.
+/// How long the addresses of a removed member are retained in case the member is added again.
 const RETURNS_WITHIN: Duration = Duration::from_secs(10);
 
-/// Pause before the metrics of a new engine are there, after one that ended.
+/// Delay before subscribing to openraft's metrics again after the Raft engine has stopped.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Runs for ever.
+/// Updates the address book on every membership change. Never returns.
 pub(super) async fn run(local: Arc<Local>, network: Network) {
     let mut members = BTreeSet::new();
     let mut departed: HashMap<PeerId, (Instant, Vec<Multiaddr>)> = HashMap::new();
@@ -32,7 +32,7 @@ pub(super) async fn run(local: Arc<Local>, network: Network) {
                 metrics.membership_config.membership().nodes().map(|(member, _)| member.0).collect()
             };
             if now.is_empty() {
-                // an engine that begins has not read them yet
+                // A Raft engine that has just started has not loaded the membership yet, so keep the previous one.
                 now.clone_from(&members);
             }
             departed.retain(|_, (since, _)| since.elapsed() < RETURNS_WITHIN);

@@ -1,4 +1,4 @@
-//! Brings requests to the leader before their deadline, and provides the read barrier.
+//! Sends requests to the current leader, with retries and a deadline, and implements linearizable reads (ReadIndex).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::member::Local;
 use super::network::Transport;
 use crate::protocol::{Reply, Request};
 
-/// Brings requests to the leader, wherever it is.
+/// Sends requests to the current leader, which may be this node or another member.
 pub(super) struct Courier {
     pub(super) local: Arc<Local>,
     pub(super) transport: Arc<dyn Transport>,
@@ -25,14 +25,15 @@ pub(super) struct Courier {
     pub(super) reads: Reads,
 }
 
-/// Why a request failed.
+/// Why a request to the leader failed.
 #[derive(Debug, Clone)]
 pub(super) enum Failure {
-    /// No leader has got it.
+    /// The request was never sent to a leader.
     NotSent(String),
-    /// A leader may have got it. That includes one that says it leads no more: it may have replicated the entry first.
+    /// A leader may have received the request. This includes a node that responds that it is no longer the leader,
+    /// because it may have replicated the entry before it stepped down.
     Unanswered(String),
-    /// The leader gave this reason at the last attempt.
+    /// The leader rejected the last attempt with this reason.
     Refused(String),
 }
 
@@ -46,7 +47,7 @@ impl Failure {
         cause
     }
 
-    /// The error of a write, which says whether the write may still take effect.
+    /// Converts the failure of a write into an error that says whether the write may still take effect.
     pub(super) fn into_error(self) -> Error {
         match self {
             Self::NotSent(cause) => Error::not_applied(&cause),
@@ -55,18 +56,19 @@ impl Failure {
     }
 }
 
-/// Lets concurrent read barriers share a round trip. A barrier can use any round that began after it did.
+/// Lets concurrent read barriers share one ReadIndex round trip. A barrier may use the result of any round that started
+/// after the barrier did.
 pub(super) struct Reads {
-    /// One round is under way at a time.
+    /// Allows one ReadIndex round at a time.
     turn: Semaphore,
-    /// Never held over an await.
+    /// The round counters. The lock is never held across an await.
     rounds: Mutex<Rounds>,
 }
 
 #[derive(Default, Clone, Copy)]
 struct Rounds {
     n_begun: u64,
-    /// The number of the last round that succeeded, and the commit index that it got.
+    /// The number of the last successful ReadIndex round. `index` is the commit index that this round returned.
     confirmed: u64,
     index: u64,
 }
@@ -78,12 +80,13 @@ impl Default for Reads {
 }
 
 impl Courier {
-    /// When a step of the current request gives up.
+    /// Returns the deadline for the next step of the current client request.
     pub(super) fn deadline(&self) -> Instant {
         operation::deadline(self.wait_for_leader)
     }
 
-    /// The read barrier: waits until this member's readers see everything that was acknowledged anywhere before.
+    /// The read barrier: waits until the local pinset contains every write that any member acknowledged before this
+    /// call.
     pub(super) async fn catch_up(&self) -> Result<(), String> {
         let deadline = self.deadline();
         let index = timeout_at(deadline, self.read_index(deadline)).await.map_err(|_| self.no_leader())??;
@@ -92,7 +95,7 @@ impl Courier {
         Ok(())
     }
 
-    /// The commit index, from a leader that a quorum has confirmed since this call began.
+    /// Returns the commit index from a leader whose leadership a quorum confirmed after this call started.
     async fn read_index(&self, deadline: Instant) -> Result<u64, String> {
         let n_earlier = self.reads.rounds.lock().n_begun;
         let _turn = self.reads.turn.acquire().await;
@@ -114,7 +117,7 @@ impl Courier {
         }
     }
 
-    /// Waits until readers see an entry that is committed.
+    /// Waits until the committed entry at `index` is applied to the local pinset.
     pub(super) async fn wait_applied(&self, index: u64) -> Result<(), String> {
         match self.local.is_applied(index, self.wait_for_leader).await {
             true => Ok(()),
@@ -125,7 +128,8 @@ impl Courier {
         }
     }
 
-    /// Asks the leader within the deadline of the current request. The leader's own refusal is passed on as it is.
+    /// Sends a request to the leader within the deadline of the current client request. If the leader rejects the
+    /// request, the error is the leader's own text.
     pub(super) async fn deliver(&self, request: Request) -> Result<Reply, String> {
         match self.deliver_by(request, self.deadline()).await {
             Ok((_, reply)) => Ok(reply),
@@ -134,8 +138,8 @@ impl Courier {
         }
     }
 
-    /// Asks the leader, and returns who that was and its reply. If the leader is lost or refuses, the request is repeated as
-    /// often as is configured. A reply that it leads no more does not count as an attempt.
+    /// Sends a request to the leader, and returns the leader's id and its reply. The request is retried up to
+    /// `commit_retries` times if the leader is lost or rejects it. A `NotLeader` reply does not count as an attempt.
     pub(super) async fn deliver_by(
         &self,
         request: Request,
@@ -146,7 +150,7 @@ impl Courier {
             was_sent = true;
             let (began, asked) = (Instant::now(), self.ask(leader, request.clone()));
             let answer = if matches!(request, Request::Members { is_removal: false, .. }) {
-                // A new member must get the whole pinset first. That time does not count.
+                // Adding a member includes transferring the pinset to it, so the deadline is extended by that time.
                 let answer = asked.await;
                 deadline += began.elapsed();
                 answer
@@ -169,7 +173,7 @@ impl Courier {
             attempt += 1;
             error!(target: "raft", "retrying upon failed commit (retry {attempt}): {}", failure.cause());
             if matches!(failure, Failure::Unanswered(_)) {
-                // A leader that is gone is replaced within this time.
+                // A failed leader is normally replaced within two heartbeat timeouts.
                 let election = self.local.heartbeat_timeout * 2;
                 self.local.wait_for_leader(Some(leader), election.min(left(deadline))).await;
             } else if timeout_at(deadline, sleep(self.retry_delay)).await.is_err() {
@@ -181,7 +185,7 @@ impl Courier {
         Err(Failure::unanswered(cause, was_sent))
     }
 
-    /// The cause of a failure at the deadline.
+    /// Returns the error text for a request that reached its deadline without a reply from a leader.
     pub(super) fn no_leader(&self) -> String {
         match self.local.metrics().running_state {
             Err(cause) => format!("{NO_LEADER}: this peer takes no part: {cause}"),
@@ -189,7 +193,7 @@ impl Courier {
         }
     }
 
-    /// The leader, if there is one before the deadline.
+    /// Returns the current leader, waiting until the deadline if none is known.
     pub(super) async fn leader(&self, deadline: Instant) -> Option<PeerId> {
         if left(deadline).is_zero() {
             return None;
@@ -201,7 +205,7 @@ impl Courier {
         self.local.wait_for_leader(None, left(deadline)).await
     }
 
-    /// One attempt. It ends early if another leader turns up, because this one will not answer then.
+    /// Sends the request once. Fails early if `leader` loses its leadership, because a reply is unlikely after that.
     async fn ask(&self, leader: PeerId, request: Request) -> Result<Reply, String> {
         let local = &self.local;
         let answer = async {
@@ -220,7 +224,7 @@ impl Courier {
 }
 
 impl Local {
-    /// Whether readers see an entry within `limit`.
+    /// Waits up to `limit` for the entry at `index` to be applied to the local pinset. Returns whether it was applied.
     pub(super) async fn is_applied(&self, index: u64, limit: Duration) -> bool {
         let mut applied = self.applied.clone();
         matches!(timeout(limit, applied.wait_for(|applied| *applied >= index)).await, Ok(Ok(_)))

@@ -1,9 +1,10 @@
-//! A member's database: one writer, which commits for all that wait, and readers beside it.
+//! Group commit for the Raft database: a single writer commits all queued writes in one transaction, while readers run
+//! concurrently.
 //!
 //! ```text
-//!   log ──────┐
-//!   machine ──┼─▶ Writes ─▶ one transaction, one sync ─▶ all are answered
-//!   snapshot ─┘
+//! log ───────────┐
+//! state machine ─┼─▶ WriteQueue ─▶ one transaction, one fsync ─▶ all callers are notified
+//! snapshot ──────┘
 //! ```
 
 use std::path::PathBuf;
@@ -15,16 +16,18 @@ use state::consensus::Error;
 use store::{Db, Kv, KvWrite, kv};
 use tokio::sync::{mpsc, oneshot};
 
-/// Writes that may wait for the writer. There are few: one of the log, one of the pinset, one of a snapshot.
+/// Capacity of the write queue, and the most writes in one group commit. The log, the state machine and snapshot
+/// installation are the main producers.
 const WAITING_WRITES: usize = 64;
 
-/// A part of a transaction. It may be run in one transaction with others; all are kept or none.
+/// One write to the database. It may share a transaction with other writes, which then all succeed or all fail.
 pub(super) type Job = Box<dyn FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send>;
 
-/// What reads the tables for long.
+/// A long read of the database, which must run off the async threads.
 pub(super) type Look = Box<dyn FnOnce(&dyn Kv) + Send>;
 
-/// Learns what became of a part of a transaction, before the next transaction begins; or that there will be none.
+/// Completion callback of a write. It receives the result before the next transaction starts, or an error if the write
+/// is dropped without being run.
 struct Done(Option<Callback>);
 
 type Callback = Box<dyn FnOnce(Result<(), String>) + Send>;
@@ -49,46 +52,47 @@ impl Drop for Done {
     }
 }
 
-/// A part of a transaction, and who waits for it.
+/// A queued database write and its completion callback.
 pub(super) struct Write {
     job: Job,
     done: Done,
-    /// Whether others count on it already.
+    /// Whether the caller has continued without waiting for this write, so that later writes may depend on it.
     is_promised: bool,
     refusal: Refusal,
 }
 
-/// Why nothing is written any more: a promised write has failed, and what comes later may build on it.
+/// The error of a failed asynchronous write. While it is set all writes fail, because they may depend on the lost
+/// write.
 type Refusal = Arc<Mutex<Option<String>>>;
 
-/// Where a member keeps everything: LMDB in a peer, a simulated disk in tests.
+/// The storage of a Raft node: LMDB in production, a simulated disk in tests.
 pub(super) trait Disk: Send + Sync + 'static {
-    /// The tables. Readers see what has been committed.
+    /// Returns the database. Readers see only committed transactions.
     fn kv(&self) -> &dyn Kv;
 
-    /// A folder for files that are on their way, which is the member's own.
+    /// Returns this node's directory for temporary snapshot files.
     fn folder(&self) -> PathBuf;
 
-    /// Runs [`write_group`] for what comes, until all senders are dropped.
+    /// Starts the writer, which runs [`write_group`] on queued writes until all senders are dropped.
     fn serve(self: Arc<Self>, writes: mpsc::Receiver<Write>, tasks: &Tasks);
 
-    /// Runs a job that blocks: it reads the tables for long, or files.
+    /// Runs a job that performs blocking I/O, such as a long read of the database.
     fn background(self: Arc<Self>, job: Look);
 
-    /// Whether [`Disk::background`] returns when the job is done, so that the job must not wait for the caller.
+    /// Whether [`Disk::background`] runs the job before it returns. In that case the job must not wait for the caller.
     fn is_inline(&self) -> bool {
         false
     }
 }
 
-/// The way to the writer. Clones share it.
+/// Handle for submitting writes to the database writer. Clones share one queue.
 #[derive(Clone)]
 pub(super) struct Writes {
     queue: mpsc::Sender<Write>,
     refusal: Refusal,
 }
 
-/// A way to the writer that does not keep it running, for what outlives the member's tasks.
+/// A [`Writes`] handle that does not keep the writer running, for objects that outlive the node's tasks.
 pub(super) struct WeakWrites {
     queue: mpsc::WeakSender<Write>,
     refusal: Refusal,
@@ -101,7 +105,7 @@ impl WeakWrites {
 }
 
 impl Writes {
-    /// Starts the writer of a disk.
+    /// Starts the writer of `disk` and returns a handle to its queue.
     pub(super) fn start(disk: &Arc<dyn Disk>, tasks: &Tasks) -> Self {
         let (queue, writes) = mpsc::channel(WAITING_WRITES);
         Arc::clone(disk).serve(writes, tasks);
@@ -112,20 +116,20 @@ impl Writes {
         WeakWrites { queue: self.queue.downgrade(), refusal: Arc::clone(&self.refusal) }
     }
 
-    /// Runs `job` in a transaction. It is durable when this returns, or has left no trace.
+    /// Runs `job` in a transaction. On success the write is durable; on failure it has had no effect.
     pub(super) async fn commit(
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
     ) -> Result<(), Error> {
         let (respond_to, answer) = oneshot::channel();
-        // a caller that has left needs no answer
+        // Sending fails only if the caller no longer waits for the result.
         let done = Done::new(move |outcome| drop(respond_to.send(outcome)));
         self.send(Box::new(job), done, false).await?;
         answer.await.map_err(|_| closed())?.map_err(Error::Message)
     }
 
-    /// Has `job` run in a transaction later; `done` learns what became of it. After a failure nothing is written until
-    /// [`Writes::begin_again`].
+    /// Queues `job` without waiting for the transaction; `done` receives the result. If the job fails, all later writes
+    /// fail too until [`Writes::clear_error`] is called.
     pub(super) async fn promise(
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
@@ -139,9 +143,10 @@ impl Writes {
         self.queue.send(write).await.map_err(|_| closed())
     }
 
-    /// Takes writes again after a failure. None of before is left then.
+    /// Accepts writes again after a failed asynchronous write. Waits until all writes queued earlier have been
+    /// rejected.
     pub(super) async fn begin_again(&self) {
-        // refused or not, it stood behind all others
+        // The queue is first in, first out, so all earlier writes have finished once this empty write has.
         let _ = self.commit(|_| Ok(())).await;
         *self.refusal.lock() = None;
     }
@@ -151,7 +156,7 @@ fn closed() -> Error {
     Error::Message("the database has been closed".into())
 }
 
-/// Takes what waits, up to a reasonable number, after the first.
+/// Returns `first` and the writes queued behind it, up to the size limit of a group commit.
 pub(super) fn gather(first: Write, writes: &mut mpsc::Receiver<Write>) -> Vec<Write> {
     let mut group = vec![first];
     while group.len() < WAITING_WRITES
@@ -162,7 +167,7 @@ pub(super) fn gather(first: Write, writes: &mut mpsc::Receiver<Write>) -> Vec<Wr
     group
 }
 
-/// Commits a group in one transaction and answers everyone in it.
+/// Commits a group of writes in one transaction and reports the result to each caller.
 pub(super) fn write_group(kv: &dyn Kv, group: Vec<Write>) {
     let Some(refusal) = group.first().map(|write| Arc::clone(&write.refusal)) else { return };
     let is_promised = group.iter().any(|write| write.is_promised);
@@ -190,7 +195,7 @@ pub(super) fn write_group(kv: &dyn Kv, group: Vec<Write>) {
     }
 }
 
-/// The disk of a peer.
+/// The [`Disk`] implementation that stores its data in LMDB.
 pub(super) struct Lmdb(pub(super) Db);
 
 impl Disk for Lmdb {
@@ -218,7 +223,7 @@ impl Disk for Lmdb {
     }
 
     fn background(self: Arc<Self>, job: Look) {
-        // ends with its work, or with its receiver
+        // The task needs no handle, because it ends when the job is done or when the job's receiver is dropped.
         drop(tokio::task::spawn_blocking(move || job(&self.0)));
     }
 }

@@ -1,8 +1,9 @@
-//! When this member stands for election, and what is logged while there is no leader.
+//! The election timer with pre-vote, and logging of leader changes.
 //!
-//! openraft elects as soon as its timer is over. That costs a healthy cluster its leader whenever a member comes back from
-//! a broken line or a slow disk, since it has counted up its term alone. So the members are asked first, which changes
-//! nothing, and an election begins only where a majority receives nothing from a leader either.
+//! openraft starts an election as soon as its own timer expires. A member that was partitioned or stalled then returns
+//! with a higher term and deposes a healthy leader. That timer is therefore disabled. A member first sends a pre-vote
+//! request (`Request::Probe`), which changes no term or vote, and starts an election only if a quorum has lost contact
+//! with the leader too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,28 +24,28 @@ use super::network::{Transport, ask};
 use super::types::Metrics;
 use crate::protocol::{Member, Reply, Request};
 
-/// Looks at the clock in a heartbeat's timeout.
+/// Number of times per heartbeat timeout that the election timer is checked.
 const LOOKS: u32 = 10;
 
-/// Watches over the leader.
+/// Detects a silent leader and starts an election after a successful pre-vote.
 pub(super) struct Elections {
     pub(super) local: Arc<Local>,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) gate: Arc<Gate>,
     pub(super) writes: Writes,
     pub(super) election_timeout: Duration,
-    /// Whether this peer was a member and is none any more.
+    /// Set to true when this node learns that it has been removed from the cluster.
     pub(super) removed: watch::Sender<bool>,
-    /// What was logged last.
+    /// The leader status that was last logged.
     pub(super) logged: Logged,
-    /// When this member led last; its start, if never.
+    /// When this node was last the leader, or when it started if it has never led.
     pub(super) led_at: Instant,
 }
 
-/// What has been logged of the leader.
+/// The leader status as it was last logged, so that each change is logged once.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum Logged {
-    /// Nothing yet.
+    /// No leader status has been logged yet.
     #[default]
     Nothing,
     Leader(PeerId),
@@ -52,9 +53,9 @@ pub(super) enum Logged {
 }
 
 impl Elections {
-    /// Runs for ever.
+    /// Runs the election timer. Never returns.
     pub(super) async fn run(mut self) {
-        // members that lost the same leader at the same time do not all stand at once
+        // The timeout is randomized so that members who lose their leader together do not all campaign at once.
         let mut patience = self.patience();
         let mut was_member = false;
         loop {
@@ -66,9 +67,9 @@ impl Elections {
             if was_member && !is_member {
                 self.removed.send_replace(true);
             }
-            // before that, the log may name and remove an earlier member of this name
+            // Entries before the join fence may add and remove an earlier incarnation with this peer id.
             was_member |= is_member && self.local.newcomer.is_reached_by(metrics.last_applied);
-            // one that has ended or was removed knows of no leader, and logs the reason elsewhere
+            // A stopped engine and a removal are logged elsewhere, so they are not also reported as a missing leader.
             if metrics.running_state.is_ok() && !*self.removed.borrow() {
                 self.log_leader(&metrics, voters.len());
             }
@@ -79,7 +80,7 @@ impl Elections {
             let is_alone = voters.len() == 1;
             let pause = self.local.heartbeat_timeout / LOOKS;
             if metrics.running_state.is_err() {
-                // there will be another engine
+                // The restart task will replace the stopped Raft engine.
                 tokio::time::sleep(pause).await;
                 continue;
             }
@@ -98,7 +99,8 @@ impl Elections {
         }
     }
 
-    /// Has itself elected, and gives the others time to answer: a second vote would make the first one worthless.
+    /// Starts an election and waits up to a randomized election timeout for the result. Starting another election
+    /// sooner would discard the votes of this one.
     async fn stand(&self, term: u64) {
         let engine = self.local.engine();
         let _ = engine.trigger().elect().await;
@@ -108,7 +110,7 @@ impl Elections {
         let limit = self.election_timeout.mul_f32(1.0 + chance::fraction());
         let has_ended = matches!(tokio::time::timeout(limit, decided).await, Ok(Err(_)));
         if has_ended {
-            // the engine has ended; there will be another one
+            // The Raft engine has stopped, so wait for the restart task to replace it.
             tokio::time::sleep(limit).await;
         }
     }
@@ -117,7 +119,7 @@ impl Elections {
         self.local.heartbeat_timeout.mul_f32(1.0 + 0.2 * chance::fraction())
     }
 
-    /// Whether a majority of each set of voters would have this member lead.
+    /// Runs a pre-vote round. Returns whether a majority of every voter set would vote for this node.
     async fn is_welcome(&self, configs: &[BTreeSet<Member>], metrics: &Metrics) -> bool {
         let last = self.local.last();
         let me = Member(self.local.peer);
@@ -139,7 +141,8 @@ impl Elections {
             if is_welcome {
                 welcoming.insert(other);
             }
-            // a leader that hangs is not waited for; and one that was elected meanwhile is not deposed
+            // Decide as soon as a quorum agrees, because the old leader may never respond. If the local vote has
+            // changed meanwhile, a new leader may exist and must not be deposed.
             if configs.iter().all(|config| config.intersection(&welcoming).count() * 2 > config.len()) {
                 let vote = self.local.engine().with_raft_state(|state| *state.vote_ref()).await;
                 return vote.is_ok_and(|vote| vote == metrics.vote);
@@ -148,7 +151,7 @@ impl Elections {
         false
     }
 
-    /// One line whenever the leader changes, or is missing.
+    /// Logs one line whenever the leader changes or the cluster has no leader.
     fn log_leader(&mut self, metrics: &Metrics, n_voters: usize) {
         let leader = self.local.leader_of(metrics);
         if leader == Some(self.local.peer) {
@@ -157,7 +160,7 @@ impl Elections {
         let silence = self.local.contact.silence().min(self.led_at.elapsed());
         let logged = match leader {
             Some(leader) => Logged::Leader(leader),
-            // an election takes its time
+            // A normal election takes a moment, which is not worth a warning.
             None if silence < self.local.heartbeat_timeout * 3 => return,
             None if n_voters == 0 => return,
             None => Logged::NoLeader,

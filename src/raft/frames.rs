@@ -1,11 +1,11 @@
-//! Messages on a stream: each a length of four bytes, and so many bytes.
+//! Framing of messages on a stream: a 4-byte big-endian length followed by that many bytes.
 
 use std::io;
 
 use bytes::Bytes;
 use futures::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// Reads a message; `None` where the stream ends before one.
+/// Reads one frame. Returns `None` if the stream ends cleanly before the frame starts.
 pub(super) async fn read(
     stream: &mut (impl AsyncRead + Unpin),
     max_bytes: usize,
@@ -23,7 +23,7 @@ pub(super) async fn read(
     if length > max_bytes {
         return Err(io::Error::other(format!("a message of {length} bytes; {max_bytes} is the most")));
     }
-    // memory grows with what comes, not with what is announced
+    // The buffer grows as bytes arrive, so a false length prefix cannot force a large allocation.
     let mut message = Vec::with_capacity(length.min(64 << 10));
     (&mut *stream).take(length as u64).read_to_end(&mut message).await?;
     if message.len() < length {
@@ -32,7 +32,7 @@ pub(super) async fn read(
     Ok(Some(message.into()))
 }
 
-/// Writes a message; it may wait in a buffer until the stream is flushed.
+/// Writes one frame. The caller must flush the stream.
 pub(super) async fn write(stream: &mut (impl AsyncWrite + Unpin), message: &[u8]) -> io::Result<()> {
     let length = u32::try_from(message.len());
     let length = length.map_err(|_| io::Error::other(format!("a message of {} bytes", message.len())))?;

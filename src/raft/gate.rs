@@ -1,14 +1,15 @@
-//! Admission to Raft streams: only peers of this cluster, and of each member only the data directory that it is known by.
+//! Admission to Raft streams: fencing of peers from other clusters and of members that lost their state.
 //!
-//! Logs of different clusters must never mix, so both ends of a stream name their cluster in their greeting.
+//! Logs of different clusters must never mix, so both ends of a stream name their cluster in a handshake.
 //!
-//! Raft is safe only if a member never loses its vote or acknowledged entries. A second process with a member's identity
-//! and a member whose directory was replaced would both do that. So each directory has a random id, and a member is known
-//! by that id from the first contact until it leaves the cluster.
+//! Raft is safe only if a member never loses its vote or acknowledged entries. A replaced data directory, or a second
+//! process with a member's identity, breaks that assumption. So each data directory has a random *incarnation id*.
+//! Other members record that id at first contact, and refuse any other incarnation until the member has been removed.
 //!
-//! A member that was offline while another one left and came back does not know the new directory, which may lead by now.
-//! So the greeting also names the latest membership. Only a leader that admitted the new directory can have sent it a later
-//! membership than the old directory was seen with.
+//! A member that was offline while another was removed and added again still has the old incarnation on record,
+//! although the new one may be the leader by now. So the handshake also carries the log id of the sender's latest
+//! membership. A new incarnation can have a later membership than the old one was seen with only if a leader has
+//! admitted it.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -25,22 +26,22 @@ use crate::protocol::{
     BatchId, ClusterIdentity, LogId, Member, StoredMembership, decode_log_id, encode_log_id,
 };
 
-/// Bytes of a folder's id.
+/// Length of an incarnation id in bytes.
 const ID_BYTES: usize = 16;
 
-/// Begins a greeting that names a cluster. A length byte, the cluster's identity and the plain greeting follow.
+/// Prefix of a version 1.1.0 handshake. A length byte, the cluster identity and a version 1.0.0 handshake follow.
 const IDENTIFIED: &[u8; ID_BYTES] = b"cluster identity";
 
-/// What a peer says about itself at the start of a stream.
+/// The first message on a Raft stream, which identifies the sender's cluster and incarnation.
 pub(super) struct Greeting<'a> {
-    /// Absent in the greeting of protocol 1.0.0.
+    /// The sender's cluster. A handshake of protocol version 1.0.0 does not include it.
     pub(super) cluster: Option<ClusterIdentity>,
     folder: &'a [u8],
-    /// The cluster's id, and the entry of the latest membership.
+    /// The cluster id, and the log id of the sender's latest membership.
     pub(super) membership: Option<(BatchId, LogId)>,
 }
 
-/// Reads a greeting of either protocol version.
+/// Parses a handshake of protocol version 1.0.0 or 1.1.0.
 pub(super) fn parse_greeting(mut bytes: &[u8]) -> Option<Greeting<'_>> {
     let mut cluster = None;
     if let Some(rest) = bytes.strip_prefix(IDENTIFIED) {
@@ -59,25 +60,26 @@ pub(super) fn parse_greeting(mut bytes: &[u8]) -> Option<Greeting<'_>> {
 pub(super) struct Gate {
     disk: Arc<dyn Disk>,
     writes: WeakWrites,
-    /// This folder.
+    /// The incarnation id of this node's data directory.
     id: Vec<u8>,
     peer: PeerId,
-    /// Never held over an await.
+    /// What this node knows about its cluster and the other members. The lock is never held across an await.
     known: Mutex<Members>,
 }
 
 #[derive(Default)]
 struct Members {
-    /// Folders of others; what is new is written by [`Gate::keep`].
+    /// The incarnation on record for each other peer. [`Gate::update_membership`] persists new records.
     folders: HashMap<PeerId, Known>,
-    /// The entry that named the members last, and whether this peer is one of them.
+    /// The log id of the latest membership. `is_member` says whether that membership includes this node.
     named_at: Option<LogId>,
     is_in: bool,
-    /// The first batch of the log.
+    /// The cluster id, which is the id of the first batch in the log.
     first: Option<BatchId>,
-    /// The cluster that this directory was founded in, imported into or joined. Without one, nobody is admitted.
+    /// The cluster that this directory was founded in, imported into or joined. While it is `None`, no peer is
+    /// admitted.
     cluster: Option<ClusterIdentity>,
-    /// Peers of other clusters that were logged already.
+    /// Peers of other clusters whose refusal has already been logged.
     strangers: HashSet<PeerId>,
 }
 
@@ -88,7 +90,7 @@ impl Members {
 
     fn check_cluster(&mut self, peer: &PeerId, greeting: &Greeting<'_>) -> Result<(), String> {
         let own = self.cluster().ok_or(NO_CLUSTER)?;
-        // Protocol 1.0.0 carries no origin, and the id only after the membership has changed.
+        // A version 1.0.0 handshake has no origin, and has the cluster id only after the first membership change.
         let theirs =
             greeting.cluster.unwrap_or(ClusterIdentity { id: greeting.membership.map(|(id, _)| id), ..own });
         if own.matches(&theirs) {
@@ -108,17 +110,17 @@ const NO_CLUSTER: &str = "this peer has not chosen a cluster yet";
 
 struct Known {
     folder: Vec<u8>,
-    /// The entry that named the members last, when this folder took the place of another one.
+    /// The membership with which this incarnation replaced an earlier one, if that happened since this node started.
     since: Option<LogId>,
-    /// The last entry of members under which this folder was seen. A successor is named by a later one.
+    /// The latest membership under which this incarnation was seen. A successor must present a later membership.
     seen_at: Option<LogId>,
     is_kept: bool,
-    /// Another folder that has spoken under this name, which has been logged.
+    /// The last conflicting incarnation id that used this peer id. It is remembered so that it is logged only once.
     other_folder: Option<Vec<u8>>,
 }
 
 impl Gate {
-    /// Reads the folder's id, or makes one. Refuses a folder of another peer.
+    /// Loads the incarnation id of the data directory, or creates one. Fails if the directory belongs to another peer.
     pub(super) async fn open(disk: &Arc<dyn Disk>, writes: &Writes, peer: PeerId) -> Result<Self, Error> {
         let read = |view: &dyn store::KvRead| {
             let cluster = rows::last(view)?.map(|_| rows::cluster(view)).transpose()?;
@@ -147,12 +149,12 @@ impl Gate {
         Ok(Self { disk: Arc::clone(disk), writes: writes.downgrade(), id, peer, known })
     }
 
-    /// The cluster of this directory, once one is chosen.
+    /// Returns the cluster of this data directory, or `None` if none has been chosen yet.
     pub(super) fn cluster(&self) -> Option<ClusterIdentity> {
         self.lock().cluster()
     }
 
-    /// Chooses the cluster of a directory that has no log. A directory with a log keeps its cluster.
+    /// Binds a data directory without a log to `cluster`. Does nothing if the directory already has a cluster.
     pub(super) async fn bind(&self, cluster: ClusterIdentity) -> Result<(), Error> {
         if self.cluster().is_none() {
             let writes =
@@ -167,7 +169,7 @@ impl Gate {
         self.known.lock()
     }
 
-    /// The first batch of the log.
+    /// Returns the cluster id, once the first batch of the log has been applied.
     pub(super) fn first(&self) -> Option<BatchId> {
         self.lock().first
     }
@@ -177,8 +179,8 @@ impl Gate {
         known.first = known.first.or(first);
     }
 
-    /// What this member begins a stream with: its cluster if the protocol carries that, its directory, and the cluster's id
-    /// and the latest membership if there are any.
+    /// Builds this node's handshake: the cluster identity (if `is_identified`), the incarnation id, and the cluster id
+    /// and latest membership if they are known.
     pub(super) fn greeting(&self, is_identified: bool) -> Result<Vec<u8>, String> {
         let known = self.lock();
         let identity = known.cluster().ok_or(NO_CLUSTER)?.encode();
@@ -187,7 +189,7 @@ impl Gate {
             greeting = [&IDENTIFIED[..], &[identity.len() as u8], &identity].concat();
         }
         greeting.extend_from_slice(&self.id);
-        // each folder can begin a log of its own
+        // The membership at index 0 proves nothing, because any empty directory can write its own first entry.
         let named_at = known.named_at.filter(|at| known.is_in && at.index > 0);
         if let (Some(first), Some(named_at)) = (known.first, named_at) {
             greeting.extend_from_slice(&first);
@@ -196,7 +198,8 @@ impl Gate {
         Ok(greeting)
     }
 
-    /// Checks that a peer belongs to this cluster, and that it speaks from the directory that it is known by.
+    /// Checks a peer's handshake. The peer must belong to this cluster, and must be the incarnation on record or a
+    /// valid successor.
     pub(super) fn admit(&self, peer: &PeerId, greeting: &[u8]) -> Result<(), String> {
         let parsed = parse_greeting(greeting).ok_or_else(|| format!("{peer} does not say who it is"))?;
         let mut members = self.lock();
@@ -220,7 +223,8 @@ impl Gate {
             }
             return Ok(());
         }
-        // the new folder may itself have missed the latest change of the members
+        // A successor may itself have missed the latest membership change, so it only has to be newer than the old
+        // incarnation.
         let is_successor = member.seen_at.is_some() && named_at > member.seen_at;
         if (is_successor || named_at >= *named_here) && named_at > member.since {
             info!(target: "raft", "{peer} has left the cluster and come back with a new folder");
@@ -244,23 +248,23 @@ impl Gate {
         Err(refusal)
     }
 
-    /// Whether a peer of that name has been here.
+    /// Whether an incarnation is on record for `peer`, in memory or on disk.
     pub(super) fn knows(&self, peer: &PeerId) -> bool {
         let kept = || kv::read(self.disk.kv(), |view| rows::folder_of(view, &peer.to_bytes()));
         self.lock().folders.contains_key(peer) || kept().is_ok_and(|kept: Option<Vec<u8>>| kept.is_some())
     }
 
-    /// Whether another folder has spoken under a peer's name.
+    /// Whether an incarnation other than the one on record has tried to connect as `peer`.
     pub(super) fn has_other_folder(&self, peer: &PeerId) -> bool {
         self.lock().folders.get(peer).is_some_and(|known| known.other_folder.is_some())
     }
 
-    /// The next peer of that name is welcome.
+    /// Drops the in-memory record of `peer`'s incarnation, so that the next incarnation with that peer id is admitted.
     pub(super) fn forget(&self, peer: &PeerId) {
         self.lock().folders.remove(peer);
     }
 
-    /// Learns who the members are. Writes down the folders of those that are new.
+    /// Records the latest membership, and persists the incarnation records of members that are new or have changed.
     pub(super) async fn keep(&self, members: &StoredMembership, writes: &Writes) -> Result<(), Error> {
         let is_member = |peer: &PeerId| members.membership().get_node(&Member(*peer)).is_some();
         let new: Vec<_> = {
@@ -319,7 +323,7 @@ mod tests {
         gate.admit(&other, &greeting(1, 10)).unwrap();
         gate.keep(&members(10), &writes).await.unwrap();
 
-        // a snapshot has taken this member past the removal, the return at 35, and another change
+        // A snapshot has moved this node past the other member's removal, its return at index 35, and one more change.
         let gate = started(45).await;
         assert!(gate.admit(&other, &[3; ID_BYTES]).is_err(), "a lost folder");
         gate.admit(&other, &greeting(2, 35)).unwrap();

@@ -1,4 +1,4 @@
-//! How the log stands: for operators.
+//! Builds the report that `ipfs-cluster-ctl health raft` shows.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::protocol::{Reply, Request};
 /// How long the leader may take to report the lag of its followers.
 const LEADER_LIMIT: Duration = Duration::from_secs(1);
 
-/// The log as this member sees it, with the lag of the others as the leader sees it.
+/// Returns this node's view of the Raft cluster. The replication lag of each member comes from the leader.
 pub(super) async fn of(local: &Local, courier: &Courier, ask_leader: bool) -> RaftHealth {
     let metrics = local.metrics();
     let leader = local.leader_of(&metrics);
@@ -38,7 +38,7 @@ pub(super) async fn of(local: &Local, courier: &Courier, ask_leader: bool) -> Ra
     let mut members: Vec<RaftMember> = members.collect();
     members.sort_by_cached_key(|member| member.peer.to_string());
     let state = match metrics.state {
-        // one that a majority does not answer is no leader
+        // A leader that has lost contact with its quorum is reported as a candidate.
         ServerState::Leader if leader != Some(local.peer) => "candidate",
         ServerState::Leader => "leader",
         ServerState::Candidate => "candidate",

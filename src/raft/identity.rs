@@ -11,10 +11,11 @@ use super::chance;
 use super::member::Local;
 use crate::protocol::{BatchWriter, Member, Origin, Request};
 
-/// How soon the first leader notices that it leads.
+/// Interval at which a node of a cluster without an id checks whether it has become the leader.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
-/// Computes an origin. Peers that begin with the same members and pins get the same one, and can elect a leader together.
+/// Computes the origin of a cluster. Peers that start with the same members and pins compute the same origin, which
+/// lets them elect a leader together.
 pub(super) struct OriginDigest(Sha256);
 
 impl OriginDigest {
@@ -22,13 +23,13 @@ impl OriginDigest {
         let mut digest = Self(Sha256::new());
         members.iter().for_each(|member| digest.add(&member.0.to_bytes()));
         if members.len() == 1 {
-            // Nobody else has to arrive at this origin, so it can differ from all earlier ones.
+            // A single founder shares its origin with no other peer, so random bytes can make the origin unique.
             digest.add(&chance::bytes::<16>());
         }
         digest
     }
 
-    /// Adds an imported pin.
+    /// Adds bytes, such as an imported pin, to the digest.
     pub(super) fn add(&mut self, bytes: &[u8]) {
         self.0.update((bytes.len() as u64).to_be_bytes());
         self.0.update(bytes);
@@ -41,12 +42,13 @@ impl OriginDigest {
     }
 }
 
-/// The id of a cluster is the random id of its first batch. If there is none yet, the leader commits an empty one.
+/// Makes sure that the cluster gets an id, which is the random id of its first batch. If the log has no batch yet, the
+/// leader commits an empty one.
 pub(super) async fn assign_id(local: Arc<Local>) {
     while local.gate.first().is_none() {
         if local.leader() == Some(local.peer) {
             let batch = BatchWriter::default().finish(&chance::bytes(), *local.applied.borrow());
-            // After a failure, this or the next leader tries again.
+            // If the proposal fails, the current leader or its successor tries again.
             local.answer(local.peer, Request::Propose(batch)).await;
         }
         tokio::time::sleep(CHECK_EVERY).await;

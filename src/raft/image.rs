@@ -1,9 +1,9 @@
-//! Whole pinsets: written for a member that has missed too much of the log, and put in place there.
+//! Raft snapshots: export of the pinset for a follower that is too far behind, and installation on that follower.
 //!
-//! The pinset is on disk anyway, so a snapshot costs nothing until one is needed. Then one read transaction is copied
-//! into a file, as quickly as the disk takes it, and the file is sent at the speed of the other side. There it is merged
-//! into the pinset, both being sorted: rows that are the same are not touched, and what differs is reported to the tracker.
-//! A member that is killed meanwhile goes on with the file at its next start.
+//! The pinset is already on disk, so no snapshot is written until a follower needs one. The leader then copies one read
+//! transaction into a file, so that a slow follower does not keep the transaction open, and sends the file. The
+//! follower merge-joins the sorted file with its sorted pinset. Identical rows are not rewritten, and differences are
+//! reported to the pin tracker. A follower that crashes during installation resumes from the file at its next start.
 
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write as _};
@@ -24,28 +24,28 @@ use super::disk::Disk;
 use super::{chance, rows};
 use crate::protocol::{BatchId, LogId, StoredMembership, decode_row, encode_row};
 
-/// The file of a snapshot that is being put in place.
+/// File name of the snapshot that is being installed.
 const INSTALLING: &str = "installing";
 
-/// What other files of snapshots begin with.
+/// File name prefix of temporary snapshot files.
 const PASSING: &str = "snapshot-";
 
-/// Bytes of rows changed in one transaction: LMDB keeps them in memory.
+/// Maximum bytes that one installation transaction processes, because LMDB keeps dirty pages in memory.
 const MAX_WRITE_BYTES: usize = 1 << 20;
 
-/// Pins changed in one transaction: they are in memory until the tracker has their events.
+/// Maximum number of pinset events from one installation transaction. They stay in memory until the tracker takes them.
 const MAX_CHANGES: usize = 4096;
 
-/// Rows of the pinset read at once.
+/// Number of rows of the local pinset that are read at a time during installation.
 const PAGE_ROWS: usize = 512;
 
-/// What is read from a file at once.
+/// Buffer size for reading and writing snapshot files.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// The longest row: a pin may have 4 MiB.
+/// Maximum size of one row in a snapshot file. A pin may be up to 4 MiB.
 const MAX_ROW_BYTES: usize = 8 << 20;
 
-/// Up to where a snapshot goes, and what belongs to it beside the pins.
+/// The state machine's state apart from the pins: last applied entry, membership, recent batch ids and cluster id.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Extent {
     pub(super) applied: Option<LogId>,
@@ -54,7 +54,7 @@ pub(super) struct Extent {
     pub(super) first: Option<BatchId>,
 }
 
-/// A snapshot's pins.
+/// The data of a snapshot: its pins, the recently applied batch ids and the cluster id.
 pub(super) struct Image {
     pub(super) recent: Vec<(u64, BatchId)>,
     pub(super) first: Option<BatchId>,
@@ -62,26 +62,26 @@ pub(super) struct Image {
 }
 
 enum Source {
-    /// Only the extent is of interest.
+    /// The snapshot has no pins, because openraft needs only its metadata.
     Nothing,
-    /// A reader holds a transaction open and waits for a signal.
+    /// A background job holds a read transaction open, and writes the pins to a file on request.
     Held(Held),
-    /// Sorted rows.
+    /// The pins are in a file, sorted by key.
     File(PassingFile),
 }
 
-/// A file that is removed when it is dropped.
+/// A temporary file that is deleted when this value is dropped.
 pub(super) struct PassingFile(PathBuf);
 
 impl Drop for PassingFile {
     fn drop(&mut self) {
-        // one that was moved is not there
+        // Removal fails harmlessly if the file was renamed or never created.
         let _ = std::fs::remove_file(&self.0);
     }
 }
 
 impl PassingFile {
-    /// An unused name.
+    /// Chooses a random file name in the directory. Does not create the file.
     pub(super) fn new(folder: &Path) -> Self {
         Self(folder.join(format!("{PASSING}{:016x}", u64::from_be_bytes(chance::bytes()))))
     }
@@ -97,12 +97,12 @@ struct Held {
 }
 
 impl Image {
-    /// Without pins.
+    /// Returns a snapshot body without pins.
     pub(super) const fn empty() -> Self {
         Self { recent: Vec::new(), first: None, source: Source::Nothing }
     }
 
-    /// Of a file of rows that has come.
+    /// Wraps a snapshot file that was received from the leader.
     pub(super) const fn received(
         recent: Vec<(u64, BatchId)>,
         first: Option<BatchId>,
@@ -111,14 +111,14 @@ impl Image {
         Self { recent, first, source: Source::File(file) }
     }
 
-    /// The file of rows; written now, if it is not there yet.
+    /// Returns the file with the snapshot's pins, and writes the file first if necessary.
     pub(super) async fn into_file(self) -> Result<PassingFile, Error> {
         match self.source {
             Source::File(file) => Ok(file),
             Source::Nothing => Err(Error::Message("a snapshot without pins".into())),
             Source::Held(held) => {
                 let gone = || Error::Message("the reader of the snapshot has gone".into());
-                // one that has not waited for it is done already
+                // Sending fails if the export job ran inline and has already finished.
                 let _ = held.go.send(());
                 held.written.await.map_err(|_| gone())?.map_err(Error::Message)
             }
@@ -126,7 +126,7 @@ impl Image {
     }
 }
 
-/// How far the pinset is.
+/// Reads the state machine's metadata from the database.
 pub(super) fn extent(view: &dyn KvRead) -> Result<Extent, store::Error> {
     let mut recent = Vec::new();
     view.scan(Table::RaftRecent, b"", None, &mut |key, id| {
@@ -141,13 +141,13 @@ pub(super) fn extent(view: &dyn KvRead) -> Result<Extent, store::Error> {
     })
 }
 
-/// The pinset as it stands now: its extent at once, its rows when they are asked for.
+/// Takes a snapshot of the current pinset. The metadata is returned at once; the pins are copied only on request.
 pub(super) async fn take(disk: &Arc<dyn Disk>) -> Result<(Extent, Image), Error> {
     let (go, may_go) = mpsc::channel();
     let (send_extent, extent) = oneshot::channel();
     let (respond_to, written) = oneshot::channel();
     if disk.is_inline() {
-        // the job runs before the receiver could ask for it
+        // An inline job runs before the caller can request the pins, so request them in advance.
         let _ = go.send(());
     }
     let folder = disk.folder();
@@ -158,7 +158,7 @@ pub(super) async fn take(disk: &Arc<dyn Disk>) -> Result<(Extent, Image), Error>
             if let Some(send_extent) = send_extent.take() {
                 let _ = send_extent.send(Ok(extent));
             }
-            // a dropped image needs no rows
+            // If the snapshot is dropped without being sent, the pins are never copied.
             match may_go.recv() {
                 Ok(()) => copy(view, &folder).map(Some),
                 Err(_) => Ok(None),
@@ -176,7 +176,7 @@ pub(super) async fn take(disk: &Arc<dyn Disk>) -> Result<(Extent, Image), Error>
     Ok((extent, Image { recent, first, source: Source::Held(Held { go, written }) }))
 }
 
-/// Copies all pins into a file, in the order of their keys.
+/// Copies all pins into a temporary file, in key order.
 fn copy(view: &dyn KvRead, folder: &Path) -> Result<PassingFile, Error> {
     let file = PassingFile::new(folder);
     let failed =
@@ -189,7 +189,7 @@ fn copy(view: &dyn KvRead, folder: &Path) -> Result<PassingFile, Error> {
         if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     outcome.and_then(|()| out.flush()).map_err(failed)?;
-    // or the receiver would unpin what a damaged page hides
+    // A damaged page can hide rows from the scan, and the follower would unpin every pin that is missing.
     let n_pins = view.len(Table::Values)?;
     if n_rows != n_pins {
         let message = format!("{n_rows} rows were read where there are {n_pins}");
@@ -198,7 +198,7 @@ fn copy(view: &dyn KvRead, folder: &Path) -> Result<PassingFile, Error> {
     Ok(file)
 }
 
-/// Gives a file that has come whole its name, so that it is found after a crash.
+/// Syncs a completely received snapshot file and renames it to [`INSTALLING`], so that it survives a crash.
 pub(super) fn settle(file: &PassingFile, folder: &Path) -> Result<(), Error> {
     let target = folder.join(INSTALLING);
     let settled = File::open(file.path())
@@ -208,7 +208,7 @@ pub(super) fn settle(file: &PassingFile, folder: &Path) -> Result<(), Error> {
     settled.map_err(|cause| Error::Message(format!("keeping {}: {cause}", target.display())))
 }
 
-/// Removes what is left of snapshots that are no longer needed.
+/// Deletes leftover snapshot files. The [`INSTALLING`] file is kept if `is_installing` is set.
 pub(super) fn sweep(folder: &Path, is_installing: bool) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name();
@@ -221,22 +221,22 @@ pub(super) fn sweep(folder: &Path, is_installing: bool) {
     }
 }
 
-/// Turns the pinset into that of a file, in as many transactions as it takes.
+/// A merge join that makes the local pinset equal to a snapshot file, in as many transactions as necessary.
 pub(super) struct Merge {
     new: Rows,
-    /// Rows of the pinset that have been read and not been compared.
+    /// Rows of the local pinset that have been read but not yet compared with the snapshot.
     old: std::collections::VecDeque<Row>,
-    /// The last of them.
+    /// The key of the last row that was read from the local pinset.
     cursor: Option<Vec<u8>>,
     is_old_over: bool,
-    /// What has changed since they were taken.
+    /// Pinset events since the last call of [`Merge::take_events`].
     events: Vec<PinsetEvent>,
     pub(super) bulk: Bulk,
     pub(super) is_done: bool,
 }
 
 impl Merge {
-    /// Of the file that [`settle`] named.
+    /// Opens the snapshot file that [`persist`] has stored.
     pub(super) fn open(folder: &Path, indexer: Indexer) -> Result<Self, Error> {
         Ok(Self {
             new: Rows::open(folder.join(INSTALLING))?,
@@ -249,13 +249,13 @@ impl Merge {
         })
     }
 
-    /// The events of the last step.
+    /// Removes and returns the pinset events of the last step.
     pub(super) fn take_events(&mut self) -> Vec<PinsetEvent> {
         self.events.extend(self.bulk.progress());
         std::mem::take(&mut self.events)
     }
 
-    /// Changes what fits into a transaction.
+    /// Merges as many rows as fit into one transaction.
     pub(super) fn step(&mut self, t: &mut dyn KvWrite) -> Result<(), store::Error> {
         self.bulk.prepare(t)?;
         let mut n_bytes = 0;
@@ -295,7 +295,7 @@ impl Merge {
         Ok(())
     }
 
-    /// Writes the next row of the file, in place of the pin `before`.
+    /// Writes the next row of the snapshot file to the pinset. `before` is the stored pin that the row replaces.
     fn put(&mut self, t: &mut dyn KvWrite, before: Option<&[u8]>) -> Result<usize, store::Error> {
         let Some((key, value)) = self.new.next.take() else { return Ok(0) };
         index::changed(t, &key, before, Some(&value))?;
@@ -325,10 +325,10 @@ impl Merge {
     }
 }
 
-/// A key and its value.
+/// The key and the encoded pin of one pinset row.
 type Row = (Vec<u8>, Vec<u8>);
 
-/// The rows of a file, one after another.
+/// A sequential reader of the rows in a snapshot file.
 struct Rows {
     file: BufReader<File>,
     path: PathBuf,
@@ -347,7 +347,7 @@ impl Rows {
         Ok(Self { file, path, buffer: Vec::new(), start: 0, is_at_end: false, next: None, last: Vec::new() })
     }
 
-    /// The next row, which stays the next one until it is taken.
+    /// Returns the next row of the snapshot file without consuming it.
     fn peek(&mut self) -> Result<Option<&Row>, store::Error> {
         if self.next.is_none() {
             self.next = self.read().map_err(|cause| {

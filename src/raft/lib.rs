@@ -1,20 +1,27 @@
-//! The agreed pinset as a replicated log: one leader orders all writes, a majority holds them before they count.
+//! Raft consensus for the pinset: one leader orders all writes, and a write is committed once a quorum has stored it.
 //!
 //! ```text
-//!   log_pin ─▶ propose ─▶ the leader's engine ─▶ log ─▶ network ─▶ logs of the others
-//!                                │ agreed on
+//!   log_pin ─▶ propose ─▶ openraft on the leader ─▶ log ─▶ network ─▶ logs of the followers
+//!                                │ committed
 //!                                ▼
-//!                            machine ─▶ pinset, events (tracker)
+//!                          state_machine ─▶ pinset, events for the pin tracker
 //! ```
 //!
-//! The algorithm is openraft's. What is ours: the log and the pinset in LMDB ([`log`], [`machine`], one writer in [`disk`]),
-//! the way to the others ([`network`], [`link`], [`serve`]), when to stand for election ([`election`]), who may speak as a
-//! member ([`gate`], [`newcomer`]), which cluster to start in ([`startup`]), and the way of a write to the leader
-//! ([`propose`], [`courier`]). Invariants:
-//! - What is acknowledged is on the disks of a majority.
-//! - A write takes effect once, however often it was sent.
-//! - The pinset is on disk: neither a start nor a snapshot needs the memory of all pins.
-//! - A member whose disk fails stops taking part, logs why, and begins anew from what is on disk.
+//! openraft implements the core algorithm. This crate adds:
+//! - storage in LMDB: `log`, `unstable_log`, `state_machine`, `snapshot`, and group commit in `disk`;
+//! - the transport: `network`, `link`, `server` and [`protocol`];
+//! - elections with pre-vote: `pre_vote`;
+//! - fencing of members that lost their state: `incarnation` and `join_fence`;
+//! - the decision to found, join or resume a cluster: `startup`;
+//! - batching and forwarding of writes, and linearizable reads: `propose` and `leader_client`.
+//!
+//! Invariants:
+//! - An acknowledged write is on the disks of a quorum.
+//! - A write takes effect at most once, however often it is retried internally.
+//! - The pinset stays on disk. Neither start-up nor a snapshot loads all pins into memory.
+//! - A member whose disk fails stops participating, logs the cause, and restarts from its durable state.
+//!
+//! The design is described in `docs/design/raft.md`, and the wire formats in `docs/protocols/raft*.proto`.
 
 mod chance;
 mod contacts;
@@ -79,39 +86,39 @@ use self::tail::Tail;
 use self::types::Metrics;
 use crate::protocol::{EncodedChange, Entry, LogId, Member, Membership, Payload, Reply, Request};
 
-/// Why an original peer and this one cannot be members of one cluster.
+/// Error text that explains why a Go peer cannot be in the same Raft cluster as a Rust peer.
 pub(crate) const ORIGINAL_PEER: &str = "runs the original program in raft mode, whose log is another one: export its pins with `ipfs-cluster-service state \
      export`, stop all original peers, and `state import` the file here";
 
-/// Messages with entries that are on their way to one member at the same time.
+/// Maximum number of AppendEntries messages that are pipelined to one follower.
 const MESSAGES_IN_FLIGHT: u64 = 8;
 
-/// Pause between looks while a peer becomes ready.
+/// Interval at which a starting peer checks whether it has become a voter with a leader.
 const READY_PAUSE: Duration = Duration::from_millis(20);
 
-/// How long a peer that becomes ready may get no further, beside the wait for a leader. (Go:
-/// `cmd/ipfs-cluster-service/daemon.go`)
+/// Time added to `wait_for_leader_timeout` before a starting peer that makes no progress gives up. Go:
+/// `cmd/ipfs-cluster-service/daemon.go`.
 const READY_MARGIN: Duration = Duration::from_secs(5);
 
-/// What a member is started with.
+/// Arguments for starting a Raft member.
 pub struct RaftArgs {
-    /// The `raft` section.
+    /// The `consensus.raft` section of the configuration.
     pub config: config::Raft,
-    /// This peer.
+    /// The id of this peer.
     pub peer: PeerId,
-    /// The database in its data folder.
+    /// The database in the Raft data directory.
     pub db: Db,
-    /// The way to the others.
+    /// The libp2p network that connects this peer to the other members.
     pub network: Network,
-    /// Whether this peer joins a cluster by others, and begins none of its own.
+    /// Whether this peer waits to be added to an existing cluster instead of founding one.
     pub is_staging: bool,
-    /// Where changes of the pinset are sent.
+    /// Receives an event for every change of the pinset.
     pub events: mpsc::Sender<PinsetEvent>,
-    /// The owner of its tasks.
+    /// The task group in which the member's background tasks run.
     pub tasks: Tasks,
 }
 
-/// A running member.
+/// A running Raft member, which implements [`Consensus`].
 pub struct Raft {
     local: Arc<Local>,
     pinset: Pinset,
@@ -119,12 +126,12 @@ pub struct Raft {
     removed: watch::Receiver<bool>,
     wait_for_leader: Duration,
     tasks: Tasks,
-    /// Empty in simulations, which have no swarm.
+    /// The start-up decision. It is unset in simulations, which have no libp2p network.
     startup: OnceLock<Startup>,
 }
 
 impl Raft {
-    /// Reads the state and takes part from now on.
+    /// Loads the Raft state and starts the member. `is_staging` decides whether a peer without a log founds a cluster.
     pub async fn start(args: RaftArgs) -> Result<Arc<Self>, Error> {
         let startup = Startup::given(&args.network, &args.config, args.is_staging, &args.tasks)?;
         let raft = Self::launch(args, startup).await?;
@@ -135,7 +142,7 @@ impl Raft {
         Ok(raft)
     }
 
-    /// Starts a member as `startup` has decided. The caller runs [`Raft::supervise`].
+    /// Starts a member according to the start-up decision. The caller must run [`Raft::supervise`].
     pub async fn launch(args: RaftArgs, startup: Startup) -> Result<Arc<Self>, Error> {
         let RaftArgs { config, peer, db, network, is_staging, events, tasks } = args;
         let pinset = Pinset::new(Arc::new(db.clone()));
@@ -177,7 +184,8 @@ impl Raft {
         Ok(raft)
     }
 
-    /// See [`Startup::supervise`].
+    /// Completes the start of the member. `join` receives the addresses through which this peer must ask to be added.
+    /// Returns only if the peer must stop, with the reason.
     pub async fn supervise(&self, join: impl Fn(Vec<Multiaddr>)) -> String {
         match self.startup.get() {
             Some(startup) => startup.supervise(&self.local, join).await,
@@ -278,7 +286,7 @@ impl Raft {
         }))
     }
 
-    /// The members.
+    /// Returns the peers in the latest membership, both voters and learners.
     pub fn members(&self) -> Vec<PeerId> {
         let metrics: Metrics = self.local.metrics();
         let members = metrics.membership_config.membership();
@@ -289,7 +297,7 @@ impl Raft {
         peers
     }
 
-    /// There is a leader, this peer is a voter, and its readers see what was agreed on when it began to.
+    /// Waits until this node is a voter, knows a leader, and has applied everything that was committed at that point.
     async fn join(&self) {
         loop {
             let metrics = self.local.metrics();
@@ -313,7 +321,7 @@ impl Raft {
     }
 }
 
-/// What [`Raft::run`] needs, of a peer or of a simulation.
+/// Arguments of [`Raft::run`], which both real peers and the simulation call.
 struct RunArgs {
     config: config::Raft,
     peer: PeerId,
@@ -328,7 +336,7 @@ struct RunArgs {
     indexer: Indexer,
 }
 
-/// Waits for `work` as long as there is progress; false after a standstill of `patience`.
+/// Waits for `work` and returns true. Returns false if `progress` is not notified for `stall_timeout`.
 async fn while_it_goes_on(
     work: impl Future<Output = ()>,
     mut progress: watch::Receiver<()>,
@@ -348,7 +356,8 @@ async fn while_it_goes_on(
     }
 }
 
-/// The engine's settings. Elections are ours, so its own timers only bound how long a leader may trust that it leads.
+/// Builds openraft's configuration. Automatic elections are disabled in favour of pre-vote, so openraft's election
+/// timeout mainly serves as the leader lease.
 fn engine_config(config: &config::Raft) -> Config {
     let millis = |span: cluster_compat::go::time::Duration| {
         u64::try_from(span.to_std().as_millis()).unwrap_or(u64::MAX)
@@ -363,7 +372,7 @@ fn engine_config(config: &config::Raft) -> Config {
         install_snapshot_timeout: millis(config.network_timeout),
         max_payload_entries: u64::try_from(config.max_append_entries).unwrap_or(1).max(1)
             * MESSAGES_IN_FLIGHT,
-        // by `trim`
+        // `compact_log` triggers snapshots instead of openraft.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: config.trailing_logs,
         purge_batch_size: 1,
@@ -371,7 +380,7 @@ fn engine_config(config: &config::Raft) -> Config {
     }
 }
 
-/// Writes the first entry of a new cluster: its members. All of them write the same one.
+/// Writes the first log entry of a new cluster, which is its initial membership. All founders write an identical entry.
 async fn begin_log(
     config: &config::Raft,
     peer: PeerId,
@@ -401,10 +410,10 @@ async fn begin_log(
     begun.await
 }
 
-/// Lets go of the log where the pinset includes it: every `snapshot_interval`, once `snapshot_threshold` entries have
-/// come, all but the last `trailing_logs`.
+/// Log compaction. Every `snapshot_interval`, if `snapshot_threshold` entries were applied since the last snapshot,
+/// deletes the applied entries except for the last `trailing_logs`.
 async fn trim(local: Arc<Local>, config: config::Raft) {
-    // what an earlier run has left; it is counted from here on
+    // The snapshot threshold counts from this start, so the first pass purges entries left by the previous run.
     let mut is_first = true;
     loop {
         let metrics = local.metrics();
@@ -440,7 +449,7 @@ impl Consensus for Raft {
         self.proposals.courier.replace(&replacements).await
     }
 
-    /// The leader does it for all, so that no two members repair the same pin.
+    /// Only the leader replaces pins, so that two members never repair the same pin.
     fn may_replace(&self) -> Option<bool> {
         Some(self.local.leader() == Some(self.local.peer))
     }
@@ -453,14 +462,14 @@ impl Consensus for Raft {
         "raft"
     }
 
-    /// Sorted by their text, as the reference does.
+    /// Returns the members sorted by the text form of their ids, as the Go implementation does.
     async fn peers(&self) -> Result<Vec<PeerId>, Error> {
         let mut peers = self.members();
         peers.sort_by_cached_key(ToString::to_string);
         Ok(peers)
     }
 
-    /// All peers that have the secret.
+    /// In Raft mode, every peer that knows the cluster secret is trusted.
     fn is_trusted(&self, _: &PeerId) -> bool {
         true
     }

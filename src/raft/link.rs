@@ -1,12 +1,12 @@
-//! Streams to the other members: one for all requests, and one for each pinset that is sent whole.
+//! The client side of the Raft transport: one multiplexed request stream per member, and one stream per snapshot.
 //!
 //! ```text
-//!   send ─▶ queue ─▶ task of the link ─▶ stream ─▶ the other member
-//!   answers by number ◀────────┘
+//!   send ─▶ queue ─▶ link task ─▶ stream ─▶ the other member
+//!   replies, by request number ◀────┘
 //! ```
 //!
-//! A link opens its stream for the first request, and a new one after a failure. Both ends begin with who they are
-//! ([`Gate`]); nothing is asked or answered before that is settled.
+//! A link opens its stream on the first request and reconnects after a failure. Both ends exchange a handshake, which
+//! [`Gate`] checks, before any request is sent or served.
 
 use std::collections::HashMap;
 use std::io;
@@ -32,29 +32,29 @@ use crate::protocol::{
     Request, SNAPSHOT_PROTOCOL, SnapshotHead, decode_reply, encode_head, encode_request,
 };
 
-/// Requests to one member that wait for its stream; more are refused. Filled while a member is being dialled.
+/// Maximum number of requests queued for one member, for example while it is being dialled. Further requests fail.
 const WAITING_REQUESTS: usize = 1024;
 
-/// After a failure, requests fail with the same reason for so long, without another attempt.
+/// Backoff after a link failure. During this time, requests fail with the same error and no connection is attempted.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// What is read from a file at once, and sent as one message.
+/// Maximum size of one frame of snapshot data.
 pub(super) const CHUNK_BYTES: usize = 256 << 10;
 
-/// A request on its way.
+/// A queued request and the channel for its reply.
 struct Sent {
     request: Request,
     respond_to: oneshot::Sender<Answer>,
 }
 
-/// All links of a member.
+/// The [`Transport`] over libp2p streams, with one link per member.
 pub(super) struct Links {
     network: Network,
     gate: Arc<Gate>,
-    /// Longest time without any progress. (`network_timeout`)
+    /// Longest wait for one step of a handshake or snapshot transfer (`network_timeout`).
     patience: Duration,
     tasks: Tasks,
-    /// Taken to find or make a link; never over an await.
+    /// The request queue of each link. The lock is never held across an await.
     links: Mutex<HashMap<PeerId, mpsc::Sender<Sent>>>,
 }
 
@@ -105,7 +105,7 @@ impl Links {
             let mut part = tokio::io::AsyncReadExt::take(&mut pins, CHUNK_BYTES as u64);
             tokio::io::AsyncReadExt::read_to_end(&mut part, &mut chunk).await.map_err(text)?;
         }
-        // putting a large pinset in place takes its time; the other side sends signs of life meanwhile
+        // Installing a large snapshot takes long, so the follower sends empty keepalive frames until it replies.
         loop {
             let read = timeout(self.patience, frames::read(&mut stream, MAX_FRAME_BYTES)).await;
             let reply = read.map_err(|_| SILENT)?.map_err(text)?.ok_or("the connection was lost")?;
@@ -116,10 +116,10 @@ impl Links {
     }
 }
 
-/// A member that does not get on.
+/// Error text for a member that does not respond in time.
 const SILENT: &str = "the member does not answer";
 
-/// Exchanges greetings on a stream that this member opened.
+/// Exchanges handshakes on a stream that this node opened.
 async fn greet(
     stream: &mut Stream,
     peer: &PeerId,
@@ -164,7 +164,7 @@ struct Link {
 }
 
 impl Link {
-    /// Serves requests until all senders are dropped.
+    /// Sends queued requests, reconnecting as needed, until all senders are dropped.
     async fn run(mut self) {
         while let Some(first) = self.requests.recv().await {
             let reason = match self.open().await {
@@ -201,7 +201,7 @@ impl Link {
         Ok(stream)
     }
 
-    /// Sends what waits and hands out what comes, until the stream fails.
+    /// Writes queued requests to the stream and dispatches their replies, until the stream fails.
     async fn talk(&mut self, stream: Stream, first: Sent) -> io::Result<()> {
         let (mut reader, writer) = stream.split();
         let mut writer = BufWriter::new(writer);
@@ -243,6 +243,6 @@ impl Link {
             sent = sends => sent,
             answered = answers => answered,
         }
-        // who still waits learns that the connection was lost, as its sender is dropped
+        // Dropping the reply senders tells callers that are still waiting that the connection was lost.
     }
 }

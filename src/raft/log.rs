@@ -1,4 +1,4 @@
-//! The log and the vote, as openraft reads and writes them.
+//! openraft's log storage: log entries and the vote in LMDB, with the newest entries cached in memory.
 
 use std::fmt::Debug;
 use std::ops::{Bound, ControlFlow, RangeBounds};
@@ -15,33 +15,33 @@ use super::tail::Tail;
 use super::types::Types;
 use crate::protocol::{Entry, LogId, Member, Vote};
 
-/// Entries read for one message hold no more than this, but for the first.
+/// Maximum bytes of log entries that one replication read returns. A single larger entry is still returned.
 const MAX_READ_BYTES: usize = 256 << 10;
 
-/// The log of a member. Clones read the same one.
+/// The Raft log of this node. Clones share the same storage.
 #[derive(Clone)]
 pub(super) struct Log {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) writes: Writes,
     pub(super) tail: Arc<Tail>,
-    /// The last entry that the log need not hold: the pinset includes it, or a snapshot that a start goes on with.
+    /// The highest index that may be purged from the log, because it is in the pinset or in a durable snapshot file.
     pub(super) covered: watch::Receiver<u64>,
 }
 
-/// A failure to read, as openraft's error.
+/// Converts a read failure into openraft's storage error.
 pub(super) fn unreadable(cause: impl std::fmt::Display) -> StorageError<Member> {
     StorageIOError::read(AnyError::error(cause)).into()
 }
 
-/// A failure to write.
+/// Converts a write failure into openraft's storage error.
 pub(super) fn unwritable(cause: impl std::fmt::Display) -> StorageError<Member> {
     StorageIOError::write(AnyError::error(cause)).into()
 }
 
 impl Log {
-    /// The entries from `start` to before `end`, as many as fit into `max_bytes` but at least one.
+    /// Reads the entries in `start..end`: as many as fit into `max_bytes`, but at least one.
     fn read(&self, start: u64, end: u64, max_bytes: usize) -> Result<Vec<Entry>, store::Error> {
-        // in this order: what leaves the tail is on disk
+        // Read memory before disk. Entries are evicted from memory only once they are on disk, so none is missed.
         let (newest, first) = self.tail.read(start, end, max_bytes);
         if start >= first {
             return Ok(newest);
@@ -144,7 +144,7 @@ impl RaftLogStorage<Types> for Log {
             };
             self.writes.promise(write, move |outcome| tail.end(outcome)).await.map_err(unwritable)?;
         }
-        // see [`Tail`] for where the disk is waited for
+        // Report the entries as flushed before they are. `UnstableLog` waits for the disk wherever safety requires it.
         callback.log_io_completed(Ok(()));
         Ok(())
     }
@@ -161,15 +161,16 @@ impl RaftLogStorage<Types> for Log {
         Ok(())
     }
 
-    /// openraft asks for it while a snapshot that includes the entries is still on its way into the pinset. A member that
-    /// dies then would have neither.
+    /// Deletes the entries up to `upto`, after waiting until the state machine covers them. openraft requests the purge
+    /// while a snapshot is still being installed, and a crash at that point would lose both the entries and the
+    /// snapshot.
     async fn purge(&mut self, upto: LogId) -> Result<(), StorageError<Member>> {
         let covered = self.covered.wait_for(|index| *index >= upto.index).await.map(drop);
         covered.map_err(|_| unwritable("the pinset does not include what the log should forget"))?;
         let purged = self.writes.commit(move |t| {
             remove(t, 0, upto.index.saturating_add(1))?;
             rows::put_purged(t, &upto)?;
-            // a snapshot may reach beyond the log
+            // An installed snapshot may extend beyond the last entry of the log.
             match rows::last(t.as_read())? {
                 Some(last) if last.index > upto.index => Ok(()),
                 _ => rows::put_last(t, Some(&upto)),
@@ -179,7 +180,7 @@ impl RaftLogStorage<Types> for Log {
     }
 }
 
-/// The place of the entry at `index`, or of the last purged one, where that is it.
+/// Returns the log id of the entry at `index`, or the last purged log id if that entry is not in the log.
 fn last_at(view: &dyn KvRead, index: u64) -> Result<Option<LogId>, store::Error> {
     let key = rows::key(index);
     match view.get(Table::RaftLog, &key)? {
@@ -188,7 +189,7 @@ fn last_at(view: &dyn KvRead, index: u64) -> Result<Option<LogId>, store::Error>
     }
 }
 
-/// Removes the entries from `start` to before `end`.
+/// Deletes the log entries in `start..end`.
 fn remove(t: &mut dyn store::KvWrite, start: u64, end: u64) -> Result<(), store::Error> {
     let mut keys = Vec::new();
     let after = start.checked_sub(1).map(rows::key);

@@ -1,8 +1,8 @@
-//! The pinset: agreed entries become rows, and news for the tracker.
+//! The Raft state machine: applies committed entries to the pinset and sends events to the pin tracker.
 //!
-//! A batch takes effect once, however often it was proposed: its author tries again where it does not know what became
-//! of the first attempt. Members remember the batches of the last [`rows::MAX_RECENT`] entries, and do not apply one
-//! that may be older than their memory. All decide it by the log alone, so all decide the same.
+//! Applying a batch is idempotent, because a proposer retries a batch whose outcome it does not know. Each member
+//! remembers the batch ids of the last [`rows::MAX_RECENT`] entries and skips duplicates. It also skips a batch that
+//! was created before that window, since an earlier copy may have been forgotten.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -30,24 +30,24 @@ use crate::protocol::{
     BatchId, Change, LogId, Member, Payload, SnapshotHead, StoredMembership, Vote, decode_head, encode_head,
 };
 
-/// Applies what is agreed on.
+/// Applies committed log entries to the pinset in the database.
 pub(super) struct Machine {
     disk: Arc<dyn Disk>,
     writes: Writes,
     recent: Recent,
     events: mpsc::Sender<PinsetEvent>,
     indexer: Indexer,
-    /// The last entry that readers see.
+    /// Publishes the index of the last entry that is visible in the pinset.
     applied: Arc<watch::Sender<u64>>,
-    /// See [`super::log::Log`].
+    /// Publishes the highest index that the log may purge.
     covered: watch::Sender<u64>,
-    /// Notified of each step towards the pinset of the others.
+    /// Notified whenever entries or a part of a snapshot have been applied.
     progress: Arc<watch::Sender<()>>,
     gate: Arc<Gate>,
     _panic_guard: PanicGuard,
 }
 
-/// Batches applied lately.
+/// The ids of recently applied batches, for detecting duplicates.
 #[derive(Default)]
 struct Recent {
     by_index: VecDeque<(u64, BatchId)>,
@@ -59,7 +59,7 @@ impl Recent {
         Self { ids: recent.iter().map(|(_, id)| *id).collect(), by_index: recent.into() }
     }
 
-    /// What becomes of a batch at `index`; notes it where it takes effect.
+    /// Decides whether the batch at `index` is applied, and records its id if so.
     fn judge(&mut self, index: u64, id: BatchId, base: u64) -> Verdict {
         if self.ids.contains(&id) {
             return Verdict::Known;
@@ -72,7 +72,7 @@ impl Recent {
         Verdict::New
     }
 
-    /// Forgets what is too far back; returns where it stood.
+    /// Drops the batch ids recorded before `index`, and returns their log indexes.
     fn forget_before(&mut self, index: u64) -> Vec<u64> {
         let mut forgotten = Vec::new();
         while let Some((at, id)) = self.by_index.front().copied()
@@ -93,7 +93,7 @@ enum Verdict {
     TooOld,
 }
 
-/// What a transaction writes.
+/// The database changes from one call of `apply`, which are written in one transaction.
 #[derive(Default)]
 struct Rows {
     pins: Vec<(String, Option<Vec<u8>>)>,
@@ -105,7 +105,7 @@ struct Rows {
 }
 
 impl Machine {
-    /// The pinset of a disk. Puts a snapshot in place that a killed peer had begun with.
+    /// Loads the state machine. Finishes a snapshot installation that a crash has interrupted.
     pub(super) async fn open(parts: &Parts) -> Result<Self, Error> {
         let head = kv::read(parts.disk.kv(), rows::installing)?;
         image::sweep(&parts.disk.folder(), head.is_some());
@@ -132,7 +132,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// Follows the last entry that the log need not hold.
+    /// Subscribes to the highest index that the log may purge.
     pub(super) fn covered(&self) -> watch::Receiver<u64> {
         self.covered.subscribe()
     }
@@ -147,12 +147,12 @@ impl Machine {
 
     async fn send(&self, events: impl IntoIterator<Item = PinsetEvent>) {
         for event in events {
-            // a receiver that is gone is stopping
+            // Sending fails only if the pin tracker is shutting down.
             let _ = self.events.send(event).await;
         }
     }
 
-    /// Runs a merge to its end.
+    /// Runs a snapshot merge to completion, one transaction per step.
     async fn merge(&self, merge: &Arc<Mutex<Merge>>) -> Result<(), Error> {
         while !merge.lock().is_done {
             let step = Arc::clone(merge);
@@ -164,7 +164,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Merges the settled file into the pinset.
+    /// Merges the persisted snapshot file into the pinset, and then stores the snapshot's metadata.
     async fn put_in_place(&mut self, head: &SnapshotHead) -> Result<(), Error> {
         let folder = self.disk.folder();
         let merge = Arc::new(Mutex::new(Merge::open(&folder, self.indexer.clone())?));
@@ -192,7 +192,7 @@ impl Machine {
 }
 
 impl Machine {
-    /// The pin that a change takes the place of, if it can be read.
+    /// Returns the stored pin that `change` overwrites, or `None` if there is none or it cannot be read.
     fn stored(&self, change: &Change) -> Option<Pin> {
         let Change::Pin(pin) = change else { return None };
         let read = kv::read(self.disk.kv(), |view| {
@@ -203,7 +203,7 @@ impl Machine {
     }
 }
 
-/// Publishes a later entry.
+/// Raises a published log index to `to`. The index never decreases.
 fn raise(sender: &watch::Sender<u64>, to: u64) {
     sender.send_if_modified(|index| {
         let is_later = to > *index;
@@ -316,7 +316,7 @@ impl RaftStateMachine<Types> for Machine {
 }
 
 impl Rows {
-    /// The pin that a change takes the place of. One that cannot be read is none.
+    /// Adds one change to the transaction and queues its events. `before` is the pin that the change overwrites.
     fn add(&mut self, change: Change, before: Option<&Pin>, events: &mut Vec<PinsetEvent>) {
         match change {
             Change::Pin(pin) => {
@@ -358,7 +358,8 @@ impl Rows {
     }
 }
 
-/// Reports how far the pinset is: the log up to there may go.
+/// Builds snapshots that have only metadata. The pinset is already durable, so openraft just needs to know how far it
+/// may purge the log.
 pub(super) struct Builder(Arc<dyn Disk>);
 
 impl RaftSnapshotBuilder<Types> for Builder {

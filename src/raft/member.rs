@@ -1,4 +1,4 @@
-//! This member: its engine, its leader, and what it answers the others.
+//! The local Raft node: access to openraft, leader tracking, and the handlers for requests from other members.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,20 +24,20 @@ use super::tail::Tail;
 use super::types::{Applied, Engine, Metrics};
 use crate::protocol::{Batch, LogId, Member, Reply, Request, SnapshotHead, Vote};
 
-/// A member that is asked to decide what it no longer can.
+/// Error text for a batch that is older than the duplicate detection window.
 const TOO_OLD: &str = "the write is too old: whether it took effect is not known any more";
 
-/// See [`Newcomer`].
+/// Error text for a leader's request that the join fence rejects.
 const UNCONFIRMED: &str = "this peer is new, and no majority has confirmed that leader";
 
-/// Batches that are being agreed on at the same time; more wait.
+/// Maximum number of batches that the leader replicates concurrently. Further proposals wait.
 pub(super) const MAX_PROPOSALS: u32 = 4096;
 
-/// When the leader sent anything last.
+/// Tracks when this node last heard from a leader, and the commit index that the leader reported.
 pub(super) struct LeaderContact {
-    /// Taken for a look or a note, by every message of the leader.
+    /// The time of the last message from a leader.
     at: Mutex<Instant>,
-    /// The last entry that is known to be agreed on.
+    /// The highest commit index that a leader has reported.
     committed: AtomicU64,
 }
 
@@ -46,7 +46,7 @@ impl LeaderContact {
         Self { at: Mutex::new(Instant::now()), committed: AtomicU64::new(0) }
     }
 
-    /// How long ago that was; since the start, if never.
+    /// Returns the time since the last message from a leader, or since this node started if there was none.
     pub(super) fn silence(&self) -> Duration {
         self.at.lock().elapsed()
     }
@@ -58,24 +58,24 @@ impl LeaderContact {
         }
     }
 
-    /// The last entry that is known to be agreed on.
+    /// Returns the highest commit index that a leader has reported.
     pub(super) fn committed(&self) -> u64 {
         self.committed.load(Ordering::Relaxed)
     }
 }
 
-/// This member. It is shared by all who ask it, others and its own tasks.
+/// The local Raft node, shared by the request handlers and the background tasks.
 pub(super) struct Local {
     pub(super) peer: PeerId,
     pub(super) contact: LeaderContact,
     pub(super) heartbeat_timeout: Duration,
     pub(super) leader_lease: Duration,
     pub(super) network_timeout: Duration,
-    /// The running engine; another one after a failure of the disk.
+    /// The current openraft instance, which is replaced after a disk failure.
     engine: watch::Receiver<Engine>,
-    /// The last entry that readers see.
+    /// The index of the last entry that is visible in the local pinset.
     pub(super) applied: watch::Receiver<u64>,
-    /// Notified of each step towards the pinset of the others.
+    /// Notified whenever this node makes progress in catching up with the leader.
     pub(super) progress: Arc<watch::Sender<()>>,
     pub(super) disk: Arc<dyn Disk>,
     tail: Arc<Tail>,
@@ -83,13 +83,13 @@ pub(super) struct Local {
     pub(super) gate: Arc<Gate>,
     pub(super) newcomer: Newcomer,
     pub(super) transport: Arc<dyn Transport>,
-    /// One change of the members at a time.
+    /// Allows one membership change at a time.
     pub(super) changes: Semaphore,
-    /// A place for each batch that is being agreed on; who needs all others to wait takes all places.
+    /// One permit per batch being replicated. A compare-and-swap takes all permits to exclude other writes.
     pub(super) proposals: Semaphore,
 }
 
-/// What [`Local`] is made of.
+/// Arguments of [`Local::new`].
 pub(super) struct LocalArgs {
     pub(super) peer: PeerId,
     pub(super) heartbeat_timeout: Duration,
@@ -136,19 +136,20 @@ impl Local {
         self.engine().metrics().borrow().clone()
     }
 
-    /// The last entry of the log; none where it cannot be read, which the engine reports.
+    /// Returns the id of the last log entry. Returns `None` if the log is empty or unreadable; openraft reports read
+    /// errors.
     pub(super) fn last(&self) -> Option<LogId> {
         self.tail.last().or_else(|| kv::read(self.disk.kv(), rows::last).ok().flatten())
     }
 
-    /// As [`Self::last`], with all that the engine has been asked to write before.
+    /// Returns the id of the last log entry after openraft has processed all requests that were submitted earlier.
     pub(super) async fn last_asked(&self) -> Option<LogId> {
-        // it does one thing after the other; one that has ended writes nothing more
+        // openraft handles requests in order, so this no-op acts as a barrier. A stopped engine appends nothing more.
         let _ = self.engine().with_raft_state(|_| ()).await;
         self.last()
     }
 
-    /// As the leader: how many entries each member has not confirmed.
+    /// Returns the number of entries that each member has not acknowledged. The list is empty unless this node leads.
     pub(super) fn lags(&self) -> Vec<(PeerId, u64)> {
         let metrics = self.metrics();
         let last = metrics.last_log_index.unwrap_or(0);
@@ -156,8 +157,8 @@ impl Local {
         matched.into_iter().map(|(m, at)| (m.0, last.saturating_sub(at.map_or(0, |at| at.index)))).collect()
     }
 
-    /// The leader, as far as this member knows: itself only while a majority answers, another one only while it is
-    /// in contact.
+    /// Returns the current leader. This node counts as the leader only while a quorum acknowledges it within the lease,
+    /// and another node only if it was heard from within two heartbeat timeouts.
     pub(super) fn leader(&self) -> Option<PeerId> {
         self.leader_of(&self.metrics())
     }
@@ -175,7 +176,7 @@ impl Local {
         (metrics.state.is_leader() && (is_alone || is_backed())).then_some(leader)
     }
 
-    /// Waits for a leader other than `not`.
+    /// Waits up to `limit` for a leader other than `not`.
     pub(super) async fn wait_for_leader(&self, not: Option<PeerId>, limit: Duration) -> Option<PeerId> {
         let found = async {
             let mut metrics = self.engine().metrics();
@@ -184,7 +185,8 @@ impl Local {
                 if leader.is_some() && leader != not {
                     return leader;
                 }
-                // a leader that was silent may send again, without a change of the metrics
+                // Poll as well, because a silent leader can resume its heartbeats without any change in openraft's
+                // metrics.
                 let changed = tokio::time::timeout(self.leader_lease / 4, metrics.changed()).await;
                 if matches!(changed, Ok(Err(_))) {
                     tokio::time::sleep(self.leader_lease / 4).await;
@@ -195,7 +197,7 @@ impl Local {
         tokio::time::timeout(limit, found).await.unwrap_or(None)
     }
 
-    /// Resolves when another member leads, or when `leader` has not led for as long as an election may take.
+    /// Resolves when a node other than `leader` leads, or when no leader has been known for two heartbeat timeouts.
     pub(super) async fn lost(&self, leader: PeerId) {
         let mut missing_since = None;
         loop {
@@ -213,7 +215,7 @@ impl Local {
         }
     }
 
-    /// Answers another member, or this one itself.
+    /// Handles a Raft request from another member or from this node itself.
     pub(super) async fn answer(&self, from: PeerId, request: Request) -> Reply {
         match request {
             Request::Append { vote, previous, committed, entries } => {
@@ -273,7 +275,7 @@ impl Local {
         }
     }
 
-    /// Takes a pinset that has come whole.
+    /// Installs a snapshot that has been received completely.
     pub(super) async fn on_snapshot(&self, head: SnapshotHead, file: PassingFile) -> Reply {
         if !self.newcomer.may_follow(head.vote).await {
             return Reply::Failed(UNCONFIRMED.into());
@@ -292,7 +294,8 @@ impl Local {
         }
     }
 
-    /// Whether an election of `from` would be welcome: this member has no contact with a leader, and knows no more than `from` does.
+    /// Handles a pre-vote request. The pre-vote is granted if this node has no live leader, the candidate's log is at
+    /// least as up to date as the local log, and the join fence allows it.
     async fn on_probe(&self, from: PeerId, last: Option<LogId>) -> Reply {
         let may_support = self.newcomer.may_support(from, last).await;
         let metrics = self.metrics();
@@ -314,7 +317,8 @@ impl Local {
         self.write(batch).await
     }
 
-    /// As the leader: has a batch agreed on. The caller holds a place of [`Local::proposals`].
+    /// Replicates and applies a batch if this node is the leader. The caller must hold a permit of
+    /// [`Local::proposals`].
     pub(super) async fn write(&self, batch: Batch) -> Reply {
         let metrics = self.metrics();
         if self.leader_of(&metrics) != Some(self.peer) {

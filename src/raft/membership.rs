@@ -1,7 +1,7 @@
-//! As the leader: adding and removing members.
+//! Membership changes, which the leader performs.
 //!
-//! A change takes several entries: a new member is a learner first, and old and new voters decide jointly before the new
-//! ones do alone. Where the leader or the caller is lost in between, the leader of the day takes the remaining steps.
+//! A change takes several log entries. A new member starts as a learner, and the voter set changes through joint
+//! consensus. If the leader or the caller fails in between, the current leader completes the remaining steps.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use super::network::ask;
 use super::types::Metrics;
 use crate::protocol::{BatchWriter, EncodedChange, Member, Reply, Request};
 
-/// consensus/raft/raft.go
+/// Error text for an attempt to remove the only voter. Go: `consensus/raft/raft.go`.
 const ONLY_MEMBER: &str = "cannot remove ourselves from a 1-peer cluster";
 
-/// Entries that a new member may lack when it gets its vote.
+/// Maximum number of entries by which a learner may lag when it is promoted to voter.
 const MAX_LAG: u64 = 64;
 
-/// Completes interrupted changes whenever this member leads. Runs for ever.
+/// Completes interrupted membership changes whenever this node is the leader. Never returns.
 pub(super) async fn complete_changes(local: Arc<Local>) {
     loop {
         tokio::time::sleep(local.heartbeat_timeout).await;
@@ -40,16 +40,17 @@ pub(super) async fn complete_changes(local: Arc<Local>) {
     }
 }
 
-/// Whether a member lacks no more than what is being sent anyway.
+/// Whether `member` lags behind the leader's log by at most [`MAX_LAG`] entries.
 fn has_caught_up(metrics: &Metrics, member: &Member) -> bool {
     let matched = metrics.replication.as_ref().and_then(|replication| *replication.get(member)?);
     matched.is_some_and(|at| at.index + MAX_LAG >= metrics.last_log_index.unwrap_or(0))
 }
 
 impl Local {
-    /// The metrics, where this member may change the members.
+    /// Returns openraft's metrics if this node is the leader and may change the membership.
     async fn as_leader(&self) -> Result<Metrics, Reply> {
-        // one that has removed itself leads until the others know, but can change nothing any more; metrics may be older
+        // A leader that has removed itself keeps leading until the removal commits, but must not start another change.
+        // The metrics may be stale, so this check reads openraft's state directly.
         let (engine, me) = (self.engine(), Member(self.peer));
         let leads = engine.with_raft_state(move |state| {
             let members = state.membership_state.effective().membership();
@@ -63,7 +64,7 @@ impl Local {
         Ok(metrics)
     }
 
-    /// Lets the new voters decide alone. Until then the loss of a majority of either set stops the cluster.
+    /// Leaves joint consensus if the cluster is in it. Until then, every commit needs a quorum of both voter sets.
     async fn leave_joint(&self) -> Result<(), Reply> {
         let metrics = self.as_leader().await?;
         let [old, new] = &metrics.membership_config.membership().get_joint_config()[..] else {
@@ -77,7 +78,7 @@ impl Local {
         Ok(())
     }
 
-    /// Gives a vote to a learner that holds the log and answers.
+    /// Promotes one learner to voter if it has caught up and is reachable.
     async fn promote_learner(&self) -> Result<(), Reply> {
         let metrics = self.as_leader().await?;
         let learners: Vec<Member> = metrics.membership_config.membership().learner_ids().collect();
@@ -104,17 +105,18 @@ impl Local {
             (true, true) if voters.len() == 1 => Err(Reply::Failed(ONLY_MEMBER.into())),
             (true, true) => self.remove(member).await,
             (true, false) if is_known => self.change(ChangeMembers::RemoveNodes([member].into())).await,
-            // its folder may be thrown away on this answer, so an earlier leader's removal has to be agreed on
+            // The peer is not a member here, but it may delete its state on this reply. Confirm first that its removal
+            // by an earlier leader is committed.
             (true, false) => {
                 self.engine().ensure_linearizable().await.map(drop).map_err(|_| Reply::NotLeader(None))
             }
-            // it has lost its state, and asks to begin anew
+            // A voter that has lost its state must be removed before its new incarnation can be added.
             (false, true) if voters.len() > 1 && self.has_lost_its_state(&member).await => {
                 self.remove(member).await?;
                 self.add(member).await
             }
             (false, true) => Ok(()),
-            // one that tried before, and has lost its state since
+            // The peer tried to join before, and has lost its state since that attempt.
             (false, false) if self.gate.knows(&peer) && self.has_lost_its_state(&member).await => {
                 if is_known {
                     self.change(ChangeMembers::RemoveNodes([member].into())).await?;
@@ -126,8 +128,8 @@ impl Local {
         }
     }
 
-    /// Whether a member that asks to join speaks from a folder that is not the one it is known by. Its greeting on a stream
-    /// shows it, and one that was open before it started anew has to fail first.
+    /// Whether a joining peer has another incarnation id than the one on record. Only a new handshake reveals the id,
+    /// so this probes the peer until any stream from before its restart has failed and been replaced.
     async fn has_lost_its_state(&self, member: &Member) -> bool {
         let asked = async {
             while !self.gate.has_other_folder(&member.0) {
@@ -148,20 +150,23 @@ impl Local {
         Ok(())
     }
 
-    /// The next peer of that name is welcome everywhere.
+    /// Commits an entry that makes all members drop their record of `member`'s incarnation, so that the peer id can be
+    /// reused.
     async fn forget(&self, member: &Member) {
         let mut batch = BatchWriter::default();
         batch.push(&EncodedChange::forget(&member.0));
         let batch = batch.finish(&chance::bytes(), self.contact.committed().max(*self.applied.borrow()));
-        // where this member has removed itself, the next leader does without
+        // The write fails if the leader has just removed itself. The failure is ignored, and the old record then
+        // remains.
         let _ = self.engine().client_write(batch).await;
     }
 
-    /// Makes a peer a member once it holds the log: until then the cluster decides without it.
+    /// Adds a peer as a learner, and promotes it to voter once it has caught up. It does not affect the quorum before
+    /// that.
     async fn add(&self, member: Member) -> Result<(), Reply> {
         self.find(&member).await?;
         self.engine().add_learner(member, EmptyNode::new(), false).await.map_err(refusal)?;
-        // a large pinset takes its time
+        // Transferring a large pinset takes long, so keep waiting as long as the learner responds.
         while tokio::time::timeout(self.network_timeout, self.has_learnt(&member)).await.is_err() {
             if let Err(gone) = self.check_life(&member).await {
                 self.change(ChangeMembers::RemoveNodes([member].into())).await?;
@@ -171,16 +176,17 @@ impl Local {
         self.change(ChangeMembers::AddVoterIds([member].into())).await
     }
 
-    /// Waits until a new member has caught up; or until this one leads no more, which the next step will find out.
+    /// Waits until a learner has caught up, or until this node is no longer the leader.
     async fn has_learnt(&self, member: &Member) {
         let mut metrics = self.engine().metrics();
         let learnt =
             metrics.wait_for(|metrics| metrics.replication.is_none() || has_caught_up(metrics, member));
-        // an engine that has ended leads no more either
+        // An error means that the Raft engine has stopped, which the caller's next step reports.
         let _ = learnt.await;
     }
 
-    /// Reaches a new member. It may have sent its address to another one a moment ago, from whom it comes here.
+    /// Waits briefly until a joining peer is reachable. Its address may still be on the way from the member that it
+    /// contacted.
     async fn find(&self, member: &Member) -> Result<(), Reply> {
         let began = Instant::now();
         loop {

@@ -1,8 +1,8 @@
-//! openraft's way to the other members.
+//! openraft's network interface, implemented on top of a [`Transport`].
 //!
-//! openraft gives an append no longer than a heartbeat's interval, and then sends it again. What has been sent is still on
-//! its way then, so it is not sent twice: the next attempt waits for the answer to the first. That is how a slow line or
-//! a slow disk on the other side only slows a member down.
+//! openraft cancels an AppendEntries call after one heartbeat interval and then repeats it. The first message is still
+//! in flight at that point, so the repeated call waits for its reply instead of sending the entries again. A follower
+//! with a slow link or disk therefore still makes progress.
 
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
@@ -28,20 +28,21 @@ use super::tail::Tail;
 use super::types::{Metrics, Types};
 use crate::protocol::{LogId, Member, Reply, Request, SnapshotHead, Vote};
 
-/// What comes of a request: a reply, or why there is none.
+/// The reply to a Raft request, or the transport error that prevented a reply.
 pub(super) type Answer = Result<Reply, String>;
 
-/// How requests reach other members: streams of the swarm in a peer, a simulated network in tests.
+/// Carries requests to other members: libp2p streams in production, a simulated network in tests.
 #[async_trait]
 pub(super) trait Transport: Send + Sync + 'static {
-    /// Sends a request at once. Requests to one member arrive in their order; answers come in any.
+    /// Sends a request without waiting. Requests to one member arrive in order; replies may arrive in any order.
     fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<Answer>;
 
-    /// Sends a pinset. It takes as long as it moves on.
+    /// Sends a snapshot and waits for its installation. The transfer has no overall timeout as long as it makes
+    /// progress.
     async fn send_snapshot(&self, to: PeerId, head: SnapshotHead, file: PassingFile) -> Answer;
 }
 
-/// Sends a request and waits for the answer.
+/// Sends a request and waits up to `limit` for the reply.
 pub(super) async fn ask(transport: &dyn Transport, to: PeerId, request: Request, limit: Duration) -> Answer {
     match tokio::time::timeout(limit, transport.send(to, request)).await {
         Ok(answer) => answer.unwrap_or_else(|_| Err(LOST.into())),
@@ -49,25 +50,26 @@ pub(super) async fn ask(transport: &dyn Transport, to: PeerId, request: Request,
     }
 }
 
-/// A request whose stream ended.
+/// Error text for a request whose stream closed before the reply arrived.
 const LOST: &str = "the connection was lost";
 
-/// How long a message without entries waits until this member's disk has what is agreed on. Otherwise the next heartbeat reports it.
+/// How long a heartbeat waits for the leader's disk to store the committed entries. After this timeout the heartbeat
+/// carries an older commit index, and a later heartbeat reports the new one.
 const COMMIT_PATIENCE: Duration = Duration::from_millis(50);
 
-/// Pause before a member that could not be reached is tried again.
+/// Backoff before openraft retries an unreachable member.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Makes [`Courier`]s.
+/// Creates a [`Courier`] whenever openraft needs a connection to another member.
 pub(super) struct Couriers {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) tail: Arc<Tail>,
-    /// How long this member's disk may take before it stops leading.
+    /// How long a log write may stall before the leader stops sending AppendEntries and so gives up its leadership.
     pub(super) disk_patience: Duration,
-    /// Entries of one message.
+    /// Maximum number of entries in one AppendEntries message.
     pub(super) max_entries: usize,
-    /// Those of the engine, once it runs.
+    /// openraft's metrics, which are set once the engine has started.
     pub(super) metrics: Arc<OnceLock<watch::Receiver<Metrics>>>,
     pub(super) panic_guard: PanicGuard,
 }
@@ -93,7 +95,7 @@ impl RaftNetworkFactory<Types> for Couriers {
     }
 }
 
-/// The way to one member.
+/// openraft's RPC client for one other member.
 pub(super) struct Courier {
     transport: Arc<dyn Transport>,
     disk: Arc<dyn Disk>,
@@ -102,19 +104,19 @@ pub(super) struct Courier {
     disk_patience: Duration,
     max_entries: usize,
     metrics: Arc<OnceLock<watch::Receiver<Metrics>>>,
-    /// The last entry that is agreed on and on this member's disk, as far as was looked.
+    /// The latest commit index that was found to be durable on this node's own disk.
     committed: Option<LogId>,
     pending: Option<Pending>,
     _panic_guard: PanicGuard,
 }
 
-/// Entries that have been sent.
+/// A pipelined series of AppendEntries messages that has been sent but not fully acknowledged.
 struct Pending {
     vote: Vote,
     previous: Option<LogId>,
-    /// Messages without an answer yet, with the last entry of each.
+    /// The messages that await a reply, each with the log id of its last entry.
     sent: Vec<(LogId, oneshot::Receiver<Answer>)>,
-    /// The last entry that the member has confirmed.
+    /// The last entry that the follower has acknowledged.
     confirmed: Option<LogId>,
 }
 
@@ -133,7 +135,8 @@ fn unexpected(reply: &Reply) -> Failure {
 }
 
 impl Courier {
-    /// How much of what the engine takes for agreed on others may know: it has counted this member before its disk had it.
+    /// Returns the commit index that followers may be told. openraft counts the leader towards the quorum before the
+    /// leader's disk has the entry, so a commit index is withheld until the entry is durable locally.
     fn on_disk(&mut self, committed: Option<LogId>) -> Option<LogId> {
         if committed.is_some_and(|at| self.tail.is_written(at.index)) {
             self.committed = committed;
@@ -141,7 +144,7 @@ impl Courier {
         self.committed
     }
 
-    /// Sends entries in messages of a bounded size, one behind the other without waiting.
+    /// Splits the entries into messages of at most `max_entries`, and sends them all without waiting for replies.
     fn start(&self, rpc: AppendEntriesRequest<Types>) -> Pending {
         let mut pending =
             Pending { vote: rpc.vote, previous: rpc.prev_log_id, sent: Vec::new(), confirmed: None };
@@ -159,8 +162,8 @@ impl Courier {
         pending
     }
 
-    /// Whether entries that were read for a request are what its leader would send. One that leads no more may go on for a
-    /// moment, while its log becomes another leader's.
+    /// Whether the entries of a request still come from the log of the request's leader. A deposed leader's replication
+    /// task can run a moment longer, while the new leader is already overwriting the local log.
     fn is_sound(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
         let vote = kv::read(self.disk.kv(), rows::vote).ok().flatten();
         let next = rpc.prev_log_id.map_or(0, |at| at.index + 1);
@@ -168,10 +171,12 @@ impl Courier {
             && rpc.entries.first().is_some_and(|entry| entry.log_id.index == next)
     }
 
-    /// The answer for the engine where the member lacks the entry `previous`.
+    /// Returns the response for openraft when the follower's log does not contain the entry `previous`.
     ///
-    /// The engine cannot take back what a member has confirmed; with its feature `loosen-follower-log-revert` that member
-    /// keeps its place among those that are counted. So the term ends, and the next leader finds out what each member has.
+    /// If the follower has acknowledged that entry before, it has lost data. openraft cannot retract an
+    /// acknowledgement, and with its `loosen-follower-log-revert` feature the follower would still count towards the
+    /// quorum. So this returns a made-up higher vote, which ends the term. The next leader determines each follower's
+    /// progress afresh.
     fn on_conflict(&self, vote: Vote, previous: Option<LogId>) -> AppendEntriesResponse<Member> {
         let confirmed = self.metrics.get().and_then(|metrics| {
             let metrics = metrics.borrow();
@@ -188,7 +193,8 @@ impl Courier {
         AppendEntriesResponse::HigherVote(Vote::new(vote.leader_id.term + 1, Member::default()))
     }
 
-    /// Waits for all answers. The attempt may be given up at any time: answers that have come are kept.
+    /// Waits for the replies to all messages in flight. Cancel safe: replies that have arrived are recorded in
+    /// `pending`.
     async fn finish(pending: &mut Pending) -> Result<AppendEntriesResponse<Member>, Failure> {
         while let Some((last, answer)) = pending.sent.first_mut() {
             let reply = answer.await.unwrap_or_else(|_| Err(LOST.into())).map_err(unreachable);
@@ -248,12 +254,12 @@ impl RaftNetwork<Types> for Courier {
             }
             self.pending = Some(self.start(rpc));
         }
-        // stays behind when this attempt is given up
+        // The messages in flight are stored in `self`, so they survive if openraft cancels this call.
         let Some(pending) = &mut self.pending else { return Err(unreachable(LOST)) };
         let answered = Self::finish(pending).await;
         self.pending = None;
         match answered {
-            // more may have been sent than is asked about now
+            // An earlier attempt may have sent more entries than the current request contains.
             Ok(AppendEntriesResponse::PartialSuccess(confirmed)) if confirmed >= last => {
                 Ok(AppendEntriesResponse::Success)
             }

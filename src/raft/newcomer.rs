@@ -1,13 +1,16 @@
-//! What a member that began with an empty folder may take part in.
+//! The join fence: limits which leaders and candidates a node that started with an empty data directory may support.
 //!
-//! An earlier member may have had its name. A peer that missed that one's removal still counts it as a voter, and the
-//! [gate](super::gate) cannot refuse the new folder where it never met the old one. The two would make a majority that
-//! lacks what the cluster has agreed on since. So a newcomer takes part in nothing until it has a *floor*:
-//! - the entry up to which a leader is confirmed by a majority that the newcomer is no part of;
-//! - the first entry, where all of `init_peerset` report that the members have never changed: it is a founder; or
-//! - the entry of a pinset that a candidate has just imported, which begins the cluster anew.
+//! An earlier member may have had the same peer id. A stale peer that missed that member's removal still counts the id
+//! as a voter, and the [incarnation check](super::gate) cannot help if the stale peer never met the old incarnation.
+//! Together the two could form a quorum that lacks committed entries. So an empty node neither votes nor accepts
+//! entries until it has a *minimum log id*, which is one of:
+//! - the read index of a leader whose leadership a quorum has confirmed without this node;
+//! - the first log entry, if all of `init_peerset` report that the membership has never changed, so this node is a
+//!   founder;
+//! - the log id of an imported pinset, if a candidate's log ends there, because an import starts a new cluster.
 //!
-//! From then on it follows no leader, and supports no candidate, itself included, from before the floor.
+//! From then on the node rejects leaders of earlier terms, and candidates (including itself) whose log ends before that
+//! id.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Once, OnceLock};
@@ -27,33 +30,34 @@ use super::restart::Parts;
 use super::rows;
 use crate::protocol::{LogId, Reply, Request, Vote};
 
-/// Pause after a search that found no floor: a leader repeats a refused request at once.
+/// Backoff after a failed attempt to establish the minimum log id, because a leader retries a rejected request at once.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The peer that sends a request.
+/// The role of the peer whose request makes this node establish its minimum log id.
 #[derive(Clone, Copy)]
 enum Sender {
     Leader(Vote),
-    /// With its last entry.
+    /// A candidate, with the id of its last log entry.
     Candidate(LogId),
 }
 
-/// See the module.
+/// Keeps a node that started without a log from forming a quorum with stale members.
 pub(super) struct Newcomer {
     floor: OnceLock<LogId>,
-    /// One search for the floor at a time.
+    /// Allows one attempt at a time to establish the minimum log id.
     search: Semaphore,
-    /// The others of `init_peerset`.
+    /// The other peers in `init_peerset`.
     founders: BTreeSet<PeerId>,
     transport: Arc<dyn Transport>,
     writes: WeakWrites,
-    /// Longest wait for an answer.
+    /// Timeout for each request to another peer.
     patience: Duration,
     warned: Once,
 }
 
 impl Newcomer {
-    /// Reads the floor. A log without one is a founder's; a folder without a log has to find it anew.
+    /// Loads the minimum log id. A log without a stored minimum is unrestricted. A node without a log has to establish
+    /// the minimum again.
     pub(super) fn open(parts: &Parts, config: &config::Raft) -> Result<Self, store::Error> {
         let floor = kv::read(parts.disk.kv(), |view| match rows::last(view)? {
             Some(_) => Ok::<_, store::Error>(OnceLock::from(rows::floor(view)?.unwrap_or_default())),
@@ -70,18 +74,19 @@ impl Newcomer {
         })
     }
 
-    /// Whether a log that ends with `last` reaches the floor.
+    /// Whether the minimum log id is established and a log that ends with `last` reaches it.
     pub(super) fn is_reached_by(&self, last: Option<LogId>) -> bool {
         self.floor.get().is_some_and(|floor| last.unwrap_or_default() >= *floor)
     }
 
-    /// Whether entries and snapshots of a leader may be taken.
+    /// Whether this node may accept entries and snapshots from the leader with this vote.
     pub(super) async fn may_follow(&self, leader: Vote) -> bool {
         self.find_floor(leader.leader_id.node_id.0, Sender::Leader(leader)).await;
         self.floor.get().is_some_and(|floor| leader.leader_id >= floor.leader_id)
     }
 
-    /// Whether a candidate whose log ends with `last` may be voted for. A request without a log is a mere question.
+    /// Whether this node may vote for a candidate whose log ends with `last`. A request without `last` is only a status
+    /// query, and does not trigger an attempt to establish the minimum log id.
     pub(super) async fn may_support(&self, candidate: PeerId, last: Option<LogId>) -> bool {
         if let Some(last) = last {
             self.find_floor(candidate, Sender::Candidate(last)).await;
@@ -93,7 +98,8 @@ impl Newcomer {
         if self.floor.get().is_some() {
             return;
         }
-        // a leader must not lose its turn to a peer that asks in vain all the time
+        // Wait for the permit instead of giving up, or frequent requests from a stale peer could starve the real
+        // leader.
         let Ok(Ok(_turn)) = tokio::time::timeout(self.patience, self.search.acquire()).await else { return };
         if self.floor.get().is_some() {
             return;
@@ -121,16 +127,17 @@ impl Newcomer {
         ask(&*self.transport, peer, request, self.patience).await
     }
 
-    /// The entry up to which a majority confirms `leader` now.
+    /// Returns the leader's read index as a log id, if a quorum confirms the leader now.
     async fn confirmed(&self, leader: PeerId, vote: Vote) -> Option<LogId> {
         let Ok(Reply::Index(index)) = self.ask(leader, Request::ReadIndex).await else { return None };
-        // the index is of that term only if it still lasts; the refusal of the lowest vote names the present one
+        // The read index belongs to the term of `vote` only if that term is still current. A request for the lowest
+        // possible vote is always rejected, and the rejection reveals the leader's current vote.
         let present = self.ask(leader, Request::Vote { vote: Vote::default(), last: None }).await;
         let lasts = matches!(present, Ok(Reply::Voted { vote: now, .. }) if now.leader_id == vote.leader_id);
         lasts.then(|| LogId::new(vote.leader_id, index))
     }
 
-    /// Whether `from` counts this peer among the first members, and no founder knows later ones.
+    /// Whether `from` lists this node in the initial membership, and all other founders report no later membership.
     async fn is_founder(&self, from: PeerId) -> bool {
         let probe = |peer| self.ask(peer, Request::Probe { last: None });
         if !matches!(probe(from).await, Ok(Reply::Probed { is_member: true, known_by: 0, .. })) {

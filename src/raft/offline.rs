@@ -1,4 +1,4 @@
-//! What can be done to the state of a stopped member.
+//! Operations on the Raft state of a stopped peer: check, clean up and import.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -17,19 +17,20 @@ use super::identity::OriginDigest;
 use super::rows;
 use crate::protocol::{ClusterIdentity, LogId, Member, Membership, StoredMembership};
 
-/// Where a log begins whose pinset was imported; as in the original, behind the first entry of a new one.
+/// Returns the log id of an imported pinset. As in the Go implementation, it is later than the first entry of a new
+/// log.
 pub(super) fn imported_at() -> LogId {
     LogId::new(CommittedLeaderId::new(1, Member::default()), 2)
 }
 
-/// The data folder of a member.
+/// The Raft data directory of a peer.
 #[derive(Debug, Clone)]
 pub struct Folder {
-    /// Where it is.
+    /// The path of the directory.
     pub path: PathBuf,
-    /// Address space of its database.
+    /// The size of the database's memory map.
     pub map_size_bytes: u64,
-    /// How many old folders are kept beside it.
+    /// How many backups of earlier states are kept.
     pub n_backups: usize,
 }
 
@@ -38,19 +39,19 @@ impl Folder {
         move |cause| message(format!("{}: {cause}", self.path.display()))
     }
 
-    /// Opens the database in the data folder, or in one beside it.
+    /// Opens the Raft database at `path`. An error names the setting that chooses the path.
     pub fn open(path: &Path, map_size_bytes: u64) -> Result<Db, store::Error> {
         let opened = Db::open(path, map_size_bytes);
         opened.map_err(|cause| cause.set_by("consensus.raft.data_folder", "CLUSTER_RAFT_DATAFOLDER"))
     }
 
-    /// Whether it holds a state that this program does not read: a Go peer's, or a damaged one.
+    /// Whether the directory holds a state that ipfs-cluster-rs cannot read: a Go peer's, or a damaged one.
     pub(crate) fn is_unreadable(&self) -> bool {
         backups::is_go_state(&self.path) || self.damage().is_some()
     }
 
-    /// How the state is damaged, if it is. Any other failure, such as a missing permission or a newer format, is left to
-    /// whoever opens the database. Performs blocking I/O.
+    /// Returns the error if the state is damaged. Other failures, such as a missing permission or a newer format, are
+    /// reported later when the database is opened. Performs blocking I/O.
     pub fn damage(&self) -> Option<store::Error> {
         self.check(Scope::Start).err().filter(store::Error::is_damage)
     }
@@ -65,7 +66,7 @@ impl Folder {
         kv::read(&db, |view| check_rows(view, &self.path))
     }
 
-    /// Whether there is a state that is worth a backup, and whether it can be read.
+    /// Checks the whole database, and classifies the state as empty, intact or unreadable.
     fn condition(&self) -> Result<Condition, Error> {
         match self.check(Scope::All) {
             Err(cause) if cause.is_damage() => {
@@ -78,7 +79,8 @@ impl Folder {
         }
     }
 
-    /// Keeps the state as the newest backup, unless it is empty. Returns the directory, in which the state can now change.
+    /// Saves the state as the newest backup unless it is empty. Returns the directory, whose state may then be
+    /// replaced.
     fn back_up(&self, condition: Condition) -> Result<DataDirectory, Error> {
         let directory = DataDirectory::raft(&self.path).map_err(self.failed())?;
         if condition != Condition::Empty {
@@ -90,7 +92,7 @@ impl Folder {
         Ok(directory)
     }
 
-    /// The members that the state names; none where there is no state that can be read.
+    /// Returns the applied membership, or `None` if there is no readable state or no entry has been applied.
     pub fn members(&self) -> Result<Option<StoredMembership>, Error> {
         if !store::exists(&self.path) || self.is_unreadable() {
             return Ok(None);
@@ -100,7 +102,7 @@ impl Folder {
         Ok(state.0.map(|_| state.1))
     }
 
-    /// Takes over what the daemon is still to unpin, and which pins it had.
+    /// Copies the pending unpins and the list of former pins from the old database into `next`.
     fn carry(&self, next: &Db) -> Result<(), Error> {
         let old = Self::open(&self.path, self.map_size_bytes)?;
         outbox::enqueue_unpins(next, &outbox::unpins(&old)?)?;
@@ -108,17 +110,17 @@ impl Folder {
     }
 }
 
-/// What a data folder holds.
+/// The condition of the state in a Raft data directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Condition {
-    /// No database, or one that has applied nothing.
+    /// There is no database, or no entry has been applied to it.
     Empty,
     Intact,
-    /// A damaged state, or that of a Go peer.
+    /// The state is damaged, or was written by a Go peer.
     Unreadable,
 }
 
-/// Reads the vote, the members and every entry of the log.
+/// Checks that the vote, the membership and every log entry can be decoded.
 fn check_rows(view: &dyn KvRead, folder: &Path) -> Result<(), store::Error> {
     let mut checked = rows::vote(view).and(rows::members(view)).map(drop);
     for read in [rows::last, rows::purged, rows::floor, rows::applied] {
@@ -151,8 +153,9 @@ pub fn clean(folder: &Folder) -> Result<(), Error> {
     folder.back_up(folder.condition()?)?.clear().map_err(folder.failed())
 }
 
-/// Replaces the state by a pinset in one durable step, with the members it had, or `members` if it had none. The old state
-/// is kept as by [`clean`]. Returns how many pins were read. Performs blocking I/O.
+/// Replaces the Raft state with an imported pinset in one durable step. The membership is that of the old state, or
+/// `members` if there was none. The old state is backed up as in [`clean`]. Returns the number of pins read. Performs
+/// blocking I/O.
 pub fn import<E: std::fmt::Display>(
     folder: &Folder,
     members: &[PeerId],
@@ -185,7 +188,7 @@ fn fill<E: std::fmt::Display>(
 ) -> Result<u64, Error> {
     let (mut sorted, n_pins) = import::sort_pins(pins, overrides, scratch)?;
     let mut digest = OriginDigest::new(&voters);
-    // Even an empty import is another beginning than a founding.
+    // This marker gives even an empty import a different origin from a cluster founded by the same members.
     digest.add(b"import");
     while !kv::write(db, |t| write_some(&mut sorted, &mut digest, t))? {}
     kv::write(db, |t| {
@@ -200,7 +203,7 @@ fn fill<E: std::fmt::Display>(
     Ok(n_pins)
 }
 
-/// Writes what fits into a transaction; returns whether that was all.
+/// Writes as many pins as fit into one transaction. Returns true once all pins are written.
 fn write_some(sorted: &mut Sorted, digest: &mut OriginDigest, t: &mut dyn KvWrite) -> Result<bool, Error> {
     let mut n_bytes = 0;
     while n_bytes < MAX_WRITE_BYTES {

@@ -1,13 +1,13 @@
-//! Writes on their way to the leader: those that wait travel together.
+//! Batching of writes: concurrent writes are proposed to the leader as one log entry.
 //!
 //! ```text
 //!   log_pin ─┐
-//!   log_pin ─┼─▶ one batch ─▶ leader, here or elsewhere ─▶ agreed on, applied ─▶ all are answered
+//!   log_pin ─┼─▶ one batch ─▶ local or remote leader ─▶ committed and applied ─▶ all callers return
 //!   log_pin ─┘
 //! ```
 //!
-//! Where a leader is lost in the middle, it is unknown what became of the batch. It is proposed again under the same id,
-//! and takes effect once ([`super::machine`]).
+//! If the leader fails during a proposal, the outcome is unknown. The batch is then proposed again with the same id,
+//! and the [state machine](super::machine) applies it only once.
 //!
 //! Each write has its own deadline. Writes stay in the queue while there is no leader, so a write that times out there is
 //! withdrawn and certainly never takes effect.
@@ -25,53 +25,54 @@ use super::chance;
 use super::courier::{Courier, Failure};
 use crate::protocol::{BatchWriter, EncodedChange, Reply, Request};
 
-/// Writes that wait for a batch; more make their callers wait.
+/// Maximum number of writes queued for a batch. A full queue applies backpressure to callers.
 const WAITING_WRITES: usize = 1024;
 
-/// Bytes of a batch, but for one write that is larger.
+/// Maximum size of a batch. A single larger write forms a batch of its own.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
-/// Batches under way.
+/// Maximum number of batches that this node has in flight.
 const MAX_BATCHES: u32 = 3;
 
-/// How long a batch waits for the one before it to be agreed on. What comes meanwhile joins it: a few large batches cost fewer
-/// syncs of all disks than many small ones. A slow line or a lost leader holds up no write for longer.
+/// How long a batch waits for the previous batch to commit. Writes that arrive meanwhile join the batch, which saves
+/// fsyncs on all members. The limit bounds the delay that a slow link or a failed leader adds.
 const MAX_GATHERING: Duration = Duration::from_millis(50);
 
-/// The longest part of the last batch's time that the next one waits for as many writes as that had: its authors come again all
-/// at once, and the first of them would travel alone.
+/// A batch lingers for up to the previous batch's latency divided by this number, until it has as many writes as that
+/// batch. The callers of a batch tend to return together, and otherwise the first of them would be sent alone.
 const COMPANY_PART: u32 = 8;
 
-/// The largest write: what calls between peers may carry.
+/// Maximum size of one encoded write, which equals the size limit of RPC calls between peers.
 pub(super) const MAX_WRITE_BYTES: usize = 4 << 20;
 
-/// A write, and who waits for it.
+/// A queued write and the channel for its result.
 struct Write {
     change: EncodedChange,
     deadline: Instant,
     /// Set by whichever comes first: the batch that takes the write, or the caller that withdraws it.
     is_claimed: Arc<AtomicBool>,
-    /// Gets the index of the entry that holds the write.
+    /// Receives the index of the log entry that contains the write.
     respond_to: oneshot::Sender<Result<u64, Failure>>,
 }
 
-/// The way to the leader.
+/// The queue through which this node's writes are batched and sent to the leader.
 pub(super) struct Proposals {
     queue: mpsc::Sender<Write>,
     pub(super) courier: Arc<Courier>,
     batches: Arc<Batches>,
 }
 
-/// The batches of this member, and what became of them.
+/// Tracks the batches that this node has proposed and their outcomes.
 struct Batches {
-    /// A place for each batch that is under way.
+    /// One permit for each batch in flight.
     places: Arc<Semaphore>,
-    /// The last entry that holds one of them.
+    /// The highest log index at which a batch from this node was committed.
     last_index: AtomicU64,
-    /// How many have failed after they were sent, and how many of those have been decided since.
+    /// The number of batches that failed after being sent. `n_decided` counts those whose outcome has since become
+    /// final.
     n_in_doubt: AtomicU64,
     n_decided: AtomicU64,
-    /// One caller at a time finds out what became of them.
+    /// Allows one caller at a time to resolve the batches whose outcome is unknown.
     deciding: Semaphore,
 }
 
@@ -91,7 +92,7 @@ impl Proposals {
         Self { queue, courier, batches }
     }
 
-    /// Returns when the write is agreed on, and this member's readers see it.
+    /// Proposes a write, and returns once it is committed and visible in the local pinset.
     pub(super) async fn write(&self, change: EncodedChange) -> Result<(), Error> {
         if change.len() > MAX_WRITE_BYTES {
             let text = format!("a pin of {} bytes; {MAX_WRITE_BYTES} is the most", change.len());
@@ -122,7 +123,7 @@ impl Proposals {
         drop(batches.places.acquire_many(MAX_BATCHES).await);
         let n_in_doubt = batches.n_in_doubt.load(Ordering::Relaxed);
         while batches.n_decided.load(Ordering::Relaxed) < n_in_doubt {
-            // Whatever is not committed before this empty batch is never committed.
+            // Commit an empty batch as a barrier: an earlier batch that is not committed before it never will be.
             if courier.local.wait_for_leader(None, courier.wait_for_leader).await.is_some()
                 && let Ok(index) = propose(courier, BatchWriter::default(), courier.deadline()).await
             {
@@ -139,7 +140,7 @@ impl Proposals {
     }
 }
 
-/// The last batch that was agreed on.
+/// The size and latency of the most recently completed batch.
 #[derive(Default)]
 struct Last {
     n_writes: AtomicUsize,
@@ -152,13 +153,13 @@ impl Last {
         self.micros.store(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// How long the next batch waits for company.
+    /// Returns how long the next batch waits for more writes.
     fn pause(&self) -> Duration {
         Duration::from_micros(self.micros.load(Ordering::Relaxed)).min(MAX_GATHERING) / COMPANY_PART
     }
 }
 
-/// Puts what waits into batches and sends them, a few at a time.
+/// Groups queued writes into batches and proposes them, with at most [`MAX_BATCHES`] in flight.
 async fn collect(
     mut writes: mpsc::Receiver<Write>,
     courier: Arc<Courier>,
@@ -211,7 +212,7 @@ async fn collect(
                 let _ = respond_to.send(answer.clone());
             }
             if let Ok(index) = answer {
-                // Its authors come back once it is applied here, and the next batch should take their writes along.
+                // Callers send their next writes once this batch is applied locally, so hold the next batch until then.
                 courier.local.is_applied(index, courier.local.heartbeat_timeout).await;
             }
             last.note(n_writes, began.elapsed());
@@ -220,7 +221,7 @@ async fn collect(
     }
 }
 
-/// Has a batch agreed on, and returns the index of its entry.
+/// Proposes a batch to the leader, and returns the index of its log entry once it is committed.
 async fn propose(courier: &Courier, batch: BatchWriter, deadline: Instant) -> Result<u64, Failure> {
     let base = courier.local.contact.committed().max(*courier.local.applied.borrow());
     match courier.deliver_by(Request::Propose(batch.finish(&chance::bytes(), base)), deadline).await? {

@@ -1,7 +1,8 @@
-//! Replacing pins that still are as they were read.
+//! Compare-and-swap of pins: a pin is replaced only if its stored value has not changed since the caller read it.
 //!
-//! The leader does it, for itself and for others: it lets nothing else be agreed on while it compares and writes, so no
-//! removal is overlooked. Where it is deposed meanwhile the entry is agreed on before all later ones, or not at all.
+//! The leader performs the operation for all members. It blocks other proposals while it compares and writes, so it
+//! cannot miss a concurrent unpin. If it is deposed meanwhile, its entry is committed before all later writes or not at
+//! all.
 
 use state::consensus::{Error, Replacement, operation};
 
@@ -12,8 +13,9 @@ use super::propose::MAX_WRITE_BYTES;
 use crate::protocol::{Batch, BatchWriter, Change, EncodedChange, Reply, Request};
 
 impl Courier {
-    /// Returns of each pin whether it was replaced. Where the leader was lost in the middle, one that was may be reported as
-    /// one that was not: it no longer is as it was read. This member's readers see the outcome when this returns.
+    /// Asks the leader to compare and swap pins, and returns for each pin whether it was replaced. After a retry, a pin
+    /// that the first attempt replaced may be reported as not replaced. The local pinset shows the outcome when this
+    /// returns.
     pub(super) async fn replace(&self, replacements: &[Replacement]) -> Result<Vec<bool>, Error> {
         let mut pins = BatchWriter::default();
         replacements.iter().for_each(|replacement| pins.push(&EncodedChange::pin(&replacement.pin)));
@@ -32,7 +34,8 @@ impl Courier {
             other => return Err(Error::in_doubt(&format!("unexpected reply {other:?}"))),
         };
         operation::note_quorum(true);
-        // The reply names no entry to wait for. And if nothing was replaced, no quorum has confirmed that leader.
+        // The reply has no log index to wait for, so a follower needs a read barrier. A barrier is also needed if
+        // nothing was replaced, because then no quorum has confirmed the leader.
         let is_committed = replaced.contains(&true);
         if leader != self.local.peer || !is_committed {
             let error = if is_committed { Error::not_visible } else { Error::in_doubt };
@@ -43,7 +46,7 @@ impl Courier {
 }
 
 impl Local {
-    /// As the leader: replaces the pins that still are as they were `read`.
+    /// Handles a compare-and-swap on the leader: replaces each pin whose stored bytes still equal those in `read`.
     pub(super) async fn on_replace(&self, read: Vec<Vec<u8>>, pins: &Batch) -> Reply {
         let changes = match pins.read() {
             Ok((_, _, changes)) if changes.len() == read.len() => changes,
@@ -53,7 +56,7 @@ impl Local {
         let Ok(_turn) = self.proposals.acquire_many(MAX_PROPOSALS).await else {
             return Reply::Failed("stopping".into());
         };
-        // an entry may still be on its way whose proposer waits no more
+        // The log may hold an unapplied entry whose proposer has given up, so wait until the whole log is applied.
         let last = self.last_asked().await.map_or(0, |last| last.index);
         let is_applied = tokio::select! {
             biased;
@@ -77,14 +80,14 @@ impl Local {
             replaced.push(is_as_read);
         }
         if batch.is_empty() {
-            // one that leads no more may have an old pinset
+            // A deposed leader may have compared against a stale pinset.
             return match self.leader() == Some(self.peer) {
                 true => Reply::Replaced(replaced),
                 false => Reply::NotLeader(None),
             };
         }
         match self.write(batch.finish(&chance::bytes(), last)).await {
-            // The engine responds after it has applied the entry here.
+            // openraft responds only after it has applied the entry to the leader's pinset.
             Reply::Index(_) => Reply::Replaced(replaced),
             refused => refused,
         }

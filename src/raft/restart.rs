@@ -1,4 +1,4 @@
-//! A member whose disk has failed: it logs that once, waits until the disk takes writes, and begins anew from what is there.
+//! Starts the Raft engine, and restarts it from durable state after a disk failure once the disk accepts writes again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,10 +23,10 @@ use super::tail::Tail;
 use super::types::Engine;
 use crate::protocol::{Member, Vote};
 
-/// Pause before a member looks whether its disk takes writes again.
+/// Interval between attempts to restart the Raft engine after a failure.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// What the engine is made of, time and again.
+/// Dependencies for building the Raft engine, at start-up and again after a disk failure.
 pub(super) struct Parts {
     pub(super) config: Arc<Config>,
     pub(super) peer: PeerId,
@@ -41,7 +41,8 @@ pub(super) struct Parts {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) disk_patience: Duration,
     pub(super) max_entries: usize,
-    /// Goes to each task of the engine. After a panic its state cannot be trusted, so the peer stops.
+    /// Cloned into each of openraft's tasks. A panic there stops the peer, because the Raft state can no longer be
+    /// trusted.
     pub(super) panic_guard: PanicGuard,
 }
 
@@ -72,8 +73,8 @@ impl Parts {
         Ok(engine)
     }
 
-    /// A member that led does not go on with its term: others may have entries of it that this disk has lost, and would take new
-    /// ones for the same.
+    /// Keeps a former leader from resuming its term after a restart. Followers may hold entries of that term that never
+    /// reached the leader's disk, and new entries would reuse their log ids.
     async fn resign(&self) -> Result<(), Error> {
         let vote = kv::read(self.disk.kv(), rows::vote)?;
         match vote.filter(|vote| vote.committed && vote.leader_id.node_id == Member(self.peer)) {
@@ -84,15 +85,15 @@ impl Parts {
         }
     }
 
-    /// Starts the engine again whenever it has ended, and hands it to `engines`.
+    /// Restarts the Raft engine whenever it fails, and publishes each new instance through `engines`.
     pub(super) async fn keep_running(self, engines: watch::Sender<Engine>, stop: CancellationToken) {
         loop {
             let mut logged = tokio::select! {
                 biased;
-                // the engine ends then too, which is no failure
+                // During shutdown the engine stops too, which must not be logged as a failure.
                 () = stop.cancelled() => return,
                 cause = self.tail.failed() => {
-                    // it may have nothing to write that would show it
+                    // openraft notices the failed log write only at its next write, so stop the engine explicitly.
                     let engine = engines.borrow().clone();
                     let _ = engine.shutdown().await;
                     cause
@@ -108,7 +109,7 @@ impl Parts {
                         engines.send_replace(engine);
                         break;
                     }
-                    // the same cause need not be read every few seconds
+                    // An unchanged error is not logged again on every attempt.
                     Err(cause) if logged.ends_with(&cause.to_string()) => {}
                     Err(cause) => {
                         logged = cause.to_string();
@@ -119,7 +120,8 @@ impl Parts {
         }
     }
 
-    /// An engine that could not write would only disturb the others with elections.
+    /// Restarts the engine if a test write succeeds. A node that cannot write would only disrupt the others with
+    /// elections.
     async fn begin_again(&self) -> Result<Engine, Error> {
         self.writes.begin_again().await;
         self.writes.commit(|t| rows::put_trial(t, true)).await?;
@@ -128,7 +130,7 @@ impl Parts {
     }
 }
 
-/// Waits until the engine has ended; returns why.
+/// Waits until the Raft engine has stopped, and returns the reason.
 async fn end_of(engines: &watch::Sender<Engine>) -> String {
     let mut metrics = engines.borrow().metrics();
     loop {

@@ -1,11 +1,11 @@
-//! How a member's state stands in the tables.
+//! The database schema of a Raft node, with typed accessors for its rows.
 //!
 //! | table | key | value |
 //! | --- | --- | --- |
-//! | `Values` | as in every consensus | the pin |
-//! | `RaftLog` | index, 8 bytes | checksum, entry |
-//! | `RaftRecent` | index, 8 bytes | id of the batch applied there |
-//! | `RaftState` | a word below | meaning |
+//! | `Values` | key of the CID, as in CRDT mode | the encoded pin |
+//! | `RaftLog` | log index, 8 bytes big-endian | CRC-32, then the encoded entry |
+//! | `RaftRecent` | log index, 8 bytes big-endian | id of the batch applied at that index |
+//! | `RaftState` | one of the constants below | see each constant |
 
 use store::{Error, KvRead, KvWrite, Table};
 
@@ -14,52 +14,52 @@ use crate::protocol::{
     decode_membership, decode_vote, encode_entry, encode_log_id, encode_membership, encode_vote,
 };
 
-/// The term, and the leader or candidate that this member voted for.
+/// Key of the current term and the candidate or leader that this node voted for.
 const VOTE: &[u8] = b"vote";
-/// The last entry of the log.
+/// Key of the id of the last log entry.
 const LAST: &[u8] = b"last";
-/// The last entry that was removed because a snapshot includes it.
+/// Key of the id of the last entry that log compaction has deleted.
 const PURGED: &[u8] = b"purged";
-/// The last entry that the pinset includes.
+/// Key of the id of the last entry that was applied to the pinset.
 const APPLIED: &[u8] = b"applied";
-/// The members as of [`APPLIED`], and the entry that named them.
+/// Key of the membership as of [`APPLIED`]. [`MEMBERS_AT`] holds the log id of that membership.
 const MEMBERS: &[u8] = b"members";
 const MEMBERS_AT: &[u8] = b"members at";
-/// The id of the first batch, which is the id of the cluster.
+/// Key of the cluster id, which is the id of the first batch in the log.
 const FIRST: &[u8] = b"first";
-/// The identity of the cluster, as far as it was known when this directory was founded, imported or joined.
+/// Key of the cluster identity as it was known when this directory was founded, imported or joined.
 const CLUSTER: &[u8] = b"cluster";
-/// The number that the member file must not exceed; see [`super::startup`].
+/// Key of the generation number. If `raft-member.json` has a higher number, this directory is an older copy.
 const GENERATION: &[u8] = b"generation";
-/// The head of a snapshot that is being put in place; its file is [`super::image::INSTALLING`].
+/// Key of the header of the snapshot that is being installed. The key exists only during installation.
 const INSTALLING: &[u8] = b"installing";
-/// Before the peer id of a member: the id of the folder it keeps its state in.
+/// Key prefix, followed by a member's peer id, of the incarnation id on record for that member.
 const FOLDER_OF: &[u8] = b"folder of ";
-/// Before the id of such a folder: the last entry of members under which it was seen.
+/// Key prefix, followed by an incarnation id, of the latest membership under which that incarnation was seen.
 const SEEN_AT: &[u8] = b"seen at ";
-/// The entry from which on this folder takes part; see [`super::newcomer`].
+/// Key of the minimum log id that the [join fence](super::newcomer) enforces.
 const FLOOR: &[u8] = b"floor";
-/// What shows that the disk takes writes.
+/// Key of the temporary row that tests whether the disk accepts writes again.
 const TRIAL: &[u8] = b"trial";
-/// The id of this folder, and the peer it belongs to.
+/// Key of this directory's incarnation id. [`OWNER`] holds the id of the peer that the directory belongs to.
 const FOLDER: &[u8] = b"folder";
 const OWNER: &[u8] = b"owner";
 
-/// How many batches back a member knows whether one was applied.
+/// Size of the duplicate detection window: batch ids are remembered for this many log entries.
 pub(super) const MAX_RECENT: u64 = 1 << 15;
 
-/// Bytes of [`TRIAL`]: about what the longest message with entries needs.
+/// Size of the test write after a disk failure, which is about the size of a full batch.
 const TRIAL_BYTES: usize = 1 << 20;
 
-/// Bytes of a checksum.
+/// Length of the CRC-32 that precedes each stored log entry.
 const CHECKSUM_BYTES: usize = 4;
 
-/// The key of an entry.
+/// Returns the database key for a log index.
 pub(super) fn key(index: u64) -> [u8; 8] {
     index.to_be_bytes()
 }
 
-/// The index of a key.
+/// Returns the log index that a database key stands for.
 pub(super) fn index(key: &[u8]) -> u64 {
     key.try_into().map_or(0, u64::from_be_bytes)
 }
@@ -132,7 +132,7 @@ pub(super) fn put_members(t: &mut dyn KvWrite, members: &StoredMembership) -> Re
     t.put(Table::RaftState, MEMBERS, &encode_membership(members.membership()))
 }
 
-/// An entry of the log; the error names what is damaged.
+/// Verifies and decodes a stored log entry. The error names the index of a damaged entry.
 pub(super) fn entry(key: &[u8], row: &[u8]) -> Result<Entry, Error> {
     let at = index(key);
     let broken = |what: &str| damaged(Table::RaftLog, format!("entry {at} {what}"));
@@ -157,7 +157,7 @@ pub(super) fn put_recent(t: &mut dyn KvWrite, at: u64, id: &BatchId) -> Result<(
     t.put(Table::RaftRecent, &key(at), id)
 }
 
-/// The first batch of all.
+/// Reads the cluster id, which is the id of the first batch in the log.
 pub(super) fn first(view: &dyn KvRead) -> Result<Option<BatchId>, Error> {
     read(view, FIRST, |id| BatchId::try_from(id))
 }
@@ -166,7 +166,7 @@ pub(super) fn put_first(t: &mut dyn KvWrite, id: &BatchId) -> Result<(), Error> 
     t.put(Table::RaftState, FIRST, id)
 }
 
-/// The cluster of this log.
+/// Reads the identity of the cluster that this log belongs to.
 pub(super) fn cluster(view: &dyn KvRead) -> Result<ClusterIdentity, Error> {
     let stored = read(view, CLUSTER, ClusterIdentity::decode)?.unwrap_or_default();
     Ok(ClusterIdentity { id: first(view)?.or(stored.id), ..stored })
@@ -184,7 +184,7 @@ pub(super) fn put_generation(t: &mut dyn KvWrite, generation: u64) -> Result<(),
     t.put(Table::RaftState, GENERATION, &generation.to_be_bytes())
 }
 
-/// The head of a snapshot that was being put in place.
+/// Reads the encoded header of a snapshot whose installation has not finished.
 pub(super) fn installing(view: &dyn KvRead) -> Result<Option<Vec<u8>>, Error> {
     Ok(view.get(Table::RaftState, INSTALLING)?.map(<[u8]>::to_vec))
 }
@@ -196,7 +196,7 @@ pub(super) fn put_installing(t: &mut dyn KvWrite, head: Option<&[u8]>) -> Result
     }
 }
 
-/// Takes as much of the disk as a long write, or gives it back.
+/// Writes or deletes the large temporary row that tests whether the disk accepts writes.
 pub(super) fn put_trial(t: &mut dyn KvWrite, is_on_disk: bool) -> Result<(), Error> {
     match is_on_disk {
         true => t.put(Table::RaftState, TRIAL, &vec![0; TRIAL_BYTES]),
@@ -204,12 +204,12 @@ pub(super) fn put_trial(t: &mut dyn KvWrite, is_on_disk: bool) -> Result<(), Err
     }
 }
 
-/// The id of this folder.
+/// Reads the incarnation id of this data directory.
 pub(super) fn folder(view: &dyn KvRead) -> Result<Option<Vec<u8>>, Error> {
     Ok(view.get(Table::RaftState, FOLDER)?.map(<[u8]>::to_vec))
 }
 
-/// The peer that this folder belongs to, as the bytes of its id.
+/// Reads the binary id of the peer that this data directory belongs to.
 pub(super) fn owner(view: &dyn KvRead) -> Result<Option<Vec<u8>>, Error> {
     Ok(view.get(Table::RaftState, OWNER)?.map(<[u8]>::to_vec))
 }
@@ -223,7 +223,7 @@ fn folder_key(peer: &[u8]) -> Vec<u8> {
     [FOLDER_OF, peer].concat()
 }
 
-/// The folder that a member was known by.
+/// Reads the incarnation id that is on record for another member.
 pub(super) fn folder_of(view: &dyn KvRead, peer: &[u8]) -> Result<Option<Vec<u8>>, Error> {
     Ok(view.get(Table::RaftState, &folder_key(peer))?.map(<[u8]>::to_vec))
 }

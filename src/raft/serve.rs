@@ -1,4 +1,4 @@
-//! What other members open streams for.
+//! The server side of the Raft transport: serves request streams and receives snapshots.
 
 use std::io;
 use std::sync::Arc;
@@ -26,22 +26,23 @@ use crate::protocol::{
     decode_head, decode_request, encode_reply,
 };
 
-/// Streams that wait to be taken in; a member has one, and one more for a snapshot.
+/// Maximum number of incoming request streams that wait to be accepted. Each member normally opens one.
 const WAITING_STREAMS: usize = 256;
 
-/// Streams that are served at the same time. Streams of broken connections may linger beside a member's current one.
+/// Limits on concurrently served request streams. Streams of broken connections may linger beside a member's current
+/// one.
 const STREAMS: Quota = Quota { per_peer: 16, total: 256 };
 
-/// Requests of one member that are worked on at the same time; more are read when one is done.
+/// Maximum number of concurrent requests on one stream. At the limit, reading pauses to apply backpressure.
 const MAX_REQUESTS: usize = 1024;
 
-/// Pinsets that are received at the same time. There is one leader, and one that was.
+/// Maximum number of snapshots received concurrently: one from the current leader and one from a deposed leader.
 const MAX_SNAPSHOTS: usize = 2;
 
-/// While a pinset is put in place, the sender is notified this often that it goes on.
+/// Interval of the keepalive frames that a follower sends to the leader while it installs a snapshot.
 const SIGN_OF_LIFE_EVERY: Duration = Duration::from_secs(1);
 
-/// Answers others, from now on.
+/// Starts serving the Raft request and snapshot protocols.
 pub(super) fn start(
     network: &Network,
     local: &Arc<Local>,
@@ -75,7 +76,7 @@ async fn logged(peer: PeerId, served: impl Future<Output = io::Result<()>>) {
     }
 }
 
-/// Reads the other peer's greeting, and responds in the same protocol version.
+/// Reads the other peer's handshake, responds in the same protocol version, and checks whether the peer is admitted.
 async fn greet(stream: &mut Stream, peer: &PeerId, gate: &Gate, limit: Duration) -> io::Result<()> {
     let theirs = timeout(limit, frames::read(stream, MAX_FRAME_BYTES)).await??.unwrap_or_default();
     let is_identified = parse_greeting(&theirs).is_some_and(|greeting| greeting.cluster.is_some());
@@ -84,7 +85,7 @@ async fn greet(stream: &mut Stream, peer: &PeerId, gate: &Gate, limit: Duration)
     gate.admit(peer, &theirs).map_err(io::Error::other)
 }
 
-/// Answers the requests of one member. They are begun in their order; what takes long holds up nothing else.
+/// Serves one member's request stream. Requests start in order and run concurrently, so a slow one blocks no other.
 async fn talk(mut stream: Stream, peer: PeerId, local: Arc<Local>, gate: Arc<Gate>) -> io::Result<()> {
     greet(&mut stream, &peer, &gate, local.network_timeout).await?;
     let (mut reader, writer) = stream.split();
@@ -122,7 +123,7 @@ async fn talk(mut stream: Stream, peer: PeerId, local: Arc<Local>, gate: Arc<Gat
     }
 }
 
-/// Takes a pinset.
+/// Receives a snapshot into `file`, installs it, and sends the reply.
 async fn receive(
     mut stream: Stream,
     peer: PeerId,

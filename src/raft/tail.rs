@@ -1,11 +1,14 @@
-//! The end of the log, before the disk has it.
+//! The unstable log: the newest log entries, which are kept in memory while they are being written to disk.
 //!
-//! The engine goes on as soon as it has handed over an entry: the others get it while it is being written here, and what is
-//! agreed on meanwhile is written with it. What the engine takes for written is waited for where it counts:
-//! - A follower confirms an entry when its disk has it.
-//! - A leader reports to the others that an entry is agreed on when its own disk has it too, since the engine has counted it.
-//! - A leader whose disk does not answer is silent, so that the others choose another one.
-//! - The pinset takes in an entry, and its author is answered, in the same transaction as the log or a later one.
+//! openraft is told that an entry is flushed as soon as its write is queued. Replication thus overlaps with the local
+//! write, and several appends can share one fsync. This breaks openraft's storage contract, so durability is enforced
+//! here:
+//! - A follower acknowledges an entry only once the entry is on its disk.
+//! - A leader announces a commit index only once that entry is on its own disk, because openraft has already counted
+//!   the leader towards the quorum.
+//! - A leader whose disk stalls stops sending heartbeats, so that the followers elect another leader.
+//! - An entry is applied in the same transaction as its log write or in a later one, and the client is answered after
+//!   that.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,28 +19,29 @@ use tokio::time::Instant;
 
 use crate::protocol::{Entry, LogId, Payload};
 
-/// Entries that are kept after they have been written, for those that are sent and applied a moment later.
+/// Maximum number of entries that stay cached after they are durable, because they are replicated and applied shortly
+/// after.
 const MAX_KEPT: usize = 512;
 const MAX_KEPT_BYTES: usize = 2 << 20;
 
-/// What an entry takes beside its batch.
+/// Estimated memory use of a cached entry, not counting its batch.
 const ENTRY_BYTES: usize = 64;
 
 pub(super) struct Tail {
-    /// Taken for a few entries at a time; never over an await or a write.
+    /// The cached entries and pending writes. The lock is never held across an await or a disk write.
     state: Mutex<State>,
-    /// A write has ended.
+    /// Notified whenever a log write completes or fails.
     writes: watch::Sender<()>,
 }
 
 #[derive(Default)]
 struct State {
-    /// The newest entries, without a gap.
+    /// The newest log entries, with consecutive indexes.
     entries: VecDeque<Entry>,
     n_bytes: usize,
-    /// The first entry of each write under way, in their order, and since when it is.
+    /// The first log index and the start time of each pending write, oldest first.
     writing: VecDeque<(u64, Instant)>,
-    /// Why the disk has refused a write. Nothing is written behind a gap.
+    /// The error of the first failed log write. Later writes are rejected, because they would leave a gap in the log.
     failure: Option<String>,
 }
 
@@ -50,7 +54,7 @@ fn len(entry: &Entry) -> usize {
 }
 
 impl State {
-    /// The first entry that the disk may lack.
+    /// Returns the lowest log index that may not be durable yet, or `u64::MAX` if no write is pending.
     fn first_unwritten(&self) -> u64 {
         self.writing.iter().map(|(first, _)| *first).min().unwrap_or(u64::MAX)
     }
@@ -70,17 +74,18 @@ impl Tail {
         Self { state: Mutex::default(), writes: watch::Sender::new(()) }
     }
 
-    /// Forgets everything: an engine begins with what is on disk.
+    /// Clears all state, so that a restarted Raft engine sees only what is on disk.
     pub(super) fn reset(&self) {
         *self.state.lock() = State::default();
     }
 
-    /// Entries are on their way to the disk. Each call is followed by one of [`Tail::end`], in their order.
+    /// Records that a write of `entries` is pending. Each call must be matched by a call of [`Tail::finish_write`], in
+    /// order.
     pub(super) fn begin(&self, entries: &[Entry]) {
         let Some(first) = entries.first().map(|entry| entry.log_id.index) else { return };
         let mut state = self.state.lock();
         if state.entries.back().is_some_and(|last| last.log_id.index + 1 != first) {
-            // a pinset has come whole, and the log begins anew behind it
+            // The log continues after an installed snapshot, so the cached entries are obsolete.
             state.entries.clear();
             state.n_bytes = 0;
         }
@@ -89,7 +94,7 @@ impl Tail {
         state.writing.push_back((first, Instant::now()));
     }
 
-    /// The oldest write under way has ended.
+    /// Records the result of the oldest pending write.
     pub(super) fn end(&self, outcome: Result<(), String>) {
         let mut state = self.state.lock();
         match outcome {
@@ -103,7 +108,7 @@ impl Tail {
         self.writes.send_replace(());
     }
 
-    /// The log ends before `since` from now on.
+    /// Drops the cached entries from index `since` onwards.
     pub(super) fn cut(&self, since: u64) {
         let mut state = self.state.lock();
         while let Some(entry) = state.entries.pop_back_if(|entry| entry.log_id.index >= since) {
@@ -111,13 +116,13 @@ impl Tail {
         }
     }
 
-    /// The last entry, if it is known here.
+    /// Returns the id of the last cached entry.
     pub(super) fn last(&self) -> Option<LogId> {
         self.state.lock().entries.back().map(|entry| entry.log_id)
     }
 
-    /// The entries from `start` to before `end` that are known here, as many as fit into `max_bytes` but at least one; and where
-    /// the first one known here stands. All before that one are on disk.
+    /// Returns the cached entries in `start..end` (as many as fit into `max_bytes`, but at least one), and the index of
+    /// the first cached entry. All entries before that index are on disk.
     pub(super) fn read(&self, start: u64, end: u64, max_bytes: usize) -> (Vec<Entry>, u64) {
         let state = self.state.lock();
         let Some(first) = state.entries.front().map(|entry| entry.log_id.index) else {
@@ -133,17 +138,17 @@ impl Tail {
         (wanted.cloned().collect(), first)
     }
 
-    /// Whether the disk has the log up to `index`.
+    /// Whether all log entries up to `index` are durable.
     pub(super) fn is_written(&self, index: u64) -> bool {
         index < self.state.lock().first_unwritten()
     }
 
-    /// Whether a write has been under way for so long.
+    /// Whether the oldest pending write has been waiting for at least `limit`.
     pub(super) fn is_stuck(&self, limit: Duration) -> bool {
         self.state.lock().writing.front().is_some_and(|(_, since)| since.elapsed() >= limit)
     }
 
-    /// Waits until the disk has the log up to `index`. The error is the disk's.
+    /// Waits until all log entries up to `index` are durable. Returns the disk's error if their write fails.
     pub(super) async fn written(&self, index: u64) -> Result<(), String> {
         let mut writes = self.writes.subscribe();
         loop {
@@ -156,12 +161,12 @@ impl Tail {
                     return Err(cause.clone());
                 }
             }
-            // the sender is this very tail
+            // `changed` cannot fail, because `self` owns the sender.
             let _ = writes.changed().await;
         }
     }
 
-    /// Waits until the disk refuses a write; returns why.
+    /// Waits until a log write fails, and returns the error.
     pub(super) async fn failed(&self) -> String {
         let mut writes = self.writes.subscribe();
         loop {

@@ -1,4 +1,4 @@
-//! One member on a real database, whose cluster is itself.
+//! Tests of a single-member Raft cluster and of the incarnation check, on a real database.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ use crate::protocol::{ClusterIdentity, SnapshotHead, StoredMembership};
 
 const MAP: u64 = 1 << 30;
 
-/// There are no other members.
+/// A transport for a single-member cluster, on which every request fails.
 struct NoMembers;
 
 #[async_trait]
@@ -48,7 +48,7 @@ impl Alone {
         let gate = match Gate::open(&disk, &writes, peer).await {
             Ok(gate) => Arc::new(gate),
             Err(refused) => {
-                // it writes what it was given before
+                // Wait for the writer task to end, so that the caller can open the database again.
                 drop((writes, disk, db));
                 tasks.stop();
                 tasks.join(GRACE).await;
@@ -72,7 +72,8 @@ impl Alone {
         Ok(Self { raft: raft.await?, events, tasks, db })
     }
 
-    /// Returns when the database can be opened again: the engine may hold it for a moment longer than its tasks last.
+    /// Stops the member and waits until the database is closed. openraft may hold the database briefly after the tasks
+    /// end.
     async fn stop(self) {
         let Self { raft, events, tasks, db } = self;
         raft.stop().await.unwrap();
@@ -112,7 +113,8 @@ async fn a_folder_opens_again_for_its_own_peer_alone() {
     alone.stop().await;
 }
 
-/// A folder that knows the members as of an entry, in the log that begins with `first`.
+/// Creates a gate on a new data directory. `known` gives the byte that fills the cluster id, and the membership's log
+/// index.
 async fn gate(peer: PeerId, tasks: &Tasks, known: Option<(u8, u64)>, members: &[PeerId]) -> (TempDir, Gate) {
     let folder = TempDir::new().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(Lmdb(Db::open(folder.path(), MAP).unwrap()));
@@ -138,7 +140,7 @@ async fn a_member_that_came_back_is_welcome_where_no_member_knows_that_it_left()
     let (_b, old) = gate(back, &tasks, Some((1, 5)), &both).await;
     let admits = |other: &Gate| here.admit(&back, &other.greeting(true).unwrap());
     admits(&old).unwrap();
-    // Its folder was lost, and it has not been added again yet.
+    // A new incarnation without a later membership has lost its directory and has not been added again yet.
     for known in [None, Some((1, 0)), Some((1, 4))] {
         let (_c, lost) = gate(back, &tasks, known, &both).await;
         let refusal = admits(&lost).unwrap_err();
@@ -189,7 +191,7 @@ async fn a_damaged_entry_is_named() {
     assert_eq!(log.try_get_log_entries(0..3).await.unwrap().len(), 3);
     let error = log.try_get_log_entries(0..5).await.unwrap_err().to_string();
     assert!(error.contains("entry 3 has another checksum"), "{error}");
-    // it reads the same database
+    // The log holds the database open, so it must be dropped before the member stops.
     drop(log);
     alone.stop().await;
 }
@@ -217,7 +219,7 @@ async fn the_log_is_trimmed_as_configured() {
     for n in 0..100 {
         alone.raft.log_pin(pin(n, "")).await.unwrap();
     }
-    // at most one threshold and what trails it, and a look's worth of new ones
+    // After compaction, the log holds at most `snapshot_threshold` plus `trailing_logs` entries.
     let is_short = async || {
         while alone.db.len(Table::RaftLog).unwrap() > 30 {
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -1,4 +1,4 @@
-//! The types that openraft works with.
+//! The type configuration that connects this crate's types to openraft.
 
 use std::fmt;
 
@@ -8,13 +8,13 @@ use openraft::{EmptyNode, RaftLogId, RaftTypeConfig};
 use super::image::Image;
 use crate::protocol::{Batch, Entry, LogId, Member, Membership, Payload};
 
-/// The engine with our types.
+/// The Raft engine: an openraft instance that uses this crate's types.
 pub(super) type Engine = openraft::Raft<Types>;
 
-/// The metrics of the engine.
+/// The state that openraft publishes about the local node, such as its term, leader and membership.
 pub(super) type Metrics = openraft::RaftMetrics<Member, EmptyNode>;
 
-/// The types of a member.
+/// The marker type that carries openraft's type configuration.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Types;
 
@@ -32,12 +32,13 @@ impl RaftTypeConfig for Types {
     type Responder = openraft::impls::OneshotResponder<Self>;
 }
 
-/// What became of an entry.
+/// The result of applying a log entry to the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Applied {
-    /// It took effect, now or when it was proposed before.
+    /// The entry has taken effect, either now or as an earlier copy of the same batch.
     Done,
-    /// It is not known any more whether it did before: it is too old, and had no effect now.
+    /// The batch was skipped because it is older than the duplicate detection window. An earlier copy may have been
+    /// applied.
     TooOld,
 }
 

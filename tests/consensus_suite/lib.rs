@@ -1,4 +1,4 @@
-//! What any [`Consensus`] must pass, seen from one peer.
+//! Conformance tests that every [`Consensus`] implementation must pass on a single peer.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "only tests use this crate")]
 
 use std::future::Future;
@@ -12,10 +12,10 @@ use state::consensus::{Consensus, PinsetEvent, Replacement};
 use tokio::sync::mpsc;
 use wire::crdt_pb::node_cid;
 
-/// Longest wait for an event that must come.
+/// Timeout for a pinset event that a test expects.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A peer under test; `guard` keeps what it needs alive.
+/// A consensus implementation under test. `guard` keeps its resources, such as a temporary directory, alive.
 pub struct Subject {
     pub consensus: Arc<dyn Consensus>,
     pub events: mpsc::Receiver<PinsetEvent>,
@@ -24,7 +24,7 @@ pub struct Subject {
 
 type Check = fn(Subject) -> Pinned<Box<dyn Future<Output = ()>>>;
 
-/// Runs every check on a new peer each.
+/// Runs all conformance checks, each on a new peer from `make`.
 pub async fn run(make: impl Fn() -> Subject) {
     let checks: [Check; 8] = [
         |subject| Box::pin(a_pin_is_listed_when_acknowledged(subject)),
@@ -41,19 +41,19 @@ pub async fn run(make: impl Fn() -> Subject) {
     }
 }
 
-/// A CID of its own for each number.
+/// Returns a distinct CID for each number.
 pub fn cid(n: u64) -> Cid {
     node_cid(&n.to_be_bytes())
 }
 
-/// A pin with a name.
+/// Returns a pin of [`cid`]`(n)` with the given name.
 pub fn pin(n: u64, name: &str) -> Pin {
     let mut pin = Pin::new(cid(n));
     pin.options.name = name.to_owned();
     pin
 }
 
-/// The next event, or a failure that names what was missing.
+/// Returns the next pinset event. On a timeout it panics with `missing`, which describes the expected event.
 pub async fn next_event(events: &mut mpsc::Receiver<PinsetEvent>, missing: &str) -> PinsetEvent {
     let event = tokio::time::timeout(PATIENCE, events.recv()).await;
     event

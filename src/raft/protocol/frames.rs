@@ -1,4 +1,4 @@
-//! Requests, replies and the head of a snapshot as bytes.
+//! Protobuf encoding of requests, replies and snapshot headers, and MessagePack encoding of snapshot rows.
 
 use bytes::Bytes;
 use cluster_compat::types::PeerId;
@@ -12,7 +12,7 @@ use super::places::{
 };
 use super::{Batch, LogId, Reply, Request, SnapshotHead, StoredMembership, Vote};
 
-/// Bytes of a frame.
+/// Encodes a request frame. The reply will carry the same `number`.
 pub fn encode_request(number: u64, request: &Request) -> Vec<u8> {
     let mut out = Vec::new();
     put_number_if_any(&mut out, 1, number);
@@ -57,7 +57,7 @@ pub fn encode_request(number: u64, request: &Request) -> Vec<u8> {
     out
 }
 
-/// Number and request of a frame.
+/// Decodes a request frame into its request number and the request.
 pub fn decode_request(frame: &Bytes) -> Result<(u64, Request), Error> {
     let (number, kind, body) = decode_frame(frame)?;
     let parts = Parts::read(&body)?;
@@ -86,7 +86,7 @@ pub fn decode_request(frame: &Bytes) -> Result<(u64, Request), Error> {
     Ok((number, request))
 }
 
-/// Bytes of a frame.
+/// Encodes the reply to the request with this `number`.
 pub fn encode_reply(number: u64, reply: &Reply) -> Vec<u8> {
     let mut out = Vec::new();
     put_number_if_any(&mut out, 1, number);
@@ -141,7 +141,7 @@ pub fn encode_reply(number: u64, reply: &Reply) -> Vec<u8> {
     out
 }
 
-/// Number and reply of a frame.
+/// Decodes a reply frame into the number of its request and the reply.
 pub fn decode_reply(frame: &Bytes) -> Result<(u64, Reply), Error> {
     let (number, kind, body) = decode_frame(frame)?;
     let parts = Parts::read(&body)?;
@@ -173,7 +173,7 @@ pub fn decode_reply(frame: &Bytes) -> Result<(u64, Reply), Error> {
     Ok((number, reply))
 }
 
-/// The bytes of a snapshot's head.
+/// Encodes a snapshot header.
 pub fn encode_head(head: &SnapshotHead) -> Vec<u8> {
     let mut out = Vec::new();
     put_vote(&mut out, 1, &head.vote);
@@ -192,7 +192,7 @@ pub fn encode_head(head: &SnapshotHead) -> Vec<u8> {
     out
 }
 
-/// Reads a snapshot's head.
+/// Decodes a snapshot header.
 pub fn decode_head(message: &[u8]) -> Result<SnapshotHead, Error> {
     let parts = Parts::read(message)?;
     let last = parts.log_id(2)?.ok_or_else(|| malformed("a snapshot of nothing".into()))?;
@@ -210,7 +210,7 @@ pub fn decode_head(message: &[u8]) -> Result<SnapshotHead, Error> {
     })
 }
 
-/// A row of a snapshot, as in the original's: the key without its slash, and the stored pin.
+/// Encodes a snapshot row as the Go implementation does: the key without its leading slash, and the stored pin.
 pub fn encode_row(key: &[u8], value: &[u8]) -> Vec<u8> {
     Writer::one(|out| {
         let mut record = out.record();
@@ -220,7 +220,7 @@ pub fn encode_row(key: &[u8], value: &[u8]) -> Vec<u8> {
     })
 }
 
-/// Key and stored pin of a row.
+/// Decodes a snapshot row into its key, with the leading slash, and the stored pin.
 pub fn decode_row(row: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Error> {
     let (mut key, mut value) = (vec![b'/'], Vec::new());
     Reader::new(row).record(&["k", "v"], |reader, index| {
@@ -233,7 +233,7 @@ pub fn decode_row(row: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Error> {
     Ok((key, value))
 }
 
-/// Number, kind and body of a frame.
+/// Splits a frame into its request number, the field number that identifies the message type, and the message body.
 fn decode_frame(frame: &Bytes) -> Result<(u64, u32, Bytes), Error> {
     let (mut number, mut found) = (0, None);
     let mut fields = Fields::new(frame);
@@ -248,10 +248,10 @@ fn decode_frame(frame: &Bytes) -> Result<(u64, u32, Bytes), Error> {
     Ok((number, kind, body))
 }
 
-/// Highest field of a body, but the repeated one.
+/// The highest protobuf field number that a message body uses.
 const MAX_FIELD: usize = 7;
 
-/// The fields of a body: field 4 is the repeated one.
+/// The protobuf fields of a message body. Field 4 is the only field that may repeat.
 struct Parts<'a> {
     values: [Option<Value<'a>>; MAX_FIELD + 1],
     lists: Vec<&'a [u8]>,

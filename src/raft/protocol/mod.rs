@@ -1,8 +1,10 @@
-//! What members of a raft cluster send each other, and how an entry stands in their logs: a protocol of our own.
+//! The messages that Raft members exchange, and the format of log entries. Go peers do not speak this protocol.
 //!
-//! Ids, votes and memberships are openraft's types. A message is a frame: its number, by which an answer finds its
-//! question, and one request or reply. The pins of a [`Batch`] travel as in calls between peers, with all that their
-//! authors gave; a peer stores them in the shorter form that every consensus uses.
+//! Log ids, votes and memberships are openraft's types. Each frame holds one request or reply, and a number that
+//! matches the reply to its request. The pins in a [`Batch`] use the RPC encoding, which keeps all of their options.
+//! The state machine stores them in the shorter protobuf form that the CRDT uses too.
+//!
+//! The schemas are in `docs/protocols/raft*.proto`.
 
 mod frames;
 mod places;
@@ -30,42 +32,42 @@ pub use self::places::{
 };
 pub use self::status::{ClusterIdentity, ClusterView, Origin, STARTING, STATUS_PROTOCOL, Status};
 
-/// Requests and replies.
+/// Protocol id of the stream that carries Raft requests and replies.
 pub const PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.0.0";
 
-/// Pinsets on their way to members that have missed too much of the log.
+/// Protocol id of the stream that carries a snapshot to a follower that is too far behind.
 pub const SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/raft-snapshot/1.0.0";
 
-/// As [`PROTOCOL`], with the cluster's identity in the greeting.
+/// Protocol id of the version of [`PROTOCOL`] whose handshake includes the cluster identity.
 pub const IDENTIFIED_PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.1.0";
 
-/// As [`SNAPSHOT_PROTOCOL`], with the cluster's identity in the greeting.
+/// Protocol id of the version of [`SNAPSHOT_PROTOCOL`] whose handshake includes the cluster identity.
 pub const IDENTIFIED_SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/raft-snapshot/1.1.0";
 
-/// The protocol of original peers in raft mode, which is another one altogether.
+/// Protocol id of the Go implementation's incompatible Raft transport. It is used only to recognise Go peers.
 pub const ORIGINAL_PROTOCOL: &str = "/raft/1.0.0/rpc";
 
-/// Longest frame: the largest pin that a call between peers may carry, the entries beside it, and room.
+/// Maximum size of a frame. It fits the largest pin that an RPC call may carry, with ample space for other entries.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;
 
-/// A peer as a member.
+/// A peer id in its role as an openraft node id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member(pub PeerId);
 
-/// A place in the log.
+/// Identifies a log entry by its leader's term, its leader and its index.
 pub type LogId = openraft::LogId<Member>;
-/// Whom a member follows, or would.
+/// A term and the candidate or leader that a member supports in that term.
 pub type Vote = openraft::Vote<Member>;
-/// Who is a member.
+/// The voter sets and learners of a cluster.
 pub type Membership = openraft::Membership<Member, EmptyNode>;
-/// Who is a member, and since which entry.
+/// A membership and the log id of the entry that established it.
 pub type StoredMembership = openraft::StoredMembership<Member, EmptyNode>;
 
 impl Default for Member {
-    /// No member: the leader of a log's first entry.
+    /// Returns the placeholder id that stands for the leader of a log's first entry.
     fn default() -> Self {
         let placeholder = PeerId::from_bytes(&[0, 0]);
-        // an identity multihash of no bytes is a peer id
+        // An empty identity multihash is a valid peer id, so the random fallback is never used.
         Self(placeholder.unwrap_or_else(|_| PeerId::random()))
     }
 }
@@ -82,68 +84,68 @@ impl fmt::Display for Member {
     }
 }
 
-/// An entry of the log.
+/// An entry of the Raft log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Its place.
+    /// The term, leader and index of the entry.
     pub log_id: LogId,
-    /// Its content.
+    /// The content of the entry.
     pub payload: Payload,
 }
 
 /// The content of an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Payload {
-    /// Nothing: a new leader begins.
+    /// The no-op entry with which a new leader starts its term.
     Blank,
-    /// Writes of the pinset.
+    /// A batch of changes to the pinset.
     Batch(Batch),
-    /// Who is a member from here on.
+    /// A new cluster membership.
     Membership(Membership),
 }
 
-/// Writes that are agreed on together, in their order.
+/// An encoded sequence of changes that are committed together as one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch(Bytes);
 
-/// One write.
+/// One change to the replicated state.
 #[derive(Debug, Clone)]
 pub enum Change {
     /// Adds or replaces a pin.
     Pin(Box<Pin>),
-    /// Removes one.
+    /// Removes the pin with this CID.
     Unpin(Cid),
-    /// Forgets by which folder a peer was known: it left, or comes back without what it had.
+    /// Drops the record of a peer's incarnation id, because the peer has left or is rejoining without its state.
     Forget(PeerId),
 }
 
-/// By what a batch is known, however often it is proposed.
+/// The random id of a batch. It stays the same across retries, so that duplicates can be detected.
 pub type BatchId = [u8; 16];
 
-/// Collects a [`Batch`].
+/// Builds a [`Batch`].
 #[derive(Debug, Default)]
 pub struct BatchWriter {
     changes: Vec<u8>,
 }
 
 impl BatchWriter {
-    /// Adds a write.
+    /// Appends a change to the batch.
     pub fn push(&mut self, change: &EncodedChange) {
         self.changes.extend_from_slice(&change.0);
     }
 
-    /// Bytes so far.
+    /// Returns the encoded size of the changes added so far.
     pub const fn len(&self) -> usize {
         self.changes.len()
     }
 
-    /// Whether there is no write yet.
+    /// Whether no change has been added yet.
     pub const fn is_empty(&self) -> bool {
         self.changes.is_empty()
     }
 
-    /// The batch. `base` is an entry that was committed when it was made: by it a member knows whether it can still distinguish
-    /// that the batch was never applied before.
+    /// Returns the finished batch. `base` is a log index that was committed when the batch was created. The state
+    /// machine uses it to tell whether an earlier copy of the batch could lie outside the duplicate detection window.
     pub fn finish(self, id: &BatchId, base: u64) -> Batch {
         let mut out = Vec::with_capacity(self.changes.len() + 32);
         put_bytes(&mut out, 1, id);
@@ -153,45 +155,45 @@ impl BatchWriter {
     }
 }
 
-/// A write, as it stands in a batch.
+/// A [`Change`] in the encoding that a batch uses.
 #[derive(Debug, Clone)]
 pub struct EncodedChange(Vec<u8>);
 
 impl EncodedChange {
-    /// Adds or replaces a pin.
+    /// Encodes a change that adds or replaces a pin.
     pub fn pin(pin: &Pin) -> Self {
         let mut out = Vec::new();
         put_bytes(&mut out, 3, &wire::pin::encode(pin));
         Self(out)
     }
 
-    /// Removes a pin.
+    /// Encodes a change that removes a pin.
     pub fn unpin(cid: &Cid) -> Self {
         let mut out = Vec::new();
         put_bytes(&mut out, 4, &cid.to_bytes());
         Self(out)
     }
 
-    /// Forgets a peer's folder.
+    /// Encodes a change that drops the record of a peer's incarnation id.
     pub fn forget(peer: &PeerId) -> Self {
         let mut out = Vec::new();
         put_bytes(&mut out, 5, &peer.to_bytes());
         Self(out)
     }
 
-    /// Its bytes.
+    /// Returns the encoded size in bytes.
     pub const fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Never: a write has at least its kind.
+    /// Always false, because an encoded change contains at least its field tag.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
 impl Batch {
-    /// Reads it: its id, its base and its writes.
+    /// Decodes the batch into its id, its base index and its changes.
     pub fn read(&self) -> Result<(BatchId, u64, Vec<Change>), Error> {
         let (mut id, mut base, mut changes) = (BatchId::default(), 0, Vec::new());
         let mut fields = Fields::new(&self.0);
@@ -213,117 +215,118 @@ impl Batch {
         Ok((id, base, changes))
     }
 
-    /// Its bytes.
+    /// Returns the encoded size in bytes.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether it is empty.
+    /// Whether the encoded batch has no bytes.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// What one member asks of another.
+/// A request from one Raft member to another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// The leader's entries; none is a sign of life.
+    /// Raft's AppendEntries request. Without entries it is a heartbeat.
     Append {
-        /// The leader's.
+        /// The leader's vote, which includes its term.
         vote: Vote,
-        /// Where the entries begin.
+        /// The log id of the entry that precedes `entries`.
         previous: Option<LogId>,
-        /// Up to where the log is agreed on.
+        /// The leader's last committed entry.
         committed: Option<LogId>,
-        /// In order.
+        /// The entries to append, in log order.
         entries: Vec<Entry>,
     },
-    /// A candidate's.
+    /// Raft's RequestVote request.
     Vote {
-        /// The candidate's.
+        /// The candidate's vote for itself, which includes its term.
         vote: Vote,
-        /// Its last entry.
+        /// The id of the candidate's last log entry.
         last: Option<LogId>,
     },
-    /// Whether an election would have the member's vote.
+    /// A pre-vote request: asks whether the receiver would vote for the sender. It also serves as a liveness check.
     Probe {
-        /// The last entry of who asks.
+        /// The id of the sender's last log entry, or `None` in a liveness check.
         last: Option<LogId>,
     },
-    /// Writes for the leader.
+    /// Asks the leader to commit a batch.
     Propose(Batch),
-    /// A change of the members, for the leader.
+    /// Asks the leader to add or remove a member.
     Members {
-        /// Whom it is about.
+        /// The peer to add or remove.
         peer: PeerId,
-        /// Whether the peer goes; else it comes.
+        /// True to remove the peer, false to add it.
         is_removal: bool,
     },
-    /// Up to which entry a reader has to wait to read the present; for the leader.
+    /// Asks the leader for the index that a linearizable read must wait for (Raft's ReadIndex).
     ReadIndex,
-    /// How far the members are behind; for the leader.
+    /// Asks the leader for the replication lag of each member.
     Lags,
-    /// Pins that replace others, for the leader.
+    /// Asks the leader to compare and swap pins: each pin is replaced only if its stored value is unchanged.
     Replace {
-        /// The bytes of each pin that is to be replaced, as they were read.
+        /// The expected stored bytes of each pin.
         read: Vec<Vec<u8>>,
-        /// The pins in their place, in the same order. It is not proposed as it is.
+        /// The new pins, in the order of `read`. The leader proposes a new batch with only those whose comparison
+        /// succeeds.
         pins: Batch,
     },
 }
 
-/// The answer to a [`Request`].
+/// The reply to a [`Request`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// The entries are on disk.
+    /// The follower has stored the entries durably.
     Appended,
-    /// The log differs before them.
+    /// The follower's log does not contain the entry that precedes the new entries.
     Conflict,
-    /// There is a later leader or candidate.
+    /// The receiver has seen a higher vote than the sender's.
     HigherVote(Vote),
-    /// To a candidate.
+    /// The reply to a RequestVote request.
     Voted {
-        /// The member's vote now.
+        /// The receiver's current vote.
         vote: Vote,
-        /// Whether it is the candidate's.
+        /// Whether the receiver voted for the candidate.
         is_granted: bool,
-        /// The member's last entry.
+        /// The id of the receiver's last log entry.
         last: Option<LogId>,
     },
-    /// To a probe.
+    /// The reply to a pre-vote request.
     Probed {
-        /// Whether the asker would be voted for.
+        /// Whether the receiver would vote for the sender.
         is_welcome: bool,
-        /// Whether the asker is a member, as far as this one knows.
+        /// Whether the receiver's latest membership includes the sender.
         is_member: bool,
-        /// The entry by which it knows.
+        /// The log index of the receiver's latest membership.
         known_by: u64,
     },
-    /// The writes are agreed on and applied; or the present is that of this entry.
+    /// The log index at which a proposed batch was committed and applied, or the index that a read must wait for.
     Index(u64),
-    /// Done, or nothing was to do.
+    /// The membership change or snapshot installation succeeded, or was not needed.
     Done,
-    /// Not the leader; nothing was done.
+    /// The receiver is not the leader. The value is the leader that it knows, if any.
     NotLeader(Option<PeerId>),
-    /// It cannot be done.
+    /// The request failed with this error text.
     Failed(String),
-    /// Entries that each member has not confirmed.
+    /// The number of entries that each member has not acknowledged.
     Lags(Vec<(PeerId, u64)>),
-    /// Of each pin, whether it was replaced.
+    /// For each pin of a `Replace` request, whether the pin was replaced.
     Replaced(Vec<bool>),
 }
 
-/// What comes before the pins of a pinset that is sent whole.
+/// The metadata that precedes the pins in a snapshot transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotHead {
-    /// The leader's.
+    /// The vote of the leader that sends the snapshot.
     pub vote: Vote,
-    /// The last entry that the pinset includes.
+    /// The last log entry that the snapshot includes.
     pub last: LogId,
-    /// The members then.
+    /// The membership as of `last`.
     pub membership: StoredMembership,
-    /// Batches applied lately, with their entries.
+    /// The log index and id of each recently applied batch, for duplicate detection.
     pub recent: Vec<(u64, BatchId)>,
-    /// The first batch of all, by which a cluster's log is distinguished from another's.
+    /// The id of the first batch in the log, which is the cluster id.
     pub first: Option<BatchId>,
 }

@@ -1,4 +1,4 @@
-//! Places in the log, votes, members and entries as bytes: on the wire and on disk.
+//! Protobuf encoding of log ids, votes, memberships and log entries. The wire and the disk use the same encoding.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 
 use super::{Batch, Entry, LogId, Member, Membership, Payload, Vote};
 
-/// An entry, on the wire and in the log.
+/// Encodes a log entry.
 pub fn encode_entry(entry: &Entry) -> Vec<u8> {
     let mut out = Vec::new();
     put_log_id(&mut out, 1, Some(&entry.log_id));
@@ -22,7 +22,7 @@ pub fn encode_entry(entry: &Entry) -> Vec<u8> {
     out
 }
 
-/// Reads an entry. A batch keeps the bytes alive that it came in.
+/// Decodes a log entry. A batch payload shares the buffer of `message` instead of copying it.
 pub fn decode_entry(message: &Bytes) -> Result<Entry, Error> {
     let (mut log_id, mut payload) = (None, Payload::Blank);
     let mut fields = Fields::new(message);
@@ -37,7 +37,7 @@ pub fn decode_entry(message: &Bytes) -> Result<Entry, Error> {
     Ok(Entry { log_id: log_id.ok_or_else(|| malformed("an entry without a place".into()))?, payload })
 }
 
-/// A vote, on the wire and on disk.
+/// Encodes a vote.
 pub fn encode_vote(vote: &Vote) -> Vec<u8> {
     let mut out = Vec::new();
     put_leader(&mut out, vote.leader_id.term, &vote.leader_id.node_id);
@@ -45,13 +45,13 @@ pub fn encode_vote(vote: &Vote) -> Vec<u8> {
     out
 }
 
-/// Reads a vote.
+/// Decodes a vote.
 pub fn decode_vote(message: &[u8]) -> Result<Vote, Error> {
     let (term, member, is_committed) = decode_place(message)?;
     Ok(if is_committed != 0 { Vote::new_committed(term, member) } else { Vote::new(term, member) })
 }
 
-/// A place in the log, on the wire and on disk.
+/// Encodes a log id.
 pub fn encode_log_id(log_id: &LogId) -> Vec<u8> {
     let mut out = Vec::new();
     put_leader(&mut out, log_id.leader_id.term, &log_id.leader_id.node_id);
@@ -59,13 +59,13 @@ pub fn encode_log_id(log_id: &LogId) -> Vec<u8> {
     out
 }
 
-/// Reads a place in the log.
+/// Decodes a log id.
 pub fn decode_log_id(message: &[u8]) -> Result<LogId, Error> {
     let (term, member, index) = decode_place(message)?;
     Ok(LogId::new(CommittedLeaderId::new(term, member), index))
 }
 
-/// Members, on the wire and on disk.
+/// Encodes a membership.
 pub fn encode_membership(membership: &Membership) -> Vec<u8> {
     let mut out = Vec::new();
     for config in membership.get_joint_config() {
@@ -77,7 +77,7 @@ pub fn encode_membership(membership: &Membership) -> Vec<u8> {
     out
 }
 
-/// Reads members.
+/// Decodes a membership.
 pub fn decode_membership(message: &[u8]) -> Result<Membership, Error> {
     let (mut configs, mut nodes) = (Vec::new(), BTreeMap::new());
     let mut fields = Fields::new(message);
@@ -122,7 +122,7 @@ pub(super) fn put_log_id(out: &mut Vec<u8>, field: u8, log_id: Option<&LogId>) {
     }
 }
 
-/// Term, member and the third number of a vote or a place.
+/// Decodes the layout that votes and log ids share: the term, the leader, and the committed flag or the index.
 fn decode_place(message: &[u8]) -> Result<(u64, Member, u64), Error> {
     let (mut term, mut member, mut third) = (0, Member::default(), 0);
     let mut fields = Fields::new(message);

@@ -12,13 +12,14 @@ use super::places::{decode_log_id, decode_member, put_log_id};
 /// The status protocol. The client sends one frame, [`STARTING`] or empty, and the server responds with a [`Status`].
 pub const STATUS_PROTOCOL: &str = "/ipfs-cluster-rs/raft-status/1.0.0";
 
-/// The request of a peer that does not answer Raft requests yet.
+/// The status request of a peer that is still starting and does not serve Raft requests yet.
 pub const STARTING: &[u8] = &[1];
 
-/// Identifies the state from which a log begins: its first members and the imported pins, if any.
+/// A digest of the state from which a log starts: the initial members and the imported pins, if any.
 pub type Origin = [u8; 16];
 
-/// Tells one cluster from another. The default origin is that of all logs that were created before origins were stored.
+/// Distinguishes one Raft cluster from another. Logs that were created before origins were stored have the default
+/// origin.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ClusterIdentity {
     /// Peers that found a cluster together compute the same origin.
@@ -28,7 +29,7 @@ pub struct ClusterIdentity {
 }
 
 impl ClusterIdentity {
-    /// Whether the logs of the two can be copies of one log.
+    /// Whether two identities can denote the same cluster. Ids are compared if both have one, and origins otherwise.
     pub fn matches(&self, other: &Self) -> bool {
         match (self.id, other.id) {
             (Some(own), Some(theirs)) => own == theirs,
@@ -36,7 +37,7 @@ impl ClusterIdentity {
         }
     }
 
-    /// The origin, followed by the id if there is one.
+    /// Encodes the identity as the origin, followed by the cluster id if there is one.
     pub fn encode(&self) -> Vec<u8> {
         self.origin.into_iter().chain(self.id.into_iter().flatten()).collect()
     }
@@ -66,40 +67,40 @@ pub enum Status {
     Empty {
         /// The members of the cluster to which the peer belonged before.
         former_members: Vec<PeerId>,
-        /// The origin of the cluster that it founds if it finds none.
+        /// The origin of the cluster that the peer will found if it finds no existing cluster.
         would_found: Option<Origin>,
     },
     /// The peer has a log.
     Member(Box<ClusterView>),
 }
 
-/// A cluster as one peer's log shows it.
+/// The state of a cluster according to one peer's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterView {
-    /// The cluster.
+    /// The identity of the cluster.
     pub cluster: ClusterIdentity,
     /// The latest committed membership.
     pub members: Vec<PeerId>,
-    /// The log entry of that membership.
+    /// The log id of the latest committed membership.
     pub members_at: LogId,
     /// The last log entry.
     pub last: LogId,
-    /// The size of the pinset.
+    /// The number of pins in the pinset.
     pub n_pins: u64,
     /// The leader, if the peer is in contact with one.
     pub leader: Option<PeerId>,
-    /// The id of the data directory with which the asking peer is registered.
+    /// The incarnation id that the responding peer has on record for the requesting peer.
     pub asker_directory: Option<Vec<u8>>,
-    /// The latest membership under which that directory was seen.
+    /// The latest membership under which the requesting peer's recorded incarnation was seen.
     pub asker_seen_at: LogId,
-    /// Whether another process answers Raft requests under the id of the asking peer.
+    /// Whether another process serves Raft requests under the id of the requesting peer.
     pub is_asker_running: bool,
-    /// Whether the peer is alone with an imported pinset and names the asking peer in its `--bootstrap`.
+    /// Whether the responding peer is alone with an imported pinset and names the requesting peer in its `--bootstrap`.
     pub invites_asker: bool,
 }
 
 impl Status {
-    /// The bytes of a frame.
+    /// Encodes the status as the body of a frame.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
@@ -123,7 +124,7 @@ impl Status {
         out
     }
 
-    /// Reads a frame.
+    /// Decodes a status from the body of a frame.
     pub fn decode(frame: &[u8]) -> Result<Self, Error> {
         let (mut view, mut cluster, mut would_found) = (ClusterView::default(), None, None);
         let mut fields = Fields::new(frame);

@@ -1,4 +1,4 @@
-//! Every message survives both ways; damaged ones are errors.
+//! Tests that Raft messages round-trip through their encoding, and that corrupt messages never cause a panic.
 
 use cluster_compat::types::PinOptions;
 use openraft::CommittedLeaderId;
@@ -120,7 +120,7 @@ fn the_head_of_a_snapshot_survives_both_ways() {
     assert_eq!(decode_head(&encode_head(&head)).unwrap(), head);
 }
 
-/// ipfs-cluster 1.1.6, `dsstate`: a pin of the CID `QmbW…` as it stands in the original's snapshots.
+/// The expected bytes follow the snapshot row format of the `dsstate` package in ipfs-cluster 1.1.6.
 #[test]
 fn rows_of_a_snapshot_are_those_of_the_original() {
     let row = encode_row(b"/CIQAAA", &[0x0a, 0x02, 0x01, 0x02]);

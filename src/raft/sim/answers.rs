@@ -1,4 +1,4 @@
-//! What a member answers if it has no quorum or a slow disk, and how soon.
+//! Tests of the errors that a member returns without a quorum or with a slow disk, and of how soon it returns them.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,7 +21,7 @@ fn renaming(raft: &Raft, key: u64, name: &str) -> Vec<Replacement> {
     vec![Replacement { read: raft.pinset().stored(&cid(key)).unwrap().unwrap(), pin: pin(key, name) }]
 }
 
-/// The error of a call that must fail for lack of a quorum, and in time.
+/// Asserts that a call fails with the no-leader error within `wait_for_leader_timeout`, and returns the error.
 async fn failure<T: std::fmt::Debug>(call: impl Future<Output = Result<T, Error>>) -> Error {
     let began = Instant::now();
     let error = call.await.unwrap_err();
@@ -36,7 +36,7 @@ async fn without_a_quorum_every_write_fails_in_time_and_says_whether_it_may_take
         let (world, members) = running(1).await;
         let raft = &member(&world, members[role]);
         isolate(&world, members[role]);
-        // More writes than the queue holds, spread over the time in which the member notices.
+        // Send more writes than the queue holds, spread over the time that the member needs to notice its isolation.
         let writes = (1..=1500).map(|key| async move {
             sleep(Duration::from_millis(key * 2)).await;
             (key, failure(raft.log_pin(pin(key, "2"))).await)
@@ -67,7 +67,7 @@ async fn without_a_quorum_every_write_fails_in_time_and_says_whether_it_may_take
 async fn a_write_in_doubt_is_visible_once_the_wait_for_it_ends() {
     let (world, [leader, follower, _]) = running(1).await;
     let raft = member(&world, follower);
-    // The leader gets the write, and its response is lost.
+    // The leader receives the write, but the follower is partitioned before the response arrives.
     world.nodes[leader].is_disk_stuck.store(true, Ordering::Relaxed);
     let unstick = async {
         sleep(Duration::from_millis(30)).await;

@@ -1,18 +1,18 @@
-//! Whether a history could have happened one call after another.
+//! Linearizability checker for the client histories of the simulation.
 //!
-//! Pins are independent, so each is a register of its own. A call takes effect at one moment between its begin and its
-//! end; one that failed may have taken effect at any time after its begin, or never.
+//! Pins are independent, so each pin is checked as a separate register. A successful call takes effect at one instant
+//! between its start and its end. A failed write may take effect at any time after its start, or never.
 
 use std::collections::HashSet;
 
-/// What a register holds: the name of a pin, or none.
+/// The value of a register: the pin's numeric name, or `None` if the CID is not pinned.
 pub(super) type Value = Option<u32>;
 
-/// A call of one client.
+/// One read or write by a simulated client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Call {
     pub(super) begin: u64,
-    /// `None` where it is unknown what became of it.
+    /// The logical time at which the call returned, or `None` if its outcome is unknown.
     pub(super) end: Option<u64>,
     pub(super) action: Action,
 }
@@ -23,10 +23,10 @@ pub(super) enum Action {
     Read(Value),
 }
 
-/// Most calls of one register: each is a bit.
+/// Maximum number of calls per register, because the checker represents a set of calls as a `u128`.
 pub(super) const MAX_CALLS: usize = 128;
 
-/// Looks for an order of the calls that explains what was read.
+/// Searches for a sequential order of the calls that respects real time and explains every read.
 pub(super) fn is_linearizable(calls: &[Call]) -> bool {
     assert!(calls.len() <= MAX_CALLS, "{} calls of one pin", calls.len());
     let must: u128 = bits(calls, |call| call.end.is_some());
@@ -40,7 +40,7 @@ pub(super) fn is_linearizable(calls: &[Call]) -> bool {
             continue;
         }
         let open = |i: &usize| done & (1 << i) == 0;
-        // a call cannot come after one that began when it had ended
+        // A call can be linearized next only if it started before every remaining call ended.
         let first_end = (0..calls.len()).filter(open).filter_map(|i| calls[i].end).min().unwrap_or(u64::MAX);
         for i in (0..calls.len()).filter(open).filter(|i| calls[*i].begin <= first_end) {
             match calls[i].action {
@@ -71,9 +71,9 @@ mod tests {
         let possible = [
             history(&[]),
             history(&[(0, Some(1), Read(None)), (2, Some(3), Write(Some(1))), (4, Some(5), Read(Some(1)))]),
-            // both at once: either order
+            // Reads that are concurrent with a write may see the old or the new value.
             history(&[(0, Some(9), Write(Some(1))), (1, Some(8), Read(None)), (1, Some(8), Read(Some(1)))]),
-            // a write that failed may have happened late, or not at all
+            // A failed write may take effect late, or never.
             history(&[(0, None, Write(Some(1))), (5, Some(6), Read(None)), (7, Some(8), Read(Some(1)))]),
             history(&[(0, None, Write(Some(1))), (5, Some(6), Read(None))]),
         ];
@@ -81,22 +81,22 @@ mod tests {
             assert!(is_linearizable(&calls), "{calls:?}");
         }
         let impossible = [
-            // an acknowledged write is gone
+            // An acknowledged write is lost.
             history(&[(0, Some(1), Write(Some(1))), (2, Some(3), Read(None))]),
-            // a read of the past
+            // A read returns a stale value.
             history(&[
                 (0, Some(1), Write(Some(1))),
                 (2, Some(3), Write(Some(2))),
                 (4, Some(5), Read(Some(1))),
             ]),
-            // one write that takes effect twice
+            // One write takes effect twice.
             history(&[
                 (0, None, Write(Some(1))),
                 (1, Some(2), Read(Some(1))),
                 (3, Some(4), Write(None)),
                 (5, Some(6), Read(Some(1))),
             ]),
-            // what no client wrote
+            // A read returns a value that no client wrote.
             history(&[(0, Some(1), Read(Some(7)))]),
         ];
         for calls in impossible {

@@ -1,11 +1,13 @@
-//! Whole clusters in simulated time: a seed decides every fault, and what clients saw has to make sense.
+//! Deterministic simulation of Raft clusters: a seed decides every fault, and the client history must be linearizable.
 //!
-//! Each history has five members, whose messages are late, lost and doubled, whose lines are cut, whose disks are slow,
-//! who die between a write and its sync, alone or all at once, who leave the cluster and come back, while the clock jumps. Clients pin, unpin
-//! and read all the time. In the end the faults stop, and all members must agree.
+//! Each history runs five nodes in simulated time. Messages are delayed, lost and duplicated, the network is
+//! partitioned, disks are slow, and the clock jumps. Nodes crash between a write and its fsync, singly or all at once,
+//! and they leave and rejoin the cluster. Clients pin, unpin and read throughout. At the end the faults stop, and all
+//! members must converge.
 //!
-//! `RAFT_HISTORIES=n` runs so many, `RAFT_SEED=n` begins with that seed; a failure prints the command that replays it.
-//! `RAFT_LOG=raft=debug,sim=debug` prints the log with starts and crashes, `sim=trace` each message.
+//! The default run is short. `RAFT_HISTORIES=n` runs `n` histories (use 1000 or more after a change to the Raft code),
+//! and `RAFT_SEED=n` sets the first seed. A failure prints the command that replays it. `RAFT_LOG=raft=debug,sim=debug`
+//! prints the log with starts and crashes, and `sim=trace` adds every message.
 //!
 //! A seed replays exactly, which [`replay`] checks. For that, the code under test must take its random numbers from
 //! [`chance`] and its time from Tokio, spawn through `Tasks`, mark each `select!` as `biased`, and not depend on the order of
@@ -39,34 +41,34 @@ pub(super) use self::runtime::Runtime;
 use self::world::{Handles, World, below, happens, up_to};
 use super::{Raft, chance};
 
-/// Histories of a test run; `RAFT_HISTORIES` asks for others.
+/// Default number of simulated histories in a test run. `RAFT_HISTORIES` overrides it.
 const N_HISTORIES: u64 = 1000;
 
 const N_NODES: usize = 5;
 const N_CLIENTS: usize = 6;
 const N_PINS: u64 = 4;
 
-/// How long the faults go on.
+/// The simulated time during which faults are injected.
 const TROUBLE: Duration = Duration::from_secs(10);
 
-/// When a client gives up on a call.
+/// Timeout after which a simulated client abandons a call.
 const CLIENT_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Longest wait for agreement once they have stopped.
+/// Longest simulated wait for the members to converge after the faults have stopped.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A mistake that the simulation has to notice.
+/// A deliberately injected bug, which proves that the simulation can detect such bugs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Bug {
-    /// A write is acknowledged before the disk has it.
+    /// A write is acknowledged before it is synced to disk.
     NoSync,
-    /// A member that starts again does not know for whom it has voted.
+    /// A member loses its vote when it crashes.
     ForgottenVote,
-    /// A member reads its own pinset because it believes itself the leader.
+    /// A member that believes itself the leader serves reads without a read barrier.
     StaleRead,
 }
 
-/// What clients have seen, by pin.
+/// The calls that clients have made, grouped by pin, with a logical clock.
 struct History {
     clock: AtomicU64,
     calls: Mutex<Vec<Vec<Call>>>,
@@ -87,7 +89,7 @@ fn value_of(raft: &Raft, cid: &Cid) -> Value {
     raft.pinset().get(cid).unwrap().map(|pin| pin.options.name.parse().unwrap())
 }
 
-/// Calls random members until the time is over.
+/// Runs one client, which reads, pins and unpins on random members until the time `until`.
 async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Option<Bug>) {
     while Instant::now() < until {
         sleep(Duration::from_millis(20) + up_to(Duration::from_millis(500))).await;
@@ -118,10 +120,10 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
                 None => raft.log_unpin(pin(key, "")).await,
             }
         };
-        // Some clients wait for the member's own error.
+        // Some clients wait long enough to receive the member's own error instead of timing out first.
         let end = match timeout(if happens(0.2) { PATIENCE } else { CLIENT_PATIENCE }, written).await {
             Ok(Ok(())) => Some(history.now()),
-            // The history has no place for this write, so any read of its value is a violation.
+            // A write reported as not applied is left out of the history, so any read of its value is a violation.
             Ok(Err(error)) if error.to_string().ends_with(NOT_APPLIED) => continue,
             Ok(Err(_)) | Err(_) => None,
         };
@@ -129,7 +131,7 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
     }
 }
 
-/// Does something bad, or makes up for it. The leader is met more often than others.
+/// Injects or repairs one random fault. The leader is targeted more often than other nodes.
 async fn trouble(world: &mut World) {
     let n = match world.leader() {
         Some(leader) if happens(0.4) => leader,
@@ -141,7 +143,7 @@ async fn trouble(world: &mut World) {
         0 | 1 => world.crash(n).await,
         2..=4 if !world.nodes[n].is_blank => world.launch(n, !world.has_log(n)).await,
         5 | 6 => {
-            // one member alone, in one direction or in both
+            // Isolate one node, in one direction or in both.
             let (is_deaf, is_mute) = (happens(0.7), happens(0.7));
             for other in (0..N_NODES).filter(|other| *other != n) {
                 world.cut(other, n, is_deaf);
@@ -161,7 +163,7 @@ async fn trouble(world: &mut World) {
     }
 }
 
-/// All die at once, and start again.
+/// Simulates a power failure: crashes all nodes at once and restarts them.
 async fn lose_power(world: &mut World) {
     for n in 0..N_NODES {
         world.crash(n).await;
@@ -177,7 +179,7 @@ async fn start_all(world: &mut World) {
     }
 }
 
-/// Two halves, and one member that belongs to the one, dies, and belongs to the other.
+/// Splits the cluster in half, and moves one node back and forth between the halves with a crash before each move.
 async fn swing(world: &mut World, swinging: usize) {
     let others: Vec<usize> = (1..N_NODES).map(|i| (swinging + i) % N_NODES).collect();
     let halves = others.split_at(N_NODES / 2);
@@ -201,7 +203,7 @@ async fn swing(world: &mut World, swinging: usize) {
     world.net.heal();
 }
 
-/// Takes a member out, or brings one back that has nothing.
+/// Removes node `n` from the cluster and wipes it, or adds it to the cluster if it is already blank.
 async fn change_members(world: &mut World, n: usize) {
     let peer = world.nodes[n].peer;
     let other = (n + 1 + below(N_NODES - 1)) % N_NODES;
@@ -244,7 +246,7 @@ async fn run(bug: Option<Bug>) -> Result<(), String> {
     Ok(())
 }
 
-/// Waits until all members hold the same, which counts as a last look by a client.
+/// Waits until all members have the same pinset, and adds that pinset to the history as a final read.
 async fn settle(world: &World, history: &History) -> Result<(), String> {
     let rafts: Vec<Arc<Raft>> = world.handles.lock().unwrap().iter().flatten().cloned().collect();
     let agreed = async {
@@ -260,7 +262,7 @@ async fn settle(world: &World, history: &History) -> Result<(), String> {
             for raft in members.clone() {
                 is_agreed &= raft.read_barrier().await.is_ok();
             }
-            // a write that its client has given up may still come through, to one member after the other
+            // An abandoned write may still commit and reach the members one by one, so compare until all agree.
             let mut held = members.map(|raft| values_of(raft));
             if let Some(first) = held.next().filter(|first| is_agreed && held.all(|other| other == *first)) {
                 return first;
@@ -283,13 +285,14 @@ fn values_of(raft: &Raft) -> Vec<Value> {
 }
 
 thread_local! {
-    /// Whether histories run on this thread, and not another test.
+    /// Whether this thread is running a simulated history, as opposed to another test.
     static RUNS_HISTORIES: Cell<bool> = const { Cell::new(false) };
-    /// What panicked in the history that runs on this thread. Its tasks go on without the one that did.
+    /// The first panic in the history on this thread. Tokio keeps the other tasks running, so the panic is reported
+    /// later.
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Notes panics of histories, which would otherwise look like a member that is gone.
+/// Installs a panic hook that records panics in a history. Otherwise a panicked task would look like a crashed node.
 fn watch_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -304,10 +307,10 @@ fn watch_panics() {
     });
 }
 
-/// Real time after which a history goes round in circles: usual ones take a fraction of a second.
+/// Wall-clock time after which a history is assumed to be in a livelock. A normal history takes less than a second.
 const MAX_REAL: Duration = Duration::from_secs(120);
 
-/// Ends the process where a history does not end. Simulated time stands still then, so nothing in it can report it.
+/// Aborts the process if a history does not end. Simulated time stops in a livelock, so the watchdog is a real thread.
 fn watch_clock(seed: u64) -> std::sync::mpsc::Sender<()> {
     let (is_over, over) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
@@ -319,7 +322,7 @@ fn watch_clock(seed: u64) -> std::sync::mpsc::Sender<()> {
     is_over
 }
 
-/// Runs the history of a seed, in a runtime of its own.
+/// Runs the history of one seed in a new Tokio runtime.
 fn run_seed(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     watch_panics();
     let _log = std::env::var("RAFT_LOG").map(|filter| {
@@ -370,7 +373,7 @@ fn what_clients_see_makes_sense_whatever_fails() {
     });
 }
 
-/// Histories until a mistake has to show.
+/// Maximum number of histories within which an injected bug must be detected.
 const MAX_UNNOTICED: u64 = 1000;
 
 fn is_noticed(bug: Bug) {

@@ -1,4 +1,4 @@
-//! The trace of a history, and the test that a seed always gives the same one.
+//! Records the event trace of a simulated history, and tests that a seed always produces the same trace.
 
 use std::cell::RefCell;
 use std::fmt::Arguments;
@@ -8,10 +8,10 @@ use tokio::time::Instant;
 
 use super::{number, run_seed};
 
-/// Seeds that are replayed. `RAFT_SEED` and `RAFT_HISTORIES` choose others.
+/// Default number of seeds that are replayed. `RAFT_SEED` and `RAFT_HISTORIES` override the range.
 const N_REPLAYED: u64 = 6;
 
-/// Tells a second process to write its traces into this directory instead of comparing them.
+/// Environment variable that makes the replay test act as the child process, which writes its traces to this directory.
 const TRACE_DIRECTORY: &str = "RAFT_TRACE_DIRECTORY";
 
 #[derive(Default)]
@@ -21,7 +21,7 @@ struct Trace {
 }
 
 thread_local! {
-    /// The trace of the history on this thread, if one is wanted.
+    /// The trace of the history on this thread, or `None` if tracing is off.
     static TRACE: RefCell<Option<Trace>> = const { RefCell::new(None) };
 }
 
@@ -34,7 +34,7 @@ pub(super) fn record(event: Arguments<'_>) {
     });
 }
 
-/// Every message, disk write, fault and call of a history, and its result.
+/// Runs the history of a seed, and returns a trace of every message, disk write, fault and call, and the result.
 fn trace_of(seed: u64) -> String {
     TRACE.set(Some(Trace::default()));
     let outcome = run_seed(seed, None);
@@ -55,7 +55,7 @@ fn a_seed_replays_exactly_in_this_process_and_in_another() {
     let first = number("RAFT_SEED").unwrap_or(1);
     let seeds = first..first + number("RAFT_HISTORIES").unwrap_or(N_REPLAYED);
     if let Some(directory) = std::env::var_os(TRACE_DIRECTORY).map(std::path::PathBuf::from) {
-        // The reverse order shows that no history depends on the one before it.
+        // Running the seeds in reverse order shows that no history depends on the previous one.
         seeds
             .rev()
             .for_each(|seed| std::fs::write(directory.join(seed.to_string()), trace_of(seed)).unwrap());

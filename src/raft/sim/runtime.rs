@@ -51,7 +51,7 @@ impl AsyncRuntime for Runtime {
         failure.is_panic()
     }
 
-    /// It needs no seed: openraft only draws its election timeout, and `engine_config` allows a single value.
+    /// This generator needs no seed: openraft uses it only for its election timeout, whose range has a single value.
     fn thread_rng() -> Self::ThreadLocalRng {
         TokioRuntime::thread_rng()
     }

@@ -1,4 +1,4 @@
-//! Situations that random histories seldom or never reach.
+//! Scripted fault scenarios that random histories rarely or never reach.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,7 +32,8 @@ pub(super) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     timeout(PATIENCE, waited).await.unwrap();
 }
 
-/// Node 0 has never met node 1, and misses that 1 is replaced by 3. Then 1 comes back empty, and reaches 0 alone.
+/// Node 0 has never met node 1, and is partitioned while node 3 replaces node 1. Node 1 then restarts without its state
+/// and can reach only node 0. The two must not form a quorum.
 async fn comes_back_to_one_that_missed_it(mut world: World) {
     (1..4).for_each(|other| part(&world, 0, other));
     world.launch(3, true).await;
@@ -65,7 +66,7 @@ async fn a_member_that_comes_back_empty_follows_no_leader_that_missed_its_remova
     chance::seed(2);
     let world = World::start(4, 3, None).await;
     part(&world, 0, 1);
-    // before the timer of any other is over
+    // Make node 0 campaign before the election timer of any other node expires.
     member(&world, 0).local.engine().trigger().elect().await.unwrap();
     until(async || world.leader() == Some(0)).await;
     comes_back_to_one_that_missed_it(world).await;
@@ -84,7 +85,7 @@ async fn founders_that_are_started_as_newcomers_begin_the_cluster() {
     world.end().await;
 }
 
-/// Three members of four nodes that have agreed on a pin, and their numbers, the leader's first.
+/// Starts three members and one spare node, and commits one pin. Returns the members' node numbers, leader first.
 pub(super) async fn running(seed: u64) -> (World, [usize; 3]) {
     chance::seed(seed);
     let world = World::start(4, 3, None).await;
@@ -118,13 +119,13 @@ async fn a_leader_whose_host_hangs_is_replaced_within_two_election_timeouts() {
         world.end().await;
     }
     waits.sort();
-    // one sync in a hundred takes up to 0.7 s
+    // The bounds are percentiles, because one simulated fsync in a hundred takes up to 0.7 s.
     assert!(waits[15] < Duration::from_millis(1400) && waits[23] < Duration::from_secs(2), "{waits:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_member_whose_folder_comes_from_a_backup_catches_up() {
-    // by the log, and by a snapshot
+    // The restored member catches up from the log after 2 missed writes, and from a snapshot after 40.
     for n_missed in [2, 40] {
         let (mut world, [leader, restored, _]) = running(n_missed).await;
         let (leader, engine) = (member(&world, leader), member(&world, leader).local.engine());

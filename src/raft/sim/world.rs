@@ -1,4 +1,4 @@
-//! Five members on a network and disks that fail, in simulated time.
+//! The simulated environment: Raft nodes with an unreliable network and unreliable disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -32,12 +32,12 @@ const NETWORK_TIMEOUT_MILLIS: u16 = 3000;
 
 pub(super) const WAIT_FOR_LEADER: Duration = Duration::from_secs(4);
 
-/// Whether something of a probability happens.
+/// Returns true with the given probability.
 pub(super) fn happens(probability: f32) -> bool {
     chance::fraction() < probability
 }
 
-/// A number below `n`.
+/// Returns a random number in `0..n`.
 pub(super) fn below(n: usize) -> usize {
     (u64::from_be_bytes(chance::bytes()) % n as u64) as usize
 }
@@ -46,28 +46,30 @@ pub(super) fn up_to(limit: Duration) -> Duration {
     limit.mul_f32(chance::fraction())
 }
 
-/// A member and its leader.
+/// A follower's peer id, and the leader and term that it follows.
 type Following = (PeerId, LeaderId<Member>);
 
-/// What the members share.
+/// The simulated network, which all nodes share.
 pub(super) struct Net {
-    /// Running members. Taken for a look; never over an await.
+    /// The running nodes. The lock is never held across an await.
     locals: Mutex<BTreeMap<PeerId, Arc<Local>>>,
-    /// Directions in which nothing passes.
+    /// The (sender, receiver) pairs between which all messages are dropped.
     cut: Mutex<BTreeSet<(PeerId, PeerId)>>,
     folders: BTreeMap<PeerId, PathBuf>,
-    /// The last entry that each member has confirmed to each leader, with its present folder.
+    /// The last entry that the current incarnation of each follower has acknowledged to each leader.
     confirmed: Mutex<BTreeMap<Following, Option<LogId>>>,
-    /// The first of them that a member lacked later. The cluster copes with that, so clients seldom see it.
+    /// The first case of a follower lacking an entry that it had acknowledged. Clients rarely see such a loss, because
+    /// the cluster recovers from it, so it is checked separately.
     pub(super) forgotten: OnceLock<String>,
-    /// Whether messages are lost, doubled and late.
+    /// Whether messages are randomly lost, duplicated and delayed.
     pub(super) is_rough: AtomicBool,
-    /// Whether a request that reaches no member fails only after [`NETWORK_TIMEOUT_MILLIS`], as with a host that hangs.
+    /// Whether a request to an unreachable node fails only after [`NETWORK_TIMEOUT_MILLIS`], as if the host hung.
     pub(super) is_silent: AtomicBool,
 }
 
 impl Net {
-    /// The member that a message reaches: as on real streams, only those who know each other's folder.
+    /// Returns the node that a message reaches, if any. As on a real stream, both ends must accept each other's
+    /// handshake.
     fn target(&self, from: PeerId, to: PeerId) -> Option<Arc<Local>> {
         if self.cut.lock().unwrap().contains(&(from, to)) {
             return None;
@@ -80,7 +82,7 @@ impl Net {
         (admits(target, sender) && admits(sender, target)).then(|| Arc::clone(target))
     }
 
-    /// Has a member answer, and holds that against what it has confirmed before.
+    /// Delivers a request, and checks that the receiver has not lost entries that it acknowledged earlier.
     async fn deliver(&self, from: PeerId, to: &Arc<Local>, request: Request) -> Reply {
         let Request::Append { vote, previous, ref entries, .. } = request else {
             return to.answer(from, request).await;
@@ -115,7 +117,7 @@ impl Net {
     }
 }
 
-/// The network as one running member sees it.
+/// One node's [`Transport`] on the simulated network.
 struct Link {
     peer: PeerId,
     net: Arc<Net>,
@@ -140,7 +142,7 @@ impl Transport for Link {
                 return;
             };
             if net.is_rough.load(Ordering::Relaxed) && happens(0.02) {
-                // arrives twice
+                // Deliver a duplicate of the request.
                 local.answer(from, request.clone()).await;
             }
             trace!(target: "sim", "{from} to {to}: {request:?}");
@@ -169,12 +171,12 @@ impl Transport for Link {
     }
 }
 
-/// A disk whose writes take time, and are lost with the member until they are done.
+/// A simulated disk. Writes take time, and a crash loses those that have not completed.
 struct SimDisk {
     kv: Arc<Forgetful>,
     folder: PathBuf,
     is_alive: Arc<AtomicBool>,
-    /// Whether nothing that is written ends.
+    /// While this flag is set, no write to the disk completes.
     is_stuck: Arc<AtomicBool>,
     bug: Option<Bug>,
 }
@@ -196,7 +198,8 @@ impl Disk for SimDisk {
                 let is_slow = happens(0.01);
                 let sync = up_to(Duration::from_millis(if is_slow { 700 } else { 3 }));
                 if self.bug == Some(Bug::NoSync) {
-                    // acknowledged and readable, but gone if the member dies before the disk is done
+                    // The write is acknowledged and readable at once, but is lost if the node crashes before the fsync
+                    // ends.
                     self.kv.begin_unsynced();
                     write_group(&*self.kv, group);
                     tokio::time::sleep(sync * 20).await;
@@ -226,11 +229,11 @@ impl Disk for SimDisk {
     }
 }
 
-/// Tables that can lose what was not synced.
+/// An in-memory database that can lose unsynced writes in a crash.
 #[derive(Default)]
 struct Forgetful {
     kv: Mem,
-    /// What stood where something was changed and not synced.
+    /// A copy of all rows from before the unsynced writes, which a crash restores.
     undo: Mutex<Option<Vec<Row>>>,
 }
 
@@ -261,7 +264,7 @@ impl Forgetful {
         rows
     }
 
-    /// What a crash leaves.
+    /// Simulates a crash by rolling back the unsynced writes.
     fn crash(&self) {
         let Some(before) = self.undo.lock().unwrap().take() else { return };
         store::kv::write(&self.kv, |t| {
@@ -289,10 +292,10 @@ impl Kv for Forgetful {
     }
 }
 
-/// A member, running or not.
+/// A simulated peer, which may be running or stopped.
 pub(super) struct Node {
     pub(super) peer: PeerId,
-    /// Whether it is no member for sure, and has nothing.
+    /// Whether the node has no state and is certainly not a member.
     pub(super) is_blank: bool,
     kv: Arc<Forgetful>,
     pub(super) is_disk_stuck: Arc<AtomicBool>,
@@ -306,10 +309,10 @@ struct Running {
     tasks: Tasks,
 }
 
-/// Handles of the running members, by number.
+/// The `Raft` handle of each running node, indexed by node number.
 pub(super) type Handles = Arc<Mutex<Vec<Option<Arc<Raft>>>>>;
 
-/// All of it.
+/// A simulated cluster: its network and all of its nodes.
 pub(super) struct World {
     pub(super) net: Arc<Net>,
     pub(super) handles: Handles,
@@ -320,7 +323,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// `n_members` of `n_nodes` begin a cluster.
+    /// Creates `n_nodes` nodes, of which the first `n_members` found a cluster.
     pub(super) async fn start(n_nodes: usize, n_members: usize, bug: Option<Bug>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let peers: Vec<PeerId> = (0..n_nodes)
@@ -375,7 +378,7 @@ impl World {
         world
     }
 
-    /// Starts a node on what its disk has.
+    /// Starts node `n` from the state on its disk, unless it is already running.
     pub(super) async fn launch(&mut self, n: usize, is_staging: bool) {
         let node = &mut self.nodes[n];
         if node.running.is_some() {
@@ -421,7 +424,7 @@ impl World {
         node.running = Some(Running { raft, is_alive, tasks });
     }
 
-    /// Stops a node at once; what its disk was doing is not done.
+    /// Crashes node `n`, which loses its unfinished disk writes.
     pub(super) async fn crash(&mut self, n: usize) {
         let node = &mut self.nodes[n];
         let Some(running) = node.running.take() else { return };
@@ -439,7 +442,7 @@ impl World {
         }
     }
 
-    /// The next crash takes a node's disk back to what it holds now.
+    /// Takes a backup of node `n`'s disk, which the node's next crash restores.
     pub(super) fn back_up(&self, n: usize) {
         self.nodes[n].kv.begin_unsynced();
     }
@@ -451,7 +454,7 @@ impl World {
         }
     }
 
-    /// Forgets everything a node had: it was taken out of the cluster.
+    /// Crashes node `n` and erases its state, as after a removal from the cluster.
     pub(super) async fn wipe(&mut self, n: usize) {
         self.crash(n).await;
         debug!(target: "sim", "{} loses its folder", self.nodes[n].peer);
@@ -460,20 +463,20 @@ impl World {
         self.nodes[n].is_blank = true;
     }
 
-    /// Cuts the way from one node to another, if asked to.
+    /// Drops all messages from node `from` to node `to` if `is_cut` is set.
     pub(super) fn cut(&self, from: usize, to: usize, is_cut: bool) {
         if is_cut {
             self.net.cut(self.nodes[from].peer, self.nodes[to].peer);
         }
     }
 
-    /// A node that leads, as it believes.
+    /// Returns the number of a node that believes itself the leader.
     pub(super) fn leader(&self) -> Option<usize> {
         let leads = |running: &Running| running.raft.local.metrics().state.is_leader();
         self.nodes.iter().position(|node| node.running.as_ref().is_some_and(leads))
     }
 
-    /// Whether a node has been part of a cluster.
+    /// Whether node `n` has a Raft log on its disk.
     pub(super) fn has_log(&self, n: usize) -> bool {
         store::kv::read(&*self.nodes[n].kv, super::super::rows::last).unwrap().is_some()
     }

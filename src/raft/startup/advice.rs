@@ -8,7 +8,7 @@ use net::Network;
 use super::super::ORIGINAL_PEER;
 use super::decision::{Obsolete, Obstacle};
 
-/// What the commands in a message are built from.
+/// Builds error messages for the operator, with commands that use this peer's real paths and addresses.
 pub(super) struct Advisor {
     pub(super) config_directory: PathBuf,
     pub(super) peerstore_file: PathBuf,
@@ -84,7 +84,7 @@ impl Advisor {
     }
 }
 
-/// Why a state is no longer used.
+/// Returns the text that explains why a Raft state is set aside.
 pub(super) const fn describe(reason: Obsolete) -> &'static str {
     match reason {
         Obsolete::Unusable => "this peer cannot use the state in its Raft directory",
@@ -98,7 +98,7 @@ fn list(peers: &[PeerId]) -> String {
     peers.iter().map(PeerId::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// A path as one word of a shell command.
+/// Quotes a path as one word of a shell command.
 fn quote(path: &Path) -> String {
     let text = path.display().to_string();
     if text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {

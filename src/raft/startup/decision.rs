@@ -1,5 +1,5 @@
-//! The start-up decision: resume, join, found, wait or refuse. It is a pure function of what is on disk and what the
-//! other peers answer.
+//! The start-up decision: resume, join, found, wait or refuse. It is a pure function of the local state, the
+//! configuration and the responses of other peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,18 +7,18 @@ use cluster_compat::types::PeerId;
 
 use crate::protocol::{ClusterIdentity, ClusterView, LogId, Origin, Status};
 
-/// Everything that the decision depends on.
+/// All inputs of the start-up decision.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Facts<'a> {
     pub(super) intent: &'a Intent,
     pub(super) state: &'a State,
     /// The members according to the member file.
     pub(super) former_members: &'a [PeerId],
-    /// A peer that did not answer has no entry.
+    /// The responses to the status survey. A peer that did not respond has no entry.
     pub(super) answers: &'a Answers,
 }
 
-/// What the command line and the configuration say.
+/// The inputs of the start-up decision that come from the command line and the configuration.
 #[derive(Debug, Clone)]
 pub(super) struct Intent {
     pub(super) peer: PeerId,
@@ -38,16 +38,16 @@ pub(super) struct Intent {
     pub(super) origin: Origin,
 }
 
-/// What the data directory holds.
+/// What the Raft data directory holds.
 #[derive(Debug, Clone)]
 pub(super) enum State {
-    /// No log.
+    /// The directory has no Raft log.
     Empty,
     /// Nothing that this peer can use: a damaged database, a Go peer's log, or the state of another peer that ran alone.
     Unusable,
     /// The state of another peer that was a member of a larger cluster.
     OfAnotherMember,
-    /// This peer's log.
+    /// The directory has this peer's own Raft log.
     Log(Box<OwnLog>),
 }
 
@@ -55,7 +55,7 @@ pub(super) enum State {
 #[derive(Debug, Clone)]
 pub(super) struct OwnLog {
     pub(super) cluster: ClusterIdentity,
-    /// The id of the data directory.
+    /// The incarnation id of the data directory.
     pub(super) directory: Option<Vec<u8>>,
     /// The latest membership, committed or not.
     pub(super) members: Vec<PeerId>,
@@ -67,23 +67,23 @@ pub(super) struct OwnLog {
     pub(super) is_restored: bool,
 }
 
-/// What each peer answered.
+/// The response of each peer to the status survey.
 pub(super) type Answers = BTreeMap<PeerId, Answer>;
 
-/// What one peer answered.
+/// One peer's response to the status survey.
 #[derive(Debug, Clone)]
 pub(super) enum Answer {
     Status(Status),
-    /// It is a Go peer in Raft mode.
+    /// The peer runs the Go implementation in Raft mode.
     GoPeer,
 }
 
-/// What to do.
+/// The action that a starting peer takes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// Open the state and take part. If the state is unusable, opening it reports why.
+    /// Open the existing state and run. If the state is unusable, opening it reports why.
     Resume {
-        /// Vote for no candidate whose log ends before this entry.
+        /// If set, vote for no candidate whose log ends before this entry.
         floor: Option<LogId>,
         /// Ask this member to add this peer, because the cluster does not list it yet.
         join_via: Option<PeerId>,
@@ -96,21 +96,21 @@ pub(super) enum Decision {
     Found,
     /// Move the state to a backup, and decide again.
     SetAside(Obsolete),
-    /// Ask again. If the answers do not change in time, exit with this reason.
+    /// Repeat the survey. If the responses do not change in time, exit with this reason.
     Wait(Obstacle),
     /// Exit and leave the state as it is.
     Refuse(Obstacle),
 }
 
-/// Why a state is set aside.
+/// Why a Raft state is moved to a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Obsolete {
     Unusable,
-    /// Its own cluster has committed the removal of this peer.
+    /// The state's own cluster has committed the removal of this peer.
     Removed,
-    /// Its own cluster has continued with a later state of this peer.
+    /// The state's own cluster has continued with a later incarnation of this peer.
     Superseded,
-    /// It was never shared with another peer, and this peer joins a cluster.
+    /// The state was never replicated to another peer, and this peer is joining a different cluster.
     NeverShared,
 }
 
@@ -139,7 +139,7 @@ pub(super) enum Obstacle {
     OtherCluster {
         via: PeerId,
     },
-    /// These peers may belong to a cluster, so this peer cannot found one.
+    /// Peers that did not respond may belong to a cluster, so this peer must not found one.
     MayHaveCluster {
         silent: Vec<PeerId>,
     },
@@ -149,18 +149,18 @@ pub(super) enum Obstacle {
     },
     /// This peer keeps its pins until a bootstrap peer has a cluster to join.
     NoClusterToJoin,
-    /// The state is an older copy, and these members may know what it has forgotten.
+    /// The state is an older copy, and the members that did not respond may hold entries that the copy lacks.
     Restored {
         silent: Vec<PeerId>,
     },
-    /// The log does not list this peer, and no member answers to confirm that.
+    /// The local log does not list this peer as a member, and no member responds to confirm the removal.
     MembershipUnconfirmed,
 }
 
-/// The plain case: continue with the state as it is.
+/// The decision for an ordinary restart: continue with the existing state.
 pub(super) const RESUME: Decision = Decision::Resume { floor: None, join_via: None };
 
-/// A peer that answered, and its view of its cluster.
+/// A peer that responded to the survey, and its view of its cluster.
 type Witness<'a> = (PeerId, &'a ClusterView);
 
 /// Decides how a peer starts.
@@ -210,21 +210,23 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
     }
 }
 
-/// No peer that answered has a cluster. Founding is safe unless a silent peer may have one.
+/// Decides for a peer without a log that has found no cluster. Founding is safe unless an unreachable peer may have
+/// one.
 fn decide_to_found(facts: Facts<'_>) -> Decision {
     let intent = facts.intent;
     let mut required = BTreeSet::new();
     if facts.former_members.iter().any(|peer| facts.knows(peer)) {
         required.extend(facts.former_members);
     } else if facts.former_members.is_empty() && intent.cofounders.is_empty() {
-        // `init --peers` fills the peerstore of cofounders before their first start, so theirs proves nothing.
+        // `init --peers` fills the peerstore before the first start, so only a peer without cofounders can take its
+        // peerstore as evidence of an earlier cluster.
         required.extend(&intent.peerstore);
     }
     let mut other_founder = None;
     for (peer, answer) in facts.answers.iter().filter(|(peer, _)| facts.knows(peer)) {
         let Answer::Status(Status::Empty { former_members, would_found }) = answer else { continue };
         required.extend(former_members);
-        // If two peers would found different clusters at the same time, the one with the lower id does.
+        // If two peers would found different clusters at the same time, the peer with the lower id goes first.
         if *peer < intent.peer && would_found.is_some_and(|origin| origin != intent.origin) {
             other_founder = other_founder.or(Some(*peer));
         }
@@ -244,8 +246,8 @@ fn decide_with_log(facts: Facts<'_>, log: &OwnLog) -> Decision {
     if !log.members.contains(&facts.intent.peer) && fellows().next().is_none() {
         return Decision::Wait(Obstacle::MembershipUnconfirmed);
     }
-    // A restored member has forgotten entries that it acknowledged. The leader has all of those that were committed, and
-    // so have the other members taken together.
+    // A restored member has lost entries that it acknowledged. It must hear from the leader or from all other members,
+    // because either source is sure to have every committed entry.
     let silent = facts.silent(facts.former_members);
     if log.is_restored && !silent.is_empty() && !fellows().any(|(peer, view)| view.leader == Some(peer)) {
         return Decision::Wait(Obstacle::Restored { silent });
@@ -270,7 +272,7 @@ fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let (via, _) = facts.fellows(log).filter(|(_, view)| view.cluster.id.is_some()).find(|(_, view)| {
         let knows_other_directory = view.asker_directory.is_some() && view.asker_directory != log.directory;
         let is_replaced = log.cluster.id.is_none() || view.asker_seen_at > log.members_at;
-        // A copy from the time before the first join would elect itself.
+        // A copy from before the first join lists only this peer, which would elect itself leader.
         (knows_other_directory && is_replaced) || (is_alone && view.members_at > log.members_at)
     })?;
     let is_import = log.cluster.id.is_none() && log.n_pins > 0;
@@ -290,7 +292,7 @@ pub(super) fn witness_of_removal(facts: Facts<'_>, log: &OwnLog) -> Option<PeerI
     (is_later && !facts.is_listed_in(newest)).then_some(via)
 }
 
-/// Handles peers of other clusters. They never cause a state that was shared to be set aside.
+/// Decides how to react to peers of other clusters. They never cause a replicated state to be set aside.
 fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let is_alone = log.members == [facts.intent.peer];
     let was_always_alone = is_alone && log.members_at.index == 0;
@@ -325,7 +327,7 @@ fn give_way_to_bootstrap(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
         matches!(facts.answers.get(peer), Some(Answer::Status(Status::Empty { would_found: Some(_), .. })))
     };
     match facts.bootstrap_cluster() {
-        // It has joined this peer a moment ago.
+        // The bootstrap peer has just joined this peer's cluster.
         Some((_, view)) if view.cluster.matches(&log.cluster) => None,
         Some((via, view)) if log.is_imported && view.n_pins < log.n_pins => {
             Some(Decision::Refuse(Obstacle::OtherCluster { via }))
@@ -342,7 +344,7 @@ const fn is_established(view: &ClusterView) -> bool {
 }
 
 impl<'a> Facts<'a> {
-    /// The peers that have a log.
+    /// Returns the responding peers that have a log.
     pub(super) fn witnesses(self) -> impl Iterator<Item = Witness<'a>> {
         self.answers.iter().filter_map(|(peer, answer)| match answer {
             Answer::Status(Status::Member(view)) => Some((*peer, &**view)),
@@ -350,12 +352,13 @@ impl<'a> Facts<'a> {
         })
     }
 
-    /// The peers that have a copy of this log.
+    /// Returns the responding peers that belong to the same cluster as `log`.
     fn fellows(self, log: &'a OwnLog) -> impl Iterator<Item = Witness<'a>> {
         self.witnesses().filter(|(_, view)| view.cluster.matches(&log.cluster))
     }
 
-    /// The most recent view of each cluster. A peer that was merely discovered counts only if it wants this peer.
+    /// Returns the most recent view of each cluster. A peer that was only discovered, not configured, counts only if it
+    /// lists or invites this peer.
     fn clusters(self) -> Vec<Witness<'a>> {
         let is_relevant = |(peer, view): &Witness<'_>| self.knows(peer) || self.is_wanted_by(view);
         let mut views: Vec<Witness<'_>> = self.witnesses().filter(is_relevant).collect();
@@ -371,7 +374,7 @@ impl<'a> Facts<'a> {
         clusters
     }
 
-    /// The cluster of the first bootstrap peer that has one.
+    /// Returns the view of the first bootstrap peer that belongs to a cluster.
     fn bootstrap_cluster(self) -> Option<Witness<'a>> {
         self.intent.bootstrap.iter().find_map(|wanted| self.witnesses().find(|(peer, _)| peer == wanted))
     }

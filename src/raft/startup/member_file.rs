@@ -1,7 +1,8 @@
 //! The member file, `raft-member.json`: what a peer remembers about its cluster outside the Raft directory.
 //!
-//! It outlives the directory, so a peer that lost the directory still knows whom to ask before it founds a cluster. The
-//! file and the directory also hold the same generation number. A directory with a lower number is an older copy.
+//! The file outlives the directory, so a peer that lost the directory still knows which peers to ask before it founds a
+//! cluster. The file and the directory also store the same generation number. A directory with a lower number than the
+//! file has been restored from an older copy.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -20,16 +21,17 @@ use super::super::member::Local;
 use super::super::rows;
 use crate::protocol::ClusterIdentity;
 
-/// The file's name in the configuration directory.
+/// Name of the member file in the configuration directory.
 pub(super) const NAME: &str = "raft-member.json";
 
-/// How soon a change of the membership reaches the file.
+/// Interval at which the membership is compared with the member file.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// How often the generation grows while the log does. A snapshot of a running peer's disk is recognised after that time.
+/// Interval at which the generation number is incremented while the log grows. A disk snapshot of a running peer is
+/// recognised as an older copy after that time.
 const GENERATION_EVERY: Duration = Duration::from_secs(10);
 
-/// The content of the file.
+/// The content of the member file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct MemberRecord {
     /// The cluster's id in hexadecimal.
@@ -46,7 +48,7 @@ struct Json {
 }
 
 impl MemberRecord {
-    /// Reads the file, if there is one. Performs blocking I/O.
+    /// Reads the member file, if it exists. Performs blocking I/O.
     pub(super) fn read(path: &Path) -> Result<Option<Self>, Error> {
         let failed = |cause: String| {
             message(format!(
@@ -73,7 +75,7 @@ impl MemberRecord {
         cluster.id.is_some_and(|id| hex::encode(id) == self.cluster) && generation < self.generation
     }
 
-    /// Replaces the file durably. Performs blocking I/O.
+    /// Replaces the member file atomically and durably. Performs blocking I/O.
     fn write(&self, path: &Path) -> io::Result<()> {
         let members = self.members.iter().map(PeerId::to_string).collect();
         let json = Json { cluster: self.cluster.clone(), generation: self.generation, members };
@@ -86,7 +88,7 @@ impl MemberRecord {
     }
 }
 
-/// Keeps the file up to date.
+/// Keeps the member file up to date.
 pub(crate) struct Recorder {
     path: PathBuf,
     record: MemberRecord,
@@ -95,7 +97,8 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Begins a new generation, so that every copy of the directory from before this start is recognised.
+    /// Increments the generation number, so that any copy of the directory from before this start is recognised as
+    /// older.
     pub(super) async fn start(path: PathBuf, record: Option<MemberRecord>, writes: Writes) -> Self {
         let mut recorder =
             Self { path, record: record.clone().unwrap_or_default(), writes, has_failed: false };
@@ -105,7 +108,7 @@ impl Recorder {
         recorder
     }
 
-    /// Runs until it is dropped.
+    /// Rewrites the member file when the membership changes, and periodically while the log grows. Never returns.
     pub(crate) async fn run(mut self, local: Arc<Local>) {
         let (mut saved_at, mut saved_index) = (Instant::now(), None);
         loop {
@@ -113,7 +116,7 @@ impl Recorder {
             let metrics = local.metrics();
             let members: Vec<PeerId> =
                 metrics.membership_config.nodes().map(|(member, _)| member.0).collect();
-            // A new member first replays memberships from before its time.
+            // A new member first replays old memberships from before it joined, which must not be recorded.
             let is_current =
                 members.contains(&local.peer) && local.newcomer.is_reached_by(metrics.last_applied);
             let Some(id) = local.gate.first().filter(|_| is_current) else { continue };
@@ -128,8 +131,8 @@ impl Recorder {
         }
     }
 
-    /// Writes the directory first, so that a crash in between does not make it look restored. A failure is only logged,
-    /// because a peer must be able to start on a full disk.
+    /// Stores the next generation number in the database and then in the file, so that a crash in between does not make
+    /// the directory look restored. A failure is only logged, because a peer must be able to start on a full disk.
     async fn save(&mut self, mut record: MemberRecord) {
         record.generation = record.generation.saturating_add(1);
         let (path, generation, written) = (self.path.clone(), record.generation, record.clone());

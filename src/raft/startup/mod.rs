@@ -58,13 +58,13 @@ const RECHECK_PAUSE: Duration = Duration::from_secs(1);
 /// How long a peer that stops waits for its cluster to confirm its removal.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What [`Startup::decide`] needs.
+/// Arguments of [`Startup::decide`].
 pub struct StartupArgs {
     pub config: config::Raft,
     pub folder: Folder,
     pub config_directory: PathBuf,
     pub peerstore_file: PathBuf,
-    /// The addresses in that file.
+    /// The addresses in the peerstore file.
     pub peerstore: Vec<Multiaddr>,
     pub peer_addresses: Vec<Multiaddr>,
     pub bootstrap: Vec<Multiaddr>,
@@ -78,15 +78,16 @@ pub struct StartupArgs {
 pub struct Startup {
     surveyor: Surveyor,
     responder: Arc<Responder>,
-    /// Absent if the member was started as a library, without a configuration directory.
+    /// Builds error messages. It is `None` if the member was started as a library, without a configuration directory.
     advisor: Option<Advisor>,
     record: Option<MemberRecord>,
-    /// `Resume`, `Join`, `AwaitBootstrap` or `Found`.
+    /// The final decision, which is `Resume`, `Join`, `AwaitBootstrap` or `Found`.
     decision: Decision,
 }
 
 impl Startup {
-    /// Makes the decision before the database is opened. This may set the state aside. The error says what to do.
+    /// Makes the start-up decision before the database is opened. This may move an obsolete state to a backup. An error
+    /// tells the operator what to do.
     pub async fn decide(args: StartupArgs) -> Result<Self, Error> {
         let StartupArgs { config, folder, config_directory, peerstore_file, network, tasks, .. } = args;
         let peer = network.local_peer();
@@ -97,7 +98,7 @@ impl Startup {
         let bootstrap: Vec<Multiaddr> = args.bootstrap.iter().filter(|addr| !is_own(addr)).cloned().collect();
         let intent = Intent {
             has_bootstrap: !bootstrap.is_empty(),
-            // If all peers share one command line, the first peer names only itself.
+            // If all peers share one command line, `--bootstrap` on the first peer names only that peer itself.
             always_joins: args.leaves || (bootstrap.is_empty() && !args.bootstrap.is_empty()),
             peerstore: others(&args.peerstore),
             configured: others(&args.peer_addresses),
@@ -115,7 +116,8 @@ impl Startup {
         Ok(startup)
     }
 
-    /// For a caller that has opened the database and decided by itself whether to found a cluster or to be added to one.
+    /// Creates a `Startup` without a survey, for a caller that has chosen through `is_staging` whether to found or to
+    /// join.
     pub(super) fn given(
         network: &Network,
         config: &config::Raft,
@@ -192,7 +194,7 @@ impl Startup {
         }
     }
 
-    /// Reads the data directory, and reports it to other peers from now on.
+    /// Examines the data directory, and reports the result in later responses to status requests.
     async fn examine(&self, folder: &Folder) -> Result<State, Error> {
         let (folder, peer, record) = (folder.clone(), self.surveyor.intent.peer, self.record.clone());
         let (state, summary) = blocking(move || Ok(stored::examine(&folder, peer, record.as_ref())?)).await?;
@@ -209,7 +211,7 @@ impl Startup {
         self.decision != Decision::Found
     }
 
-    /// Stores what was decided. The engine must not run yet. Returns what keeps the member file up to date.
+    /// Stores the decision in the database, before the Raft engine starts. Returns the recorder of the member file.
     pub(super) async fn apply(&self, gate: &Gate, writes: &Writes) -> Result<Option<Recorder>, Error> {
         match self.decision {
             Decision::Found => {
@@ -234,7 +236,7 @@ impl Startup {
         Ok(Some(Recorder::start(advisor.member_file.clone(), self.record.clone(), writes.clone()).await))
     }
 
-    /// From now on, status requests are answered from the running member.
+    /// Serves later status requests from the running node instead of from the stored summary.
     pub(super) fn report(&self, local: &Arc<Local>) {
         *self.responder.source.lock() = Source::Running(Arc::downgrade(local));
     }
@@ -267,7 +269,8 @@ impl Startup {
                 Decision::Join { cluster, via } => {
                     info!(target: "raft", "joining {cluster} through {via}");
                     local.gate.bind(cluster).await.map_err(|cause| cause.to_string())?;
-                    // The leader could not reach this peer during the earlier attempts.
+                    // Ask to be added again, because this peer refused the leader's streams until it had chosen a
+                    // cluster.
                     join(self.surveyor.entry_points(via));
                 }
                 Decision::Refuse(obstacle) => return Err(self.explain(&obstacle)),
@@ -277,8 +280,8 @@ impl Startup {
         Ok(())
     }
 
-    /// A peer may have founded its cluster because the members of its real one were unreachable. This notices their
-    /// return, until the new cluster has had a leader and has a second member.
+    /// Repeats the start-up decision until the cluster has had a leader and has a second member. A peer may have
+    /// founded a cluster only because the members of its real cluster were unreachable, and must stop when they return.
     async fn recheck_founding(&self, local: &Local) -> Result<(), String> {
         loop {
             sleep(RECHECK_PAUSE).await;
@@ -288,7 +291,7 @@ impl Startup {
                 return Ok(());
             }
             let survey = self.surveyor.survey(&state, b"").await;
-            // The answers may show a member that this peer has added meanwhile.
+            // Read the local state again, because this peer may have added a member during the survey.
             match decide(Facts { state: &running_state(local), ..survey.facts() }) {
                 Decision::SetAside(reason) => {
                     return Err(format!(
@@ -302,7 +305,7 @@ impl Startup {
         }
     }
 
-    /// Why a running member does not become ready, if the other peers show a reason.
+    /// Explains why a running member does not become ready, if a survey of the other peers reveals a reason.
     pub(super) async fn why_not_ready(&self, local: &Local) -> Option<String> {
         let state = running_state(local);
         let mut survey = self.surveyor.survey(&state, b"").await;
@@ -358,7 +361,7 @@ impl Startup {
     }
 }
 
-/// The intent of a peer that has only the `raft` section of its configuration.
+/// Returns the intent that follows from the `raft` configuration section alone, without flags or a peerstore.
 fn intent_of(peer: PeerId, config: &config::Raft) -> Intent {
     let founders: BTreeSet<Member> = config.init_peerset.iter().copied().chain([peer]).map(Member).collect();
     Intent {
@@ -373,7 +376,7 @@ fn intent_of(peer: PeerId, config: &config::Raft) -> Intent {
     }
 }
 
-/// The state of a running member. The engine reports a database that cannot be read.
+/// Reads the state of a running member. A read error gives `Unusable`; the Raft engine reports the error itself.
 fn running_state(local: &Local) -> State {
     match kv::read(local.disk.kv(), Summary::read) {
         Ok(Some(summary)) => State::Log(Box::new(summary.own_log(Some(&local.metrics().membership_config)))),

@@ -19,30 +19,30 @@ use super::super::{frames, network};
 use super::stored::Summary;
 use crate::protocol::{ClusterView, Request, STARTING, STATUS_PROTOCOL, Status};
 
-/// Status requests that are served at the same time.
+/// Limits on the number of status requests that are served concurrently.
 const STREAMS: Quota = Quota { per_peer: 4, total: 64 };
 
 /// How long a client may take to send its request and read the response.
 const SERVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a process with the identity of a starting peer may take to reveal itself.
+/// Timeout of the probe that detects a second process with the identity of a starting peer.
 const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where this peer's status comes from.
 #[derive(Clone)]
 pub(super) enum Source {
-    /// The peer must not answer, because its state is unusable or not examined yet.
+    /// The peer must not respond, because its state is unusable or has not been examined yet.
     Unknown,
-    /// The peer is starting, and its database is closed.
+    /// The peer is starting and its database is closed, so it responds from a summary that was read earlier.
     Stored(Option<Arc<Summary>>),
     Running(Weak<Local>),
 }
 
-/// Answers status requests.
+/// Serves status requests from other peers.
 pub(super) struct Responder {
-    /// Locked only to clone or replace the value.
+    /// The source of this peer's status. The lock is held only to clone or replace the value.
     pub(super) source: Mutex<Source>,
-    /// The response while there is no log.
+    /// The status that this peer reports while it has no log.
     pub(super) when_empty: Status,
     pub(super) bootstrap: Vec<PeerId>,
 }
@@ -94,7 +94,7 @@ async fn live_view(
     let Some(mut view) = summary.map(|summary| summary.view_for(&asker, bootstrap)) else { return Ok(None) };
     view.leader = local.leader();
     if is_starting && view.members.contains(&asker) {
-        // A starting peer answers no Raft request, so a response can only come from another process.
+        // A starting peer serves no Raft requests, so a reply can only come from another process with the same id.
         let probe = network::ask(&*local.transport, asker, Request::Probe { last: None }, DUPLICATE_TIMEOUT);
         view.is_asker_running = probe.await.is_ok();
     }

@@ -16,19 +16,19 @@ use crate::protocol::{ClusterView, LogId, Payload, StoredMembership};
 #[derive(Clone)]
 pub(super) struct Summary {
     view: ClusterView,
-    /// The registered directory of each other member, and the latest membership under which it was seen.
+    /// The incarnation id on record for each other member, and the latest membership under which it was seen.
     directories: BTreeMap<PeerId, (Vec<u8>, LogId)>,
     own_directory: Option<Vec<u8>>,
     is_imported: bool,
 }
 
 impl Summary {
-    /// Reads a few rows. Returns `None` if there is no log.
+    /// Reads the summary from the database without scanning the log. Returns `None` if there is no log.
     pub(super) fn read(tables: &dyn KvRead) -> Result<Option<Self>, store::Error> {
         let Some(last) = rows::last(tables)? else { return Ok(None) };
         let cluster = rows::cluster(tables)?;
         let mut committed = rows::members(tables)?;
-        // The first entry is the same on all founders, so it needs no commit.
+        // The first entry is identical on all founders, so its membership counts even before it is committed.
         if committed.log_id().is_none()
             && let Some(row) = tables.get(Table::RaftLog, &rows::key(0))?
             && let Payload::Membership(first) = rows::entry(&rows::key(0), row)?.payload
@@ -45,12 +45,12 @@ impl Summary {
             }
         }
         let view = ClusterView { cluster, members, members_at, last, n_pins, ..ClusterView::default() };
-        // Founding and joining both store a floor.
+        // Founding and joining both store a minimum log id, so a log without one was imported.
         let is_imported = rows::floor(tables)?.is_none();
         Ok(Some(Self { view, directories, own_directory: rows::folder(tables)?, is_imported }))
     }
 
-    /// The view that is reported to `asker` by a peer with these bootstrap peers.
+    /// Returns the cluster view to report to `asker`. `bootstrap` lists this peer's own bootstrap peers.
     pub(super) fn view_for(&self, asker: &PeerId, bootstrap: &[PeerId]) -> ClusterView {
         let (asker_directory, seen_at) = self.directories.get(asker).cloned().unzip();
         let is_alone = self.view.members.len() == 1 && self.view.members_at.index == 0;
@@ -62,7 +62,8 @@ impl Summary {
         }
     }
 
-    /// The log as its owner sees it. `latest` is the last membership in the log, if it may not be committed yet.
+    /// Summarizes the log for the start-up decision. `latest` is the last membership in the log, which may be
+    /// uncommitted.
     pub(super) fn own_log(&self, latest: Option<&StoredMembership>) -> OwnLog {
         let committed = (self.view.members.clone(), self.view.members_at);
         let (members, members_at) =
@@ -114,7 +115,7 @@ pub(super) fn examine(
     }
 }
 
-/// Checks all entries. Returns the last membership among them, and whether any write is not applied yet.
+/// Verifies all log entries. Returns the last membership among them, and whether any write is not applied yet.
 fn scan_log(tables: &dyn KvRead) -> Result<(Option<StoredMembership>, bool), store::Error> {
     let applied = rows::applied(tables)?;
     let (mut latest, mut has_unapplied_writes, mut damage) = (None, false, None);

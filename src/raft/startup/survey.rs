@@ -16,16 +16,16 @@ use super::super::{frames, gate};
 use super::decision::{Answer, Answers, Facts, Intent, State};
 use crate::protocol::{ClusterIdentity, ClusterView, ORIGINAL_PROTOCOL, PROTOCOL, STATUS_PROTOCOL, Status};
 
-/// The longest status, which has room for over a thousand members.
+/// Maximum size of a status response, which is enough for more than a thousand members.
 const MAX_STATUS_BYTES: usize = 64 << 10;
 
-/// The most peers that are asked. Named peers come before discovered ones.
+/// Maximum number of peers in one survey. Configured peers take precedence over discovered ones.
 const MAX_ASKED: usize = 64;
 
-/// How long a peer with a log waits for answers. An offline member delays its start by at most that time.
+/// How long a peer with a log waits for status responses. An offline member delays a survey by at most that time.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a peer without a log waits for answers. A missed answer matters more to it.
+/// How long a peer without a log waits for status responses. A missed response could make it found a second cluster.
 const EMPTY_SURVEY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Collects the inputs of the decision that come from the network.
@@ -46,7 +46,7 @@ pub(super) struct Survey<'a> {
 }
 
 impl Surveyor {
-    /// Asks every peer that may know something.
+    /// Requests the status of all configured, remembered and discovered peers.
     pub(super) async fn survey<'a>(&'a self, state: &'a State, request: &[u8]) -> Survey<'a> {
         let (mut intent, mut members) = (self.intent.clone(), [].as_slice());
         let mut limit = EMPTY_SURVEY_TIMEOUT;
@@ -54,7 +54,7 @@ impl Surveyor {
             (members, limit) = (&log.members, SURVEY_TIMEOUT);
         }
         for addr in &self.bootstrap {
-            // The join reports an address that cannot be used.
+            // An unusable bootstrap address is ignored here, because the later attempt to join reports it.
             let resolved = timeout(limit, self.network.import_addr(addr)).await.ok().and_then(Result::ok);
             intent.bootstrap.extend(resolved.filter(|peer| *peer != intent.peer));
         }
@@ -70,7 +70,7 @@ impl Surveyor {
         let mut seen = BTreeSet::from([intent.peer]);
         let peers: Vec<PeerId> =
             lists.into_iter().flatten().copied().filter(|peer| seen.insert(*peer)).take(MAX_ASKED).collect();
-        // The answer of this peer's own leader settles everything, unless a bootstrap peer may name another cluster.
+        // A response from this peer's own leader is conclusive, unless a bootstrap peer may still name another cluster.
         let is_enough = |answers: &Answers| {
             let is_own_leader = |(peer, answer): (&PeerId, &Answer)| matches!(answer, Answer::Status(Status::Member(view)) if view.leader == Some(*peer) && view.members.contains(&intent.peer));
             answers.iter().any(is_own_leader) && bootstrap.iter().all(|peer| answers.contains_key(peer))
@@ -79,7 +79,7 @@ impl Surveyor {
         Survey { intent, state, former_members: &self.former_members, answers }
     }
 
-    /// The addresses through which to ask the cluster of `via` for membership.
+    /// Returns the addresses through which this peer asks to join the cluster of `via`.
     pub(super) fn entry_points(&self, via: PeerId) -> Vec<Multiaddr> {
         if self.bootstrap.iter().any(|addr| multiaddr_peer(addr) == Some(via)) {
             return self.bootstrap.clone();
@@ -100,7 +100,8 @@ impl Survey<'_> {
     }
 }
 
-/// Asks all `peers` at once. Returns when all have answered or failed, when `is_enough` is satisfied, or after `limit`.
+/// Queries all `peers` concurrently. Returns when all have responded or failed, when `is_enough` holds, or after
+/// `limit`.
 async fn ask_all(
     network: &Network,
     peers: &[PeerId],
@@ -129,7 +130,7 @@ async fn ask(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Answ
     if protocol == ORIGINAL_PROTOCOL {
         return Ok(Answer::GoPeer);
     }
-    // A peer without the status protocol responds to an empty greeting with its own, and then closes the stream.
+    // A peer without the status protocol responds to an empty handshake with its own, and then closes the stream.
     let is_current = protocol == STATUS_PROTOCOL;
     frames::write(&mut stream, if is_current { request } else { b"" }).await?;
     stream.flush().await?;
@@ -141,7 +142,7 @@ async fn ask(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Answ
     Ok(Answer::Status(status))
 }
 
-/// Pieces a status together from the greeting and the `Id` call of a peer that has no status protocol.
+/// Derives a status from the handshake and the `Id` RPC of a peer whose release has no status protocol.
 async fn status_of_older_peer(network: &Network, peer: PeerId, greeting: &[u8]) -> io::Result<Status> {
     let client = rpc::Client::new(network.clone());
     let response =
@@ -155,7 +156,7 @@ async fn status_of_older_peer(network: &Network, peer: PeerId, greeting: &[u8]) 
         cluster: ClusterIdentity { id, ..ClusterIdentity::default() },
         members,
         members_at: members_at.unwrap_or_default(),
-        // Such a peer does not tell, and its cluster must not look unused.
+        // An older peer does not report its pin count, and its cluster must not be mistaken for an empty one.
         n_pins: u64::MAX,
         ..ClusterView::default()
     })))

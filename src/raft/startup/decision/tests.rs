@@ -1,4 +1,4 @@
-//! The start-up decision as a table. The deciding peer is B; A has a lower id and C a higher one.
+//! Table-driven tests of the start-up decision. The deciding peer is B; peer A has a lower id and peer C a higher one.
 
 use openraft::CommittedLeaderId;
 
@@ -10,11 +10,11 @@ const B: u8 = 2;
 const C: u8 = 3;
 const ALL: &[u8] = &[A, B, C];
 
-/// The cluster that B normally belongs to.
+/// The cluster that the deciding peer normally belongs to.
 const HOME: ClusterIdentity = ClusterIdentity { origin: [1; 16], id: Some([1; 16]) };
-/// The same cluster before its first leader. B would found this one.
+/// The home cluster before it has had a leader. The deciding peer would found this cluster.
 const NEW_HOME: ClusterIdentity = ClusterIdentity { id: None, ..HOME };
-/// A later cluster with the same founders.
+/// A later cluster with the same founders as the home cluster.
 const REFOUNDED: ClusterIdentity = ClusterIdentity { id: Some([3; 16]), ..HOME };
 const OTHER: ClusterIdentity = ClusterIdentity { origin: [2; 16], id: Some([2; 16]) };
 const IMPORT: ClusterIdentity = ClusterIdentity { id: None, ..OTHER };
@@ -31,7 +31,7 @@ fn entry(index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(index.min(1), Member::default()), index)
 }
 
-/// A cluster with pins whose membership is that of the entry `at`.
+/// Returns the view of a cluster that has pins and whose membership was set at log index `at`.
 fn view(cluster: ClusterIdentity, members: &[u8], at: u64) -> ClusterView {
     let (members, members_at, last) = (peers(members), entry(at), entry(at + 10));
     ClusterView { cluster, members, members_at, last, n_pins: 5, ..ClusterView::default() }
@@ -45,7 +45,7 @@ fn without_pins(view: ClusterView) -> ClusterView {
     ClusterView { n_pins: 0, ..view }
 }
 
-/// The view of a member that knows B by another directory.
+/// Returns the view of a member that has another incarnation on record for the deciding peer.
 fn replaced(view: ClusterView, seen_at: u64) -> ClusterView {
     ClusterView { asker_directory: Some(vec![9]), asker_seen_at: entry(seen_at), ..view }
 }
