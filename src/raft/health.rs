@@ -5,9 +5,9 @@ use std::time::Duration;
 use cluster_compat::types::{RaftHealth, RaftMember};
 use openraft::ServerState;
 
-use super::courier::Courier;
-use super::member::Local;
+use super::leader_client::Courier;
 use super::network::ask;
+use super::node::Local;
 use crate::protocol::{Reply, Request};
 
 /// How long the leader may take to report the lag of its followers.

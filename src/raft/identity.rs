@@ -7,8 +7,8 @@ use std::time::Duration;
 use sha2::{Digest as _, Sha256};
 use tracing::info;
 
-use super::chance;
-use super::member::Local;
+use super::node::Local;
+use super::rng;
 use crate::protocol::{BatchWriter, Member, Origin, Request};
 
 /// Interval at which a node of a cluster without an id checks whether it has become the leader.
@@ -24,7 +24,7 @@ impl OriginDigest {
         members.iter().for_each(|member| digest.add(&member.0.to_bytes()));
         if members.len() == 1 {
             // A single founder shares its origin with no other peer, so random bytes can make the origin unique.
-            digest.add(&chance::bytes::<16>());
+            digest.add(&rng::bytes::<16>());
         }
         digest
     }
@@ -47,7 +47,7 @@ impl OriginDigest {
 pub(super) async fn assign_id(local: Arc<Local>) {
     while local.gate.first().is_none() {
         if local.leader() == Some(local.peer) {
-            let batch = BatchWriter::default().finish(&chance::bytes(), *local.applied.borrow());
+            let batch = BatchWriter::default().finish(&rng::bytes(), *local.applied.borrow());
             // If the proposal fails, the current leader or its successor tries again.
             local.answer(local.peer, Request::Propose(batch)).await;
         }

@@ -23,37 +23,37 @@
 //!
 //! The design is described in `docs/design/raft.md`, and the wire formats in `docs/protocols/raft*.proto`.
 
-mod chance;
-mod contacts;
-mod courier;
+mod address_book;
 mod disk;
-mod election;
-mod frames;
-mod gate;
+mod framing;
 mod health;
 mod identity;
-mod image;
+mod incarnation;
+mod join_fence;
+mod leader_client;
 mod link;
 mod log;
-mod machine;
-mod member;
 mod membership;
 mod network;
-mod newcomer;
+mod node;
 pub mod offline;
+mod pre_vote;
 mod propose;
 pub mod protocol;
 mod replace;
 mod restart;
-mod rows;
-mod serve;
+mod rng;
+mod schema;
+mod server;
 #[cfg(test)]
 mod sim;
+mod snapshot;
 mod startup;
-mod tail;
+mod state_machine;
 #[cfg(test)]
 mod tests;
 mod types;
+mod unstable_log;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -71,19 +71,19 @@ use store::{Db, kv};
 use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
 
-use self::courier::Courier;
 use self::disk::{Disk, Lmdb, Writes};
-use self::election::{Elections, Logged};
-use self::gate::Gate;
+use self::incarnation::Gate;
+use self::join_fence::Newcomer;
+use self::leader_client::Courier;
 use self::link::Links;
-use self::member::{Local, LocalArgs};
 use self::network::Transport;
-use self::newcomer::Newcomer;
+use self::node::{Local, LocalArgs};
+use self::pre_vote::{Elections, Logged};
 use self::propose::Proposals;
 use self::restart::Parts;
 pub use self::startup::{Startup, StartupArgs};
-use self::tail::Tail;
 use self::types::Metrics;
+use self::unstable_log::Tail;
 use crate::protocol::{EncodedChange, Entry, LogId, Member, Membership, Payload, Reply, Request};
 
 /// Error text that explains why a Go peer cannot be in the same Raft cluster as a Rust peer.
@@ -168,13 +168,13 @@ impl Raft {
             indexer,
         });
         let raft = raft.await?;
-        let departures = contacts::run(Arc::clone(&raft.local), network.clone());
+        let departures = address_book::run(Arc::clone(&raft.local), network.clone());
         tasks.spawn_until_stopped("raft contacts", departures);
         let members = Arc::downgrade(&raft);
         network.protect_members(Arc::new(move || {
             members.upgrade().map(|raft| raft.members()).unwrap_or_default()
         }));
-        serve::start(&network, &raft.local, &gate, folder, &tasks)
+        server::start(&network, &raft.local, &gate, folder, &tasks)
             .map_err(|cause| Error::Message(cause.to_string()))?;
         tasks.spawn_until_stopped("raft cluster id", identity::assign_id(Arc::clone(&raft.local)));
         if let Some(recorder) = recorder {
@@ -271,7 +271,7 @@ impl Raft {
             wait_for_leader: config.wait_for_leader_timeout.to_std(),
             n_retries: u32::try_from(config.commit_retries).unwrap_or(0),
             retry_delay: config.commit_retry_delay.to_std(),
-            reads: courier::Reads::default(),
+            reads: leader_client::Reads::default(),
         };
         let proposals = Proposals::start(courier, &tasks);
         let wait_for_leader = config.wait_for_leader_timeout.to_std();
@@ -388,7 +388,7 @@ async fn begin_log(
     writes: &Writes,
     is_staging: bool,
 ) -> Result<(), Error> {
-    if kv::read(disk.kv(), rows::last)?.is_some() {
+    if kv::read(disk.kv(), schema::last)?.is_some() {
         info!(target: "raft", "existing Raft state found! raft.InitPeerset will be ignored");
         return Ok(());
     }
@@ -403,9 +403,9 @@ async fn begin_log(
     let entry =
         Entry { log_id: LogId::default(), payload: Payload::Membership(Membership::new(vec![members], ())) };
     let begun = writes.commit(move |t| {
-        rows::put_entry(t, &entry)?;
-        rows::put_floor(t, &entry.log_id)?;
-        rows::put_last(t, Some(&entry.log_id))
+        schema::put_entry(t, &entry)?;
+        schema::put_floor(t, &entry.log_id)?;
+        schema::put_last(t, Some(&entry.log_id))
     });
     begun.await
 }

@@ -23,10 +23,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tracing::debug;
 
-use super::frames;
-use super::gate::Gate;
-use super::image::PassingFile;
+use super::framing;
+use super::incarnation::Gate;
 use super::network::{Answer, Transport};
+use super::snapshot::PassingFile;
 use crate::protocol::{
     IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, ORIGINAL_PROTOCOL, PROTOCOL, Reply,
     Request, SNAPSHOT_PROTOCOL, SnapshotHead, decode_reply, encode_head, encode_request,
@@ -94,7 +94,7 @@ impl Links {
         let mut chunk = encode_head(&head);
         loop {
             let sent = async {
-                frames::write(&mut stream, &chunk).await?;
+                framing::write(&mut stream, &chunk).await?;
                 stream.flush().await
             };
             timeout(self.patience, sent).await.map_err(|_| SILENT)?.map_err(text)?;
@@ -107,7 +107,7 @@ impl Links {
         }
         // Installing a large snapshot takes long, so the follower sends empty keepalive frames until it replies.
         loop {
-            let read = timeout(self.patience, frames::read(&mut stream, MAX_FRAME_BYTES)).await;
+            let read = timeout(self.patience, framing::read(&mut stream, MAX_FRAME_BYTES)).await;
             let reply = read.map_err(|_| SILENT)?.map_err(text)?.ok_or("the connection was lost")?;
             if !reply.is_empty() {
                 return Ok(decode_reply(&reply).map_err(|cause| cause.to_string())?.1);
@@ -129,9 +129,9 @@ async fn greet(
 ) -> Result<(), String> {
     let own = gate.greeting(is_identified)?;
     let exchange = async {
-        frames::write(stream, &own).await?;
+        framing::write(stream, &own).await?;
         stream.flush().await?;
-        frames::read(stream, MAX_FRAME_BYTES).await
+        framing::read(stream, MAX_FRAME_BYTES).await
     };
     let theirs = timeout(limit, exchange).await.map_err(|_| SILENT)?;
     gate.admit(peer, &theirs.map_err(|cause| cause.to_string())?.ok_or(SILENT)?)
@@ -217,7 +217,7 @@ impl Link {
                     let _ = sent.respond_to.send(Err(format!("a request of {} bytes", frame.len())));
                 } else {
                     lock().insert(number, sent.respond_to);
-                    frames::write(&mut writer, &frame).await?;
+                    framing::write(&mut writer, &frame).await?;
                 }
                 next = match requests.try_recv() {
                     Ok(sent) => Some(sent),
@@ -231,7 +231,7 @@ impl Link {
         };
         let answers = async {
             loop {
-                let frame = frames::read(&mut reader, MAX_FRAME_BYTES).await?;
+                let frame = framing::read(&mut reader, MAX_FRAME_BYTES).await?;
                 let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)?;
                 let (number, reply) = crate::protocol::decode_reply(&frame).map_err(io::Error::other)?;
                 if let Some(respond_to) = lock().remove(&number) {

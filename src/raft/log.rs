@@ -10,9 +10,9 @@ use store::{KvRead, Table, kv};
 use tokio::sync::watch;
 
 use super::disk::{Disk, Writes};
-use super::rows;
-use super::tail::Tail;
+use super::schema;
 use super::types::Types;
+use super::unstable_log::Tail;
 use crate::protocol::{Entry, LogId, Member, Vote};
 
 /// Maximum bytes of log entries that one replication read returns. A single larger entry is still returned.
@@ -60,13 +60,13 @@ fn read_entries(
 ) -> Result<Vec<Entry>, store::Error> {
     let (mut entries, mut n_bytes) = (Vec::new(), 0);
     let mut damaged = None;
-    let after = start.checked_sub(1).map(rows::key);
+    let after = start.checked_sub(1).map(schema::key);
     view.scan(Table::RaftLog, b"", after.as_ref().map(<[u8; 8]>::as_slice), &mut |key, row| {
-        if rows::index(key) >= end || (!entries.is_empty() && n_bytes + row.len() > max_bytes) {
+        if schema::index(key) >= end || (!entries.is_empty() && n_bytes + row.len() > max_bytes) {
             return ControlFlow::Break(());
         }
         n_bytes += row.len();
-        match rows::entry(key, row) {
+        match schema::entry(key, row) {
             Ok(entry) => {
                 entries.push(entry);
                 ControlFlow::Continue(())
@@ -111,7 +111,7 @@ impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError<Member>> {
-        let state = kv::read(self.disk.kv(), |view| Ok((rows::purged(view)?, rows::last(view)?)));
+        let state = kv::read(self.disk.kv(), |view| Ok((schema::purged(view)?, schema::last(view)?)));
         let (last_purged_log_id, last_log_id) = state.map_err(|cause: store::Error| unreadable(cause))?;
         Ok(LogState { last_purged_log_id, last_log_id })
     }
@@ -122,11 +122,11 @@ impl RaftLogStorage<Types> for Log {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError<Member>> {
         let vote = *vote;
-        self.writes.commit(move |t| rows::put_vote(t, &vote)).await.map_err(unwritable)
+        self.writes.commit(move |t| schema::put_vote(t, &vote)).await.map_err(unwritable)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError<Member>> {
-        kv::read(self.disk.kv(), rows::vote).map_err(unreadable)
+        kv::read(self.disk.kv(), schema::vote).map_err(unreadable)
     }
 
     async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<(), StorageError<Member>>
@@ -139,8 +139,8 @@ impl RaftLogStorage<Types> for Log {
             self.tail.begin(&entries);
             let tail = Arc::clone(&self.tail);
             let write = move |t: &mut dyn store::KvWrite| {
-                entries.iter().try_for_each(|entry| rows::put_entry(t, entry))?;
-                entries.last().map_or(Ok(()), |last| rows::put_last(t, Some(&last.log_id)))
+                entries.iter().try_for_each(|entry| schema::put_entry(t, entry))?;
+                entries.last().map_or(Ok(()), |last| schema::put_last(t, Some(&last.log_id)))
             };
             self.writes.promise(write, move |outcome| tail.end(outcome)).await.map_err(unwritable)?;
         }
@@ -154,7 +154,7 @@ impl RaftLogStorage<Types> for Log {
             remove(t, since.index, u64::MAX)?;
             let before = since.index.checked_sub(1);
             let last = before.map(|index| last_at(t.as_read(), index)).transpose()?.flatten();
-            rows::put_last(t, last.as_ref())
+            schema::put_last(t, last.as_ref())
         });
         truncated.await.map_err(unwritable)?;
         self.tail.cut(since.index);
@@ -169,11 +169,11 @@ impl RaftLogStorage<Types> for Log {
         covered.map_err(|_| unwritable("the pinset does not include what the log should forget"))?;
         let purged = self.writes.commit(move |t| {
             remove(t, 0, upto.index.saturating_add(1))?;
-            rows::put_purged(t, &upto)?;
+            schema::put_purged(t, &upto)?;
             // An installed snapshot may extend beyond the last entry of the log.
-            match rows::last(t.as_read())? {
+            match schema::last(t.as_read())? {
                 Some(last) if last.index > upto.index => Ok(()),
-                _ => rows::put_last(t, Some(&upto)),
+                _ => schema::put_last(t, Some(&upto)),
             }
         });
         purged.await.map_err(unwritable)
@@ -182,23 +182,23 @@ impl RaftLogStorage<Types> for Log {
 
 /// Returns the log id of the entry at `index`, or the last purged log id if that entry is not in the log.
 fn last_at(view: &dyn KvRead, index: u64) -> Result<Option<LogId>, store::Error> {
-    let key = rows::key(index);
+    let key = schema::key(index);
     match view.get(Table::RaftLog, &key)? {
-        Some(row) => Ok(Some(rows::entry(&key, row)?.log_id)),
-        None => rows::purged(view),
+        Some(row) => Ok(Some(schema::entry(&key, row)?.log_id)),
+        None => schema::purged(view),
     }
 }
 
 /// Deletes the log entries in `start..end`.
 fn remove(t: &mut dyn store::KvWrite, start: u64, end: u64) -> Result<(), store::Error> {
     let mut keys = Vec::new();
-    let after = start.checked_sub(1).map(rows::key);
+    let after = start.checked_sub(1).map(schema::key);
     t.scan(Table::RaftLog, b"", after.as_ref().map(<[u8; 8]>::as_slice), &mut |key, _| {
-        if rows::index(key) >= end {
+        if schema::index(key) >= end {
             return ControlFlow::Break(());
         }
-        keys.push(rows::index(key));
+        keys.push(schema::index(key));
         ControlFlow::Continue(())
     })?;
-    keys.into_iter().try_for_each(|index| t.delete(Table::RaftLog, &rows::key(index)).map(drop))
+    keys.into_iter().try_for_each(|index| t.delete(Table::RaftLog, &schema::key(index)).map(drop))
 }

@@ -12,9 +12,9 @@ use openraft::{ChangeMembers, EmptyNode, ServerState};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
-use super::chance;
-use super::member::Local;
 use super::network::ask;
+use super::node::Local;
+use super::rng;
 use super::types::Metrics;
 use crate::protocol::{BatchWriter, EncodedChange, Member, Reply, Request};
 
@@ -155,7 +155,7 @@ impl Local {
     async fn forget(&self, member: &Member) {
         let mut batch = BatchWriter::default();
         batch.push(&EncodedChange::forget(&member.0));
-        let batch = batch.finish(&chance::bytes(), self.contact.committed().max(*self.applied.borrow()));
+        let batch = batch.finish(&rng::bytes(), self.contact.committed().max(*self.applied.borrow()));
         // The write fails if the leader has just removed itself. The failure is ignored, and the old record then
         // remains.
         let _ = self.engine().client_write(batch).await;

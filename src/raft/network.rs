@@ -22,10 +22,10 @@ use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
 use super::disk::Disk;
-use super::image::PassingFile;
-use super::rows;
-use super::tail::Tail;
+use super::schema;
+use super::snapshot::PassingFile;
 use super::types::{Metrics, Types};
+use super::unstable_log::Tail;
 use crate::protocol::{LogId, Member, Reply, Request, SnapshotHead, Vote};
 
 /// The reply to a Raft request, or the transport error that prevented a reply.
@@ -165,7 +165,7 @@ impl Courier {
     /// Whether the entries of a request still come from the log of the request's leader. A deposed leader's replication
     /// task can run a moment longer, while the new leader is already overwriting the local log.
     fn is_sound(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
-        let vote = kv::read(self.disk.kv(), rows::vote).ok().flatten();
+        let vote = kv::read(self.disk.kv(), schema::vote).ok().flatten();
         let next = rpc.prev_log_id.map_or(0, |at| at.index + 1);
         vote.is_some_and(|vote| vote.leader_id == rpc.vote.leader_id)
             && rpc.entries.first().is_some_and(|entry| entry.log_id.index == next)

@@ -14,7 +14,7 @@ use store::pages::Scope;
 use store::{Db, KvRead, KvWrite, Staged, Table, backups, kv, orphan_candidates, outbox, pages};
 
 use super::identity::OriginDigest;
-use super::rows;
+use super::schema;
 use crate::protocol::{ClusterIdentity, LogId, Member, Membership, StoredMembership};
 
 /// Returns the log id of an imported pinset. As in the Go implementation, it is later than the first entry of a new
@@ -98,7 +98,7 @@ impl Folder {
             return Ok(None);
         }
         let db = Self::open(&self.path, self.map_size_bytes)?;
-        let state = kv::read(&db, |view| Ok::<_, Error>((rows::applied(view)?, rows::members(view)?)))?;
+        let state = kv::read(&db, |view| Ok::<_, Error>((schema::applied(view)?, schema::members(view)?)))?;
         Ok(state.0.map(|_| state.1))
     }
 
@@ -122,11 +122,11 @@ enum Condition {
 
 /// Checks that the vote, the membership and every log entry can be decoded.
 fn check_rows(view: &dyn KvRead, folder: &Path) -> Result<(), store::Error> {
-    let mut checked = rows::vote(view).and(rows::members(view)).map(drop);
-    for read in [rows::last, rows::purged, rows::floor, rows::applied] {
+    let mut checked = schema::vote(view).and(schema::members(view)).map(drop);
+    for read in [schema::last, schema::purged, schema::floor, schema::applied] {
         checked = checked.and_then(|()| read(view).map(drop));
     }
-    view.scan(Table::RaftLog, b"", None, &mut |key, row| match rows::entry(key, row) {
+    view.scan(Table::RaftLog, b"", None, &mut |key, row| match schema::entry(key, row) {
         Ok(_) => ControlFlow::Continue(()),
         Err(cause) => {
             checked = Err(cause);
@@ -192,13 +192,13 @@ fn fill<E: std::fmt::Display>(
     digest.add(b"import");
     while !kv::write(db, |t| write_some(&mut sorted, &mut digest, t))? {}
     kv::write(db, |t| {
-        rows::put_cluster(t, &ClusterIdentity { origin: digest.finish(), id: None })?;
+        schema::put_cluster(t, &ClusterIdentity { origin: digest.finish(), id: None })?;
         let begun = LogId::new(CommittedLeaderId::new(0, Member::default()), 0);
         let applied = imported_at();
-        rows::put_members(t, &StoredMembership::new(Some(begun), Membership::new(vec![voters], ())))?;
-        rows::put_applied(t, &applied)?;
-        rows::put_purged(t, &applied)?;
-        rows::put_last(t, Some(&applied))
+        schema::put_members(t, &StoredMembership::new(Some(begun), Membership::new(vec![voters], ())))?;
+        schema::put_applied(t, &applied)?;
+        schema::put_purged(t, &applied)?;
+        schema::put_last(t, Some(&applied))
     })?;
     Ok(n_pins)
 }

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! If the leader fails during a proposal, the outcome is unknown. The batch is then proposed again with the same id,
-//! and the [state machine](super::machine) applies it only once.
+//! and the [state machine](super::state_machine) applies it only once.
 //!
 //! Each write has its own deadline. Writes stay in the queue while there is no leader, so a write that times out there is
 //! withdrawn and certainly never takes effect.
@@ -21,8 +21,8 @@ use state::consensus::{Error, operation};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use super::chance;
-use super::courier::{Courier, Failure};
+use super::leader_client::{Courier, Failure};
+use super::rng;
 use crate::protocol::{BatchWriter, EncodedChange, Reply, Request};
 
 /// Maximum number of writes queued for a batch. A full queue applies backpressure to callers.
@@ -224,7 +224,7 @@ async fn collect(
 /// Proposes a batch to the leader, and returns the index of its log entry once it is committed.
 async fn propose(courier: &Courier, batch: BatchWriter, deadline: Instant) -> Result<u64, Failure> {
     let base = courier.local.contact.committed().max(*courier.local.applied.borrow());
-    match courier.deliver_by(Request::Propose(batch.finish(&chance::bytes(), base)), deadline).await? {
+    match courier.deliver_by(Request::Propose(batch.finish(&rng::bytes(), base)), deadline).await? {
         (_, Reply::Index(index)) => Ok(index),
         (_, other) => Err(Failure::Refused(format!("unexpected reply {other:?}"))),
     }

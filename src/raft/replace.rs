@@ -6,10 +6,10 @@
 
 use state::consensus::{Error, Replacement, operation};
 
-use super::chance;
-use super::courier::{Courier, Failure};
-use super::member::{Local, MAX_PROPOSALS};
+use super::leader_client::{Courier, Failure};
+use super::node::{Local, MAX_PROPOSALS};
 use super::propose::MAX_WRITE_BYTES;
+use super::rng;
 use crate::protocol::{Batch, BatchWriter, Change, EncodedChange, Reply, Request};
 
 impl Courier {
@@ -27,7 +27,7 @@ impl Courier {
                 2 * MAX_WRITE_BYTES
             )));
         }
-        let request = Request::Replace { read, pins: pins.finish(&chance::bytes(), 0) };
+        let request = Request::Replace { read, pins: pins.finish(&rng::bytes(), 0) };
         let (leader, reply) = self.deliver_by(request, self.deadline()).await.map_err(Failure::into_error)?;
         let replaced = match reply {
             Reply::Replaced(replaced) if replaced.len() == replacements.len() => replaced,
@@ -86,7 +86,7 @@ impl Local {
                 false => Reply::NotLeader(None),
             };
         }
-        match self.write(batch.finish(&chance::bytes(), last)).await {
+        match self.write(batch.finish(&rng::bytes(), last)).await {
             // openraft responds only after it has applied the entry to the leader's pinset.
             Reply::Index(_) => Reply::Replaced(replaced),
             refused => refused,

@@ -14,13 +14,13 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use super::disk::{Disk, Writes};
-use super::gate::Gate;
+use super::incarnation::Gate;
 use super::log::Log;
-use super::machine::Machine;
 use super::network::{Couriers, Transport};
-use super::rows;
-use super::tail::Tail;
+use super::schema;
+use super::state_machine::Machine;
 use super::types::Engine;
+use super::unstable_log::Tail;
 use crate::protocol::{Member, Vote};
 
 /// Interval between attempts to restart the Raft engine after a failure.
@@ -76,10 +76,10 @@ impl Parts {
     /// Keeps a former leader from resuming its term after a restart. Followers may hold entries of that term that never
     /// reached the leader's disk, and new entries would reuse their log ids.
     async fn resign(&self) -> Result<(), Error> {
-        let vote = kv::read(self.disk.kv(), rows::vote)?;
+        let vote = kv::read(self.disk.kv(), schema::vote)?;
         match vote.filter(|vote| vote.committed && vote.leader_id.node_id == Member(self.peer)) {
             Some(vote) => {
-                self.writes.commit(move |t| rows::put_vote(t, &Vote { committed: false, ..vote })).await
+                self.writes.commit(move |t| schema::put_vote(t, &Vote { committed: false, ..vote })).await
             }
             None => Ok(()),
         }
@@ -124,8 +124,8 @@ impl Parts {
     /// elections.
     async fn begin_again(&self) -> Result<Engine, Error> {
         self.writes.begin_again().await;
-        self.writes.commit(|t| rows::put_trial(t, true)).await?;
-        self.writes.commit(|t| rows::put_trial(t, false)).await?;
+        self.writes.commit(|t| schema::put_trial(t, true)).await?;
+        self.writes.commit(|t| schema::put_trial(t, false)).await?;
         self.start().await
     }
 }

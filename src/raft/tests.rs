@@ -10,9 +10,9 @@ use store::Table;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-use super::image::PassingFile;
 use super::log::Log;
 use super::network::Answer;
+use super::snapshot::PassingFile;
 use super::*;
 use crate::protocol::{ClusterIdentity, SnapshotHead, StoredMembership};
 
@@ -179,11 +179,11 @@ async fn a_damaged_entry_is_named() {
         alone.raft.log_pin(pin(n, "")).await.unwrap();
     }
     let row = kv::read(&alone.db, |view| {
-        Ok::<_, store::Error>(view.get(Table::RaftLog, &rows::key(3))?.unwrap().to_vec())
+        Ok::<_, store::Error>(view.get(Table::RaftLog, &schema::key(3))?.unwrap().to_vec())
     });
     let mut row = row.unwrap();
     *row.last_mut().unwrap() ^= 1;
-    kv::write(&alone.db, |t| t.put(Table::RaftLog, &rows::key(3), &row)).unwrap();
+    kv::write(&alone.db, |t| t.put(Table::RaftLog, &schema::key(3), &row)).unwrap();
     let disk: Arc<dyn Disk> = Arc::new(Lmdb(alone.db.clone()));
     let writes = Writes::start(&disk, &alone.tasks);
     let mut log =

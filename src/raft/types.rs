@@ -5,7 +5,7 @@ use std::fmt;
 use openraft::entry::{FromAppData, RaftEntry, RaftPayload};
 use openraft::{EmptyNode, RaftLogId, RaftTypeConfig};
 
-use super::image::Image;
+use super::snapshot::Image;
 use crate::protocol::{Batch, Entry, LogId, Member, Membership, Payload};
 
 /// The Raft engine: an openraft instance that uses this crate's types.

@@ -6,8 +6,8 @@
 //!
 //! The schemas are in `docs/protocols/raft*.proto`.
 
-mod frames;
-mod places;
+mod codec;
+mod messages;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -21,14 +21,14 @@ use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 use wire::pin_pb::parse_cid;
 
-pub use self::frames::{
-    decode_head, decode_reply, decode_request, decode_row, encode_head, encode_reply, encode_request,
-    encode_row,
-};
-use self::places::decode_member;
-pub use self::places::{
+use self::codec::decode_member;
+pub use self::codec::{
     decode_entry, decode_log_id, decode_membership, decode_vote, encode_entry, encode_log_id,
     encode_membership, encode_vote,
+};
+pub use self::messages::{
+    decode_head, decode_reply, decode_request, decode_row, encode_head, encode_reply, encode_request,
+    encode_row,
 };
 pub use self::status::{ClusterIdentity, ClusterView, Origin, STARTING, STATUS_PROTOCOL, Status};
 

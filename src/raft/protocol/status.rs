@@ -7,7 +7,7 @@ use wire::Error;
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 
 use super::LogId;
-use super::places::{decode_log_id, decode_member, put_log_id};
+use super::codec::{decode_log_id, decode_member, put_log_id};
 
 /// The status protocol. The client sends one frame, [`STARTING`] or empty, and the server responds with a [`Status`].
 pub const STATUS_PROTOCOL: &str = "/ipfs-cluster-rs/raft-status/1.0.0";

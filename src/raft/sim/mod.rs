@@ -10,16 +10,16 @@
 //! prints the log with starts and crashes, and `sim=trace` adds every message.
 //!
 //! A seed replays exactly, which [`replay`] checks. For that, the code under test must take its random numbers from
-//! [`chance`] and its time from Tokio, spawn through `Tasks`, mark each `select!` as `biased`, and not depend on the order of
+//! [`rng`] and its time from Tokio, spawn through `Tasks`, mark each `select!` as `biased`, and not depend on the order of
 //! a hash map. [`base::task::wake_order`] seeds the order of tasks. The one `select!` without `biased` that openraft runs
 //! here, in its replication backoff, has the same effect in either order as long as the clock moves by whole milliseconds.
 
-mod answers;
-mod check;
+mod linearizability;
 mod replay;
 mod runtime;
-mod scenes;
+mod scenarios;
 mod world;
+mod write_errors;
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -35,11 +35,11 @@ use consensus_suite::{cid, pin};
 use state::consensus::Consensus as _;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::check::{Action, Call, MAX_CALLS, Value, is_linearizable};
+use self::linearizability::{Action, Call, MAX_CALLS, Value, is_linearizable};
 use self::replay::record;
 pub(super) use self::runtime::Runtime;
 use self::world::{Handles, World, below, happens, up_to};
-use super::{Raft, chance};
+use super::{Raft, rng};
 
 /// Default number of simulated histories in a test run. `RAFT_HISTORIES` overrides it.
 const N_HISTORIES: u64 = 1000;
@@ -331,7 +331,7 @@ fn run_seed(seed: u64, bug: Option<Bug>) -> Result<(), String> {
         )
     });
     let _is_over = watch_clock(seed);
-    chance::seed(seed);
+    rng::seed(seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     RUNS_HISTORIES.set(true);
     let outcome = catch_unwind(AssertUnwindSafe(|| runtime.unwrap().block_on(Ordered::new(run(bug)))));

@@ -19,11 +19,11 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, trace};
 
 use super::super::disk::{Disk, Write, Writes, gather, write_group};
-use super::super::gate::Gate;
-use super::super::image::PassingFile;
-use super::super::member::Local;
+use super::super::incarnation::Gate;
 use super::super::network::{Answer, Transport};
-use super::super::{Raft, RunArgs, chance};
+use super::super::node::Local;
+use super::super::snapshot::PassingFile;
+use super::super::{Raft, RunArgs, rng};
 use super::Bug;
 use super::replay::record;
 use crate::protocol::{ClusterIdentity, LogId, Member, Reply, Request, SnapshotHead};
@@ -34,16 +34,16 @@ pub(super) const WAIT_FOR_LEADER: Duration = Duration::from_secs(4);
 
 /// Returns true with the given probability.
 pub(super) fn happens(probability: f32) -> bool {
-    chance::fraction() < probability
+    rng::fraction() < probability
 }
 
 /// Returns a random number in `0..n`.
 pub(super) fn below(n: usize) -> usize {
-    (u64::from_be_bytes(chance::bytes()) % n as u64) as usize
+    (u64::from_be_bytes(rng::bytes()) % n as u64) as usize
 }
 
 pub(super) fn up_to(limit: Duration) -> Duration {
-    limit.mul_f32(chance::fraction())
+    limit.mul_f32(rng::fraction())
 }
 
 /// A follower's peer id, and the leader and term that it follows.
@@ -369,7 +369,7 @@ impl World {
             nodes: nodes.collect(),
             config,
             _folder: folder,
-            _wake_order: SeededWakeOrder::new(u64::from_be_bytes(chance::bytes())),
+            _wake_order: SeededWakeOrder::new(u64::from_be_bytes(rng::bytes())),
         };
         for n in 0..n_members {
             world.nodes[n].is_blank = false;
@@ -478,6 +478,6 @@ impl World {
 
     /// Whether node `n` has a Raft log on its disk.
     pub(super) fn has_log(&self, n: usize) -> bool {
-        store::kv::read(&*self.nodes[n].kv, super::super::rows::last).unwrap().is_some()
+        store::kv::read(&*self.nodes[n].kv, super::super::schema::last).unwrap().is_some()
     }
 }

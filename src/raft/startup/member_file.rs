@@ -17,8 +17,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::super::disk::Writes;
-use super::super::member::Local;
-use super::super::rows;
+use super::super::node::Local;
+use super::super::schema;
 use crate::protocol::ClusterIdentity;
 
 /// Name of the member file in the configuration directory.
@@ -137,7 +137,7 @@ impl Recorder {
         record.generation = record.generation.saturating_add(1);
         let (path, generation, written) = (self.path.clone(), record.generation, record.clone());
         let saved = async {
-            self.writes.commit(move |t| rows::put_generation(t, generation)).await?;
+            self.writes.commit(move |t| schema::put_generation(t, generation)).await?;
             tokio::task::spawn_blocking(move || written.write(&path)).await.map_err(message)?.map_err(message)
         };
         match saved.await {

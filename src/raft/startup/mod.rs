@@ -40,10 +40,10 @@ use self::responder::{Responder, Source};
 use self::stored::Summary;
 use self::survey::Surveyor;
 use super::disk::Writes;
-use super::gate::Gate;
-use super::member::Local;
+use super::incarnation::Gate;
+use super::node::Local;
 use super::offline::{self, Folder};
-use super::{READY_MARGIN, identity, rows};
+use super::{READY_MARGIN, identity, schema};
 use crate::protocol::{ClusterIdentity, Member, STARTING, Status};
 
 /// How long a peer stays reachable before it founds a cluster. A leader that misses a member dials it within that time.
@@ -225,8 +225,8 @@ impl Startup {
             Decision::Resume { floor: Some(floor), .. } => {
                 warn!(target: "raft", "the Raft directory is an older copy; this peer catches up before it can lead");
                 let raised = writes.commit(move |t| {
-                    let floor = rows::floor(t.as_read())?.unwrap_or(floor).max(floor);
-                    rows::put_floor(t, &floor)
+                    let floor = schema::floor(t.as_read())?.unwrap_or(floor).max(floor);
+                    schema::put_floor(t, &floor)
                 });
                 raised.await?;
             }
@@ -335,7 +335,7 @@ impl Startup {
             loop {
                 let state = running_state(local);
                 let State::Log(log) = &state else { return false };
-                let applied = kv::read(local.disk.kv(), rows::members)
+                let applied = kv::read(local.disk.kv(), schema::members)
                     .ok()
                     .filter(|members| members.log_id() >= &Some(log.members_at));
                 if applied.is_some_and(|members| members.membership().get_node(&Member(local.peer)).is_none())

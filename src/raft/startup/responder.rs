@@ -14,8 +14,8 @@ use store::kv;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::super::member::Local;
-use super::super::{frames, network};
+use super::super::node::Local;
+use super::super::{framing, network};
 use super::stored::Summary;
 use crate::protocol::{ClusterView, Request, STARTING, STATUS_PROTOCOL, Status};
 
@@ -68,7 +68,7 @@ impl Responder {
     }
 
     async fn respond(&self, asker: PeerId, mut stream: Stream) -> io::Result<()> {
-        let request = frames::read(&mut stream, STARTING.len()).await?.unwrap_or_default();
+        let request = framing::read(&mut stream, STARTING.len()).await?.unwrap_or_default();
         let source = self.source.lock().clone();
         let view = match source {
             Source::Unknown => return Ok(()),
@@ -79,7 +79,7 @@ impl Responder {
             }
         };
         let status = view.map_or_else(|| self.when_empty.clone(), |view| Status::Member(Box::new(view)));
-        frames::write(&mut stream, &status.encode()).await?;
+        framing::write(&mut stream, &status.encode()).await?;
         stream.close().await
     }
 }

@@ -7,7 +7,7 @@ use cluster_compat::types::PeerId;
 use store::{KvRead, Table, backups, kv};
 
 use super::super::offline::Folder;
-use super::super::rows;
+use super::super::schema;
 use super::decision::{OwnLog, State};
 use super::member_file::MemberRecord;
 use crate::protocol::{ClusterView, LogId, Payload, StoredMembership};
@@ -25,13 +25,13 @@ pub(super) struct Summary {
 impl Summary {
     /// Reads the summary from the database without scanning the log. Returns `None` if there is no log.
     pub(super) fn read(tables: &dyn KvRead) -> Result<Option<Self>, store::Error> {
-        let Some(last) = rows::last(tables)? else { return Ok(None) };
-        let cluster = rows::cluster(tables)?;
-        let mut committed = rows::members(tables)?;
+        let Some(last) = schema::last(tables)? else { return Ok(None) };
+        let cluster = schema::cluster(tables)?;
+        let mut committed = schema::members(tables)?;
         // The first entry is identical on all founders, so its membership counts even before it is committed.
         if committed.log_id().is_none()
-            && let Some(row) = tables.get(Table::RaftLog, &rows::key(0))?
-            && let Payload::Membership(first) = rows::entry(&rows::key(0), row)?.payload
+            && let Some(row) = tables.get(Table::RaftLog, &schema::key(0))?
+            && let Payload::Membership(first) = schema::entry(&schema::key(0), row)?.payload
         {
             committed = StoredMembership::new(Some(LogId::default()), first);
         }
@@ -39,15 +39,15 @@ impl Summary {
         let (members, members_at) = unpack(&committed);
         let mut directories = BTreeMap::new();
         for member in &members {
-            if let Some(directory) = rows::folder_of(tables, &member.to_bytes())? {
-                let seen_at = rows::seen_at(tables, &directory)?.unwrap_or_default();
+            if let Some(directory) = schema::folder_of(tables, &member.to_bytes())? {
+                let seen_at = schema::seen_at(tables, &directory)?.unwrap_or_default();
                 directories.insert(*member, (directory, seen_at));
             }
         }
         let view = ClusterView { cluster, members, members_at, last, n_pins, ..ClusterView::default() };
         // Founding and joining both store a minimum log id, so a log without one was imported.
-        let is_imported = rows::floor(tables)?.is_none();
-        Ok(Some(Self { view, directories, own_directory: rows::folder(tables)?, is_imported }))
+        let is_imported = schema::floor(tables)?.is_none();
+        Ok(Some(Self { view, directories, own_directory: schema::folder(tables)?, is_imported }))
     }
 
     /// Returns the cluster view to report to `asker`. `bootstrap` lists this peer's own bootstrap peers.
@@ -94,7 +94,7 @@ pub(super) fn examine(
     }
     let db = Folder::open(&folder.path, folder.map_size_bytes)?;
     let examined = kv::read(&db, |tables| {
-        let is_own = rows::owner(tables)?.is_none_or(|owner| owner == peer.to_bytes());
+        let is_own = schema::owner(tables)?.is_none_or(|owner| owner == peer.to_bytes());
         let Some(summary) = Summary::read(tables)? else {
             return Ok((if is_own { State::Empty } else { State::Unusable }, None));
         };
@@ -104,7 +104,7 @@ pub(super) fn examine(
             let was_always_alone = log.members.len() == 1 && log.members_at.index == 0;
             return Ok((if was_always_alone { State::Unusable } else { State::OfAnotherMember }, None));
         }
-        let generation = rows::generation(tables)?;
+        let generation = schema::generation(tables)?;
         log.n_pins = log.n_pins.max(has_unapplied_writes.into());
         log.is_restored = record.is_some_and(|record| record.is_newer_than(&log.cluster, generation));
         Ok((State::Log(Box::new(log)), Some(summary)))
@@ -117,10 +117,10 @@ pub(super) fn examine(
 
 /// Verifies all log entries. Returns the last membership among them, and whether any write is not applied yet.
 fn scan_log(tables: &dyn KvRead) -> Result<(Option<StoredMembership>, bool), store::Error> {
-    let applied = rows::applied(tables)?;
+    let applied = schema::applied(tables)?;
     let (mut latest, mut has_unapplied_writes, mut damage) = (None, false, None);
     tables.scan(Table::RaftLog, b"", None, &mut |key, row| {
-        match rows::entry(key, row).map(|entry| (Some(entry.log_id), entry.payload)) {
+        match schema::entry(key, row).map(|entry| (Some(entry.log_id), entry.payload)) {
             Ok((at, Payload::Membership(members))) => latest = Some(StoredMembership::new(at, members)),
             Ok((at, Payload::Batch(batch))) if at > applied => {
                 has_unapplied_writes |= !batch.read().is_ok_and(|(_, _, changes)| changes.is_empty());

@@ -12,7 +12,7 @@ use net::{Network, rpc};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
 
-use super::super::{frames, gate};
+use super::super::{framing, incarnation};
 use super::decision::{Answer, Answers, Facts, Intent, State};
 use crate::protocol::{ClusterIdentity, ClusterView, ORIGINAL_PROTOCOL, PROTOCOL, STATUS_PROTOCOL, Status};
 
@@ -132,9 +132,9 @@ async fn ask(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Answ
     }
     // A peer without the status protocol responds to an empty handshake with its own, and then closes the stream.
     let is_current = protocol == STATUS_PROTOCOL;
-    frames::write(&mut stream, if is_current { request } else { b"" }).await?;
+    framing::write(&mut stream, if is_current { request } else { b"" }).await?;
     stream.flush().await?;
-    let response = frames::read(&mut stream, MAX_STATUS_BYTES).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+    let response = framing::read(&mut stream, MAX_STATUS_BYTES).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
     let status = match is_current {
         true => Status::decode(&response).map_err(io::Error::other)?,
         false => status_of_older_peer(network, peer, &response).await?,
@@ -151,7 +151,8 @@ async fn status_of_older_peer(network: &Network, peer: PeerId, greeting: &[u8]) 
     if members.is_empty() {
         return Ok(Status::Empty { former_members: Vec::new(), would_found: None });
     }
-    let (id, members_at) = gate::parse_greeting(greeting).and_then(|greeting| greeting.membership).unzip();
+    let (id, members_at) =
+        incarnation::parse_greeting(greeting).and_then(|greeting| greeting.membership).unzip();
     Ok(Status::Member(Box::new(ClusterView {
         cluster: ClusterIdentity { id, ..ClusterIdentity::default() },
         members,

@@ -1,7 +1,7 @@
 //! The join fence: limits which leaders and candidates a node that started with an empty data directory may support.
 //!
 //! An earlier member may have had the same peer id. A stale peer that missed that member's removal still counts the id
-//! as a voter, and the [incarnation check](super::gate) cannot help if the stale peer never met the old incarnation.
+//! as a voter, and the [incarnation check](super::incarnation) cannot help if the stale peer never met the old incarnation.
 //! Together the two could form a quorum that lacks committed entries. So an empty node neither votes nor accepts
 //! entries until it has a *minimum log id*, which is one of:
 //! - the read index of a leader whose leadership a quorum has confirmed without this node;
@@ -27,7 +27,7 @@ use super::disk::WeakWrites;
 use super::network::{Answer, Transport, ask};
 use super::offline::imported_at;
 use super::restart::Parts;
-use super::rows;
+use super::schema;
 use crate::protocol::{LogId, Reply, Request, Vote};
 
 /// Backoff after a failed attempt to establish the minimum log id, because a leader retries a rejected request at once.
@@ -59,8 +59,8 @@ impl Newcomer {
     /// Loads the minimum log id. A log without a stored minimum is unrestricted. A node without a log has to establish
     /// the minimum again.
     pub(super) fn open(parts: &Parts, config: &config::Raft) -> Result<Self, store::Error> {
-        let floor = kv::read(parts.disk.kv(), |view| match rows::last(view)? {
-            Some(_) => Ok::<_, store::Error>(OnceLock::from(rows::floor(view)?.unwrap_or_default())),
+        let floor = kv::read(parts.disk.kv(), |view| match schema::last(view)? {
+            Some(_) => Ok::<_, store::Error>(OnceLock::from(schema::floor(view)?.unwrap_or_default())),
             None => Ok(OnceLock::new()),
         })?;
         Ok(Self {
@@ -114,7 +114,7 @@ impl Newcomer {
             None => return tokio::time::sleep(PAUSE).await,
         };
         let Some(writes) = self.writes.upgrade() else { return };
-        match writes.commit(move |t| rows::put_floor(t, &floor)).await {
+        match writes.commit(move |t| schema::put_floor(t, &floor)).await {
             Ok(()) => drop(self.floor.set(floor)),
             Err(cause) => {
                 self.warned.call_once(|| warn!(target: "raft", "this peer cannot join for now: {cause}"));

@@ -12,7 +12,7 @@ use net::Network;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::member::Local;
+use super::node::Local;
 
 /// How long the addresses of a removed member are retained in case the member is added again.
 const RETURNS_WITHIN: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@ use wire::Error;
 use wire::msgpack::{Reader, Writer};
 use wire::pb::{Fields, Value, malformed, put_bytes, put_number_if_any};
 
-use super::places::{
+use super::codec::{
     decode_entry, decode_log_id, decode_member, decode_membership, decode_vote, encode_entry,
     encode_membership, put_log_id, put_vote,
 };

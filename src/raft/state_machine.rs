@@ -1,7 +1,7 @@
 //! The Raft state machine: applies committed entries to the pinset and sends events to the pin tracker.
 //!
 //! Applying a batch is idempotent, because a proposer retries a batch whose outcome it does not know. Each member
-//! remembers the batch ids of the last [`rows::MAX_RECENT`] entries and skips duplicates. It also skips a batch that
+//! remembers the batch ids of the last [`schema::MAX_RECENT`] entries and skips duplicates. It also skips a batch that
 //! was created before that window, since an earlier copy may have been forgotten.
 
 use std::collections::{HashSet, VecDeque};
@@ -20,11 +20,11 @@ use tokio::sync::{mpsc, watch};
 use wire::{key, pin_pb};
 
 use super::disk::{Disk, Writes};
-use super::gate::Gate;
-use super::image::{self, Extent, Image, Merge};
+use super::incarnation::Gate;
 use super::log::{unreadable, unwritable};
 use super::restart::Parts;
-use super::rows;
+use super::schema;
+use super::snapshot::{self, Extent, Image, Merge};
 use super::types::{Applied, Types};
 use crate::protocol::{
     BatchId, Change, LogId, Member, Payload, SnapshotHead, StoredMembership, Vote, decode_head, encode_head,
@@ -64,7 +64,7 @@ impl Recent {
         if self.ids.contains(&id) {
             return Verdict::Known;
         }
-        if base.saturating_add(rows::MAX_RECENT) < index {
+        if base.saturating_add(schema::MAX_RECENT) < index {
             return Verdict::TooOld;
         }
         self.by_index.push_back((index, id));
@@ -107,8 +107,8 @@ struct Rows {
 impl Machine {
     /// Loads the state machine. Finishes a snapshot installation that a crash has interrupted.
     pub(super) async fn open(parts: &Parts) -> Result<Self, Error> {
-        let head = kv::read(parts.disk.kv(), rows::installing)?;
-        image::sweep(&parts.disk.folder(), head.is_some());
+        let head = kv::read(parts.disk.kv(), schema::installing)?;
+        snapshot::sweep(&parts.disk.folder(), head.is_some());
         let mut machine = Self {
             disk: Arc::clone(&parts.disk),
             writes: parts.writes.clone(),
@@ -125,7 +125,7 @@ impl Machine {
             let head = decode_head(&head).map_err(|cause| Error::Message(cause.to_string()))?;
             machine.put_in_place(&head).await?;
         }
-        let Extent { applied, recent, first, .. } = kv::read(machine.disk.kv(), image::extent)?;
+        let Extent { applied, recent, first, .. } = kv::read(machine.disk.kv(), snapshot::extent)?;
         machine.gate.learn_first(first);
         machine.recent = Recent::new(recent);
         machine.publish_applied(applied);
@@ -175,15 +175,15 @@ impl Machine {
         let (last, members, recent) = (head.last, head.membership.clone(), head.recent.clone());
         let first = head.first;
         let finished = self.writes.commit(move |t| {
-            first.iter().try_for_each(|id| rows::put_first(t, id))?;
+            first.iter().try_for_each(|id| schema::put_first(t, id))?;
             t.clear(Table::RaftRecent)?;
-            recent.iter().try_for_each(|(at, id)| rows::put_recent(t, *at, id))?;
-            rows::put_members(t, &members)?;
-            rows::put_applied(t, &last)?;
-            rows::put_installing(t, None)
+            recent.iter().try_for_each(|(at, id)| schema::put_recent(t, *at, id))?;
+            schema::put_members(t, &members)?;
+            schema::put_applied(t, &last)?;
+            schema::put_installing(t, None)
         });
         finished.await?;
-        image::sweep(&folder, false);
+        snapshot::sweep(&folder, false);
         self.recent = Recent::new(head.recent.clone());
         self.gate.learn_first(first);
         self.publish_applied(Some(head.last));
@@ -227,7 +227,7 @@ impl RaftStateMachine<Types> for Machine {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError<Member>> {
-        let state = kv::read(self.disk.kv(), |view| Ok((rows::applied(view)?, rows::members(view)?)));
+        let state = kv::read(self.disk.kv(), |view| Ok((schema::applied(view)?, schema::members(view)?)));
         state.map_err(|cause: store::Error| unreadable(cause))
     }
 
@@ -269,7 +269,7 @@ impl RaftStateMachine<Types> for Machine {
             outcomes.push(outcome);
         }
         let Some(last) = last else { return Ok(outcomes) };
-        rows.forgotten = self.recent.forget_before(last.index.saturating_sub(rows::MAX_RECENT));
+        rows.forgotten = self.recent.forget_before(last.index.saturating_sub(schema::MAX_RECENT));
         let (forgotten, first) = (rows.forgotten_peers.clone(), rows.first);
         self.writes.commit(move |t| rows.write(t, &last)).await.map_err(unwritable)?;
         self.gate.learn_first(first);
@@ -301,15 +301,15 @@ impl RaftStateMachine<Types> for Machine {
             first: snapshot.first,
         };
         let file = snapshot.into_file().await.map_err(unwritable)?;
-        image::settle(&file, &self.disk.folder()).map_err(unwritable)?;
+        snapshot::settle(&file, &self.disk.folder()).map_err(unwritable)?;
         let noted = encode_head(&head);
-        self.writes.commit(move |t| rows::put_installing(t, Some(&noted))).await.map_err(unwritable)?;
+        self.writes.commit(move |t| schema::put_installing(t, Some(&noted))).await.map_err(unwritable)?;
         raise(&self.covered, last.index);
         self.put_in_place(&head).await.map_err(unwritable)
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError<Member>> {
-        let (extent, image) = image::take(&self.disk).await.map_err(unreadable)?;
+        let (extent, image) = snapshot::take(&self.disk).await.map_err(unreadable)?;
         let is_any = extent.applied.is_some();
         Ok(is_any.then(|| Snapshot { meta: meta(&extent), snapshot: Box::new(image) }))
     }
@@ -344,17 +344,17 @@ impl Rows {
             outbox::enqueue(t, key.as_bytes())?;
         }
         for peer in &self.forgotten_peers {
-            rows::put_folder_of(t, &peer.to_bytes(), None)?;
+            schema::put_folder_of(t, &peer.to_bytes(), None)?;
         }
-        self.recent.iter().try_for_each(|(at, id)| rows::put_recent(t, *at, id))?;
+        self.recent.iter().try_for_each(|(at, id)| schema::put_recent(t, *at, id))?;
         for at in self.forgotten {
-            t.delete(Table::RaftRecent, &rows::key(at))?;
+            t.delete(Table::RaftRecent, &schema::key(at))?;
         }
         if let Some(members) = &self.members {
-            rows::put_members(t, members)?;
+            schema::put_members(t, members)?;
         }
-        self.first.iter().try_for_each(|id| rows::put_first(t, id))?;
-        rows::put_applied(t, last)
+        self.first.iter().try_for_each(|id| schema::put_first(t, id))?;
+        schema::put_applied(t, last)
     }
 }
 
@@ -365,7 +365,7 @@ pub(super) struct Builder(Arc<dyn Disk>);
 impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError<Member>> {
         let extent = kv::read(self.0.kv(), |view| {
-            let (applied, members) = (rows::applied(view)?, rows::members(view)?);
+            let (applied, members) = (schema::applied(view)?, schema::members(view)?);
             Ok(Extent { applied, members, ..Extent::default() })
         });
         let extent = extent.map_err(|cause: store::Error| unreadable(cause))?;

@@ -9,7 +9,7 @@ use openraft::EmptyNode;
 use state::consensus::Consensus as _;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::super::{Raft, chance};
+use super::super::{Raft, rng};
 use super::world::World;
 use super::{PATIENCE, value_of};
 use crate::protocol::Member;
@@ -57,13 +57,13 @@ async fn comes_back_to_one_that_missed_it(mut world: World) {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_comes_back_empty_elects_no_peer_that_missed_its_removal() {
-    chance::seed(1);
+    rng::seed(1);
     comes_back_to_one_that_missed_it(World::start(4, 3, None).await).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_comes_back_empty_follows_no_leader_that_missed_its_removal() {
-    chance::seed(2);
+    rng::seed(2);
     let world = World::start(4, 3, None).await;
     part(&world, 0, 1);
     // Make node 0 campaign before the election timer of any other node expires.
@@ -74,7 +74,7 @@ async fn a_member_that_comes_back_empty_follows_no_leader_that_missed_its_remova
 
 #[tokio::test(start_paused = true)]
 async fn founders_that_are_started_as_newcomers_begin_the_cluster() {
-    chance::seed(3);
+    rng::seed(3);
     let mut world = World::start(3, 3, None).await;
     for n in [1, 2] {
         world.wipe(n).await;
@@ -87,7 +87,7 @@ async fn founders_that_are_started_as_newcomers_begin_the_cluster() {
 
 /// Starts three members and one spare node, and commits one pin. Returns the members' node numbers, leader first.
 pub(super) async fn running(seed: u64) -> (World, [usize; 3]) {
-    chance::seed(seed);
+    rng::seed(seed);
     let world = World::start(4, 3, None).await;
     until(async || member(&world, 0).log_pin(pin(0, "1")).await.is_ok()).await;
     sleep(Duration::from_secs(5)).await;

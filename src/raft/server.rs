@@ -16,11 +16,11 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::frames;
-use super::gate::{Gate, parse_greeting};
-use super::image::PassingFile;
+use super::framing;
+use super::incarnation::{Gate, parse_greeting};
 use super::link::CHUNK_BYTES;
-use super::member::Local;
+use super::node::Local;
+use super::snapshot::PassingFile;
 use crate::protocol::{
     IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL, SNAPSHOT_PROTOCOL,
     decode_head, decode_request, encode_reply,
@@ -78,9 +78,9 @@ async fn logged(peer: PeerId, served: impl Future<Output = io::Result<()>>) {
 
 /// Reads the other peer's handshake, responds in the same protocol version, and checks whether the peer is admitted.
 async fn greet(stream: &mut Stream, peer: &PeerId, gate: &Gate, limit: Duration) -> io::Result<()> {
-    let theirs = timeout(limit, frames::read(stream, MAX_FRAME_BYTES)).await??.unwrap_or_default();
+    let theirs = timeout(limit, framing::read(stream, MAX_FRAME_BYTES)).await??.unwrap_or_default();
     let is_identified = parse_greeting(&theirs).is_some_and(|greeting| greeting.cluster.is_some());
-    frames::write(stream, &gate.greeting(is_identified).map_err(io::Error::other)?).await?;
+    framing::write(stream, &gate.greeting(is_identified).map_err(io::Error::other)?).await?;
     stream.flush().await?;
     gate.admit(peer, &theirs).map_err(io::Error::other)
 }
@@ -91,7 +91,7 @@ async fn talk(mut stream: Stream, peer: PeerId, local: Arc<Local>, gate: Arc<Gat
     let (mut reader, writer) = stream.split();
     let (frames_tx, mut frames_rx) = mpsc::channel::<Bytes>(1);
     let reads = async {
-        while let Some(frame) = frames::read(&mut reader, MAX_FRAME_BYTES).await? {
+        while let Some(frame) = framing::read(&mut reader, MAX_FRAME_BYTES).await? {
             if frames_tx.send(frame).await.is_err() {
                 break;
             }
@@ -111,7 +111,7 @@ async fn talk(mut stream: Stream, peer: PeerId, local: Arc<Local>, gate: Arc<Gat
                     working.push(async move { (number, local.answer(peer, request).await) });
                 }
                 Some((number, reply)) = working.next() => {
-                    frames::write(&mut writer, &encode_reply(number, &reply)).await?;
+                    framing::write(&mut writer, &encode_reply(number, &reply)).await?;
                     writer.flush().await?;
                 }
             }
@@ -134,11 +134,11 @@ async fn receive(
     let limit = local.network_timeout;
     greet(&mut stream, &peer, &gate, limit).await?;
     let cut = || io::Error::from(io::ErrorKind::UnexpectedEof);
-    let head = timeout(limit, frames::read(&mut stream, MAX_FRAME_BYTES)).await??.ok_or_else(cut)?;
+    let head = timeout(limit, framing::read(&mut stream, MAX_FRAME_BYTES)).await??.ok_or_else(cut)?;
     let head = decode_head(&head).map_err(io::Error::other)?;
     let mut pins = tokio::fs::File::create(file.path()).await?;
     loop {
-        let chunk = timeout(limit, frames::read(&mut stream, CHUNK_BYTES)).await??.ok_or_else(cut)?;
+        let chunk = timeout(limit, framing::read(&mut stream, CHUNK_BYTES)).await??.ok_or_else(cut)?;
         if chunk.is_empty() {
             break;
         }
@@ -153,11 +153,11 @@ async fn receive(
         match timeout(SIGN_OF_LIFE_EVERY, &mut installed).await {
             Ok(reply) => break encode_reply(0, &reply),
             Err(_) => {
-                frames::write(&mut stream, b"").await?;
+                framing::write(&mut stream, b"").await?;
                 stream.flush().await?;
             }
         }
     };
-    frames::write(&mut stream, &reply).await?;
+    framing::write(&mut stream, &reply).await?;
     stream.close().await
 }

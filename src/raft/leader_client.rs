@@ -11,8 +11,8 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, error, warn};
 
-use super::member::Local;
 use super::network::Transport;
+use super::node::Local;
 use crate::protocol::{Reply, Request};
 
 /// Sends requests to the current leader, which may be this node or another member.

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use state::consensus::{Consensus as _, Error, Replacement, operation};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::scenes::{member, part, running, until};
+use super::scenarios::{member, part, running, until};
 use super::world::{WAIT_FOR_LEADER, World};
 use super::{PATIENCE, Raft, value_of};
 

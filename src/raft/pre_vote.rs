@@ -16,11 +16,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::chance;
 use super::disk::Writes;
-use super::gate::Gate;
-use super::member::Local;
+use super::incarnation::Gate;
 use super::network::{Transport, ask};
+use super::node::Local;
+use super::rng;
 use super::types::Metrics;
 use crate::protocol::{Member, Reply, Request};
 
@@ -94,7 +94,7 @@ impl Elections {
                 self.stand(metrics.current_term).await;
                 patience = self.patience();
             } else {
-                tokio::time::sleep(pause.mul_f32(0.5 + chance::fraction())).await;
+                tokio::time::sleep(pause.mul_f32(0.5 + rng::fraction())).await;
             }
         }
     }
@@ -107,7 +107,7 @@ impl Elections {
         let mut metrics = engine.metrics();
         let decided =
             metrics.wait_for(|metrics| metrics.current_term > term && metrics.current_leader.is_some());
-        let limit = self.election_timeout.mul_f32(1.0 + chance::fraction());
+        let limit = self.election_timeout.mul_f32(1.0 + rng::fraction());
         let has_ended = matches!(tokio::time::timeout(limit, decided).await, Ok(Err(_)));
         if has_ended {
             // The Raft engine has stopped, so wait for the restart task to replace it.
@@ -116,7 +116,7 @@ impl Elections {
     }
 
     fn patience(&self) -> Duration {
-        self.local.heartbeat_timeout.mul_f32(1.0 + 0.2 * chance::fraction())
+        self.local.heartbeat_timeout.mul_f32(1.0 + 0.2 * rng::fraction())
     }
 
     /// Runs a pre-vote round. Returns whether a majority of every voter set would vote for this node.

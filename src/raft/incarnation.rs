@@ -21,7 +21,7 @@ use store::kv;
 use tracing::{error, info};
 
 use super::disk::{Disk, WeakWrites, Writes};
-use super::{chance, rows};
+use super::{rng, schema};
 use crate::protocol::{
     BatchId, ClusterIdentity, LogId, Member, StoredMembership, decode_log_id, encode_log_id,
 };
@@ -123,8 +123,8 @@ impl Gate {
     /// Loads the incarnation id of the data directory, or creates one. Fails if the directory belongs to another peer.
     pub(super) async fn open(disk: &Arc<dyn Disk>, writes: &Writes, peer: PeerId) -> Result<Self, Error> {
         let read = |view: &dyn store::KvRead| {
-            let cluster = rows::last(view)?.map(|_| rows::cluster(view)).transpose()?;
-            Ok::<_, store::Error>((rows::folder(view)?, rows::owner(view)?, cluster))
+            let cluster = schema::last(view)?.map(|_| schema::cluster(view)).transpose()?;
+            Ok::<_, store::Error>((schema::folder(view)?, schema::owner(view)?, cluster))
         };
         let (id, owner, cluster) = kv::read(disk.kv(), read)?;
         let me = peer.to_bytes();
@@ -139,9 +139,9 @@ impl Gate {
         let id = match id {
             Some(id) => id,
             None => {
-                let id = chance::bytes::<ID_BYTES>().to_vec();
+                let id = rng::bytes::<ID_BYTES>().to_vec();
                 let made = id.clone();
-                writes.commit(move |t| rows::put_folder(t, &made, &me)).await?;
+                writes.commit(move |t| schema::put_folder(t, &made, &me)).await?;
                 id
             }
         };
@@ -159,7 +159,7 @@ impl Gate {
         if self.cluster().is_none() {
             let writes =
                 self.writes.upgrade().ok_or_else(|| Error::Message("consensus is shutdown".into()))?;
-            writes.commit(move |t| rows::put_cluster(t, &cluster)).await?;
+            writes.commit(move |t| schema::put_cluster(t, &cluster)).await?;
             self.lock().cluster = Some(cluster);
         }
         Ok(())
@@ -207,11 +207,11 @@ impl Gate {
         let (greeting, named_at) = (parsed.folder, parsed.membership.map(|(_, at)| at));
         let Members { folders: known, named_at: named_here, .. } = &mut *members;
         if !known.contains_key(peer) {
-            let kept = kv::read(self.disk.kv(), |view| rows::folder_of(view, &peer.to_bytes()));
+            let kept = kv::read(self.disk.kv(), |view| schema::folder_of(view, &peer.to_bytes()));
             let kept = kept.map_err(|cause: store::Error| cause.to_string())?;
             let is_kept = kept.is_some();
             let folder = kept.unwrap_or_else(|| greeting.to_vec());
-            let seen_at = kv::read(self.disk.kv(), |view| rows::seen_at(view, &folder));
+            let seen_at = kv::read(self.disk.kv(), |view| schema::seen_at(view, &folder));
             let seen_at = seen_at.map_err(|cause| cause.to_string())?;
             known.insert(*peer, Known { folder, since: None, seen_at, is_kept, other_folder: None });
         }
@@ -250,7 +250,7 @@ impl Gate {
 
     /// Whether an incarnation is on record for `peer`, in memory or on disk.
     pub(super) fn knows(&self, peer: &PeerId) -> bool {
-        let kept = || kv::read(self.disk.kv(), |view| rows::folder_of(view, &peer.to_bytes()));
+        let kept = || kv::read(self.disk.kv(), |view| schema::folder_of(view, &peer.to_bytes()));
         self.lock().folders.contains_key(peer) || kept().is_ok_and(|kept: Option<Vec<u8>>| kept.is_some())
     }
 
@@ -284,8 +284,8 @@ impl Gate {
         }
         let written = writes.commit(move |t| {
             new.iter().try_for_each(|(peer, id, seen_at)| {
-                rows::put_folder_of(t, peer, Some(id))?;
-                seen_at.iter().try_for_each(|at| rows::put_seen_at(t, id, at))
+                schema::put_folder_of(t, peer, Some(id))?;
+                seen_at.iter().try_for_each(|at| schema::put_seen_at(t, id, at))
             })
         });
         written.await

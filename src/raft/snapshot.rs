@@ -21,7 +21,7 @@ use wire::msgpack::Scanner;
 use wire::{key, pin_pb};
 
 use super::disk::Disk;
-use super::{chance, rows};
+use super::{rng, schema};
 use crate::protocol::{BatchId, LogId, StoredMembership, decode_row, encode_row};
 
 /// File name of the snapshot that is being installed.
@@ -83,7 +83,7 @@ impl Drop for PassingFile {
 impl PassingFile {
     /// Chooses a random file name in the directory. Does not create the file.
     pub(super) fn new(folder: &Path) -> Self {
-        Self(folder.join(format!("{PASSING}{:016x}", u64::from_be_bytes(chance::bytes()))))
+        Self(folder.join(format!("{PASSING}{:016x}", u64::from_be_bytes(rng::bytes()))))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -130,14 +130,14 @@ impl Image {
 pub(super) fn extent(view: &dyn KvRead) -> Result<Extent, store::Error> {
     let mut recent = Vec::new();
     view.scan(Table::RaftRecent, b"", None, &mut |key, id| {
-        recent.extend(id.try_into().ok().map(|id| (rows::index(key), id)));
+        recent.extend(id.try_into().ok().map(|id| (schema::index(key), id)));
         ControlFlow::Continue(())
     })?;
     Ok(Extent {
-        applied: rows::applied(view)?,
-        members: rows::members(view)?,
+        applied: schema::applied(view)?,
+        members: schema::members(view)?,
         recent,
-        first: rows::first(view)?,
+        first: schema::first(view)?,
     })
 }
 

@@ -15,13 +15,13 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::disk::Disk;
-use super::gate::Gate;
-use super::image::{Image, PassingFile};
+use super::incarnation::Gate;
+use super::join_fence::Newcomer;
 use super::network::Transport;
-use super::newcomer::Newcomer;
-use super::rows;
-use super::tail::Tail;
+use super::schema;
+use super::snapshot::{Image, PassingFile};
 use super::types::{Applied, Engine, Metrics};
+use super::unstable_log::Tail;
 use crate::protocol::{Batch, LogId, Member, Reply, Request, SnapshotHead, Vote};
 
 /// Error text for a batch that is older than the duplicate detection window.
@@ -139,7 +139,7 @@ impl Local {
     /// Returns the id of the last log entry. Returns `None` if the log is empty or unreadable; openraft reports read
     /// errors.
     pub(super) fn last(&self) -> Option<LogId> {
-        self.tail.last().or_else(|| kv::read(self.disk.kv(), rows::last).ok().flatten())
+        self.tail.last().or_else(|| kv::read(self.disk.kv(), schema::last).ok().flatten())
     }
 
     /// Returns the id of the last log entry after openraft has processed all requests that were submitted earlier.

@@ -37,7 +37,7 @@ const INSTALLING: &[u8] = b"installing";
 const FOLDER_OF: &[u8] = b"folder of ";
 /// Key prefix, followed by an incarnation id, of the latest membership under which that incarnation was seen.
 const SEEN_AT: &[u8] = b"seen at ";
-/// Key of the minimum log id that the [join fence](super::newcomer) enforces.
+/// Key of the minimum log id that the [join fence](super::join_fence) enforces.
 const FLOOR: &[u8] = b"floor";
 /// Key of the temporary row that tests whether the disk accepts writes again.
 const TRIAL: &[u8] = b"trial";
