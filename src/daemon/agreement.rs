@@ -51,13 +51,13 @@ pub(super) async fn prepare(
     }
     let startup = Startup::decide(StartupArgs {
         config: config.raft.value.clone(),
-        folder: offline::raft_folder(config),
+        directory: offline::raft_folder(config),
         config_directory: args.folder.clone(),
         peerstore_file: config.peerstore_path(),
         peerstore,
         peer_addresses: config.cluster.peer_addresses.clone(),
         bootstrap: args.bootstrap.clone(),
-        leaves: args.leave || config.cluster.leave_on_shutdown,
+        leaves_on_shutdown: args.leave || config.cluster.leave_on_shutdown,
         network: network.clone(),
         tasks: tasks.clone(),
     });

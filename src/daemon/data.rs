@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use cluster_compat::config::{Config, Consensus};
-use raft::offline::Folder;
+use raft::offline::RaftDirectory;
 use store::pages::Scope;
 use store::{Db, backups, pages};
 
@@ -39,7 +39,7 @@ pub(super) fn open(config: &Config) -> Result<Db, store::Error> {
     if backups::is_go_state(&folder) {
         return Err(store::Error::Original { folder });
     }
-    Folder::open(&folder, map_size_bytes)
+    RaftDirectory::open(&folder, map_size_bytes)
 }
 
 /// The folder of an original peer's pinset, if there is one that holds anything.

@@ -147,8 +147,8 @@ fn rebuild<R>(
 }
 
 /// Where a member's state is, and what becomes of old ones.
-pub(super) fn raft_folder(config: &config::Config) -> raft::offline::Folder {
-    raft::offline::Folder {
+pub(super) fn raft_folder(config: &config::Config) -> raft::offline::RaftDirectory {
+    raft::offline::RaftDirectory {
         path: config.raft.data_path(&config.folder),
         map_size_bytes: config.datastore.lmdb.map_size_bytes,
         n_backups: usize::try_from(config.raft.backups_rotate).unwrap_or(1),

@@ -12,16 +12,16 @@ use net::Network;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::node::Local;
+use super::node::RaftNode;
 
 /// How long the addresses of a removed member are retained in case the member is added again.
-const RETURNS_WITHIN: Duration = Duration::from_secs(10);
+const RETAIN_ADDRS_FOR: Duration = Duration::from_secs(10);
 
 /// Delay before subscribing to openraft's metrics again after the Raft engine has stopped.
-const PAUSE: Duration = Duration::from_millis(100);
+const RESUBSCRIBE_DELAY: Duration = Duration::from_millis(100);
 
 /// Updates the address book on every membership change. Never returns.
-pub(super) async fn run(local: Arc<Local>, network: Network) {
+pub(super) async fn run(local: Arc<RaftNode>, network: Network) {
     let mut members = BTreeSet::new();
     let mut departed: HashMap<PeerId, (Instant, Vec<Multiaddr>)> = HashMap::new();
     loop {
@@ -35,7 +35,7 @@ pub(super) async fn run(local: Arc<Local>, network: Network) {
                 // A Raft engine that has just started has not loaded the membership yet, so keep the previous one.
                 now.clone_from(&members);
             }
-            departed.retain(|_, (since, _)| since.elapsed() < RETURNS_WITHIN);
+            departed.retain(|_, (since, _)| since.elapsed() < RETAIN_ADDRS_FOR);
             for peer in members.difference(&now).filter(|peer| **peer != network.local_peer()) {
                 departed.insert(*peer, (Instant::now(), network.addrs_of(&[*peer])));
                 network.forget(peer);
@@ -50,6 +50,6 @@ pub(super) async fn run(local: Arc<Local>, network: Network) {
                 break;
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RESUBSCRIBE_DELAY).await;
     }
 }

@@ -18,21 +18,21 @@ use tokio::sync::{mpsc, oneshot};
 
 /// Capacity of the write queue, and the most writes in one group commit. The log, the state machine and snapshot
 /// installation are the main producers.
-const WAITING_WRITES: usize = 64;
+const MAX_QUEUED_WRITES: usize = 64;
 
 /// One write to the database. It may share a transaction with other writes, which then all succeed or all fail.
 pub(super) type Job = Box<dyn FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send>;
 
 /// A long read of the database, which must run off the async threads.
-pub(super) type Look = Box<dyn FnOnce(&dyn Kv) + Send>;
+pub(super) type BlockingRead = Box<dyn FnOnce(&dyn Kv) + Send>;
 
 /// Completion callback of a write. It receives the result before the next transaction starts, or an error if the write
 /// is dropped without being run.
-struct Done(Option<Callback>);
+struct Completion(Option<Callback>);
 
 type Callback = Box<dyn FnOnce(Result<(), String>) + Send>;
 
-impl Done {
+impl Completion {
     fn new(done: impl FnOnce(Result<(), String>) + Send + 'static) -> Self {
         Self(Some(Box::new(done)))
     }
@@ -44,7 +44,7 @@ impl Done {
     }
 }
 
-impl Drop for Done {
+impl Drop for Completion {
     fn drop(&mut self) {
         if let Some(done) = self.0.take() {
             done(Err(closed().to_string()));
@@ -53,17 +53,17 @@ impl Drop for Done {
 }
 
 /// A queued database write and its completion callback.
-pub(super) struct Write {
+pub(super) struct QueuedWrite {
     job: Job,
-    done: Done,
+    done: Completion,
     /// Whether the caller has continued without waiting for this write, so that later writes may depend on it.
-    is_promised: bool,
-    refusal: Refusal,
+    is_async: bool,
+    sticky_error: StickyError,
 }
 
 /// The error of a failed asynchronous write. While it is set all writes fail, because they may depend on the lost
 /// write.
-type Refusal = Arc<Mutex<Option<String>>>;
+type StickyError = Arc<Mutex<Option<String>>>;
 
 /// The storage of a Raft node: LMDB in production, a simulated disk in tests.
 pub(super) trait Disk: Send + Sync + 'static {
@@ -71,13 +71,13 @@ pub(super) trait Disk: Send + Sync + 'static {
     fn kv(&self) -> &dyn Kv;
 
     /// Returns this node's directory for temporary snapshot files.
-    fn folder(&self) -> PathBuf;
+    fn directory(&self) -> PathBuf;
 
     /// Starts the writer, which runs [`write_group`] on queued writes until all senders are dropped.
-    fn serve(self: Arc<Self>, writes: mpsc::Receiver<Write>, tasks: &Tasks);
+    fn serve(self: Arc<Self>, writes: mpsc::Receiver<QueuedWrite>, tasks: &Tasks);
 
     /// Runs a job that performs blocking I/O, such as a long read of the database.
-    fn background(self: Arc<Self>, job: Look);
+    fn background(self: Arc<Self>, job: BlockingRead);
 
     /// Whether [`Disk::background`] runs the job before it returns. In that case the job must not wait for the caller.
     fn is_inline(&self) -> bool {
@@ -87,33 +87,33 @@ pub(super) trait Disk: Send + Sync + 'static {
 
 /// Handle for submitting writes to the database writer. Clones share one queue.
 #[derive(Clone)]
-pub(super) struct Writes {
-    queue: mpsc::Sender<Write>,
-    refusal: Refusal,
+pub(super) struct WriteQueue {
+    queue: mpsc::Sender<QueuedWrite>,
+    sticky_error: StickyError,
 }
 
-/// A [`Writes`] handle that does not keep the writer running, for objects that outlive the node's tasks.
-pub(super) struct WeakWrites {
-    queue: mpsc::WeakSender<Write>,
-    refusal: Refusal,
+/// A [`WriteQueue`] handle that does not keep the writer running, for objects that outlive the node's tasks.
+pub(super) struct WeakWriteQueue {
+    queue: mpsc::WeakSender<QueuedWrite>,
+    sticky_error: StickyError,
 }
 
-impl WeakWrites {
-    pub(super) fn upgrade(&self) -> Option<Writes> {
-        Some(Writes { queue: self.queue.upgrade()?, refusal: Arc::clone(&self.refusal) })
+impl WeakWriteQueue {
+    pub(super) fn upgrade(&self) -> Option<WriteQueue> {
+        Some(WriteQueue { queue: self.queue.upgrade()?, sticky_error: Arc::clone(&self.sticky_error) })
     }
 }
 
-impl Writes {
+impl WriteQueue {
     /// Starts the writer of `disk` and returns a handle to its queue.
     pub(super) fn start(disk: &Arc<dyn Disk>, tasks: &Tasks) -> Self {
-        let (queue, writes) = mpsc::channel(WAITING_WRITES);
+        let (queue, writes) = mpsc::channel(MAX_QUEUED_WRITES);
         Arc::clone(disk).serve(writes, tasks);
-        Self { queue, refusal: Refusal::default() }
+        Self { queue, sticky_error: StickyError::default() }
     }
 
-    pub(super) fn downgrade(&self) -> WeakWrites {
-        WeakWrites { queue: self.queue.downgrade(), refusal: Arc::clone(&self.refusal) }
+    pub(super) fn downgrade(&self) -> WeakWriteQueue {
+        WeakWriteQueue { queue: self.queue.downgrade(), sticky_error: Arc::clone(&self.sticky_error) }
     }
 
     /// Runs `job` in a transaction. On success the write is durable; on failure it has had no effect.
@@ -121,34 +121,34 @@ impl Writes {
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
     ) -> Result<(), Error> {
-        let (respond_to, answer) = oneshot::channel();
+        let (respond_to, response) = oneshot::channel();
         // Sending fails only if the caller no longer waits for the result.
-        let done = Done::new(move |outcome| drop(respond_to.send(outcome)));
+        let done = Completion::new(move |outcome| drop(respond_to.send(outcome)));
         self.send(Box::new(job), done, false).await?;
-        answer.await.map_err(|_| closed())?.map_err(Error::Message)
+        response.await.map_err(|_| closed())?.map_err(Error::Message)
     }
 
     /// Queues `job` without waiting for the transaction; `done` receives the result. If the job fails, all later writes
-    /// fail too until [`Writes::clear_error`] is called.
-    pub(super) async fn promise(
+    /// fail too until [`WriteQueue::clear_error`] is called.
+    pub(super) async fn enqueue(
         &self,
         job: impl FnOnce(&mut dyn KvWrite) -> Result<(), store::Error> + Send + 'static,
         done: impl FnOnce(Result<(), String>) + Send + 'static,
     ) -> Result<(), Error> {
-        self.send(Box::new(job), Done::new(done), true).await
+        self.send(Box::new(job), Completion::new(done), true).await
     }
 
-    async fn send(&self, job: Job, done: Done, is_promised: bool) -> Result<(), Error> {
-        let write = Write { job, done, is_promised, refusal: Arc::clone(&self.refusal) };
+    async fn send(&self, job: Job, done: Completion, is_async: bool) -> Result<(), Error> {
+        let write = QueuedWrite { job, done, is_async, sticky_error: Arc::clone(&self.sticky_error) };
         self.queue.send(write).await.map_err(|_| closed())
     }
 
     /// Accepts writes again after a failed asynchronous write. Waits until all writes queued earlier have been
     /// rejected.
-    pub(super) async fn begin_again(&self) {
+    pub(super) async fn clear_error(&self) {
         // The queue is first in, first out, so all earlier writes have finished once this empty write has.
         let _ = self.commit(|_| Ok(())).await;
-        *self.refusal.lock() = None;
+        *self.sticky_error.lock() = None;
     }
 }
 
@@ -157,9 +157,9 @@ fn closed() -> Error {
 }
 
 /// Returns `first` and the writes queued behind it, up to the size limit of a group commit.
-pub(super) fn gather(first: Write, writes: &mut mpsc::Receiver<Write>) -> Vec<Write> {
+pub(super) fn take_group(first: QueuedWrite, writes: &mut mpsc::Receiver<QueuedWrite>) -> Vec<QueuedWrite> {
     let mut group = vec![first];
-    while group.len() < WAITING_WRITES
+    while group.len() < MAX_QUEUED_WRITES
         && let Ok(write) = writes.try_recv()
     {
         group.push(write);
@@ -168,12 +168,12 @@ pub(super) fn gather(first: Write, writes: &mut mpsc::Receiver<Write>) -> Vec<Wr
 }
 
 /// Commits a group of writes in one transaction and reports the result to each caller.
-pub(super) fn write_group(kv: &dyn Kv, group: Vec<Write>) {
-    let Some(refusal) = group.first().map(|write| Arc::clone(&write.refusal)) else { return };
-    let is_promised = group.iter().any(|write| write.is_promised);
+pub(super) fn write_group(kv: &dyn Kv, group: Vec<QueuedWrite>) {
+    let Some(sticky_error) = group.first().map(|write| Arc::clone(&write.sticky_error)) else { return };
+    let is_async = group.iter().any(|write| write.is_async);
     let (jobs, waiting): (Vec<_>, Vec<_>) = group.into_iter().map(|write| (write.job, write.done)).unzip();
-    let refused = refusal.lock().clone();
-    let answer = match refused {
+    let earlier_error = sticky_error.lock().clone();
+    let response = match earlier_error {
         Some(cause) => Err(cause),
         None => {
             let written = kv::write(kv, |transaction| {
@@ -185,13 +185,13 @@ pub(super) fn write_group(kv: &dyn Kv, group: Vec<Write>) {
             written.map_err(|cause| cause.to_string())
         }
     };
-    if let Err(cause) = &answer
-        && is_promised
+    if let Err(cause) = &response
+        && is_async
     {
-        refusal.lock().get_or_insert_with(|| cause.clone());
+        sticky_error.lock().get_or_insert_with(|| cause.clone());
     }
     for done in waiting {
-        done.call(answer.clone());
+        done.call(response.clone());
     }
 }
 
@@ -203,15 +203,15 @@ impl Disk for Lmdb {
         &self.0
     }
 
-    fn folder(&self) -> PathBuf {
+    fn directory(&self) -> PathBuf {
         self.0.folder().to_owned()
     }
 
-    fn serve(self: Arc<Self>, mut writes: mpsc::Receiver<Write>, tasks: &Tasks) {
+    fn serve(self: Arc<Self>, mut writes: mpsc::Receiver<QueuedWrite>, tasks: &Tasks) {
         tasks.spawn("raft writer", async move {
             let ended = tokio::task::spawn_blocking(move || {
                 while let Some(first) = writes.blocking_recv() {
-                    write_group(&self.0, gather(first, &mut writes));
+                    write_group(&self.0, take_group(first, &mut writes));
                 }
             });
             if let Err(failure) = ended.await
@@ -222,7 +222,7 @@ impl Disk for Lmdb {
         });
     }
 
-    fn background(self: Arc<Self>, job: Look) {
+    fn background(self: Arc<Self>, job: BlockingRead) {
         // The task needs no handle, because it ends when the job is done or when the job's receiver is dropped.
         drop(tokio::task::spawn_blocking(move || job(&self.0)));
     }

@@ -10,16 +10,16 @@ pub(super) async fn read(
     stream: &mut (impl AsyncRead + Unpin),
     max_bytes: usize,
 ) -> io::Result<Option<Bytes>> {
-    let mut head = [0; 4];
+    let mut prefix = [0; 4];
     let mut n_read = 0;
-    while n_read < head.len() {
-        match stream.read(&mut head[n_read..]).await? {
+    while n_read < prefix.len() {
+        match stream.read(&mut prefix[n_read..]).await? {
             0 if n_read == 0 => return Ok(None),
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             n => n_read += n,
         }
     }
-    let length = usize::try_from(u32::from_be_bytes(head)).unwrap_or(usize::MAX);
+    let length = usize::try_from(u32::from_be_bytes(prefix)).unwrap_or(usize::MAX);
     if length > max_bytes {
         return Err(io::Error::other(format!("a message of {length} bytes; {max_bytes} is the most")));
     }
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn messages_survive_and_cut_or_long_ones_are_errors() {
+    async fn frames_round_trip_and_truncated_or_oversized_frames_fail() {
         let mut sent = Vec::new();
         for message in [&b"one"[..], b"", b"three"] {
             write(&mut sent, message).await.unwrap();
@@ -53,9 +53,9 @@ mod tests {
         let mut stream = &sent[..];
         assert_eq!(read(&mut stream, 5).await.unwrap().unwrap(), "one");
         assert_eq!(read(&mut stream, 5).await.unwrap().unwrap(), "");
-        assert!(read(&mut stream, 4).await.is_err(), "five bytes where four are the most");
-        assert!(read(&mut &sent[..5], 9).await.is_err(), "cut inside a message");
-        assert!(read(&mut &sent[..2], 9).await.is_err(), "cut inside a length");
+        assert!(read(&mut stream, 4).await.is_err(), "the frame exceeds the limit");
+        assert!(read(&mut &sent[..5], 9).await.is_err(), "the body is truncated");
+        assert!(read(&mut &sent[..2], 9).await.is_err(), "the length prefix is truncated");
         assert!(read(&mut &b""[..], 9).await.unwrap().is_none());
         assert!(read(&mut &[0x7f, 0xff, 0xff, 0xff, 1][..], usize::MAX).await.is_err());
     }

@@ -5,22 +5,22 @@ use std::time::Duration;
 use cluster_compat::types::{RaftHealth, RaftMember};
 use openraft::ServerState;
 
-use super::leader_client::Courier;
-use super::network::ask;
-use super::node::Local;
+use super::leader_client::LeaderClient;
+use super::network::call;
+use super::node::RaftNode;
 use crate::protocol::{Reply, Request};
 
 /// How long the leader may take to report the lag of its followers.
-const LEADER_LIMIT: Duration = Duration::from_secs(1);
+const LAG_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns this node's view of the Raft cluster. The replication lag of each member comes from the leader.
-pub(super) async fn of(local: &Local, courier: &Courier, ask_leader: bool) -> RaftHealth {
+pub(super) async fn report(local: &RaftNode, client: &LeaderClient, ask_leader: bool) -> RaftHealth {
     let metrics = local.metrics();
     let leader = local.leader_of(&metrics);
     let lags = match leader {
         Some(leader) if leader == local.peer => local.lags(),
         Some(leader) if ask_leader => {
-            match ask(&*courier.transport, leader, Request::Lags, LEADER_LIMIT).await {
+            match call(&*client.transport, leader, Request::Lags, LAG_QUERY_TIMEOUT).await {
                 Ok(Reply::Lags(lags)) => lags,
                 _ => Vec::new(),
             }

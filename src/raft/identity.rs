@@ -7,7 +7,7 @@ use std::time::Duration;
 use sha2::{Digest as _, Sha256};
 use tracing::info;
 
-use super::node::Local;
+use super::node::RaftNode;
 use super::rng;
 use crate::protocol::{BatchWriter, Member, Origin, Request};
 
@@ -44,12 +44,12 @@ impl OriginDigest {
 
 /// Makes sure that the cluster gets an id, which is the random id of its first batch. If the log has no batch yet, the
 /// leader commits an empty one.
-pub(super) async fn assign_id(local: Arc<Local>) {
-    while local.gate.first().is_none() {
+pub(super) async fn assign_id(local: Arc<RaftNode>) {
+    while local.gate.cluster_id().is_none() {
         if local.leader() == Some(local.peer) {
             let batch = BatchWriter::default().finish(&rng::bytes(), *local.applied.borrow());
             // If the proposal fails, the current leader or its successor tries again.
-            local.answer(local.peer, Request::Propose(batch)).await;
+            local.handle_request(local.peer, Request::Propose(batch)).await;
         }
         tokio::time::sleep(CHECK_EVERY).await;
     }

@@ -20,7 +20,7 @@ use state::consensus::Error;
 use store::kv;
 use tracing::{error, info};
 
-use super::disk::{Disk, WeakWrites, Writes};
+use super::disk::{Disk, WeakWriteQueue, WriteQueue};
 use super::{rng, schema};
 use crate::protocol::{
     BatchId, ClusterIdentity, LogId, Member, StoredMembership, decode_log_id, encode_log_id,
@@ -30,76 +30,77 @@ use crate::protocol::{
 const ID_BYTES: usize = 16;
 
 /// Prefix of a version 1.1.0 handshake. A length byte, the cluster identity and a version 1.0.0 handshake follow.
-const IDENTIFIED: &[u8; ID_BYTES] = b"cluster identity";
+const IDENTITY_PREFIX: &[u8; ID_BYTES] = b"cluster identity";
 
 /// The first message on a Raft stream, which identifies the sender's cluster and incarnation.
-pub(super) struct Greeting<'a> {
+pub(super) struct Handshake<'a> {
     /// The sender's cluster. A handshake of protocol version 1.0.0 does not include it.
     pub(super) cluster: Option<ClusterIdentity>,
-    folder: &'a [u8],
+    incarnation: &'a [u8],
     /// The cluster id, and the log id of the sender's latest membership.
     pub(super) membership: Option<(BatchId, LogId)>,
 }
 
 /// Parses a handshake of protocol version 1.0.0 or 1.1.0.
-pub(super) fn parse_greeting(mut bytes: &[u8]) -> Option<Greeting<'_>> {
+pub(super) fn parse_handshake(mut bytes: &[u8]) -> Option<Handshake<'_>> {
     let mut cluster = None;
-    if let Some(rest) = bytes.strip_prefix(IDENTIFIED) {
+    if let Some(rest) = bytes.strip_prefix(IDENTITY_PREFIX) {
         let (length, rest) = rest.split_first()?;
         let (identity, rest) = rest.split_at_checked(usize::from(*length))?;
         (cluster, bytes) = (Some(ClusterIdentity::decode(identity).ok()?), rest);
     }
-    let (folder, rest) = bytes.split_at_checked(ID_BYTES)?;
+    let (incarnation, rest) = bytes.split_at_checked(ID_BYTES)?;
     let membership = match rest.split_first_chunk::<ID_BYTES>() {
         None => None,
-        Some((first, at)) => Some((*first, decode_log_id(at).ok()?)),
+        Some((cluster_id, at)) => Some((*cluster_id, decode_log_id(at).ok()?)),
     };
-    Some(Greeting { cluster, folder, membership })
+    Some(Handshake { cluster, incarnation, membership })
 }
 
-pub(super) struct Gate {
+pub(super) struct IncarnationGate {
     disk: Arc<dyn Disk>,
-    writes: WeakWrites,
+    writes: WeakWriteQueue,
     /// The incarnation id of this node's data directory.
     id: Vec<u8>,
     peer: PeerId,
     /// What this node knows about its cluster and the other members. The lock is never held across an await.
-    known: Mutex<Members>,
+    registry: Mutex<Registry>,
 }
 
 #[derive(Default)]
-struct Members {
-    /// The incarnation on record for each other peer. [`Gate::update_membership`] persists new records.
-    folders: HashMap<PeerId, Known>,
+struct Registry {
+    /// The incarnation on record for each other peer. [`IncarnationGate::update_membership`] persists new records.
+    incarnations: HashMap<PeerId, IncarnationRecord>,
     /// The log id of the latest membership. `is_member` says whether that membership includes this node.
-    named_at: Option<LogId>,
-    is_in: bool,
+    membership_at: Option<LogId>,
+    is_member: bool,
     /// The cluster id, which is the id of the first batch in the log.
-    first: Option<BatchId>,
+    cluster_id: Option<BatchId>,
     /// The cluster that this directory was founded in, imported into or joined. While it is `None`, no peer is
     /// admitted.
     cluster: Option<ClusterIdentity>,
     /// Peers of other clusters whose refusal has already been logged.
-    strangers: HashSet<PeerId>,
+    foreign_peers: HashSet<PeerId>,
 }
 
-impl Members {
+impl Registry {
     fn cluster(&self) -> Option<ClusterIdentity> {
-        self.cluster.map(|cluster| ClusterIdentity { id: self.first.or(cluster.id), ..cluster })
+        self.cluster.map(|cluster| ClusterIdentity { id: self.cluster_id.or(cluster.id), ..cluster })
     }
 
-    fn check_cluster(&mut self, peer: &PeerId, greeting: &Greeting<'_>) -> Result<(), String> {
+    fn check_cluster(&mut self, peer: &PeerId, handshake: &Handshake<'_>) -> Result<(), String> {
         let own = self.cluster().ok_or(NO_CLUSTER)?;
         // A version 1.0.0 handshake has no origin, and has the cluster id only after the first membership change.
-        let theirs =
-            greeting.cluster.unwrap_or(ClusterIdentity { id: greeting.membership.map(|(id, _)| id), ..own });
+        let theirs = handshake
+            .cluster
+            .unwrap_or(ClusterIdentity { id: handshake.membership.map(|(id, _)| id), ..own });
         if own.matches(&theirs) {
-            self.strangers.remove(peer);
+            self.foreign_peers.remove(peer);
             return Ok(());
         }
         let refusal =
             format!("{peer} is refused, because it belongs to {theirs} and this peer belongs to {own}");
-        if self.strangers.insert(*peer) {
+        if self.foreign_peers.insert(*peer) {
             error!(target: "raft", "{refusal}");
         }
         Err(refusal)
@@ -108,23 +109,23 @@ impl Members {
 
 const NO_CLUSTER: &str = "this peer has not chosen a cluster yet";
 
-struct Known {
-    folder: Vec<u8>,
+struct IncarnationRecord {
+    incarnation: Vec<u8>,
     /// The membership with which this incarnation replaced an earlier one, if that happened since this node started.
     since: Option<LogId>,
     /// The latest membership under which this incarnation was seen. A successor must present a later membership.
     seen_at: Option<LogId>,
-    is_kept: bool,
+    is_persisted: bool,
     /// The last conflicting incarnation id that used this peer id. It is remembered so that it is logged only once.
-    other_folder: Option<Vec<u8>>,
+    conflicting_id: Option<Vec<u8>>,
 }
 
-impl Gate {
+impl IncarnationGate {
     /// Loads the incarnation id of the data directory, or creates one. Fails if the directory belongs to another peer.
-    pub(super) async fn open(disk: &Arc<dyn Disk>, writes: &Writes, peer: PeerId) -> Result<Self, Error> {
+    pub(super) async fn open(disk: &Arc<dyn Disk>, writes: &WriteQueue, peer: PeerId) -> Result<Self, Error> {
         let read = |view: &dyn store::KvRead| {
             let cluster = schema::last(view)?.map(|_| schema::cluster(view)).transpose()?;
-            Ok::<_, store::Error>((schema::folder(view)?, schema::owner(view)?, cluster))
+            Ok::<_, store::Error>((schema::incarnation(view)?, schema::owner(view)?, cluster))
         };
         let (id, owner, cluster) = kv::read(disk.kv(), read)?;
         let me = peer.to_bytes();
@@ -133,20 +134,20 @@ impl Gate {
             return Err(Error::Message(format!(
                 "{} holds the raft state of {owner}, and this peer is {peer}: restore its identity.json, or move the \
                  folder away and start with --bootstrap",
-                disk.folder().display()
+                disk.directory().display()
             )));
         }
         let id = match id {
             Some(id) => id,
             None => {
                 let id = rng::bytes::<ID_BYTES>().to_vec();
-                let made = id.clone();
-                writes.commit(move |t| schema::put_folder(t, &made, &me)).await?;
+                let new_id = id.clone();
+                writes.commit(move |t| schema::put_incarnation(t, &new_id, &me)).await?;
                 id
             }
         };
-        let known = Mutex::new(Members { cluster, ..Members::default() });
-        Ok(Self { disk: Arc::clone(disk), writes: writes.downgrade(), id, peer, known })
+        let registry = Mutex::new(Registry { cluster, ..Registry::default() });
+        Ok(Self { disk: Arc::clone(disk), writes: writes.downgrade(), id, peer, registry })
     }
 
     /// Returns the cluster of this data directory, or `None` if none has been chosen yet.
@@ -165,75 +166,78 @@ impl Gate {
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Members> {
-        self.known.lock()
+    fn lock(&self) -> MutexGuard<'_, Registry> {
+        self.registry.lock()
     }
 
     /// Returns the cluster id, once the first batch of the log has been applied.
-    pub(super) fn first(&self) -> Option<BatchId> {
-        self.lock().first
+    pub(super) fn cluster_id(&self) -> Option<BatchId> {
+        self.lock().cluster_id
     }
 
-    pub(super) fn learn_first(&self, first: Option<BatchId>) {
-        let mut known = self.lock();
-        known.first = known.first.or(first);
+    pub(super) fn learn_cluster_id(&self, cluster_id: Option<BatchId>) {
+        let mut registry = self.lock();
+        registry.cluster_id = registry.cluster_id.or(cluster_id);
     }
 
     /// Builds this node's handshake: the cluster identity (if `is_identified`), the incarnation id, and the cluster id
     /// and latest membership if they are known.
-    pub(super) fn greeting(&self, is_identified: bool) -> Result<Vec<u8>, String> {
-        let known = self.lock();
-        let identity = known.cluster().ok_or(NO_CLUSTER)?.encode();
-        let mut greeting = Vec::new();
+    pub(super) fn handshake(&self, is_identified: bool) -> Result<Vec<u8>, String> {
+        let registry = self.lock();
+        let identity = registry.cluster().ok_or(NO_CLUSTER)?.encode();
+        let mut handshake = Vec::new();
         if is_identified {
-            greeting = [&IDENTIFIED[..], &[identity.len() as u8], &identity].concat();
+            handshake = [&IDENTITY_PREFIX[..], &[identity.len() as u8], &identity].concat();
         }
-        greeting.extend_from_slice(&self.id);
+        handshake.extend_from_slice(&self.id);
         // The membership at index 0 proves nothing, because any empty directory can write its own first entry.
-        let named_at = known.named_at.filter(|at| known.is_in && at.index > 0);
-        if let (Some(first), Some(named_at)) = (known.first, named_at) {
-            greeting.extend_from_slice(&first);
-            greeting.extend_from_slice(&encode_log_id(&named_at));
+        let membership_at = registry.membership_at.filter(|at| registry.is_member && at.index > 0);
+        if let (Some(cluster_id), Some(membership_at)) = (registry.cluster_id, membership_at) {
+            handshake.extend_from_slice(&cluster_id);
+            handshake.extend_from_slice(&encode_log_id(&membership_at));
         }
-        Ok(greeting)
+        Ok(handshake)
     }
 
     /// Checks a peer's handshake. The peer must belong to this cluster, and must be the incarnation on record or a
     /// valid successor.
-    pub(super) fn admit(&self, peer: &PeerId, greeting: &[u8]) -> Result<(), String> {
-        let parsed = parse_greeting(greeting).ok_or_else(|| format!("{peer} does not say who it is"))?;
-        let mut members = self.lock();
-        members.check_cluster(peer, &parsed)?;
-        let (greeting, named_at) = (parsed.folder, parsed.membership.map(|(_, at)| at));
-        let Members { folders: known, named_at: named_here, .. } = &mut *members;
-        if !known.contains_key(peer) {
-            let kept = kv::read(self.disk.kv(), |view| schema::folder_of(view, &peer.to_bytes()));
-            let kept = kept.map_err(|cause: store::Error| cause.to_string())?;
-            let is_kept = kept.is_some();
-            let folder = kept.unwrap_or_else(|| greeting.to_vec());
-            let seen_at = kv::read(self.disk.kv(), |view| schema::seen_at(view, &folder));
+    pub(super) fn admit(&self, peer: &PeerId, handshake: &[u8]) -> Result<(), String> {
+        let parsed = parse_handshake(handshake).ok_or_else(|| format!("{peer} does not say who it is"))?;
+        let mut registry = self.lock();
+        registry.check_cluster(peer, &parsed)?;
+        let (presented, membership_at) = (parsed.incarnation, parsed.membership.map(|(_, at)| at));
+        let Registry { incarnations: records, membership_at: local_membership_at, .. } = &mut *registry;
+        if !records.contains_key(peer) {
+            let stored = kv::read(self.disk.kv(), |view| schema::incarnation_of(view, &peer.to_bytes()));
+            let stored = stored.map_err(|cause: store::Error| cause.to_string())?;
+            let is_persisted = stored.is_some();
+            let incarnation = stored.unwrap_or_else(|| presented.to_vec());
+            let seen_at = kv::read(self.disk.kv(), |view| schema::seen_at(view, &incarnation));
             let seen_at = seen_at.map_err(|cause| cause.to_string())?;
-            known.insert(*peer, Known { folder, since: None, seen_at, is_kept, other_folder: None });
+            records.insert(
+                *peer,
+                IncarnationRecord { incarnation, since: None, seen_at, is_persisted, conflicting_id: None },
+            );
         }
-        let Some(member) = known.get_mut(peer) else { return Ok(()) };
-        if member.folder == *greeting {
-            let seen_at = named_at.or(*named_here);
+        let Some(member) = records.get_mut(peer) else { return Ok(()) };
+        if member.incarnation == *presented {
+            let seen_at = membership_at.or(*local_membership_at);
             if seen_at > member.seen_at {
-                (member.seen_at, member.is_kept) = (seen_at, false);
+                (member.seen_at, member.is_persisted) = (seen_at, false);
             }
             return Ok(());
         }
         // A successor may itself have missed the latest membership change, so it only has to be newer than the old
         // incarnation.
-        let is_successor = member.seen_at.is_some() && named_at > member.seen_at;
-        if (is_successor || named_at >= *named_here) && named_at > member.since {
+        let is_successor = member.seen_at.is_some() && membership_at > member.seen_at;
+        if (is_successor || membership_at >= *local_membership_at) && membership_at > member.since {
             info!(target: "raft", "{peer} has left the cluster and come back with a new folder");
-            *member = Known {
-                folder: greeting.to_vec(),
-                since: named_at,
-                seen_at: named_at,
-                is_kept: false,
-                other_folder: None,
+            *member = IncarnationRecord {
+                incarnation: presented.to_vec(),
+                since: membership_at,
+                seen_at: membership_at,
+                is_persisted: false,
+                conflicting_id: None,
             };
             return Ok(());
         }
@@ -241,41 +245,49 @@ impl Gate {
             "{peer} is not the member of that name: its raft folder is another one. If its folder was lost or replaced, \
              it joins again when it starts. Otherwise a second peer runs with the same identity; stop that one"
         );
-        if member.other_folder.as_deref() != Some(greeting) {
-            member.other_folder = Some(greeting.to_vec());
+        if member.conflicting_id.as_deref() != Some(presented) {
+            member.conflicting_id = Some(presented.to_vec());
             error!(target: "raft", "{refusal}");
         }
         Err(refusal)
     }
 
     /// Whether an incarnation is on record for `peer`, in memory or on disk.
-    pub(super) fn knows(&self, peer: &PeerId) -> bool {
-        let kept = || kv::read(self.disk.kv(), |view| schema::folder_of(view, &peer.to_bytes()));
-        self.lock().folders.contains_key(peer) || kept().is_ok_and(|kept: Option<Vec<u8>>| kept.is_some())
+    pub(super) fn has_record(&self, peer: &PeerId) -> bool {
+        let stored = || kv::read(self.disk.kv(), |view| schema::incarnation_of(view, &peer.to_bytes()));
+        self.lock().incarnations.contains_key(peer)
+            || stored().is_ok_and(|stored: Option<Vec<u8>>| stored.is_some())
     }
 
     /// Whether an incarnation other than the one on record has tried to connect as `peer`.
-    pub(super) fn has_other_folder(&self, peer: &PeerId) -> bool {
-        self.lock().folders.get(peer).is_some_and(|known| known.other_folder.is_some())
+    pub(super) fn has_conflicting_incarnation(&self, peer: &PeerId) -> bool {
+        self.lock().incarnations.get(peer).is_some_and(|record| record.conflicting_id.is_some())
     }
 
     /// Drops the in-memory record of `peer`'s incarnation, so that the next incarnation with that peer id is admitted.
     pub(super) fn forget(&self, peer: &PeerId) {
-        self.lock().folders.remove(peer);
+        self.lock().incarnations.remove(peer);
     }
 
     /// Records the latest membership, and persists the incarnation records of members that are new or have changed.
-    pub(super) async fn keep(&self, members: &StoredMembership, writes: &Writes) -> Result<(), Error> {
+    pub(super) async fn update_membership(
+        &self,
+        members: &StoredMembership,
+        writes: &WriteQueue,
+    ) -> Result<(), Error> {
         let is_member = |peer: &PeerId| members.membership().get_node(&Member(*peer)).is_some();
         let new: Vec<_> = {
-            let mut known = self.lock();
-            known.named_at = *members.log_id();
-            known.is_in = is_member(&self.peer);
-            let new = known.folders.iter_mut().filter(|(peer, known)| !known.is_kept && is_member(peer));
-            new.map(|(peer, known)| {
-                known.is_kept = true;
-                known.seen_at = known.seen_at.or(*members.log_id());
-                (peer.to_bytes(), known.folder.clone(), known.seen_at)
+            let mut registry = self.lock();
+            registry.membership_at = *members.log_id();
+            registry.is_member = is_member(&self.peer);
+            let new = registry
+                .incarnations
+                .iter_mut()
+                .filter(|(peer, record)| !record.is_persisted && is_member(peer));
+            new.map(|(peer, record)| {
+                record.is_persisted = true;
+                record.seen_at = record.seen_at.or(*members.log_id());
+                (peer.to_bytes(), record.incarnation.clone(), record.seen_at)
             })
             .collect()
         };
@@ -284,7 +296,7 @@ impl Gate {
         }
         let written = writes.commit(move |t| {
             new.iter().try_for_each(|(peer, id, seen_at)| {
-                schema::put_folder_of(t, peer, Some(id))?;
+                schema::put_incarnation_of(t, peer, Some(id))?;
                 seen_at.iter().try_for_each(|at| schema::put_seen_at(t, id, at))
             })
         });
@@ -302,32 +314,38 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_member_that_came_back_is_admitted_though_it_missed_a_later_change() {
-        let (folder, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
-        let disk: Arc<dyn Disk> = Arc::new(Lmdb(Db::open(folder.path(), 1 << 30).unwrap()));
-        let writes = Writes::start(&disk, &tasks);
+    async fn rejoined_member_is_admitted_even_if_it_missed_a_later_membership() {
+        let (directory, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
+        let disk: Arc<dyn Disk> = Arc::new(Lmdb(Db::open(directory.path(), 1 << 30).unwrap()));
+        let writes = WriteQueue::start(&disk, &tasks);
         let (me, other) = (PeerId::random(), PeerId::random());
         let at = |index| LogId::new(CommittedLeaderId::new(1, Member(me)), index);
         let both = Membership::new(vec![[Member(me), Member(other)].into()], ());
         let members = |index| StoredMembership::new(Some(at(index)), both.clone());
-        let greeting = |folder: u8, index| {
-            [&[folder; ID_BYTES], &[0; ID_BYTES], &encode_log_id(&at(index))[..]].concat()
+        let handshake = |incarnation: u8, index| {
+            [&[incarnation; ID_BYTES], &[0; ID_BYTES], &encode_log_id(&at(index))[..]].concat()
         };
         let started = async |index| {
-            let gate = Gate::open(&disk, &writes, me).await.unwrap();
+            let gate = IncarnationGate::open(&disk, &writes, me).await.unwrap();
             gate.bind(ClusterIdentity::default()).await.unwrap();
-            gate.keep(&members(index), &writes).await.unwrap();
+            gate.update_membership(&members(index), &writes).await.unwrap();
             gate
         };
         let gate = started(10).await;
-        gate.admit(&other, &greeting(1, 10)).unwrap();
-        gate.keep(&members(10), &writes).await.unwrap();
+        gate.admit(&other, &handshake(1, 10)).unwrap();
+        gate.update_membership(&members(10), &writes).await.unwrap();
 
         // A snapshot has moved this node past the other member's removal, its return at index 35, and one more change.
         let gate = started(45).await;
-        assert!(gate.admit(&other, &[3; ID_BYTES]).is_err(), "a lost folder");
-        gate.admit(&other, &greeting(2, 35)).unwrap();
-        gate.keep(&members(45), &writes).await.unwrap();
-        assert!(started(45).await.admit(&other, &greeting(1, 20)).is_err(), "the folder that was replaced");
+        assert!(
+            gate.admit(&other, &[3; ID_BYTES]).is_err(),
+            "an incarnation without a membership must be refused"
+        );
+        gate.admit(&other, &handshake(2, 35)).unwrap();
+        gate.update_membership(&members(45), &writes).await.unwrap();
+        assert!(
+            started(45).await.admit(&other, &handshake(1, 20)).is_err(),
+            "the replaced incarnation must be refused"
+        );
     }
 }

@@ -23,15 +23,15 @@ use store::kv;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
-use super::disk::WeakWrites;
-use super::network::{Answer, Transport, ask};
+use super::disk::WeakWriteQueue;
+use super::network::{RpcResult, Transport, call};
 use super::offline::imported_at;
-use super::restart::Parts;
+use super::restart::EngineDeps;
 use super::schema;
 use crate::protocol::{LogId, Reply, Request, Vote};
 
 /// Backoff after a failed attempt to establish the minimum log id, because a leader retries a rejected request at once.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The role of the peer whose request makes this node establish its minimum log id.
 #[derive(Clone, Copy)]
@@ -42,111 +42,114 @@ enum Sender {
 }
 
 /// Keeps a node that started without a log from forming a quorum with stale members.
-pub(super) struct Newcomer {
-    floor: OnceLock<LogId>,
+pub(super) struct JoinFence {
+    min_log_id: OnceLock<LogId>,
     /// Allows one attempt at a time to establish the minimum log id.
     search: Semaphore,
     /// The other peers in `init_peerset`.
     founders: BTreeSet<PeerId>,
     transport: Arc<dyn Transport>,
-    writes: WeakWrites,
+    writes: WeakWriteQueue,
     /// Timeout for each request to another peer.
-    patience: Duration,
+    request_timeout: Duration,
     warned: Once,
 }
 
-impl Newcomer {
+impl JoinFence {
     /// Loads the minimum log id. A log without a stored minimum is unrestricted. A node without a log has to establish
     /// the minimum again.
-    pub(super) fn open(parts: &Parts, config: &config::Raft) -> Result<Self, store::Error> {
-        let floor = kv::read(parts.disk.kv(), |view| match schema::last(view)? {
-            Some(_) => Ok::<_, store::Error>(OnceLock::from(schema::floor(view)?.unwrap_or_default())),
+    pub(super) fn open(deps: &EngineDeps, config: &config::Raft) -> Result<Self, store::Error> {
+        let min_log_id = kv::read(deps.disk.kv(), |view| match schema::last(view)? {
+            Some(_) => Ok::<_, store::Error>(OnceLock::from(schema::min_log_id(view)?.unwrap_or_default())),
             None => Ok(OnceLock::new()),
         })?;
         Ok(Self {
-            floor,
+            min_log_id,
             search: Semaphore::new(1),
-            founders: config.init_peerset.iter().copied().filter(|peer| *peer != parts.peer).collect(),
-            transport: Arc::clone(&parts.transport),
-            writes: parts.writes.downgrade(),
-            patience: config.heartbeat_timeout.to_std(),
+            founders: config.init_peerset.iter().copied().filter(|peer| *peer != deps.peer).collect(),
+            transport: Arc::clone(&deps.transport),
+            writes: deps.writes.downgrade(),
+            request_timeout: config.heartbeat_timeout.to_std(),
             warned: Once::new(),
         })
     }
 
     /// Whether the minimum log id is established and a log that ends with `last` reaches it.
     pub(super) fn is_reached_by(&self, last: Option<LogId>) -> bool {
-        self.floor.get().is_some_and(|floor| last.unwrap_or_default() >= *floor)
+        self.min_log_id.get().is_some_and(|min_log_id| last.unwrap_or_default() >= *min_log_id)
     }
 
     /// Whether this node may accept entries and snapshots from the leader with this vote.
     pub(super) async fn may_follow(&self, leader: Vote) -> bool {
-        self.find_floor(leader.leader_id.node_id.0, Sender::Leader(leader)).await;
-        self.floor.get().is_some_and(|floor| leader.leader_id >= floor.leader_id)
+        self.establish_min_log_id(leader.leader_id.node_id.0, Sender::Leader(leader)).await;
+        self.min_log_id.get().is_some_and(|min_log_id| leader.leader_id >= min_log_id.leader_id)
     }
 
     /// Whether this node may vote for a candidate whose log ends with `last`. A request without `last` is only a status
     /// query, and does not trigger an attempt to establish the minimum log id.
     pub(super) async fn may_support(&self, candidate: PeerId, last: Option<LogId>) -> bool {
         if let Some(last) = last {
-            self.find_floor(candidate, Sender::Candidate(last)).await;
+            self.establish_min_log_id(candidate, Sender::Candidate(last)).await;
         }
         self.is_reached_by(last)
     }
 
-    async fn find_floor(&self, from: PeerId, sender: Sender) {
-        if self.floor.get().is_some() {
+    async fn establish_min_log_id(&self, from: PeerId, sender: Sender) {
+        if self.min_log_id.get().is_some() {
             return;
         }
         // Wait for the permit instead of giving up, or frequent requests from a stale peer could starve the real
         // leader.
-        let Ok(Ok(_turn)) = tokio::time::timeout(self.patience, self.search.acquire()).await else { return };
-        if self.floor.get().is_some() {
+        let Ok(Ok(_permit)) = tokio::time::timeout(self.request_timeout, self.search.acquire()).await else {
+            return;
+        };
+        if self.min_log_id.get().is_some() {
             return;
         }
         let confirmed = match sender {
-            Sender::Leader(vote) => self.confirmed(from, vote).await,
+            Sender::Leader(vote) => self.confirmed_read_index(from, vote).await,
             Sender::Candidate(last) => (last == imported_at()).then_some(last),
         };
-        let floor = match confirmed {
-            Some(floor) => floor,
+        let min_log_id = match confirmed {
+            Some(min_log_id) => min_log_id,
             None if self.is_founder(from).await => LogId::default(),
-            None => return tokio::time::sleep(PAUSE).await,
+            None => return tokio::time::sleep(RETRY_BACKOFF).await,
         };
         let Some(writes) = self.writes.upgrade() else { return };
-        match writes.commit(move |t| schema::put_floor(t, &floor)).await {
-            Ok(()) => drop(self.floor.set(floor)),
+        match writes.commit(move |t| schema::put_min_log_id(t, &min_log_id)).await {
+            Ok(()) => drop(self.min_log_id.set(min_log_id)),
             Err(cause) => {
                 self.warned.call_once(|| warn!(target: "raft", "this peer cannot join for now: {cause}"));
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_BACKOFF).await;
             }
         }
     }
 
-    async fn ask(&self, peer: PeerId, request: Request) -> Answer {
-        ask(&*self.transport, peer, request, self.patience).await
+    async fn call(&self, peer: PeerId, request: Request) -> RpcResult {
+        call(&*self.transport, peer, request, self.request_timeout).await
     }
 
     /// Returns the leader's read index as a log id, if a quorum confirms the leader now.
-    async fn confirmed(&self, leader: PeerId, vote: Vote) -> Option<LogId> {
-        let Ok(Reply::Index(index)) = self.ask(leader, Request::ReadIndex).await else { return None };
+    async fn confirmed_read_index(&self, leader: PeerId, vote: Vote) -> Option<LogId> {
+        let Ok(Reply::Index(index)) = self.call(leader, Request::ReadIndex).await else { return None };
         // The read index belongs to the term of `vote` only if that term is still current. A request for the lowest
         // possible vote is always rejected, and the rejection reveals the leader's current vote.
-        let present = self.ask(leader, Request::Vote { vote: Vote::default(), last: None }).await;
-        let lasts = matches!(present, Ok(Reply::Voted { vote: now, .. }) if now.leader_id == vote.leader_id);
-        lasts.then(|| LogId::new(vote.leader_id, index))
+        let present = self.call(leader, Request::Vote { vote: Vote::default(), last: None }).await;
+        let is_same_term =
+            matches!(present, Ok(Reply::Voted { vote: now, .. }) if now.leader_id == vote.leader_id);
+        is_same_term.then(|| LogId::new(vote.leader_id, index))
     }
 
     /// Whether `from` lists this node in the initial membership, and all other founders report no later membership.
     async fn is_founder(&self, from: PeerId) -> bool {
-        let probe = |peer| self.ask(peer, Request::Probe { last: None });
+        let probe = |peer| self.call(peer, Request::Probe { last: None });
         if !matches!(probe(from).await, Ok(Reply::Probed { is_member: true, known_by: 0, .. })) {
             return false;
         }
-        let answers = join_all(self.founders.iter().copied().map(probe)).await;
+        let responses = join_all(self.founders.iter().copied().map(probe)).await;
         let mut silent = Vec::new();
-        for (peer, answer) in self.founders.iter().zip(answers) {
-            match answer {
+        for (peer, response) in self.founders.iter().zip(responses) {
+            match response {
                 Ok(Reply::Probed { known_by: 0, .. }) => {}
                 Ok(_) => return false,
                 Err(_) => silent.push(peer.to_string()),

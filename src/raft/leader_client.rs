@@ -12,38 +12,38 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, error, warn};
 
 use super::network::Transport;
-use super::node::Local;
+use super::node::RaftNode;
 use crate::protocol::{Reply, Request};
 
 /// Sends requests to the current leader, which may be this node or another member.
-pub(super) struct Courier {
-    pub(super) local: Arc<Local>,
+pub(super) struct LeaderClient {
+    pub(super) local: Arc<RaftNode>,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) wait_for_leader: Duration,
     pub(super) n_retries: u32,
     pub(super) retry_delay: Duration,
-    pub(super) reads: Reads,
+    pub(super) read_barrier: ReadBarrier,
 }
 
 /// Why a request to the leader failed.
 #[derive(Debug, Clone)]
-pub(super) enum Failure {
+pub(super) enum DeliveryError {
     /// The request was never sent to a leader.
     NotSent(String),
     /// A leader may have received the request. This includes a node that responds that it is no longer the leader,
     /// because it may have replicated the entry before it stepped down.
-    Unanswered(String),
+    NoReply(String),
     /// The leader rejected the last attempt with this reason.
     Refused(String),
 }
 
-impl Failure {
-    pub(super) fn unanswered(cause: String, was_sent: bool) -> Self {
-        if was_sent { Self::Unanswered(cause) } else { Self::NotSent(cause) }
+impl DeliveryError {
+    pub(super) fn without_reply(cause: String, was_sent: bool) -> Self {
+        if was_sent { Self::NoReply(cause) } else { Self::NotSent(cause) }
     }
 
     fn cause(&self) -> &str {
-        let (Self::NotSent(cause) | Self::Unanswered(cause) | Self::Refused(cause)) = self;
+        let (Self::NotSent(cause) | Self::NoReply(cause) | Self::Refused(cause)) = self;
         cause
     }
 
@@ -51,35 +51,35 @@ impl Failure {
     pub(super) fn into_error(self) -> Error {
         match self {
             Self::NotSent(cause) => Error::not_applied(&cause),
-            Self::Unanswered(cause) | Self::Refused(cause) => Error::in_doubt(&cause),
+            Self::NoReply(cause) | Self::Refused(cause) => Error::in_doubt(&cause),
         }
     }
 }
 
 /// Lets concurrent read barriers share one ReadIndex round trip. A barrier may use the result of any round that started
 /// after the barrier did.
-pub(super) struct Reads {
+pub(super) struct ReadBarrier {
     /// Allows one ReadIndex round at a time.
-    turn: Semaphore,
+    round_permit: Semaphore,
     /// The round counters. The lock is never held across an await.
-    rounds: Mutex<Rounds>,
+    rounds: Mutex<ReadRounds>,
 }
 
 #[derive(Default, Clone, Copy)]
-struct Rounds {
-    n_begun: u64,
+struct ReadRounds {
+    n_started: u64,
     /// The number of the last successful ReadIndex round. `index` is the commit index that this round returned.
     confirmed: u64,
     index: u64,
 }
 
-impl Default for Reads {
+impl Default for ReadBarrier {
     fn default() -> Self {
-        Self { turn: Semaphore::new(1), rounds: Mutex::default() }
+        Self { round_permit: Semaphore::new(1), rounds: Mutex::default() }
     }
 }
 
-impl Courier {
+impl LeaderClient {
     /// Returns the deadline for the next step of the current client request.
     pub(super) fn deadline(&self) -> Instant {
         operation::deadline(self.wait_for_leader)
@@ -89,7 +89,8 @@ impl Courier {
     /// call.
     pub(super) async fn catch_up(&self) -> Result<(), String> {
         let deadline = self.deadline();
-        let index = timeout_at(deadline, self.read_index(deadline)).await.map_err(|_| self.no_leader())??;
+        let index =
+            timeout_at(deadline, self.read_index(deadline)).await.map_err(|_| self.no_leader_error())??;
         self.wait_applied(index).await?;
         operation::note_quorum(false);
         Ok(())
@@ -97,19 +98,19 @@ impl Courier {
 
     /// Returns the commit index from a leader whose leadership a quorum confirmed after this call started.
     async fn read_index(&self, deadline: Instant) -> Result<u64, String> {
-        let n_earlier = self.reads.rounds.lock().n_begun;
-        let _turn = self.reads.turn.acquire().await;
+        let n_earlier = self.read_barrier.rounds.lock().n_started;
+        let _permit = self.read_barrier.round_permit.acquire().await;
         let round = {
-            let mut rounds = self.reads.rounds.lock();
+            let mut rounds = self.read_barrier.rounds.lock();
             if rounds.confirmed > n_earlier {
                 return Ok(rounds.index);
             }
-            rounds.n_begun += 1;
-            rounds.n_begun
+            rounds.n_started += 1;
+            rounds.n_started
         };
         match self.deliver_by(Request::ReadIndex, deadline).await {
             Ok((_, Reply::Index(index))) => {
-                *self.reads.rounds.lock() = Rounds { n_begun: round, confirmed: round, index };
+                *self.read_barrier.rounds.lock() = ReadRounds { n_started: round, confirmed: round, index };
                 Ok(index)
             }
             Ok((_, other)) => Err(format!("unexpected reply {other:?}")),
@@ -133,7 +134,7 @@ impl Courier {
     pub(super) async fn deliver(&self, request: Request) -> Result<Reply, String> {
         match self.deliver_by(request, self.deadline()).await {
             Ok((_, reply)) => Ok(reply),
-            Err(Failure::Refused(cause)) => Err(cause),
+            Err(DeliveryError::Refused(cause)) => Err(cause),
             Err(failure) => Err(failure.into_error().to_string()),
         }
     }
@@ -144,49 +145,49 @@ impl Courier {
         &self,
         request: Request,
         mut deadline: Instant,
-    ) -> Result<(PeerId, Reply), Failure> {
+    ) -> Result<(PeerId, Reply), DeliveryError> {
         let (mut attempt, mut was_sent) = (0, false);
         while let Some(leader) = self.leader(deadline).await {
             was_sent = true;
-            let (began, asked) = (Instant::now(), self.ask(leader, request.clone()));
-            let answer = if matches!(request, Request::Members { is_removal: false, .. }) {
+            let (started_at, pending) = (Instant::now(), self.send_once(leader, request.clone()));
+            let response = if matches!(request, Request::Members { is_removal: false, .. }) {
                 // Adding a member includes transferring the pinset to it, so the deadline is extended by that time.
-                let answer = asked.await;
-                deadline += began.elapsed();
-                answer
+                let response = pending.await;
+                deadline += started_at.elapsed();
+                response
             } else {
-                let Ok(answer) = timeout_at(deadline, asked).await else { break };
-                answer
+                let Ok(response) = timeout_at(deadline, pending).await else { break };
+                response
             };
-            let failure = match answer {
+            let failure = match response {
                 Ok(Reply::NotLeader(_)) => {
-                    self.local.wait_for_leader(Some(leader), self.retry_delay.min(left(deadline))).await;
+                    self.local.wait_for_leader(Some(leader), self.retry_delay.min(time_left(deadline))).await;
                     continue;
                 }
-                Ok(Reply::Failed(text)) => Failure::Refused(text),
+                Ok(Reply::Failed(text)) => DeliveryError::Refused(text),
                 Ok(reply) => return Ok((leader, reply)),
-                Err(cause) => Failure::Unanswered(cause),
+                Err(cause) => DeliveryError::NoReply(cause),
             };
             if attempt == self.n_retries {
                 return Err(failure);
             }
             attempt += 1;
             error!(target: "raft", "retrying upon failed commit (retry {attempt}): {}", failure.cause());
-            if matches!(failure, Failure::Unanswered(_)) {
+            if matches!(failure, DeliveryError::NoReply(_)) {
                 // A failed leader is normally replaced within two heartbeat timeouts.
                 let election = self.local.heartbeat_timeout * 2;
-                self.local.wait_for_leader(Some(leader), election.min(left(deadline))).await;
+                self.local.wait_for_leader(Some(leader), election.min(time_left(deadline))).await;
             } else if timeout_at(deadline, sleep(self.retry_delay)).await.is_err() {
                 return Err(failure);
             }
         }
-        let cause = self.no_leader();
+        let cause = self.no_leader_error();
         error!(target: "raft", "{cause}");
-        Err(Failure::unanswered(cause, was_sent))
+        Err(DeliveryError::without_reply(cause, was_sent))
     }
 
     /// Returns the error text for a request that reached its deadline without a reply from a leader.
-    pub(super) fn no_leader(&self) -> String {
+    pub(super) fn no_leader_error(&self) -> String {
         match self.local.metrics().running_state {
             Err(cause) => format!("{NO_LEADER}: this peer takes no part: {cause}"),
             Ok(()) => NO_LEADER.into(),
@@ -195,35 +196,35 @@ impl Courier {
 
     /// Returns the current leader, waiting until the deadline if none is known.
     pub(super) async fn leader(&self, deadline: Instant) -> Option<PeerId> {
-        if left(deadline).is_zero() {
+        if time_left(deadline).is_zero() {
             return None;
         }
         if let Some(leader) = self.local.leader() {
             return Some(leader);
         }
         warn!(target: "raft", "there seems to be no leader. Waiting for one");
-        self.local.wait_for_leader(None, left(deadline)).await
+        self.local.wait_for_leader(None, time_left(deadline)).await
     }
 
     /// Sends the request once. Fails early if `leader` loses its leadership, because a reply is unlikely after that.
-    async fn ask(&self, leader: PeerId, request: Request) -> Result<Reply, String> {
+    async fn send_once(&self, leader: PeerId, request: Request) -> Result<Reply, String> {
         let local = &self.local;
-        let answer = async {
+        let response = async {
             if leader == local.peer {
-                return Ok(local.answer(leader, request).await);
+                return Ok(local.handle_request(leader, request).await);
             }
             debug!(target: "raft", "redirecting to leader: {leader}");
             self.transport.send(leader, request).await.unwrap_or_else(|_| Err("the leader was lost".into()))
         };
         tokio::select! {
             biased;
-            answer = answer => answer,
-            () = local.lost(leader) => Err(format!("{leader} is not the leader any more")),
+            response = response => response,
+            () = local.wait_until_deposed(leader) => Err(format!("{leader} is not the leader any more")),
         }
     }
 }
 
-impl Local {
+impl RaftNode {
     /// Waits up to `limit` for the entry at `index` to be applied to the local pinset. Returns whether it was applied.
     pub(super) async fn is_applied(&self, index: u64, limit: Duration) -> bool {
         let mut applied = self.applied.clone();
@@ -231,6 +232,6 @@ impl Local {
     }
 }
 
-fn left(deadline: Instant) -> Duration {
+fn time_left(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now())
 }

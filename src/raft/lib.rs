@@ -71,30 +71,30 @@ use store::{Db, kv};
 use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
 
-use self::disk::{Disk, Lmdb, Writes};
-use self::incarnation::Gate;
-use self::join_fence::Newcomer;
-use self::leader_client::Courier;
+use self::disk::{Disk, Lmdb, WriteQueue};
+use self::incarnation::IncarnationGate;
+use self::join_fence::JoinFence;
+use self::leader_client::LeaderClient;
 use self::link::Links;
 use self::network::Transport;
-use self::node::{Local, LocalArgs};
-use self::pre_vote::{Elections, Logged};
+use self::node::{RaftNode, RaftNodeArgs};
+use self::pre_vote::{ElectionTimer, LoggedLeader};
 use self::propose::Proposals;
-use self::restart::Parts;
+use self::restart::EngineDeps;
 pub use self::startup::{Startup, StartupArgs};
 use self::types::Metrics;
-use self::unstable_log::Tail;
+use self::unstable_log::UnstableLog;
 use crate::protocol::{EncodedChange, Entry, LogId, Member, Membership, Payload, Reply, Request};
 
 /// Error text that explains why a Go peer cannot be in the same Raft cluster as a Rust peer.
-pub(crate) const ORIGINAL_PEER: &str = "runs the original program in raft mode, whose log is another one: export its pins with `ipfs-cluster-service state \
+pub(crate) const GO_PEER_ADVICE: &str = "runs the original program in raft mode, whose log is another one: export its pins with `ipfs-cluster-service state \
      export`, stop all original peers, and `state import` the file here";
 
 /// Maximum number of AppendEntries messages that are pipelined to one follower.
 const MESSAGES_IN_FLIGHT: u64 = 8;
 
 /// Interval at which a starting peer checks whether it has become a voter with a leader.
-const READY_PAUSE: Duration = Duration::from_millis(20);
+const READY_POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// Time added to `wait_for_leader_timeout` before a starting peer that makes no progress gives up. Go:
 /// `cmd/ipfs-cluster-service/daemon.go`.
@@ -120,7 +120,7 @@ pub struct RaftArgs {
 
 /// A running Raft member, which implements [`Consensus`].
 pub struct Raft {
-    local: Arc<Local>,
+    local: Arc<RaftNode>,
     pinset: Pinset,
     proposals: Proposals,
     removed: watch::Receiver<bool>,
@@ -133,7 +133,7 @@ pub struct Raft {
 impl Raft {
     /// Loads the Raft state and starts the member. `is_staging` decides whether a peer without a log founds a cluster.
     pub async fn start(args: RaftArgs) -> Result<Arc<Self>, Error> {
-        let startup = Startup::given(&args.network, &args.config, args.is_staging, &args.tasks)?;
+        let startup = Startup::without_survey(&args.network, &args.config, args.is_staging, &args.tasks)?;
         let raft = Self::launch(args, startup).await?;
         let supervised = Arc::clone(&raft);
         raft.tasks.spawn_until_stopped("raft start-up", async move {
@@ -147,13 +147,13 @@ impl Raft {
         let RaftArgs { config, peer, db, network, is_staging, events, tasks } = args;
         let pinset = Pinset::new(Arc::new(db.clone()));
         let indexer = Indexer::start(&tasks, &db, |row| Ok(row));
-        let folder = db.folder().to_owned();
+        let directory = db.folder().to_owned();
         let disk: Arc<dyn Disk> = Arc::new(Lmdb(db));
-        let writes = Writes::start(&disk, &tasks);
-        let gate = Arc::new(Gate::open(&disk, &writes, peer).await?);
+        let writes = WriteQueue::start(&disk, &tasks);
+        let gate = Arc::new(IncarnationGate::open(&disk, &writes, peer).await?);
         let recorder = startup.apply(&gate, &writes).await?;
-        let patience = config.network_timeout.to_std();
-        let links = Links::new(network.clone(), Arc::clone(&gate), patience, tasks.clone());
+        let stall_timeout = config.network_timeout.to_std();
+        let links = Links::new(network.clone(), Arc::clone(&gate), stall_timeout, tasks.clone());
         let raft = Self::run(RunArgs {
             config,
             peer,
@@ -174,7 +174,7 @@ impl Raft {
         network.protect_members(Arc::new(move || {
             members.upgrade().map(|raft| raft.members()).unwrap_or_default()
         }));
-        server::start(&network, &raft.local, &gate, folder, &tasks)
+        server::start(&network, &raft.local, &gate, directory, &tasks)
             .map_err(|cause| Error::Message(cause.to_string()))?;
         tasks.spawn_until_stopped("raft cluster id", identity::assign_id(Arc::clone(&raft.local)));
         if let Some(recorder) = recorder {
@@ -213,28 +213,28 @@ impl Raft {
             pinset,
             indexer,
         } = args;
-        begin_log(&config, peer, &disk, &writes, is_staging).await?;
+        bootstrap_log(&config, peer, &disk, &writes, is_staging).await?;
         let (applied_tx, applied) = watch::channel(0);
-        let tail = Arc::new(Tail::new());
-        let parts = Parts {
+        let unstable = Arc::new(UnstableLog::new());
+        let deps = EngineDeps {
             config: Arc::new(engine_config(&config)),
             peer,
             disk,
             writes: writes.clone(),
-            tail: Arc::clone(&tail),
+            unstable: Arc::clone(&unstable),
             events,
             indexer,
             applied: Arc::new(applied_tx),
             progress: Arc::default(),
             gate: Arc::clone(&gate),
             transport: Arc::clone(&transport),
-            disk_patience: config.heartbeat_timeout.to_std(),
+            disk_stall_timeout: config.heartbeat_timeout.to_std(),
             max_entries: usize::try_from(config.max_append_entries).unwrap_or(1).max(1),
             panic_guard: tasks.panic_guard("the Raft engine"),
         };
-        let (disk, progress) = (Arc::clone(&parts.disk), Arc::clone(&parts.progress));
-        let (engine_tx, engine) = watch::channel(parts.start().await?);
-        let local = Arc::new(Local::new(LocalArgs {
+        let (disk, progress) = (Arc::clone(&deps.disk), Arc::clone(&deps.progress));
+        let (engine_tx, engine) = watch::channel(deps.start().await?);
+        let local = Arc::new(RaftNode::new(RaftNodeArgs {
             peer,
             heartbeat_timeout: config.heartbeat_timeout.to_std(),
             leader_lease: config.leader_lease_timeout.to_std(),
@@ -243,37 +243,37 @@ impl Raft {
             applied,
             progress,
             disk,
-            tail,
+            unstable,
             pinset: pinset.clone(),
-            newcomer: Newcomer::open(&parts, &config)?,
+            join_fence: JoinFence::open(&deps, &config)?,
             gate: Arc::clone(&gate),
             transport: Arc::clone(&transport),
         }));
         let (removed_tx, removed) = watch::channel(false);
-        let elections = Elections {
+        let election_timer = ElectionTimer {
             local: Arc::clone(&local),
             transport: Arc::clone(&transport),
             gate,
             writes,
             election_timeout: config.election_timeout.to_std(),
             removed: removed_tx,
-            logged: Logged::default(),
+            logged: LoggedLeader::default(),
             led_at: tokio::time::Instant::now(),
         };
-        tasks.spawn_until_stopped("raft elections", elections.run());
-        tasks.spawn_until_stopped("raft engine", parts.keep_running(engine_tx, tasks.token()));
+        tasks.spawn_until_stopped("raft elections", election_timer.run());
+        tasks.spawn_until_stopped("raft engine", deps.keep_running(engine_tx, tasks.token()));
         tasks.spawn_until_stopped("raft members", membership::complete_changes(Arc::clone(&local)));
-        let trimming = trim(Arc::clone(&local), config.clone());
-        tasks.spawn_until_stopped("raft snapshots", trimming);
-        let courier = Courier {
+        let compaction = compact_log(Arc::clone(&local), config.clone());
+        tasks.spawn_until_stopped("raft snapshots", compaction);
+        let client = LeaderClient {
             local: Arc::clone(&local),
             transport,
             wait_for_leader: config.wait_for_leader_timeout.to_std(),
             n_retries: u32::try_from(config.commit_retries).unwrap_or(0),
             retry_delay: config.commit_retry_delay.to_std(),
-            reads: leader_client::Reads::default(),
+            read_barrier: leader_client::ReadBarrier::default(),
         };
-        let proposals = Proposals::start(courier, &tasks);
+        let proposals = Proposals::start(client, &tasks);
         let wait_for_leader = config.wait_for_leader_timeout.to_std();
         Ok(Arc::new(Self {
             local,
@@ -304,19 +304,19 @@ impl Raft {
             let mut voters = metrics.membership_config.membership().voter_ids();
             let is_voter = voters.any(|voter| voter.0 == self.local.peer);
             if is_voter && self.local.leader_of(&metrics).is_some() {
-                let at = self.proposals.courier.deliver(Request::ReadIndex).await;
+                let at = self.proposals.client.deliver(Request::ReadIndex).await;
                 if let Ok(Reply::Index(at)) = at
                     && self.local.applied.clone().wait_for(|applied| *applied >= at).await.is_ok()
                 {
                     return;
                 }
             }
-            tokio::time::sleep(READY_PAUSE).await;
+            tokio::time::sleep(READY_POLL_EVERY).await;
         }
     }
 
     async fn change_members(&self, peer: PeerId, is_removal: bool) -> Result<(), Error> {
-        let changed = self.proposals.courier.deliver(Request::Members { peer, is_removal }).await;
+        let changed = self.proposals.client.deliver(Request::Members { peer, is_removal }).await;
         changed.map(drop).map_err(Error::Message)
     }
 }
@@ -326,8 +326,8 @@ struct RunArgs {
     config: config::Raft,
     peer: PeerId,
     disk: Arc<dyn Disk>,
-    writes: Writes,
-    gate: Arc<Gate>,
+    writes: WriteQueue,
+    gate: Arc<IncarnationGate>,
     transport: Arc<dyn Transport>,
     is_staging: bool,
     events: mpsc::Sender<PinsetEvent>,
@@ -337,17 +337,17 @@ struct RunArgs {
 }
 
 /// Waits for `work` and returns true. Returns false if `progress` is not notified for `stall_timeout`.
-async fn while_it_goes_on(
+async fn wait_while_progressing(
     work: impl Future<Output = ()>,
     mut progress: watch::Receiver<()>,
-    patience: Duration,
+    stall_timeout: Duration,
 ) -> bool {
     tokio::pin!(work);
     loop {
         tokio::select! {
             biased;
             () = &mut work => return true,
-            step = tokio::time::timeout(patience, progress.changed()) => {
+            step = tokio::time::timeout(stall_timeout, progress.changed()) => {
                 if !matches!(step, Ok(Ok(()))) {
                     return false;
                 }
@@ -381,11 +381,11 @@ fn engine_config(config: &config::Raft) -> Config {
 }
 
 /// Writes the first log entry of a new cluster, which is its initial membership. All founders write an identical entry.
-async fn begin_log(
+async fn bootstrap_log(
     config: &config::Raft,
     peer: PeerId,
     disk: &Arc<dyn Disk>,
-    writes: &Writes,
+    writes: &WriteQueue,
     is_staging: bool,
 ) -> Result<(), Error> {
     if kv::read(disk.kv(), schema::last)?.is_some() {
@@ -402,17 +402,17 @@ async fn begin_log(
     info!(target: "raft", multiline = true, "initializing raft cluster with the following voters:\n{}", names.concat());
     let entry =
         Entry { log_id: LogId::default(), payload: Payload::Membership(Membership::new(vec![members], ())) };
-    let begun = writes.commit(move |t| {
+    let initial = writes.commit(move |t| {
         schema::put_entry(t, &entry)?;
-        schema::put_floor(t, &entry.log_id)?;
+        schema::put_min_log_id(t, &entry.log_id)?;
         schema::put_last(t, Some(&entry.log_id))
     });
-    begun.await
+    initial.await
 }
 
 /// Log compaction. Every `snapshot_interval`, if `snapshot_threshold` entries were applied since the last snapshot,
 /// deletes the applied entries except for the last `trailing_logs`.
-async fn trim(local: Arc<Local>, config: config::Raft) {
+async fn compact_log(local: Arc<RaftNode>, config: config::Raft) {
     // The snapshot threshold counts from this start, so the first pass purges entries left by the previous run.
     let mut is_first = true;
     loop {
@@ -446,7 +446,7 @@ impl Consensus for Raft {
     }
 
     async fn replace(&self, replacements: Vec<Replacement>) -> Result<Vec<bool>, Error> {
-        self.proposals.courier.replace(&replacements).await
+        self.proposals.client.replace(&replacements).await
     }
 
     /// Only the leader replaces pins, so that two members never repair the same pin.
@@ -491,10 +491,10 @@ impl Consensus for Raft {
     }
 
     async fn ready(&self) -> bool {
-        let (mut removed, patience) = (self.removed.clone(), self.wait_for_leader + READY_MARGIN);
+        let (mut removed, stall_timeout) = (self.removed.clone(), self.wait_for_leader + READY_MARGIN);
         tokio::select! {
             biased;
-            has_joined = while_it_goes_on(self.join(), self.local.progress.subscribe(), patience) => has_joined,
+            has_joined = wait_while_progressing(self.join(), self.local.progress.subscribe(), stall_timeout) => has_joined,
             Ok(_) = removed.wait_for(|is_removed| *is_removed) => false,
         }
     }
@@ -504,13 +504,13 @@ impl Consensus for Raft {
     }
 
     async fn refresh(&self) {
-        if let Err(cause) = self.proposals.courier.catch_up().await {
+        if let Err(cause) = self.proposals.client.catch_up().await {
             warn!(target: "raft", "reading the pinset as this peer knows it: {cause}");
         }
     }
 
     async fn read_barrier(&self) -> Result<(), Error> {
-        self.proposals.courier.catch_up().await.map_err(|cause| Error::not_applied(&cause))
+        self.proposals.client.catch_up().await.map_err(|cause| Error::not_applied(&cause))
     }
 
     async fn wait_for_pending_writes(&self) {
@@ -518,11 +518,11 @@ impl Consensus for Raft {
     }
 
     async fn health(&self, ask_leader: bool) -> Option<RaftHealth> {
-        Some(health::of(&self.local, &self.proposals.courier, ask_leader).await)
+        Some(health::report(&self.local, &self.proposals.client, ask_leader).await)
     }
 
     async fn prepare_backup(&self) -> Result<(), Error> {
-        self.proposals.courier.catch_up().await.map_err(Error::Message)
+        self.proposals.client.catch_up().await.map_err(Error::Message)
     }
 
     async fn stop(&self) -> Result<(), Error> {

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A link opens its stream on the first request and reconnects after a failure. Both ends exchange a handshake, which
-//! [`Gate`] checks, before any request is sent or served.
+//! [`IncarnationGate`] checks, before any request is sent or served.
 
 use std::collections::HashMap;
 use std::io;
@@ -24,54 +24,59 @@ use tokio::time::{Instant, timeout};
 use tracing::debug;
 
 use super::framing;
-use super::incarnation::Gate;
-use super::network::{Answer, Transport};
-use super::snapshot::PassingFile;
+use super::incarnation::IncarnationGate;
+use super::network::{RpcResult, Transport};
+use super::snapshot::TempFile;
 use crate::protocol::{
-    IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, ORIGINAL_PROTOCOL, PROTOCOL, Reply,
-    Request, SNAPSHOT_PROTOCOL, SnapshotHead, decode_reply, encode_head, encode_request,
+    GO_PROTOCOL, IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL, Reply,
+    Request, SNAPSHOT_PROTOCOL, SnapshotHeader, decode_reply, encode_request, encode_snapshot_header,
 };
 
 /// Maximum number of requests queued for one member, for example while it is being dialled. Further requests fail.
-const WAITING_REQUESTS: usize = 1024;
+const MAX_QUEUED_REQUESTS: usize = 1024;
 
 /// Backoff after a link failure. During this time, requests fail with the same error and no connection is attempted.
-const PAUSE: Duration = Duration::from_millis(200);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Maximum size of one frame of snapshot data.
 pub(super) const CHUNK_BYTES: usize = 256 << 10;
 
 /// A queued request and the channel for its reply.
-struct Sent {
+struct QueuedRequest {
     request: Request,
-    respond_to: oneshot::Sender<Answer>,
+    respond_to: oneshot::Sender<RpcResult>,
 }
 
 /// The [`Transport`] over libp2p streams, with one link per member.
 pub(super) struct Links {
     network: Network,
-    gate: Arc<Gate>,
+    gate: Arc<IncarnationGate>,
     /// Longest wait for one step of a handshake or snapshot transfer (`network_timeout`).
-    patience: Duration,
+    stall_timeout: Duration,
     tasks: Tasks,
     /// The request queue of each link. The lock is never held across an await.
-    links: Mutex<HashMap<PeerId, mpsc::Sender<Sent>>>,
+    links: Mutex<HashMap<PeerId, mpsc::Sender<QueuedRequest>>>,
 }
 
 impl Links {
-    pub(super) fn new(network: Network, gate: Arc<Gate>, patience: Duration, tasks: Tasks) -> Self {
-        Self { network, gate, patience, tasks, links: Mutex::default() }
+    pub(super) fn new(
+        network: Network,
+        gate: Arc<IncarnationGate>,
+        stall_timeout: Duration,
+        tasks: Tasks,
+    ) -> Self {
+        Self { network, gate, stall_timeout, tasks, links: Mutex::default() }
     }
 
-    fn link(&self, peer: PeerId) -> mpsc::Sender<Sent> {
+    fn link(&self, peer: PeerId) -> mpsc::Sender<QueuedRequest> {
         let mut links = self.links.lock();
         let link = links.entry(peer).or_insert_with(|| {
-            let (queue, requests) = mpsc::channel(WAITING_REQUESTS);
+            let (queue, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
             let link = Link {
                 peer,
                 network: self.network.clone(),
                 gate: Arc::clone(&self.gate),
-                patience: self.patience,
+                stall_timeout: self.stall_timeout,
                 requests,
             };
             self.tasks.spawn_until_stopped("raft link", link.run());
@@ -83,21 +88,22 @@ impl Links {
     async fn stream_snapshot(
         &self,
         to: PeerId,
-        head: SnapshotHead,
-        file: PassingFile,
+        header: SnapshotHeader,
+        file: TempFile,
     ) -> Result<Reply, String> {
         let text = |cause: io::Error| cause.to_string();
         let opened = self.network.open(to, &[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL]).await;
         let (mut stream, protocol) = opened.map_err(|cause| cause.to_string())?;
-        greet(&mut stream, &to, &self.gate, protocol != SNAPSHOT_PROTOCOL, self.patience).await?;
+        exchange_handshakes(&mut stream, &to, &self.gate, protocol != SNAPSHOT_PROTOCOL, self.stall_timeout)
+            .await?;
         let mut pins = tokio::fs::File::open(file.path()).await.map_err(text)?;
-        let mut chunk = encode_head(&head);
+        let mut chunk = encode_snapshot_header(&header);
         loop {
-            let sent = async {
+            let write = async {
                 framing::write(&mut stream, &chunk).await?;
                 stream.flush().await
             };
-            timeout(self.patience, sent).await.map_err(|_| SILENT)?.map_err(text)?;
+            timeout(self.stall_timeout, write).await.map_err(|_| NO_RESPONSE)?.map_err(text)?;
             if chunk.is_empty() {
                 break;
             }
@@ -107,8 +113,8 @@ impl Links {
         }
         // Installing a large snapshot takes long, so the follower sends empty keepalive frames until it replies.
         loop {
-            let read = timeout(self.patience, framing::read(&mut stream, MAX_FRAME_BYTES)).await;
-            let reply = read.map_err(|_| SILENT)?.map_err(text)?.ok_or("the connection was lost")?;
+            let read = timeout(self.stall_timeout, framing::read(&mut stream, MAX_FRAME_BYTES)).await;
+            let reply = read.map_err(|_| NO_RESPONSE)?.map_err(text)?.ok_or("the connection was lost")?;
             if !reply.is_empty() {
                 return Ok(decode_reply(&reply).map_err(|cause| cause.to_string())?.1);
             }
@@ -117,50 +123,51 @@ impl Links {
 }
 
 /// Error text for a member that does not respond in time.
-const SILENT: &str = "the member does not answer";
+const NO_RESPONSE: &str = "the member does not answer";
 
 /// Exchanges handshakes on a stream that this node opened.
-async fn greet(
+async fn exchange_handshakes(
     stream: &mut Stream,
     peer: &PeerId,
-    gate: &Gate,
+    gate: &IncarnationGate,
     is_identified: bool,
     limit: Duration,
 ) -> Result<(), String> {
-    let own = gate.greeting(is_identified)?;
+    let own = gate.handshake(is_identified)?;
     let exchange = async {
         framing::write(stream, &own).await?;
         stream.flush().await?;
         framing::read(stream, MAX_FRAME_BYTES).await
     };
-    let theirs = timeout(limit, exchange).await.map_err(|_| SILENT)?;
-    gate.admit(peer, &theirs.map_err(|cause| cause.to_string())?.ok_or(SILENT)?)
+    let theirs = timeout(limit, exchange).await.map_err(|_| NO_RESPONSE)?;
+    gate.admit(peer, &theirs.map_err(|cause| cause.to_string())?.ok_or(NO_RESPONSE)?)
 }
 
 #[async_trait]
 impl Transport for Links {
-    fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<Answer> {
-        let (respond_to, answer) = oneshot::channel();
-        if let Err(refused) = self.link(to).try_send(Sent { request, respond_to }) {
-            let sent = match refused {
-                mpsc::error::TrySendError::Full(sent) | mpsc::error::TrySendError::Closed(sent) => sent,
+    fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<RpcResult> {
+        let (respond_to, response) = oneshot::channel();
+        if let Err(refused) = self.link(to).try_send(QueuedRequest { request, respond_to }) {
+            let queued = match refused {
+                mpsc::error::TrySendError::Full(queued) | mpsc::error::TrySendError::Closed(queued) => queued,
             };
-            let _ = sent.respond_to.send(Err(format!("{WAITING_REQUESTS} requests wait for {to} already")));
+            let _ =
+                queued.respond_to.send(Err(format!("{MAX_QUEUED_REQUESTS} requests wait for {to} already")));
         }
-        answer
+        response
     }
 
-    async fn send_snapshot(&self, to: PeerId, head: SnapshotHead, file: PassingFile) -> Answer {
-        self.stream_snapshot(to, head, file).await
+    async fn send_snapshot(&self, to: PeerId, header: SnapshotHeader, file: TempFile) -> RpcResult {
+        self.stream_snapshot(to, header, file).await
     }
 }
 
 struct Link {
     peer: PeerId,
     network: Network,
-    gate: Arc<Gate>,
-    patience: Duration,
-    requests: mpsc::Receiver<Sent>,
+    gate: Arc<IncarnationGate>,
+    stall_timeout: Duration,
+    requests: mpsc::Receiver<QueuedRequest>,
 }
 
 impl Link {
@@ -168,7 +175,7 @@ impl Link {
     async fn run(mut self) {
         while let Some(first) = self.requests.recv().await {
             let reason = match self.open().await {
-                Ok(stream) => match self.talk(stream, first).await {
+                Ok(stream) => match self.multiplex(stream, first).await {
                     Ok(()) => return,
                     Err(cause) => format!("the connection to {} was lost: {cause}", self.peer),
                 },
@@ -178,49 +185,50 @@ impl Link {
                 }
             };
             debug!(target: "raft", peer = %self.peer, "link: {reason}");
-            self.refuse_for_a_while(&reason).await;
+            self.back_off(&reason).await;
         }
     }
 
-    async fn refuse_for_a_while(&mut self, reason: &str) {
-        let until = Instant::now() + PAUSE;
-        while let Ok(Some(sent)) = tokio::time::timeout_at(until, self.requests.recv()).await {
-            let _ = sent.respond_to.send(Err(reason.to_owned()));
+    async fn back_off(&mut self, reason: &str) {
+        let until = Instant::now() + RECONNECT_BACKOFF;
+        while let Ok(Some(queued)) = tokio::time::timeout_at(until, self.requests.recv()).await {
+            let _ = queued.respond_to.send(Err(reason.to_owned()));
         }
     }
 
     async fn open(&self) -> Result<Stream, String> {
         let opened = self.network.open(self.peer, &[IDENTIFIED_PROTOCOL, PROTOCOL]).await;
         let (mut stream, protocol) = opened.map_err(|cause| {
-            if self.network.speaks(&self.peer, ORIGINAL_PROTOCOL) {
-                return format!("{} {}", self.peer, super::ORIGINAL_PEER);
+            if self.network.speaks(&self.peer, GO_PROTOCOL) {
+                return format!("{} {}", self.peer, super::GO_PEER_ADVICE);
             }
             cause.to_string()
         })?;
-        greet(&mut stream, &self.peer, &self.gate, protocol != PROTOCOL, self.patience).await?;
+        exchange_handshakes(&mut stream, &self.peer, &self.gate, protocol != PROTOCOL, self.stall_timeout)
+            .await?;
         Ok(stream)
     }
 
     /// Writes queued requests to the stream and dispatches their replies, until the stream fails.
-    async fn talk(&mut self, stream: Stream, first: Sent) -> io::Result<()> {
+    async fn multiplex(&mut self, stream: Stream, first: QueuedRequest) -> io::Result<()> {
         let (mut reader, writer) = stream.split();
         let mut writer = BufWriter::new(writer);
-        let waiting: Mutex<HashMap<u64, oneshot::Sender<Answer>>> = Mutex::default();
+        let waiting: Mutex<HashMap<u64, oneshot::Sender<RpcResult>>> = Mutex::default();
         let lock = || waiting.lock();
         let requests = &mut self.requests;
         let sends = async {
             let (mut number, mut next) = (0, Some(first));
-            while let Some(sent) = next {
+            while let Some(queued) = next {
                 number += 1;
-                let frame = encode_request(number, &sent.request);
+                let frame = encode_request(number, &queued.request);
                 if frame.len() > MAX_FRAME_BYTES {
-                    let _ = sent.respond_to.send(Err(format!("a request of {} bytes", frame.len())));
+                    let _ = queued.respond_to.send(Err(format!("a request of {} bytes", frame.len())));
                 } else {
-                    lock().insert(number, sent.respond_to);
+                    lock().insert(number, queued.respond_to);
                     framing::write(&mut writer, &frame).await?;
                 }
                 next = match requests.try_recv() {
-                    Ok(sent) => Some(sent),
+                    Ok(queued) => Some(queued),
                     Err(_) => {
                         writer.flush().await?;
                         requests.recv().await
@@ -229,7 +237,7 @@ impl Link {
             }
             Ok(())
         };
-        let answers = async {
+        let responses = async {
             loop {
                 let frame = framing::read(&mut reader, MAX_FRAME_BYTES).await?;
                 let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)?;
@@ -241,7 +249,7 @@ impl Link {
         };
         tokio::select! {
             sent = sends => sent,
-            answered = answers => answered,
+            responded = responses => responded,
         }
         // Dropping the reply senders tells callers that are still waiting that the connection was lost.
     }

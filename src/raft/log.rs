@@ -9,10 +9,10 @@ use openraft::{AnyError, LogState, RaftLogReader, StorageError, StorageIOError};
 use store::{KvRead, Table, kv};
 use tokio::sync::watch;
 
-use super::disk::{Disk, Writes};
+use super::disk::{Disk, WriteQueue};
 use super::schema;
 use super::types::Types;
-use super::unstable_log::Tail;
+use super::unstable_log::UnstableLog;
 use crate::protocol::{Entry, LogId, Member, Vote};
 
 /// Maximum bytes of log entries that one replication read returns. A single larger entry is still returned.
@@ -22,10 +22,10 @@ const MAX_READ_BYTES: usize = 256 << 10;
 #[derive(Clone)]
 pub(super) struct Log {
     pub(super) disk: Arc<dyn Disk>,
-    pub(super) writes: Writes,
-    pub(super) tail: Arc<Tail>,
+    pub(super) writes: WriteQueue,
+    pub(super) unstable: Arc<UnstableLog>,
     /// The highest index that may be purged from the log, because it is in the pinset or in a durable snapshot file.
-    pub(super) covered: watch::Receiver<u64>,
+    pub(super) purgeable: watch::Receiver<u64>,
 }
 
 /// Converts a read failure into openraft's storage error.
@@ -42,7 +42,7 @@ impl Log {
     /// Reads the entries in `start..end`: as many as fit into `max_bytes`, but at least one.
     fn read(&self, start: u64, end: u64, max_bytes: usize) -> Result<Vec<Entry>, store::Error> {
         // Read memory before disk. Entries are evicted from memory only once they are on disk, so none is missed.
-        let (newest, first) = self.tail.read(start, end, max_bytes);
+        let (newest, first) = self.unstable.read(start, end, max_bytes);
         if start >= first {
             return Ok(newest);
         }
@@ -136,13 +136,16 @@ impl RaftLogStorage<Types> for Log {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         if !entries.is_empty() {
-            self.tail.begin(&entries);
-            let tail = Arc::clone(&self.tail);
+            self.unstable.begin_write(&entries);
+            let unstable = Arc::clone(&self.unstable);
             let write = move |t: &mut dyn store::KvWrite| {
                 entries.iter().try_for_each(|entry| schema::put_entry(t, entry))?;
                 entries.last().map_or(Ok(()), |last| schema::put_last(t, Some(&last.log_id)))
             };
-            self.writes.promise(write, move |outcome| tail.end(outcome)).await.map_err(unwritable)?;
+            self.writes
+                .enqueue(write, move |outcome| unstable.finish_write(outcome))
+                .await
+                .map_err(unwritable)?;
         }
         // Report the entries as flushed before they are. `UnstableLog` waits for the disk wherever safety requires it.
         callback.log_io_completed(Ok(()));
@@ -157,7 +160,7 @@ impl RaftLogStorage<Types> for Log {
             schema::put_last(t, last.as_ref())
         });
         truncated.await.map_err(unwritable)?;
-        self.tail.cut(since.index);
+        self.unstable.truncate(since.index);
         Ok(())
     }
 
@@ -165,8 +168,8 @@ impl RaftLogStorage<Types> for Log {
     /// while a snapshot is still being installed, and a crash at that point would lose both the entries and the
     /// snapshot.
     async fn purge(&mut self, upto: LogId) -> Result<(), StorageError<Member>> {
-        let covered = self.covered.wait_for(|index| *index >= upto.index).await.map(drop);
-        covered.map_err(|_| unwritable("the pinset does not include what the log should forget"))?;
+        let purgeable = self.purgeable.wait_for(|index| *index >= upto.index).await.map(drop);
+        purgeable.map_err(|_| unwritable("the pinset does not include what the log should forget"))?;
         let purged = self.writes.commit(move |t| {
             remove(t, 0, upto.index.saturating_add(1))?;
             schema::put_purged(t, &upto)?;

@@ -12,8 +12,8 @@ use openraft::{ChangeMembers, EmptyNode, ServerState};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
-use super::network::ask;
-use super::node::Local;
+use super::network::call;
+use super::node::RaftNode;
 use super::rng;
 use super::types::Metrics;
 use crate::protocol::{BatchWriter, EncodedChange, Member, Reply, Request};
@@ -25,10 +25,10 @@ const ONLY_MEMBER: &str = "cannot remove ourselves from a 1-peer cluster";
 const MAX_LAG: u64 = 64;
 
 /// Completes interrupted membership changes whenever this node is the leader. Never returns.
-pub(super) async fn complete_changes(local: Arc<Local>) {
+pub(super) async fn complete_changes(local: Arc<RaftNode>) {
     loop {
         tokio::time::sleep(local.heartbeat_timeout).await;
-        let Ok(_turn) = local.changes.try_acquire() else { continue };
+        let Ok(_permit) = local.changes.try_acquire() else { continue };
         let steps = async {
             local.leave_joint().await?;
             local.promote_learner().await
@@ -46,7 +46,7 @@ fn has_caught_up(metrics: &Metrics, member: &Member) -> bool {
     matched.is_some_and(|at| at.index + MAX_LAG >= metrics.last_log_index.unwrap_or(0))
 }
 
-impl Local {
+impl RaftNode {
     /// Returns openraft's metrics if this node is the leader and may change the membership.
     async fn as_leader(&self) -> Result<Metrics, Reply> {
         // A leader that has removed itself keeps leading until the removal commits, but must not start another change.
@@ -84,7 +84,7 @@ impl Local {
         let learners: Vec<Member> = metrics.membership_config.membership().learner_ids().collect();
         for learner in learners.into_iter().filter(|learner| has_caught_up(&metrics, learner)) {
             let probe = Request::Probe { last: None };
-            if ask(&*self.transport, learner.0, probe, self.heartbeat_timeout).await.is_ok() {
+            if call(&*self.transport, learner.0, probe, self.heartbeat_timeout).await.is_ok() {
                 self.change(ChangeMembers::AddVoterIds([learner].into())).await?;
                 info!(target: "raft", "peer added to Raft: {learner}");
                 break;
@@ -94,7 +94,7 @@ impl Local {
     }
 
     pub(super) async fn on_members(&self, peer: PeerId, is_removal: bool) -> Result<(), Reply> {
-        let _turn = self.changes.acquire().await.map_err(|_| Reply::Failed("stopping".into()))?;
+        let _permit = self.changes.acquire().await.map_err(|_| Reply::Failed("stopping".into()))?;
         self.leave_joint().await?;
         let metrics = self.as_leader().await?;
         let members = metrics.membership_config.membership();
@@ -117,7 +117,7 @@ impl Local {
             }
             (false, true) => Ok(()),
             // The peer tried to join before, and has lost its state since that attempt.
-            (false, false) if self.gate.knows(&peer) && self.has_lost_its_state(&member).await => {
+            (false, false) if self.gate.has_record(&peer) && self.has_lost_its_state(&member).await => {
                 if is_known {
                     self.change(ChangeMembers::RemoveNodes([member].into())).await?;
                 }
@@ -131,17 +131,17 @@ impl Local {
     /// Whether a joining peer has another incarnation id than the one on record. Only a new handshake reveals the id,
     /// so this probes the peer until any stream from before its restart has failed and been replaced.
     async fn has_lost_its_state(&self, member: &Member) -> bool {
-        let asked = async {
-            while !self.gate.has_other_folder(&member.0) {
+        let pending = async {
+            while !self.gate.has_conflicting_incarnation(&member.0) {
                 let probe = Request::Probe { last: None };
-                match ask(&*self.transport, member.0, probe, self.heartbeat_timeout).await {
+                match call(&*self.transport, member.0, probe, self.heartbeat_timeout).await {
                     Ok(_) => return false,
                     Err(_) => tokio::time::sleep(self.leader_lease / 4).await,
                 }
             }
             true
         };
-        tokio::time::timeout(self.heartbeat_timeout * 4, asked).await.unwrap_or(false)
+        tokio::time::timeout(self.heartbeat_timeout * 4, pending).await.unwrap_or(false)
     }
 
     async fn remove(&self, member: Member) -> Result<(), Reply> {
@@ -164,34 +164,34 @@ impl Local {
     /// Adds a peer as a learner, and promotes it to voter once it has caught up. It does not affect the quorum before
     /// that.
     async fn add(&self, member: Member) -> Result<(), Reply> {
-        self.find(&member).await?;
-        self.engine().add_learner(member, EmptyNode::new(), false).await.map_err(refusal)?;
+        self.wait_until_reachable(&member).await?;
+        self.engine().add_learner(member, EmptyNode::new(), false).await.map_err(error_reply)?;
         // Transferring a large pinset takes long, so keep waiting as long as the learner responds.
-        while tokio::time::timeout(self.network_timeout, self.has_learnt(&member)).await.is_err() {
-            if let Err(gone) = self.check_life(&member).await {
+        while tokio::time::timeout(self.network_timeout, self.wait_until_caught_up(&member)).await.is_err() {
+            if let Err(unreachable) = self.check_reachable(&member).await {
                 self.change(ChangeMembers::RemoveNodes([member].into())).await?;
-                return Err(gone);
+                return Err(unreachable);
             }
         }
         self.change(ChangeMembers::AddVoterIds([member].into())).await
     }
 
     /// Waits until a learner has caught up, or until this node is no longer the leader.
-    async fn has_learnt(&self, member: &Member) {
+    async fn wait_until_caught_up(&self, member: &Member) {
         let mut metrics = self.engine().metrics();
-        let learnt =
+        let caught_up =
             metrics.wait_for(|metrics| metrics.replication.is_none() || has_caught_up(metrics, member));
         // An error means that the Raft engine has stopped, which the caller's next step reports.
-        let _ = learnt.await;
+        let _ = caught_up.await;
     }
 
     /// Waits briefly until a joining peer is reachable. Its address may still be on the way from the member that it
     /// contacted.
-    async fn find(&self, member: &Member) -> Result<(), Reply> {
-        let began = Instant::now();
+    async fn wait_until_reachable(&self, member: &Member) -> Result<(), Reply> {
+        let started_at = Instant::now();
         loop {
-            match self.check_life(member).await {
-                Err(_) if began.elapsed() < self.heartbeat_timeout * 4 => {
+            match self.check_reachable(member).await {
+                Err(_) if started_at.elapsed() < self.heartbeat_timeout * 4 => {
                     tokio::time::sleep(self.leader_lease / 4).await;
                 }
                 found => return found,
@@ -199,21 +199,21 @@ impl Local {
         }
     }
 
-    async fn check_life(&self, member: &Member) -> Result<(), Reply> {
+    async fn check_reachable(&self, member: &Member) -> Result<(), Reply> {
         if member.0 == self.peer {
             return Ok(());
         }
-        let asked =
-            ask(&*self.transport, member.0, Request::Probe { last: None }, self.network_timeout).await;
-        asked.map(drop).map_err(Reply::Failed)
+        let pending =
+            call(&*self.transport, member.0, Request::Probe { last: None }, self.network_timeout).await;
+        pending.map(drop).map_err(Reply::Failed)
     }
 
     async fn change(&self, change: ChangeMembers<Member, EmptyNode>) -> Result<(), Reply> {
-        self.engine().change_membership(change, false).await.map(drop).map_err(refusal)
+        self.engine().change_membership(change, false).await.map(drop).map_err(error_reply)
     }
 }
 
-fn refusal(cause: RaftError<Member, ClientWriteError<Member, EmptyNode>>) -> Reply {
+fn error_reply(cause: RaftError<Member, ClientWriteError<Member, EmptyNode>>) -> Reply {
     match cause {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
             Reply::NotLeader(forward.leader_id.map(|leader| leader.0))

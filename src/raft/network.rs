@@ -23,29 +23,34 @@ use tracing::warn;
 
 use super::disk::Disk;
 use super::schema;
-use super::snapshot::PassingFile;
+use super::snapshot::TempFile;
 use super::types::{Metrics, Types};
-use super::unstable_log::Tail;
-use crate::protocol::{LogId, Member, Reply, Request, SnapshotHead, Vote};
+use super::unstable_log::UnstableLog;
+use crate::protocol::{LogId, Member, Reply, Request, SnapshotHeader, Vote};
 
 /// The reply to a Raft request, or the transport error that prevented a reply.
-pub(super) type Answer = Result<Reply, String>;
+pub(super) type RpcResult = Result<Reply, String>;
 
 /// Carries requests to other members: libp2p streams in production, a simulated network in tests.
 #[async_trait]
 pub(super) trait Transport: Send + Sync + 'static {
     /// Sends a request without waiting. Requests to one member arrive in order; replies may arrive in any order.
-    fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<Answer>;
+    fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<RpcResult>;
 
     /// Sends a snapshot and waits for its installation. The transfer has no overall timeout as long as it makes
     /// progress.
-    async fn send_snapshot(&self, to: PeerId, head: SnapshotHead, file: PassingFile) -> Answer;
+    async fn send_snapshot(&self, to: PeerId, header: SnapshotHeader, file: TempFile) -> RpcResult;
 }
 
 /// Sends a request and waits up to `limit` for the reply.
-pub(super) async fn ask(transport: &dyn Transport, to: PeerId, request: Request, limit: Duration) -> Answer {
+pub(super) async fn call(
+    transport: &dyn Transport,
+    to: PeerId,
+    request: Request,
+    limit: Duration,
+) -> RpcResult {
     match tokio::time::timeout(limit, transport.send(to, request)).await {
-        Ok(answer) => answer.unwrap_or_else(|_| Err(LOST.into())),
+        Ok(response) => response.unwrap_or_else(|_| Err(LOST.into())),
         Err(_) => Err("context deadline exceeded".into()),
     }
 }
@@ -55,18 +60,18 @@ const LOST: &str = "the connection was lost";
 
 /// How long a heartbeat waits for the leader's disk to store the committed entries. After this timeout the heartbeat
 /// carries an older commit index, and a later heartbeat reports the new one.
-const COMMIT_PATIENCE: Duration = Duration::from_millis(50);
+const COMMIT_SYNC_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Backoff before openraft retries an unreachable member.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
-/// Creates a [`Courier`] whenever openraft needs a connection to another member.
-pub(super) struct Couriers {
+/// Creates a [`MemberClient`] whenever openraft needs a connection to another member.
+pub(super) struct ClientFactory {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) disk: Arc<dyn Disk>,
-    pub(super) tail: Arc<Tail>,
+    pub(super) unstable: Arc<UnstableLog>,
     /// How long a log write may stall before the leader stops sending AppendEntries and so gives up its leadership.
-    pub(super) disk_patience: Duration,
+    pub(super) disk_stall_timeout: Duration,
     /// Maximum number of entries in one AppendEntries message.
     pub(super) max_entries: usize,
     /// openraft's metrics, which are set once the engine has started.
@@ -74,18 +79,18 @@ pub(super) struct Couriers {
     pub(super) panic_guard: PanicGuard,
 }
 
-impl RaftNetworkFactory<Types> for Couriers {
-    type Network = Courier;
+impl RaftNetworkFactory<Types> for ClientFactory {
+    type Network = MemberClient;
 
-    async fn new_client(&mut self, target: Member, _: &EmptyNode) -> Courier {
-        let (transport, disk, tail) =
-            (Arc::clone(&self.transport), Arc::clone(&self.disk), Arc::clone(&self.tail));
-        Courier {
+    async fn new_client(&mut self, target: Member, _: &EmptyNode) -> MemberClient {
+        let (transport, disk, unstable) =
+            (Arc::clone(&self.transport), Arc::clone(&self.disk), Arc::clone(&self.unstable));
+        MemberClient {
             transport,
             disk,
-            tail,
+            unstable,
             target,
-            disk_patience: self.disk_patience,
+            disk_stall_timeout: self.disk_stall_timeout,
             max_entries: self.max_entries,
             metrics: Arc::clone(&self.metrics),
             committed: None,
@@ -96,37 +101,37 @@ impl RaftNetworkFactory<Types> for Couriers {
 }
 
 /// openraft's RPC client for one other member.
-pub(super) struct Courier {
+pub(super) struct MemberClient {
     transport: Arc<dyn Transport>,
     disk: Arc<dyn Disk>,
-    tail: Arc<Tail>,
+    unstable: Arc<UnstableLog>,
     target: Member,
-    disk_patience: Duration,
+    disk_stall_timeout: Duration,
     max_entries: usize,
     metrics: Arc<OnceLock<watch::Receiver<Metrics>>>,
     /// The latest commit index that was found to be durable on this node's own disk.
     committed: Option<LogId>,
-    pending: Option<Pending>,
+    pending: Option<InFlight>,
     _panic_guard: PanicGuard,
 }
 
 /// A pipelined series of AppendEntries messages that has been sent but not fully acknowledged.
-struct Pending {
+struct InFlight {
     vote: Vote,
     previous: Option<LogId>,
     /// The messages that await a reply, each with the log id of its last entry.
-    sent: Vec<(LogId, oneshot::Receiver<Answer>)>,
+    sent: Vec<(LogId, oneshot::Receiver<RpcResult>)>,
     /// The last entry that the follower has acknowledged.
     confirmed: Option<LogId>,
 }
 
-type Failure = RPCError<Member, EmptyNode, RaftError<Member>>;
+type RpcError = RPCError<Member, EmptyNode, RaftError<Member>>;
 
-fn unreachable(cause: impl std::fmt::Display) -> Failure {
+fn unreachable(cause: impl std::fmt::Display) -> RpcError {
     Unreachable::from(AnyError::error(cause)).into()
 }
 
-fn unexpected(reply: &Reply) -> Failure {
+fn unexpected(reply: &Reply) -> RpcError {
     NetworkError::from(AnyError::error(match reply {
         Reply::Failed(text) => text.clone(),
         other => format!("unexpected reply {other:?}"),
@@ -134,20 +139,20 @@ fn unexpected(reply: &Reply) -> Failure {
     .into()
 }
 
-impl Courier {
+impl MemberClient {
     /// Returns the commit index that followers may be told. openraft counts the leader towards the quorum before the
     /// leader's disk has the entry, so a commit index is withheld until the entry is durable locally.
-    fn on_disk(&mut self, committed: Option<LogId>) -> Option<LogId> {
-        if committed.is_some_and(|at| self.tail.is_written(at.index)) {
+    fn durable_commit(&mut self, committed: Option<LogId>) -> Option<LogId> {
+        if committed.is_some_and(|at| self.unstable.is_durable(at.index)) {
             self.committed = committed;
         }
         self.committed
     }
 
     /// Splits the entries into messages of at most `max_entries`, and sends them all without waiting for replies.
-    fn start(&self, rpc: AppendEntriesRequest<Types>) -> Pending {
+    fn start(&self, rpc: AppendEntriesRequest<Types>) -> InFlight {
         let mut pending =
-            Pending { vote: rpc.vote, previous: rpc.prev_log_id, sent: Vec::new(), confirmed: None };
+            InFlight { vote: rpc.vote, previous: rpc.prev_log_id, sent: Vec::new(), confirmed: None };
         let mut previous = rpc.prev_log_id;
         let mut rest = rpc.entries;
         while let Some(last) = rest.get(self.max_entries.min(rest.len()).wrapping_sub(1)) {
@@ -164,7 +169,7 @@ impl Courier {
 
     /// Whether the entries of a request still come from the log of the request's leader. A deposed leader's replication
     /// task can run a moment longer, while the new leader is already overwriting the local log.
-    fn is_sound(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
+    fn is_from_current_log(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
         let vote = kv::read(self.disk.kv(), schema::vote).ok().flatten();
         let next = rpc.prev_log_id.map_or(0, |at| at.index + 1);
         vote.is_some_and(|vote| vote.leader_id == rpc.vote.leader_id)
@@ -195,9 +200,9 @@ impl Courier {
 
     /// Waits for the replies to all messages in flight. Cancel safe: replies that have arrived are recorded in
     /// `pending`.
-    async fn finish(pending: &mut Pending) -> Result<AppendEntriesResponse<Member>, Failure> {
-        while let Some((last, answer)) = pending.sent.first_mut() {
-            let reply = answer.await.unwrap_or_else(|_| Err(LOST.into())).map_err(unreachable);
+    async fn finish(pending: &mut InFlight) -> Result<AppendEntriesResponse<Member>, RpcError> {
+        while let Some((last, response)) = pending.sent.first_mut() {
+            let reply = response.await.unwrap_or_else(|_| Err(LOST.into())).map_err(unreachable);
             let last = *last;
             pending.sent.remove(0);
             let outcome = match reply {
@@ -219,24 +224,24 @@ impl Courier {
     }
 }
 
-impl RaftNetwork<Types> for Courier {
+impl RaftNetwork<Types> for MemberClient {
     async fn append_entries(
         &mut self,
         mut rpc: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Member>, Failure> {
-        if self.tail.is_stuck(self.disk_patience) {
+    ) -> Result<AppendEntriesResponse<Member>, RpcError> {
+        if self.unstable.is_stuck(self.disk_stall_timeout) {
             return Err(unreachable("this member's disk does not answer"));
         }
         if let (Some(at), true) = (rpc.leader_commit, rpc.entries.is_empty()) {
-            let _ = tokio::time::timeout(COMMIT_PATIENCE, self.tail.written(at.index)).await;
+            let _ = tokio::time::timeout(COMMIT_SYNC_TIMEOUT, self.unstable.wait_durable(at.index)).await;
         }
-        rpc.leader_commit = self.on_disk(rpc.leader_commit);
+        rpc.leader_commit = self.durable_commit(rpc.leader_commit);
         let (vote, previous, committed) = (rpc.vote, rpc.prev_log_id, rpc.leader_commit);
         if rpc.entries.is_empty() {
             let request = Request::Append { vote, previous, committed, entries: Vec::new() };
-            let answer = self.transport.send(self.target.0, request).await;
-            return match answer.unwrap_or_else(|_| Err(LOST.into())).map_err(unreachable)? {
+            let response = self.transport.send(self.target.0, request).await;
+            return match response.unwrap_or_else(|_| Err(LOST.into())).map_err(unreachable)? {
                 Reply::Appended => Ok(AppendEntriesResponse::Success),
                 Reply::Conflict => Ok(self.on_conflict(vote, previous)),
                 Reply::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote)),
@@ -249,22 +254,22 @@ impl RaftNetwork<Types> for Courier {
             .as_ref()
             .is_some_and(|sent| sent.vote == rpc.vote && sent.previous == rpc.prev_log_id);
         if !is_sent {
-            if !self.is_sound(&rpc) {
+            if !self.is_from_current_log(&rpc) {
                 return Err(unreachable("the log has changed"));
             }
             self.pending = Some(self.start(rpc));
         }
         // The messages in flight are stored in `self`, so they survive if openraft cancels this call.
         let Some(pending) = &mut self.pending else { return Err(unreachable(LOST)) };
-        let answered = Self::finish(pending).await;
+        let responded = Self::finish(pending).await;
         self.pending = None;
-        match answered {
+        match responded {
             // An earlier attempt may have sent more entries than the current request contains.
             Ok(AppendEntriesResponse::PartialSuccess(confirmed)) if confirmed >= last => {
                 Ok(AppendEntriesResponse::Success)
             }
             Ok(AppendEntriesResponse::Conflict) => Ok(self.on_conflict(vote, previous)),
-            answered => answered,
+            responded => responded,
         }
     }
 
@@ -272,10 +277,10 @@ impl RaftNetwork<Types> for Courier {
         &mut self,
         rpc: VoteRequest<Member>,
         _: RPCOption,
-    ) -> Result<VoteResponse<Member>, Failure> {
+    ) -> Result<VoteResponse<Member>, RpcError> {
         let request = Request::Vote { vote: rpc.vote, last: rpc.last_log_id };
-        let answer = self.transport.send(self.target.0, request).await;
-        match answer.unwrap_or_else(|_| Err(LOST.into())).map_err(unreachable)? {
+        let response = self.transport.send(self.target.0, request).await;
+        match response.unwrap_or_else(|_| Err(LOST.into())).map_err(unreachable)? {
             Reply::Voted { vote, is_granted, last } => Ok(VoteResponse::new(vote, last, is_granted)),
             reply => Err(unexpected(&reply)),
         }
@@ -290,11 +295,12 @@ impl RaftNetwork<Types> for Courier {
     ) -> Result<SnapshotResponse<Member>, StreamingError<Types, openraft::error::Fatal<Member>>> {
         let failed = |cause: String| StreamingError::from(Unreachable::from(AnyError::error(cause)));
         let last = snapshot.meta.last_log_id.ok_or_else(|| failed("a snapshot of nothing".into()))?;
-        let (membership, image) = (snapshot.meta.last_membership, snapshot.snapshot);
-        let head = SnapshotHead { vote, last, membership, recent: image.recent.clone(), first: image.first };
+        let (membership, body) = (snapshot.meta.last_membership, snapshot.snapshot);
+        let header =
+            SnapshotHeader { vote, last, membership, recent: body.recent.clone(), first: body.first };
         let sent = async {
-            let file = image.into_file().await.map_err(|cause| cause.to_string())?;
-            self.transport.send_snapshot(self.target.0, head, file).await
+            let file = body.into_file().await.map_err(|cause| cause.to_string())?;
+            self.transport.send_snapshot(self.target.0, header, file).await
         };
         let reply = tokio::select! {
             biased;
@@ -310,6 +316,6 @@ impl RaftNetwork<Types> for Courier {
     }
 
     fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(PAUSE))
+        Backoff::new(std::iter::repeat(RETRY_BACKOFF))
     }
 }

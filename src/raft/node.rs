@@ -15,14 +15,14 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::disk::Disk;
-use super::incarnation::Gate;
-use super::join_fence::Newcomer;
+use super::incarnation::IncarnationGate;
+use super::join_fence::JoinFence;
 use super::network::Transport;
 use super::schema;
-use super::snapshot::{Image, PassingFile};
+use super::snapshot::{SnapshotBody, TempFile};
 use super::types::{Applied, Engine, Metrics};
-use super::unstable_log::Tail;
-use crate::protocol::{Batch, LogId, Member, Reply, Request, SnapshotHead, Vote};
+use super::unstable_log::UnstableLog;
+use crate::protocol::{Batch, LogId, Member, Reply, Request, SnapshotHeader, Vote};
 
 /// Error text for a batch that is older than the duplicate detection window.
 const TOO_OLD: &str = "the write is too old: whether it took effect is not known any more";
@@ -51,7 +51,7 @@ impl LeaderContact {
         self.at.lock().elapsed()
     }
 
-    fn note(&self, committed: Option<&LogId>) {
+    fn record(&self, committed: Option<&LogId>) {
         *self.at.lock() = Instant::now();
         if let Some(committed) = committed {
             self.committed.fetch_max(committed.index, Ordering::Relaxed);
@@ -65,7 +65,7 @@ impl LeaderContact {
 }
 
 /// The local Raft node, shared by the request handlers and the background tasks.
-pub(super) struct Local {
+pub(super) struct RaftNode {
     pub(super) peer: PeerId,
     pub(super) contact: LeaderContact,
     pub(super) heartbeat_timeout: Duration,
@@ -78,10 +78,10 @@ pub(super) struct Local {
     /// Notified whenever this node makes progress in catching up with the leader.
     pub(super) progress: Arc<watch::Sender<()>>,
     pub(super) disk: Arc<dyn Disk>,
-    tail: Arc<Tail>,
+    unstable: Arc<UnstableLog>,
     pub(super) pinset: Pinset,
-    pub(super) gate: Arc<Gate>,
-    pub(super) newcomer: Newcomer,
+    pub(super) gate: Arc<IncarnationGate>,
+    pub(super) join_fence: JoinFence,
     pub(super) transport: Arc<dyn Transport>,
     /// Allows one membership change at a time.
     pub(super) changes: Semaphore,
@@ -89,8 +89,8 @@ pub(super) struct Local {
     pub(super) proposals: Semaphore,
 }
 
-/// Arguments of [`Local::new`].
-pub(super) struct LocalArgs {
+/// Arguments of [`RaftNode::new`].
+pub(super) struct RaftNodeArgs {
     pub(super) peer: PeerId,
     pub(super) heartbeat_timeout: Duration,
     pub(super) leader_lease: Duration,
@@ -99,15 +99,15 @@ pub(super) struct LocalArgs {
     pub(super) applied: watch::Receiver<u64>,
     pub(super) progress: Arc<watch::Sender<()>>,
     pub(super) disk: Arc<dyn Disk>,
-    pub(super) tail: Arc<Tail>,
+    pub(super) unstable: Arc<UnstableLog>,
     pub(super) pinset: Pinset,
-    pub(super) gate: Arc<Gate>,
-    pub(super) newcomer: Newcomer,
+    pub(super) gate: Arc<IncarnationGate>,
+    pub(super) join_fence: JoinFence,
     pub(super) transport: Arc<dyn Transport>,
 }
 
-impl Local {
-    pub(super) fn new(args: LocalArgs) -> Self {
+impl RaftNode {
+    pub(super) fn new(args: RaftNodeArgs) -> Self {
         Self {
             peer: args.peer,
             contact: LeaderContact::new(),
@@ -118,10 +118,10 @@ impl Local {
             applied: args.applied,
             progress: args.progress,
             disk: args.disk,
-            tail: args.tail,
+            unstable: args.unstable,
             pinset: args.pinset,
             gate: args.gate,
-            newcomer: args.newcomer,
+            join_fence: args.join_fence,
             transport: args.transport,
             changes: Semaphore::new(1),
             proposals: Semaphore::new(MAX_PROPOSALS as usize),
@@ -139,11 +139,11 @@ impl Local {
     /// Returns the id of the last log entry. Returns `None` if the log is empty or unreadable; openraft reports read
     /// errors.
     pub(super) fn last(&self) -> Option<LogId> {
-        self.tail.last().or_else(|| kv::read(self.disk.kv(), schema::last).ok().flatten())
+        self.unstable.last().or_else(|| kv::read(self.disk.kv(), schema::last).ok().flatten())
     }
 
     /// Returns the id of the last log entry after openraft has processed all requests that were submitted earlier.
-    pub(super) async fn last_asked(&self) -> Option<LogId> {
+    pub(super) async fn last_submitted(&self) -> Option<LogId> {
         // openraft handles requests in order, so this no-op acts as a barrier. A stopped engine appends nothing more.
         let _ = self.engine().with_raft_state(|_| ()).await;
         self.last()
@@ -169,11 +169,11 @@ impl Local {
             return (self.contact.silence() < self.heartbeat_timeout * 2).then_some(leader);
         }
         let is_alone = metrics.membership_config.membership().voter_ids().count() == 1;
-        let is_backed = || {
+        let has_quorum = || {
             let silence = metrics.millis_since_quorum_ack.map(Duration::from_millis);
             silence.is_some_and(|silence| silence <= self.leader_lease)
         };
-        (metrics.state.is_leader() && (is_alone || is_backed())).then_some(leader)
+        (metrics.state.is_leader() && (is_alone || has_quorum())).then_some(leader)
     }
 
     /// Waits up to `limit` for a leader other than `not`.
@@ -198,7 +198,7 @@ impl Local {
     }
 
     /// Resolves when a node other than `leader` leads, or when no leader has been known for two heartbeat timeouts.
-    pub(super) async fn lost(&self, leader: PeerId) {
+    pub(super) async fn wait_until_deposed(&self, leader: PeerId) {
         let mut missing_since = None;
         loop {
             match self.leader() {
@@ -216,19 +216,19 @@ impl Local {
     }
 
     /// Handles a Raft request from another member or from this node itself.
-    pub(super) async fn answer(&self, from: PeerId, request: Request) -> Reply {
+    pub(super) async fn handle_request(&self, from: PeerId, request: Request) -> Reply {
         match request {
             Request::Append { vote, previous, committed, entries } => {
                 self.on_append(vote, previous, committed, entries).await
             }
-            Request::Vote { last, .. } if !self.newcomer.may_support(from, last).await => {
+            Request::Vote { last, .. } if !self.join_fence.may_support(from, last).await => {
                 Reply::Voted { vote: self.metrics().vote, is_granted: false, last: self.last() }
             }
             Request::Vote { vote, last } => match self.engine().vote(VoteRequest::new(vote, last)).await {
-                Ok(answer) => Reply::Voted {
-                    vote: answer.vote,
-                    is_granted: answer.vote_granted,
-                    last: answer.last_log_id,
+                Ok(response) => Reply::Voted {
+                    vote: response.vote,
+                    is_granted: response.vote_granted,
+                    last: response.last_log_id,
                 },
                 Err(cause) => Reply::Failed(cause.to_string()),
             },
@@ -254,19 +254,19 @@ impl Local {
         leader_commit: Option<LogId>,
         entries: Vec<crate::protocol::Entry>,
     ) -> Reply {
-        if !self.newcomer.may_follow(vote).await {
+        if !self.join_fence.may_follow(vote).await {
             return Reply::Failed(UNCONFIRMED.into());
         }
         let engine = self.engine();
         if vote >= engine.metrics().borrow().vote {
-            self.contact.note(leader_commit.as_ref());
+            self.contact.record(leader_commit.as_ref());
         }
         let last = entries.last().map(|entry| entry.log_id).or(prev_log_id);
-        let answer =
+        let response =
             engine.append_entries(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit });
-        match answer.await {
+        match response.await {
             Ok(AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) => {
-                let written = self.tail.written(last.map_or(0, |last| last.index)).await;
+                let written = self.unstable.wait_durable(last.map_or(0, |last| last.index)).await;
                 written.map_or_else(Reply::Failed, |()| Reply::Appended)
             }
             Ok(AppendEntriesResponse::Conflict) => Reply::Conflict,
@@ -276,19 +276,20 @@ impl Local {
     }
 
     /// Installs a snapshot that has been received completely.
-    pub(super) async fn on_snapshot(&self, head: SnapshotHead, file: PassingFile) -> Reply {
-        if !self.newcomer.may_follow(head.vote).await {
+    pub(super) async fn on_snapshot(&self, header: SnapshotHeader, file: TempFile) -> Reply {
+        if !self.join_fence.may_follow(header.vote).await {
             return Reply::Failed(UNCONFIRMED.into());
         }
-        self.contact.note(Some(&head.last));
+        self.contact.record(Some(&header.last));
         let meta = SnapshotMeta {
-            last_log_id: Some(head.last),
-            last_membership: head.membership,
-            snapshot_id: format!("{}-{}", head.last.leader_id.term, head.last.index),
+            last_log_id: Some(header.last),
+            last_membership: header.membership,
+            snapshot_id: format!("{}-{}", header.last.leader_id.term, header.last.index),
         };
-        let snapshot = Snapshot { meta, snapshot: Box::new(Image::received(head.recent, head.first, file)) };
-        match self.engine().install_full_snapshot(head.vote, snapshot).await {
-            Ok(SnapshotResponse { vote }) if vote > head.vote => Reply::HigherVote(vote),
+        let snapshot =
+            Snapshot { meta, snapshot: Box::new(SnapshotBody::received(header.recent, header.first, file)) };
+        match self.engine().install_full_snapshot(header.vote, snapshot).await {
+            Ok(SnapshotResponse { vote }) if vote > header.vote => Reply::HigherVote(vote),
             Ok(_) => Reply::Done,
             Err(cause) => Reply::Failed(cause.to_string()),
         }
@@ -297,28 +298,28 @@ impl Local {
     /// Handles a pre-vote request. The pre-vote is granted if this node has no live leader, the candidate's log is at
     /// least as up to date as the local log, and the join fence allows it.
     async fn on_probe(&self, from: PeerId, last: Option<LogId>) -> Reply {
-        let may_support = self.newcomer.may_support(from, last).await;
+        let may_support = self.join_fence.may_support(from, last).await;
         let metrics = self.metrics();
-        let is_led = match metrics.current_leader {
+        let has_live_leader = match metrics.current_leader {
             Some(Member(leader)) if leader == self.peer => self.leader_of(&metrics).is_some(),
             _ => self.contact.silence() < self.heartbeat_timeout.mul_f32(0.8),
         };
-        let is_behind = self.last() > last;
+        let is_candidate_behind = self.last() > last;
         let members = metrics.membership_config.membership();
         Reply::Probed {
-            is_welcome: may_support && !is_led && !is_behind,
+            is_welcome: may_support && !has_live_leader && !is_candidate_behind,
             is_member: members.get_node(&Member(from)).is_some(),
             known_by: metrics.membership_config.log_id().map_or(0, |at| at.index),
         }
     }
 
     async fn on_propose(&self, batch: Batch) -> Reply {
-        let Ok(_place) = self.proposals.acquire().await else { return Reply::Failed("stopping".into()) };
+        let Ok(_permit) = self.proposals.acquire().await else { return Reply::Failed("stopping".into()) };
         self.write(batch).await
     }
 
     /// Replicates and applies a batch if this node is the leader. The caller must hold a permit of
-    /// [`Local::proposals`].
+    /// [`RaftNode::proposals`].
     pub(super) async fn write(&self, batch: Batch) -> Reply {
         let metrics = self.metrics();
         if self.leader_of(&metrics) != Some(self.peer) {

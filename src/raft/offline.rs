@@ -25,7 +25,7 @@ pub(super) fn imported_at() -> LogId {
 
 /// The Raft data directory of a peer.
 #[derive(Debug, Clone)]
-pub struct Folder {
+pub struct RaftDirectory {
     /// The path of the directory.
     pub path: PathBuf,
     /// The size of the database's memory map.
@@ -34,7 +34,7 @@ pub struct Folder {
     pub n_backups: usize,
 }
 
-impl Folder {
+impl RaftDirectory {
     fn failed(&self) -> impl Fn(std::io::Error) -> Error {
         move |cause| message(format!("{}: {cause}", self.path.display()))
     }
@@ -103,7 +103,7 @@ impl Folder {
     }
 
     /// Copies the pending unpins and the list of former pins from the old database into `next`.
-    fn carry(&self, next: &Db) -> Result<(), Error> {
+    fn carry_over(&self, next: &Db) -> Result<(), Error> {
         let old = Self::open(&self.path, self.map_size_bytes)?;
         outbox::enqueue_unpins(next, &outbox::unpins(&old)?)?;
         Ok(orphan_candidates::carry_over(&old, &old, next)?)
@@ -121,9 +121,9 @@ enum Condition {
 }
 
 /// Checks that the vote, the membership and every log entry can be decoded.
-fn check_rows(view: &dyn KvRead, folder: &Path) -> Result<(), store::Error> {
+fn check_rows(view: &dyn KvRead, directory: &Path) -> Result<(), store::Error> {
     let mut checked = schema::vote(view).and(schema::members(view)).map(drop);
-    for read in [schema::last, schema::purged, schema::floor, schema::applied] {
+    for read in [schema::last, schema::purged, schema::min_log_id, schema::applied] {
         checked = checked.and_then(|()| read(view).map(drop));
     }
     view.scan(Table::RaftLog, b"", None, &mut |key, row| match schema::entry(key, row) {
@@ -134,48 +134,48 @@ fn check_rows(view: &dyn KvRead, folder: &Path) -> Result<(), store::Error> {
         }
     })?;
     checked.map_err(|cause| match cause {
-        store::Error::Damaged { table, message } => store::Error::damaged_row(folder, table, message),
+        store::Error::Damaged { table, message } => store::Error::damaged_row(directory, table, message),
         other => other,
     })
 }
 
 /// The other members according to the state of `peer`. There are none if the state cannot be read or does not list `peer`.
 /// Performs blocking I/O.
-pub fn fellows(folder: &Folder, peer: PeerId) -> Vec<PeerId> {
-    let stored = folder.members().ok().flatten().unwrap_or_default();
+pub fn other_members(directory: &RaftDirectory, peer: PeerId) -> Vec<PeerId> {
+    let stored = directory.members().ok().flatten().unwrap_or_default();
     let members: Vec<PeerId> = stored.nodes().map(|(member, _)| member.0).collect();
     members.iter().copied().filter(|member| *member != peer && members.contains(&peer)).collect()
 }
 
 /// Removes a member's state in one durable step, after keeping it as the newest backup unless it is empty. Performs
 /// blocking I/O.
-pub fn clean(folder: &Folder) -> Result<(), Error> {
-    folder.back_up(folder.condition()?)?.clear().map_err(folder.failed())
+pub fn clean(directory: &RaftDirectory) -> Result<(), Error> {
+    directory.back_up(directory.condition()?)?.clear().map_err(directory.failed())
 }
 
 /// Replaces the Raft state with an imported pinset in one durable step. The membership is that of the old state, or
 /// `members` if there was none. The old state is backed up as in [`clean`]. Returns the number of pins read. Performs
 /// blocking I/O.
 pub fn import<E: std::fmt::Display>(
-    folder: &Folder,
+    directory: &RaftDirectory,
     members: &[PeerId],
     pins: impl IntoIterator<Item = Result<Pin, E>>,
     overrides: &Overrides,
 ) -> Result<u64, Error> {
-    let condition = folder.condition()?;
-    let before = folder.members()?;
+    let condition = directory.condition()?;
+    let before = directory.members()?;
     let voters: BTreeSet<Member> = match &before {
         Some(before) => before.membership().voter_ids().collect(),
         None => members.iter().copied().map(Member).collect(),
     };
-    let (staged, n_pins) = Staged::build(&folder.path, folder.map_size_bytes, |db, scratch| {
+    let (staged, n_pins) = Staged::build(&directory.path, directory.map_size_bytes, |db, scratch| {
         let n_pins = fill(db, pins, overrides, scratch, voters)?;
-        if condition != Condition::Unreadable && store::exists(&folder.path) {
-            folder.carry(db)?;
+        if condition != Condition::Unreadable && store::exists(&directory.path) {
+            directory.carry_over(db)?;
         }
         Ok::<_, Error>(n_pins)
     })?;
-    folder.back_up(condition)?.install(staged)?;
+    directory.back_up(condition)?.install(staged)?;
     Ok(n_pins)
 }
 
@@ -193,9 +193,9 @@ fn fill<E: std::fmt::Display>(
     while !kv::write(db, |t| write_some(&mut sorted, &mut digest, t))? {}
     kv::write(db, |t| {
         schema::put_cluster(t, &ClusterIdentity { origin: digest.finish(), id: None })?;
-        let begun = LogId::new(CommittedLeaderId::new(0, Member::default()), 0);
+        let initial = LogId::new(CommittedLeaderId::new(0, Member::default()), 0);
         let applied = imported_at();
-        schema::put_members(t, &StoredMembership::new(Some(begun), Membership::new(vec![voters], ())))?;
+        schema::put_members(t, &StoredMembership::new(Some(initial), Membership::new(vec![voters], ())))?;
         schema::put_applied(t, &applied)?;
         schema::put_purged(t, &applied)?;
         schema::put_last(t, Some(&applied))

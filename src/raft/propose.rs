@@ -21,12 +21,12 @@ use state::consensus::{Error, operation};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use super::leader_client::{Courier, Failure};
+use super::leader_client::{DeliveryError, LeaderClient};
 use super::rng;
 use crate::protocol::{BatchWriter, EncodedChange, Reply, Request};
 
 /// Maximum number of writes queued for a batch. A full queue applies backpressure to callers.
-const WAITING_WRITES: usize = 1024;
+const MAX_QUEUED_WRITES: usize = 1024;
 
 /// Maximum size of a batch. A single larger write forms a batch of its own.
 const MAX_BATCH_BYTES: usize = 1 << 20;
@@ -36,36 +36,36 @@ const MAX_BATCHES: u32 = 3;
 
 /// How long a batch waits for the previous batch to commit. Writes that arrive meanwhile join the batch, which saves
 /// fsyncs on all members. The limit bounds the delay that a slow link or a failed leader adds.
-const MAX_GATHERING: Duration = Duration::from_millis(50);
+const MAX_BATCH_DELAY: Duration = Duration::from_millis(50);
 
 /// A batch lingers for up to the previous batch's latency divided by this number, until it has as many writes as that
 /// batch. The callers of a batch tend to return together, and otherwise the first of them would be sent alone.
-const COMPANY_PART: u32 = 8;
+const LINGER_DIVISOR: u32 = 8;
 
 /// Maximum size of one encoded write, which equals the size limit of RPC calls between peers.
 pub(super) const MAX_WRITE_BYTES: usize = 4 << 20;
 
 /// A queued write and the channel for its result.
-struct Write {
+struct QueuedWrite {
     change: EncodedChange,
     deadline: Instant,
     /// Set by whichever comes first: the batch that takes the write, or the caller that withdraws it.
     is_claimed: Arc<AtomicBool>,
     /// Receives the index of the log entry that contains the write.
-    respond_to: oneshot::Sender<Result<u64, Failure>>,
+    respond_to: oneshot::Sender<Result<u64, DeliveryError>>,
 }
 
 /// The queue through which this node's writes are batched and sent to the leader.
 pub(super) struct Proposals {
-    queue: mpsc::Sender<Write>,
-    pub(super) courier: Arc<Courier>,
+    queue: mpsc::Sender<QueuedWrite>,
+    pub(super) client: Arc<LeaderClient>,
     batches: Arc<Batches>,
 }
 
 /// Tracks the batches that this node has proposed and their outcomes.
 struct Batches {
     /// One permit for each batch in flight.
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// The highest log index at which a batch from this node was committed.
     last_index: AtomicU64,
     /// The number of batches that failed after being sent. `n_decided` counts those whose outcome has since become
@@ -77,19 +77,19 @@ struct Batches {
 }
 
 impl Proposals {
-    pub(super) fn start(courier: Courier, tasks: &Tasks) -> Self {
-        let (queue, writes) = mpsc::channel(WAITING_WRITES);
-        let courier = Arc::new(courier);
+    pub(super) fn start(client: LeaderClient, tasks: &Tasks) -> Self {
+        let (queue, writes) = mpsc::channel(MAX_QUEUED_WRITES);
+        let client = Arc::new(client);
         let batches = Arc::new(Batches {
-            places: Arc::new(Semaphore::new(MAX_BATCHES as usize)),
+            permits: Arc::new(Semaphore::new(MAX_BATCHES as usize)),
             last_index: AtomicU64::new(0),
             n_in_doubt: AtomicU64::new(0),
             n_decided: AtomicU64::new(0),
             deciding: Semaphore::new(1),
         });
-        let collecting = collect(writes, Arc::clone(&courier), Arc::clone(&batches), tasks.clone());
+        let collecting = collect(writes, Arc::clone(&client), Arc::clone(&batches), tasks.clone());
         tasks.spawn_until_stopped("raft proposals", collecting);
-        Self { queue, courier, batches }
+        Self { queue, client, batches }
     }
 
     /// Proposes a write, and returns once it is committed and visible in the local pinset.
@@ -98,88 +98,89 @@ impl Proposals {
             let text = format!("a pin of {} bytes; {MAX_WRITE_BYTES} is the most", change.len());
             return Err(Error::Message(text));
         }
-        let (deadline, is_claimed) = (self.courier.deadline(), Arc::new(AtomicBool::new(false)));
-        let (respond_to, answer) = oneshot::channel();
-        let write = Write { change, deadline, is_claimed: Arc::clone(&is_claimed), respond_to };
-        let answer = async {
+        let (deadline, is_claimed) = (self.client.deadline(), Arc::new(AtomicBool::new(false)));
+        let (respond_to, response) = oneshot::channel();
+        let write = QueuedWrite { change, deadline, is_claimed: Arc::clone(&is_claimed), respond_to };
+        let response = async {
             self.queue.send(write).await.ok()?;
-            answer.await.ok()
+            response.await.ok()
         };
-        let answer = timeout_at(deadline, answer).await.ok().flatten().unwrap_or_else(|| {
+        let response = timeout_at(deadline, response).await.ok().flatten().unwrap_or_else(|| {
             let is_late = Instant::now() >= deadline;
-            let cause = if is_late { self.courier.no_leader() } else { "consensus is shutdown".into() };
-            Err(Failure::unanswered(cause, is_claimed.swap(true, Ordering::Relaxed)))
+            let cause = if is_late { self.client.no_leader_error() } else { "consensus is shutdown".into() };
+            Err(DeliveryError::without_reply(cause, is_claimed.swap(true, Ordering::Relaxed)))
         });
-        let index = answer.map_err(Failure::into_error)?;
-        self.courier.wait_applied(index).await.map_err(|cause| Error::not_visible(&cause))?;
+        let index = response.map_err(DeliveryError::into_error)?;
+        self.client.wait_applied(index).await.map_err(|cause| Error::not_visible(&cause))?;
         operation::note_quorum(true);
         Ok(())
     }
 
     /// Waits until each batch that has been sent so far is applied here, or can no longer be committed.
     pub(super) async fn wait_for_pending(&self) {
-        let (courier, batches) = (&self.courier, &self.batches);
-        let _turn = batches.deciding.acquire().await;
-        drop(batches.places.acquire_many(MAX_BATCHES).await);
+        let (client, batches) = (&self.client, &self.batches);
+        let _permit = batches.deciding.acquire().await;
+        drop(batches.permits.acquire_many(MAX_BATCHES).await);
         let n_in_doubt = batches.n_in_doubt.load(Ordering::Relaxed);
         while batches.n_decided.load(Ordering::Relaxed) < n_in_doubt {
             // Commit an empty batch as a barrier: an earlier batch that is not committed before it never will be.
-            if courier.local.wait_for_leader(None, courier.wait_for_leader).await.is_some()
-                && let Ok(index) = propose(courier, BatchWriter::default(), courier.deadline()).await
+            if client.local.wait_for_leader(None, client.wait_for_leader).await.is_some()
+                && let Ok(index) = propose(client, BatchWriter::default(), client.deadline()).await
             {
                 batches.last_index.fetch_max(index, Ordering::Relaxed);
                 batches.n_decided.store(n_in_doubt, Ordering::Relaxed);
             } else {
-                tokio::time::sleep(courier.retry_delay).await;
+                tokio::time::sleep(client.retry_delay).await;
             }
         }
         let last_index = batches.last_index.load(Ordering::Relaxed);
-        while courier.wait_applied(last_index).await.is_err() {
-            tokio::time::sleep(courier.retry_delay).await;
+        while client.wait_applied(last_index).await.is_err() {
+            tokio::time::sleep(client.retry_delay).await;
         }
     }
 }
 
 /// The size and latency of the most recently completed batch.
 #[derive(Default)]
-struct Last {
+struct LastBatch {
     n_writes: AtomicUsize,
     micros: AtomicU64,
 }
 
-impl Last {
-    fn note(&self, n_writes: usize, took: Duration) {
+impl LastBatch {
+    fn record(&self, n_writes: usize, took: Duration) {
         self.n_writes.store(n_writes, Ordering::Relaxed);
         self.micros.store(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Returns how long the next batch waits for more writes.
-    fn pause(&self) -> Duration {
-        Duration::from_micros(self.micros.load(Ordering::Relaxed)).min(MAX_GATHERING) / COMPANY_PART
+    fn linger(&self) -> Duration {
+        Duration::from_micros(self.micros.load(Ordering::Relaxed)).min(MAX_BATCH_DELAY) / LINGER_DIVISOR
     }
 }
 
 /// Groups queued writes into batches and proposes them, with at most [`MAX_BATCHES`] in flight.
 async fn collect(
-    mut writes: mpsc::Receiver<Write>,
-    courier: Arc<Courier>,
+    mut writes: mpsc::Receiver<QueuedWrite>,
+    client: Arc<LeaderClient>,
     batches: Arc<Batches>,
     tasks: Tasks,
 ) {
-    let (alone, last) = (Arc::new(Semaphore::new(1)), Arc::new(Last::default()));
+    let (exclusive, last) = (Arc::new(Semaphore::new(1)), Arc::new(LastBatch::default()));
     let mut next = None;
     loop {
         if next.is_none() {
             next = writes.recv().await;
         }
         let Some(first) = next.take() else { return };
-        let Ok(place) = Arc::clone(&batches.places).acquire_owned().await else { return };
-        if first.respond_to.is_closed() || courier.leader(first.deadline).await.is_none() {
+        let Ok(permit) = Arc::clone(&batches.permits).acquire_owned().await else { return };
+        if first.respond_to.is_closed() || client.leader(first.deadline).await.is_none() {
             continue;
         }
-        let alone = tokio::time::timeout(MAX_GATHERING, Arc::clone(&alone).acquire_owned()).await.ok();
+        let exclusive =
+            tokio::time::timeout(MAX_BATCH_DELAY, Arc::clone(&exclusive).acquire_owned()).await.ok();
         let (mut batch, mut waiting, mut deadline) = (BatchWriter::default(), Vec::new(), first.deadline);
-        let (mut candidate, until) = (Some(first), Instant::now() + last.pause());
+        let (mut candidate, until) = (Some(first), Instant::now() + last.linger());
         while let Some(write) = candidate {
             if !batch.is_empty() && batch.len() + write.change.len() > MAX_BATCH_BYTES {
                 next = Some(write);
@@ -199,33 +200,33 @@ async fn collect(
         if waiting.is_empty() {
             continue;
         }
-        let (courier, batches, last) = (Arc::clone(&courier), Arc::clone(&batches), Arc::clone(&last));
+        let (client, batches, last) = (Arc::clone(&client), Arc::clone(&batches), Arc::clone(&last));
         tasks.spawn_until_stopped("raft batch", async move {
-            let (began, n_writes) = (Instant::now(), waiting.len());
-            let answer = propose(&courier, batch, deadline).await;
-            match &answer {
+            let (started_at, n_writes) = (Instant::now(), waiting.len());
+            let response = propose(&client, batch, deadline).await;
+            match &response {
                 Ok(index) => _ = batches.last_index.fetch_max(*index, Ordering::Relaxed),
-                Err(Failure::NotSent(_)) => {}
+                Err(DeliveryError::NotSent(_)) => {}
                 Err(_) => _ = batches.n_in_doubt.fetch_add(1, Ordering::Relaxed),
             }
             for respond_to in waiting {
-                let _ = respond_to.send(answer.clone());
+                let _ = respond_to.send(response.clone());
             }
-            if let Ok(index) = answer {
+            if let Ok(index) = response {
                 // Callers send their next writes once this batch is applied locally, so hold the next batch until then.
-                courier.local.is_applied(index, courier.local.heartbeat_timeout).await;
+                client.local.is_applied(index, client.local.heartbeat_timeout).await;
             }
-            last.note(n_writes, began.elapsed());
-            drop((place, alone));
+            last.record(n_writes, started_at.elapsed());
+            drop((permit, exclusive));
         });
     }
 }
 
 /// Proposes a batch to the leader, and returns the index of its log entry once it is committed.
-async fn propose(courier: &Courier, batch: BatchWriter, deadline: Instant) -> Result<u64, Failure> {
-    let base = courier.local.contact.committed().max(*courier.local.applied.borrow());
-    match courier.deliver_by(Request::Propose(batch.finish(&rng::bytes(), base)), deadline).await? {
+async fn propose(client: &LeaderClient, batch: BatchWriter, deadline: Instant) -> Result<u64, DeliveryError> {
+    let base = client.local.contact.committed().max(*client.local.applied.borrow());
+    match client.deliver_by(Request::Propose(batch.finish(&rng::bytes(), base)), deadline).await? {
         (_, Reply::Index(index)) => Ok(index),
-        (_, other) => Err(Failure::Refused(format!("unexpected reply {other:?}"))),
+        (_, other) => Err(DeliveryError::Refused(format!("unexpected reply {other:?}"))),
     }
 }

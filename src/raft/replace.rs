@@ -6,13 +6,13 @@
 
 use state::consensus::{Error, Replacement, operation};
 
-use super::leader_client::{Courier, Failure};
-use super::node::{Local, MAX_PROPOSALS};
+use super::leader_client::{DeliveryError, LeaderClient};
+use super::node::{MAX_PROPOSALS, RaftNode};
 use super::propose::MAX_WRITE_BYTES;
 use super::rng;
 use crate::protocol::{Batch, BatchWriter, Change, EncodedChange, Reply, Request};
 
-impl Courier {
+impl LeaderClient {
     /// Asks the leader to compare and swap pins, and returns for each pin whether it was replaced. After a retry, a pin
     /// that the first attempt replaced may be reported as not replaced. The local pinset shows the outcome when this
     /// returns.
@@ -28,7 +28,8 @@ impl Courier {
             )));
         }
         let request = Request::Replace { read, pins: pins.finish(&rng::bytes(), 0) };
-        let (leader, reply) = self.deliver_by(request, self.deadline()).await.map_err(Failure::into_error)?;
+        let (leader, reply) =
+            self.deliver_by(request, self.deadline()).await.map_err(DeliveryError::into_error)?;
         let replaced = match reply {
             Reply::Replaced(replaced) if replaced.len() == replacements.len() => replaced,
             other => return Err(Error::in_doubt(&format!("unexpected reply {other:?}"))),
@@ -45,7 +46,7 @@ impl Courier {
     }
 }
 
-impl Local {
+impl RaftNode {
     /// Handles a compare-and-swap on the leader: replaces each pin whose stored bytes still equal those in `read`.
     pub(super) async fn on_replace(&self, read: Vec<Vec<u8>>, pins: &Batch) -> Reply {
         let changes = match pins.read() {
@@ -53,15 +54,15 @@ impl Local {
             Ok(_) => return Reply::Failed("pins without what they replace".into()),
             Err(cause) => return Reply::Failed(cause.to_string()),
         };
-        let Ok(_turn) = self.proposals.acquire_many(MAX_PROPOSALS).await else {
+        let Ok(_permit) = self.proposals.acquire_many(MAX_PROPOSALS).await else {
             return Reply::Failed("stopping".into());
         };
         // The log may hold an unapplied entry whose proposer has given up, so wait until the whole log is applied.
-        let last = self.last_asked().await.map_or(0, |last| last.index);
+        let last = self.last_submitted().await.map_or(0, |last| last.index);
         let is_applied = tokio::select! {
             biased;
             is_applied = self.is_applied(last, self.network_timeout) => is_applied,
-            () = self.lost(self.peer) => return Reply::NotLeader(None),
+            () = self.wait_until_deposed(self.peer) => return Reply::NotLeader(None),
         };
         if !is_applied {
             return Reply::Failed("the last writes are not agreed on yet".into());
@@ -73,11 +74,11 @@ impl Local {
                 Ok(stored) => stored,
                 Err(cause) => return Reply::Failed(cause.to_string()),
             };
-            let is_as_read = stored.is_some_and(|stored| stored.bytes == *read);
-            if is_as_read {
+            let is_unchanged = stored.is_some_and(|stored| stored.bytes == *read);
+            if is_unchanged {
                 batch.push(&EncodedChange::pin(pin));
             }
-            replaced.push(is_as_read);
+            replaced.push(is_unchanged);
         }
         if batch.is_empty() {
             // A deposed leader may have compared against a stale pinset.

@@ -13,61 +13,62 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
-use super::disk::{Disk, Writes};
-use super::incarnation::Gate;
+use super::disk::{Disk, WriteQueue};
+use super::incarnation::IncarnationGate;
 use super::log::Log;
-use super::network::{Couriers, Transport};
+use super::network::{ClientFactory, Transport};
 use super::schema;
-use super::state_machine::Machine;
+use super::state_machine::StateMachine;
 use super::types::Engine;
-use super::unstable_log::Tail;
+use super::unstable_log::UnstableLog;
 use crate::protocol::{Member, Vote};
 
 /// Interval between attempts to restart the Raft engine after a failure.
-const PAUSE: Duration = Duration::from_secs(5);
+const RESTART_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Dependencies for building the Raft engine, at start-up and again after a disk failure.
-pub(super) struct Parts {
+pub(super) struct EngineDeps {
     pub(super) config: Arc<Config>,
     pub(super) peer: PeerId,
     pub(super) disk: Arc<dyn Disk>,
-    pub(super) writes: Writes,
-    pub(super) tail: Arc<Tail>,
+    pub(super) writes: WriteQueue,
+    pub(super) unstable: Arc<UnstableLog>,
     pub(super) events: mpsc::Sender<PinsetEvent>,
     pub(super) indexer: Indexer,
     pub(super) applied: Arc<watch::Sender<u64>>,
     pub(super) progress: Arc<watch::Sender<()>>,
-    pub(super) gate: Arc<Gate>,
+    pub(super) gate: Arc<IncarnationGate>,
     pub(super) transport: Arc<dyn Transport>,
-    pub(super) disk_patience: Duration,
+    pub(super) disk_stall_timeout: Duration,
     pub(super) max_entries: usize,
     /// Cloned into each of openraft's tasks. A panic there stops the peer, because the Raft state can no longer be
     /// trusted.
     pub(super) panic_guard: PanicGuard,
 }
 
-impl Parts {
+impl EngineDeps {
     pub(super) async fn start(&self) -> Result<Engine, Error> {
-        self.tail.reset();
-        self.resign().await?;
-        let machine = Machine::open(self).await?;
+        self.unstable.reset();
+        self.step_down().await?;
+        let state_machine = StateMachine::open(self).await?;
         let log = Log {
             disk: Arc::clone(&self.disk),
             writes: self.writes.clone(),
-            tail: Arc::clone(&self.tail),
-            covered: machine.covered(),
+            unstable: Arc::clone(&self.unstable),
+            purgeable: state_machine.purgeable(),
         };
         let metrics = Arc::default();
-        let couriers = Couriers {
+        let factory = ClientFactory {
             metrics: Arc::clone(&metrics),
             transport: Arc::clone(&self.transport),
             disk: Arc::clone(&self.disk),
-            tail: Arc::clone(&self.tail),
-            disk_patience: self.disk_patience,
+            unstable: Arc::clone(&self.unstable),
+            disk_stall_timeout: self.disk_stall_timeout,
             max_entries: self.max_entries,
             panic_guard: self.panic_guard.clone(),
         };
-        let engine = Engine::new(Member(self.peer), Arc::clone(&self.config), couriers, log, machine).await;
+        let engine =
+            Engine::new(Member(self.peer), Arc::clone(&self.config), factory, log, state_machine).await;
         let engine = engine.map_err(|cause| Error::Message(cause.to_string()))?;
         metrics.get_or_init(|| engine.metrics());
         Ok(engine)
@@ -75,7 +76,7 @@ impl Parts {
 
     /// Keeps a former leader from resuming its term after a restart. Followers may hold entries of that term that never
     /// reached the leader's disk, and new entries would reuse their log ids.
-    async fn resign(&self) -> Result<(), Error> {
+    async fn step_down(&self) -> Result<(), Error> {
         let vote = kv::read(self.disk.kv(), schema::vote)?;
         match vote.filter(|vote| vote.committed && vote.leader_id.node_id == Member(self.peer)) {
             Some(vote) => {
@@ -92,18 +93,18 @@ impl Parts {
                 biased;
                 // During shutdown the engine stops too, which must not be logged as a failure.
                 () = stop.cancelled() => return,
-                cause = self.tail.failed() => {
+                cause = self.unstable.wait_for_failure() => {
                     // openraft notices the failed log write only at its next write, so stop the engine explicitly.
                     let engine = engines.borrow().clone();
                     let _ = engine.shutdown().await;
                     cause
                 }
-                cause = end_of(&engines) => cause,
+                cause = wait_until_stopped(&engines) => cause,
             };
             error!(target: "raft", "this peer takes no part in the cluster's decisions for now: {logged}");
             loop {
-                tokio::time::sleep(PAUSE).await;
-                match self.begin_again().await {
+                tokio::time::sleep(RESTART_BACKOFF).await;
+                match self.try_restart().await {
                     Ok(engine) => {
                         info!(target: "raft", "this peer takes part again");
                         engines.send_replace(engine);
@@ -122,16 +123,16 @@ impl Parts {
 
     /// Restarts the engine if a test write succeeds. A node that cannot write would only disrupt the others with
     /// elections.
-    async fn begin_again(&self) -> Result<Engine, Error> {
-        self.writes.begin_again().await;
-        self.writes.commit(|t| schema::put_trial(t, true)).await?;
-        self.writes.commit(|t| schema::put_trial(t, false)).await?;
+    async fn try_restart(&self) -> Result<Engine, Error> {
+        self.writes.clear_error().await;
+        self.writes.commit(|t| schema::put_test_write(t, true)).await?;
+        self.writes.commit(|t| schema::put_test_write(t, false)).await?;
         self.start().await
     }
 }
 
 /// Waits until the Raft engine has stopped, and returns the reason.
-async fn end_of(engines: &watch::Sender<Engine>) -> String {
+async fn wait_until_stopped(engines: &watch::Sender<Engine>) -> String {
     let mut metrics = engines.borrow().metrics();
     loop {
         if let Err(cause) = &metrics.borrow().running_state {

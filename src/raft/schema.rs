@@ -26,7 +26,7 @@ const APPLIED: &[u8] = b"applied";
 const MEMBERS: &[u8] = b"members";
 const MEMBERS_AT: &[u8] = b"members at";
 /// Key of the cluster id, which is the id of the first batch in the log.
-const FIRST: &[u8] = b"first";
+const CLUSTER_ID: &[u8] = b"first";
 /// Key of the cluster identity as it was known when this directory was founded, imported or joined.
 const CLUSTER: &[u8] = b"cluster";
 /// Key of the generation number. If `raft-member.json` has a higher number, this directory is an older copy.
@@ -34,22 +34,22 @@ const GENERATION: &[u8] = b"generation";
 /// Key of the header of the snapshot that is being installed. The key exists only during installation.
 const INSTALLING: &[u8] = b"installing";
 /// Key prefix, followed by a member's peer id, of the incarnation id on record for that member.
-const FOLDER_OF: &[u8] = b"folder of ";
+const INCARNATION_OF: &[u8] = b"folder of ";
 /// Key prefix, followed by an incarnation id, of the latest membership under which that incarnation was seen.
 const SEEN_AT: &[u8] = b"seen at ";
 /// Key of the minimum log id that the [join fence](super::join_fence) enforces.
-const FLOOR: &[u8] = b"floor";
+const MIN_LOG_ID: &[u8] = b"floor";
 /// Key of the temporary row that tests whether the disk accepts writes again.
-const TRIAL: &[u8] = b"trial";
+const TEST_WRITE: &[u8] = b"trial";
 /// Key of this directory's incarnation id. [`OWNER`] holds the id of the peer that the directory belongs to.
-const FOLDER: &[u8] = b"folder";
+const INCARNATION: &[u8] = b"folder";
 const OWNER: &[u8] = b"owner";
 
 /// Size of the duplicate detection window: batch ids are remembered for this many log entries.
 pub(super) const MAX_RECENT: u64 = 1 << 15;
 
 /// Size of the test write after a disk failure, which is about the size of a full batch.
-const TRIAL_BYTES: usize = 1 << 20;
+const TEST_WRITE_BYTES: usize = 1 << 20;
 
 /// Length of the CRC-32 that precedes each stored log entry.
 const CHECKSUM_BYTES: usize = 4;
@@ -104,12 +104,12 @@ pub(super) fn put_purged(t: &mut dyn KvWrite, purged: &LogId) -> Result<(), Erro
     t.put(Table::RaftState, PURGED, &encode_log_id(purged))
 }
 
-pub(super) fn floor(view: &dyn KvRead) -> Result<Option<LogId>, Error> {
-    read(view, FLOOR, decode_log_id)
+pub(super) fn min_log_id(view: &dyn KvRead) -> Result<Option<LogId>, Error> {
+    read(view, MIN_LOG_ID, decode_log_id)
 }
 
-pub(super) fn put_floor(t: &mut dyn KvWrite, floor: &LogId) -> Result<(), Error> {
-    t.put(Table::RaftState, FLOOR, &encode_log_id(floor))
+pub(super) fn put_min_log_id(t: &mut dyn KvWrite, min_log_id: &LogId) -> Result<(), Error> {
+    t.put(Table::RaftState, MIN_LOG_ID, &encode_log_id(min_log_id))
 }
 
 pub(super) fn applied(view: &dyn KvRead) -> Result<Option<LogId>, Error> {
@@ -158,18 +158,18 @@ pub(super) fn put_recent(t: &mut dyn KvWrite, at: u64, id: &BatchId) -> Result<(
 }
 
 /// Reads the cluster id, which is the id of the first batch in the log.
-pub(super) fn first(view: &dyn KvRead) -> Result<Option<BatchId>, Error> {
-    read(view, FIRST, |id| BatchId::try_from(id))
+pub(super) fn cluster_id(view: &dyn KvRead) -> Result<Option<BatchId>, Error> {
+    read(view, CLUSTER_ID, |id| BatchId::try_from(id))
 }
 
-pub(super) fn put_first(t: &mut dyn KvWrite, id: &BatchId) -> Result<(), Error> {
-    t.put(Table::RaftState, FIRST, id)
+pub(super) fn put_cluster_id(t: &mut dyn KvWrite, id: &BatchId) -> Result<(), Error> {
+    t.put(Table::RaftState, CLUSTER_ID, id)
 }
 
 /// Reads the identity of the cluster that this log belongs to.
 pub(super) fn cluster(view: &dyn KvRead) -> Result<ClusterIdentity, Error> {
     let stored = read(view, CLUSTER, ClusterIdentity::decode)?.unwrap_or_default();
-    Ok(ClusterIdentity { id: first(view)?.or(stored.id), ..stored })
+    Ok(ClusterIdentity { id: cluster_id(view)?.or(stored.id), ..stored })
 }
 
 pub(super) fn put_cluster(t: &mut dyn KvWrite, cluster: &ClusterIdentity) -> Result<(), Error> {
@@ -189,24 +189,24 @@ pub(super) fn installing(view: &dyn KvRead) -> Result<Option<Vec<u8>>, Error> {
     Ok(view.get(Table::RaftState, INSTALLING)?.map(<[u8]>::to_vec))
 }
 
-pub(super) fn put_installing(t: &mut dyn KvWrite, head: Option<&[u8]>) -> Result<(), Error> {
-    match head {
-        Some(head) => t.put(Table::RaftState, INSTALLING, head),
+pub(super) fn put_installing(t: &mut dyn KvWrite, header: Option<&[u8]>) -> Result<(), Error> {
+    match header {
+        Some(header) => t.put(Table::RaftState, INSTALLING, header),
         None => t.delete(Table::RaftState, INSTALLING).map(drop),
     }
 }
 
 /// Writes or deletes the large temporary row that tests whether the disk accepts writes.
-pub(super) fn put_trial(t: &mut dyn KvWrite, is_on_disk: bool) -> Result<(), Error> {
+pub(super) fn put_test_write(t: &mut dyn KvWrite, is_on_disk: bool) -> Result<(), Error> {
     match is_on_disk {
-        true => t.put(Table::RaftState, TRIAL, &vec![0; TRIAL_BYTES]),
-        false => t.delete(Table::RaftState, TRIAL).map(drop),
+        true => t.put(Table::RaftState, TEST_WRITE, &vec![0; TEST_WRITE_BYTES]),
+        false => t.delete(Table::RaftState, TEST_WRITE).map(drop),
     }
 }
 
 /// Reads the incarnation id of this data directory.
-pub(super) fn folder(view: &dyn KvRead) -> Result<Option<Vec<u8>>, Error> {
-    Ok(view.get(Table::RaftState, FOLDER)?.map(<[u8]>::to_vec))
+pub(super) fn incarnation(view: &dyn KvRead) -> Result<Option<Vec<u8>>, Error> {
+    Ok(view.get(Table::RaftState, INCARNATION)?.map(<[u8]>::to_vec))
 }
 
 /// Reads the binary id of the peer that this data directory belongs to.
@@ -214,34 +214,34 @@ pub(super) fn owner(view: &dyn KvRead) -> Result<Option<Vec<u8>>, Error> {
     Ok(view.get(Table::RaftState, OWNER)?.map(<[u8]>::to_vec))
 }
 
-pub(super) fn put_folder(t: &mut dyn KvWrite, id: &[u8], owner: &[u8]) -> Result<(), Error> {
-    t.put(Table::RaftState, FOLDER, id)?;
+pub(super) fn put_incarnation(t: &mut dyn KvWrite, id: &[u8], owner: &[u8]) -> Result<(), Error> {
+    t.put(Table::RaftState, INCARNATION, id)?;
     t.put(Table::RaftState, OWNER, owner)
 }
 
-fn folder_key(peer: &[u8]) -> Vec<u8> {
-    [FOLDER_OF, peer].concat()
+fn incarnation_key(peer: &[u8]) -> Vec<u8> {
+    [INCARNATION_OF, peer].concat()
 }
 
 /// Reads the incarnation id that is on record for another member.
-pub(super) fn folder_of(view: &dyn KvRead, peer: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-    Ok(view.get(Table::RaftState, &folder_key(peer))?.map(<[u8]>::to_vec))
+pub(super) fn incarnation_of(view: &dyn KvRead, peer: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    Ok(view.get(Table::RaftState, &incarnation_key(peer))?.map(<[u8]>::to_vec))
 }
 
-pub(super) fn put_folder_of(t: &mut dyn KvWrite, peer: &[u8], id: Option<&[u8]>) -> Result<(), Error> {
-    if let Some(before) = folder_of(t.as_read(), peer)? {
+pub(super) fn put_incarnation_of(t: &mut dyn KvWrite, peer: &[u8], id: Option<&[u8]>) -> Result<(), Error> {
+    if let Some(before) = incarnation_of(t.as_read(), peer)? {
         t.delete(Table::RaftState, &[SEEN_AT, &before].concat())?;
     }
     match id {
-        Some(id) => t.put(Table::RaftState, &folder_key(peer), id),
-        None => t.delete(Table::RaftState, &folder_key(peer)).map(drop),
+        Some(id) => t.put(Table::RaftState, &incarnation_key(peer), id),
+        None => t.delete(Table::RaftState, &incarnation_key(peer)).map(drop),
     }
 }
 
-pub(super) fn seen_at(view: &dyn KvRead, folder: &[u8]) -> Result<Option<LogId>, Error> {
-    read(view, &[SEEN_AT, folder].concat(), decode_log_id)
+pub(super) fn seen_at(view: &dyn KvRead, incarnation: &[u8]) -> Result<Option<LogId>, Error> {
+    read(view, &[SEEN_AT, incarnation].concat(), decode_log_id)
 }
 
-pub(super) fn put_seen_at(t: &mut dyn KvWrite, folder: &[u8], at: &LogId) -> Result<(), Error> {
-    t.put(Table::RaftState, &[SEEN_AT, folder].concat(), &encode_log_id(at))
+pub(super) fn put_seen_at(t: &mut dyn KvWrite, incarnation: &[u8], at: &LogId) -> Result<(), Error> {
+    t.put(Table::RaftState, &[SEEN_AT, incarnation].concat(), &encode_log_id(at))
 }

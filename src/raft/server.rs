@@ -17,17 +17,17 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::framing;
-use super::incarnation::{Gate, parse_greeting};
+use super::incarnation::{IncarnationGate, parse_handshake};
 use super::link::CHUNK_BYTES;
-use super::node::Local;
-use super::snapshot::PassingFile;
+use super::node::RaftNode;
+use super::snapshot::TempFile;
 use crate::protocol::{
     IDENTIFIED_PROTOCOL, IDENTIFIED_SNAPSHOT_PROTOCOL, MAX_FRAME_BYTES, PROTOCOL, SNAPSHOT_PROTOCOL,
-    decode_head, decode_request, encode_reply,
+    decode_request, decode_snapshot_header, encode_reply,
 };
 
 /// Maximum number of incoming request streams that wait to be accepted. Each member normally opens one.
-const WAITING_STREAMS: usize = 256;
+const ACCEPT_BACKLOG: usize = 256;
 
 /// Limits on concurrently served request streams. Streams of broken connections may linger beside a member's current
 /// one.
@@ -40,54 +40,65 @@ const MAX_REQUESTS: usize = 1024;
 const MAX_SNAPSHOTS: usize = 2;
 
 /// Interval of the keepalive frames that a follower sends to the leader while it installs a snapshot.
-const SIGN_OF_LIFE_EVERY: Duration = Duration::from_secs(1);
+const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
 
 /// Starts serving the Raft request and snapshot protocols.
 pub(super) fn start(
     network: &Network,
-    local: &Arc<Local>,
-    gate: &Arc<Gate>,
-    folder: std::path::PathBuf,
+    local: &Arc<RaftNode>,
+    gate: &Arc<IncarnationGate>,
+    directory: std::path::PathBuf,
     tasks: &Tasks,
 ) -> Result<(), net::Error> {
-    let requests = network.accept(&[IDENTIFIED_PROTOCOL, PROTOCOL], WAITING_STREAMS)?;
+    let requests = network.accept(&[IDENTIFIED_PROTOCOL, PROTOCOL], ACCEPT_BACKLOG)?;
     let snapshots = network.accept(&[IDENTIFIED_SNAPSHOT_PROTOCOL, SNAPSHOT_PROTOCOL], MAX_SNAPSHOTS)?;
     // Under Raft, every peer that has the secret is trusted.
     let limited = |quota| (network.clone(), Admission::new(quota, Quota::each(0)));
     let (member, admission) = (Arc::clone(local), Arc::clone(gate));
-    let serve =
-        move |peer, stream| logged(peer, talk(stream, peer, Arc::clone(&member), Arc::clone(&admission)));
-    let answers = answer_each(requests, "raft stream".into(), limited(STREAMS), tasks.clone(), serve);
-    tasks.spawn("raft requests", answers);
+    let serve = move |peer, stream| {
+        log_failure(peer, serve_requests(stream, peer, Arc::clone(&member), Arc::clone(&admission)))
+    };
+    let responses = answer_each(requests, "raft stream".into(), limited(STREAMS), tasks.clone(), serve);
+    tasks.spawn("raft requests", responses);
     let (member, admission) = (Arc::clone(local), Arc::clone(gate));
     let serve = move |peer, stream| {
-        let file = PassingFile::new(&folder);
-        logged(peer, receive(stream, peer, Arc::clone(&member), Arc::clone(&admission), file))
+        let file = TempFile::new(&directory);
+        log_failure(peer, receive_snapshot(stream, peer, Arc::clone(&member), Arc::clone(&admission), file))
     };
     let quota = Quota { per_peer: MAX_SNAPSHOTS, total: MAX_SNAPSHOTS };
-    let answers = answer_each(snapshots, "raft stream".into(), limited(quota), tasks.clone(), serve);
-    tasks.spawn("raft snapshots", answers);
+    let responses = answer_each(snapshots, "raft stream".into(), limited(quota), tasks.clone(), serve);
+    tasks.spawn("raft snapshots", responses);
     Ok(())
 }
 
-async fn logged(peer: PeerId, served: impl Future<Output = io::Result<()>>) {
+async fn log_failure(peer: PeerId, served: impl Future<Output = io::Result<()>>) {
     if let Err(cause) = served.await {
         debug!(target: "raft", %peer, "stream: {cause}");
     }
 }
 
 /// Reads the other peer's handshake, responds in the same protocol version, and checks whether the peer is admitted.
-async fn greet(stream: &mut Stream, peer: &PeerId, gate: &Gate, limit: Duration) -> io::Result<()> {
+async fn exchange_handshakes(
+    stream: &mut Stream,
+    peer: &PeerId,
+    gate: &IncarnationGate,
+    limit: Duration,
+) -> io::Result<()> {
     let theirs = timeout(limit, framing::read(stream, MAX_FRAME_BYTES)).await??.unwrap_or_default();
-    let is_identified = parse_greeting(&theirs).is_some_and(|greeting| greeting.cluster.is_some());
-    framing::write(stream, &gate.greeting(is_identified).map_err(io::Error::other)?).await?;
+    let is_identified = parse_handshake(&theirs).is_some_and(|handshake| handshake.cluster.is_some());
+    framing::write(stream, &gate.handshake(is_identified).map_err(io::Error::other)?).await?;
     stream.flush().await?;
     gate.admit(peer, &theirs).map_err(io::Error::other)
 }
 
 /// Serves one member's request stream. Requests start in order and run concurrently, so a slow one blocks no other.
-async fn talk(mut stream: Stream, peer: PeerId, local: Arc<Local>, gate: Arc<Gate>) -> io::Result<()> {
-    greet(&mut stream, &peer, &gate, local.network_timeout).await?;
+async fn serve_requests(
+    mut stream: Stream,
+    peer: PeerId,
+    local: Arc<RaftNode>,
+    gate: Arc<IncarnationGate>,
+) -> io::Result<()> {
+    exchange_handshakes(&mut stream, &peer, &gate, local.network_timeout).await?;
     let (mut reader, writer) = stream.split();
     let (frames_tx, mut frames_rx) = mpsc::channel::<Bytes>(1);
     let reads = async {
@@ -99,7 +110,7 @@ async fn talk(mut stream: Stream, peer: PeerId, local: Arc<Local>, gate: Arc<Gat
         drop(frames_tx);
         Ok::<_, io::Error>(())
     };
-    let answers = async {
+    let responses = async {
         let mut writer = BufWriter::new(writer);
         let mut working = FuturesUnordered::new();
         loop {
@@ -108,7 +119,7 @@ async fn talk(mut stream: Stream, peer: PeerId, local: Arc<Local>, gate: Arc<Gat
                     let Some(frame) = frame else { return Ok(()) };
                     let (number, request) = decode_request(&frame).map_err(io::Error::other)?;
                     let local = &local;
-                    working.push(async move { (number, local.answer(peer, request).await) });
+                    working.push(async move { (number, local.handle_request(peer, request).await) });
                 }
                 Some((number, reply)) = working.next() => {
                     framing::write(&mut writer, &encode_reply(number, &reply)).await?;
@@ -119,23 +130,23 @@ async fn talk(mut stream: Stream, peer: PeerId, local: Arc<Local>, gate: Arc<Gat
     };
     tokio::select! {
         read = reads => read,
-        answered = answers => answered,
+        responded = responses => responded,
     }
 }
 
 /// Receives a snapshot into `file`, installs it, and sends the reply.
-async fn receive(
+async fn receive_snapshot(
     mut stream: Stream,
     peer: PeerId,
-    local: Arc<Local>,
-    gate: Arc<Gate>,
-    file: PassingFile,
+    local: Arc<RaftNode>,
+    gate: Arc<IncarnationGate>,
+    file: TempFile,
 ) -> io::Result<()> {
     let limit = local.network_timeout;
-    greet(&mut stream, &peer, &gate, limit).await?;
+    exchange_handshakes(&mut stream, &peer, &gate, limit).await?;
     let cut = || io::Error::from(io::ErrorKind::UnexpectedEof);
-    let head = timeout(limit, framing::read(&mut stream, MAX_FRAME_BYTES)).await??.ok_or_else(cut)?;
-    let head = decode_head(&head).map_err(io::Error::other)?;
+    let header = timeout(limit, framing::read(&mut stream, MAX_FRAME_BYTES)).await??.ok_or_else(cut)?;
+    let header = decode_snapshot_header(&header).map_err(io::Error::other)?;
     let mut pins = tokio::fs::File::create(file.path()).await?;
     loop {
         let chunk = timeout(limit, framing::read(&mut stream, CHUNK_BYTES)).await??.ok_or_else(cut)?;
@@ -147,10 +158,10 @@ async fn receive(
     }
     tokio::io::AsyncWriteExt::flush(&mut pins).await?;
     drop(pins);
-    let installed = local.on_snapshot(head, file);
+    let installed = local.on_snapshot(header, file);
     tokio::pin!(installed);
     let reply = loop {
-        match timeout(SIGN_OF_LIFE_EVERY, &mut installed).await {
+        match timeout(KEEPALIVE_EVERY, &mut installed).await {
             Ok(reply) => break encode_reply(0, &reply),
             Err(_) => {
                 framing::write(&mut stream, b"").await?;

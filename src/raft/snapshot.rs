@@ -28,7 +28,7 @@ use crate::protocol::{BatchId, LogId, StoredMembership, decode_row, encode_row};
 const INSTALLING: &str = "installing";
 
 /// File name prefix of temporary snapshot files.
-const PASSING: &str = "snapshot-";
+const TEMP_PREFIX: &str = "snapshot-";
 
 /// Maximum bytes that one installation transaction processes, because LMDB keeps dirty pages in memory.
 const MAX_WRITE_BYTES: usize = 1 << 20;
@@ -47,7 +47,7 @@ const MAX_ROW_BYTES: usize = 8 << 20;
 
 /// The state machine's state apart from the pins: last applied entry, membership, recent batch ids and cluster id.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Extent {
+pub(super) struct Metadata {
     pub(super) applied: Option<LogId>,
     pub(super) members: StoredMembership,
     pub(super) recent: Vec<(u64, BatchId)>,
@@ -55,7 +55,7 @@ pub(super) struct Extent {
 }
 
 /// The data of a snapshot: its pins, the recently applied batch ids and the cluster id.
-pub(super) struct Image {
+pub(super) struct SnapshotBody {
     pub(super) recent: Vec<(u64, BatchId)>,
     pub(super) first: Option<BatchId>,
     source: Source,
@@ -65,25 +65,25 @@ enum Source {
     /// The snapshot has no pins, because openraft needs only its metadata.
     Nothing,
     /// A background job holds a read transaction open, and writes the pins to a file on request.
-    Held(Held),
+    DeferredExport(DeferredExport),
     /// The pins are in a file, sorted by key.
-    File(PassingFile),
+    File(TempFile),
 }
 
 /// A temporary file that is deleted when this value is dropped.
-pub(super) struct PassingFile(PathBuf);
+pub(super) struct TempFile(PathBuf);
 
-impl Drop for PassingFile {
+impl Drop for TempFile {
     fn drop(&mut self) {
         // Removal fails harmlessly if the file was renamed or never created.
         let _ = std::fs::remove_file(&self.0);
     }
 }
 
-impl PassingFile {
+impl TempFile {
     /// Chooses a random file name in the directory. Does not create the file.
-    pub(super) fn new(folder: &Path) -> Self {
-        Self(folder.join(format!("{PASSING}{:016x}", u64::from_be_bytes(rng::bytes()))))
+    pub(super) fn new(directory: &Path) -> Self {
+        Self(directory.join(format!("{TEMP_PREFIX}{:016x}", u64::from_be_bytes(rng::bytes()))))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -91,12 +91,12 @@ impl PassingFile {
     }
 }
 
-struct Held {
-    go: mpsc::Sender<()>,
-    written: oneshot::Receiver<Result<PassingFile, String>>,
+struct DeferredExport {
+    start: mpsc::Sender<()>,
+    written: oneshot::Receiver<Result<TempFile, String>>,
 }
 
-impl Image {
+impl SnapshotBody {
     /// Returns a snapshot body without pins.
     pub(super) const fn empty() -> Self {
         Self { recent: Vec::new(), first: None, source: Source::Nothing }
@@ -106,79 +106,82 @@ impl Image {
     pub(super) const fn received(
         recent: Vec<(u64, BatchId)>,
         first: Option<BatchId>,
-        file: PassingFile,
+        file: TempFile,
     ) -> Self {
         Self { recent, first, source: Source::File(file) }
     }
 
     /// Returns the file with the snapshot's pins, and writes the file first if necessary.
-    pub(super) async fn into_file(self) -> Result<PassingFile, Error> {
+    pub(super) async fn into_file(self) -> Result<TempFile, Error> {
         match self.source {
             Source::File(file) => Ok(file),
             Source::Nothing => Err(Error::Message("a snapshot without pins".into())),
-            Source::Held(held) => {
-                let gone = || Error::Message("the reader of the snapshot has gone".into());
+            Source::DeferredExport(export) => {
+                let export_stopped = || Error::Message("the reader of the snapshot has gone".into());
                 // Sending fails if the export job ran inline and has already finished.
-                let _ = held.go.send(());
-                held.written.await.map_err(|_| gone())?.map_err(Error::Message)
+                let _ = export.start.send(());
+                export.written.await.map_err(|_| export_stopped())?.map_err(Error::Message)
             }
         }
     }
 }
 
 /// Reads the state machine's metadata from the database.
-pub(super) fn extent(view: &dyn KvRead) -> Result<Extent, store::Error> {
+pub(super) fn read_metadata(view: &dyn KvRead) -> Result<Metadata, store::Error> {
     let mut recent = Vec::new();
     view.scan(Table::RaftRecent, b"", None, &mut |key, id| {
         recent.extend(id.try_into().ok().map(|id| (schema::index(key), id)));
         ControlFlow::Continue(())
     })?;
-    Ok(Extent {
+    Ok(Metadata {
         applied: schema::applied(view)?,
         members: schema::members(view)?,
         recent,
-        first: schema::first(view)?,
+        first: schema::cluster_id(view)?,
     })
 }
 
 /// Takes a snapshot of the current pinset. The metadata is returned at once; the pins are copied only on request.
-pub(super) async fn take(disk: &Arc<dyn Disk>) -> Result<(Extent, Image), Error> {
-    let (go, may_go) = mpsc::channel();
-    let (send_extent, extent) = oneshot::channel();
+pub(super) async fn capture(disk: &Arc<dyn Disk>) -> Result<(Metadata, SnapshotBody), Error> {
+    let (start, started) = mpsc::channel();
+    let (send_metadata, metadata) = oneshot::channel();
     let (respond_to, written) = oneshot::channel();
     if disk.is_inline() {
         // An inline job runs before the caller can request the pins, so request them in advance.
-        let _ = go.send(());
+        let _ = start.send(());
     }
-    let folder = disk.folder();
+    let directory = disk.directory();
     Arc::clone(disk).background(Box::new(move |kv| {
-        let mut send_extent = Some(send_extent);
+        let mut send_metadata = Some(send_metadata);
         let copied = kv::read(kv, |view| {
-            let extent = self::extent(view)?;
-            if let Some(send_extent) = send_extent.take() {
-                let _ = send_extent.send(Ok(extent));
+            let metadata = self::read_metadata(view)?;
+            if let Some(send_metadata) = send_metadata.take() {
+                let _ = send_metadata.send(Ok(metadata));
             }
             // If the snapshot is dropped without being sent, the pins are never copied.
-            match may_go.recv() {
-                Ok(()) => copy(view, &folder).map(Some),
+            match started.recv() {
+                Ok(()) => export_pins(view, &directory).map(Some),
                 Err(_) => Ok(None),
             }
         });
-        match (copied, send_extent) {
-            (Err(cause), Some(send_extent)) => drop(send_extent.send(Err(cause))),
+        match (copied, send_metadata) {
+            (Err(cause), Some(send_metadata)) => drop(send_metadata.send(Err(cause))),
             (Ok(None), _) => {}
             (Ok(Some(file)), _) => drop(respond_to.send(Ok(file))),
             (Err(cause), None) => drop(respond_to.send(Err(cause.to_string()))),
         }
     }));
-    let extent = extent.await.map_err(|_| Error::Message("the pinset was not read".into()))??;
-    let (recent, first) = (extent.recent.clone(), extent.first);
-    Ok((extent, Image { recent, first, source: Source::Held(Held { go, written }) }))
+    let metadata = metadata.await.map_err(|_| Error::Message("the pinset was not read".into()))??;
+    let (recent, first) = (metadata.recent.clone(), metadata.first);
+    Ok((
+        metadata,
+        SnapshotBody { recent, first, source: Source::DeferredExport(DeferredExport { start, written }) },
+    ))
 }
 
 /// Copies all pins into a temporary file, in key order.
-fn copy(view: &dyn KvRead, folder: &Path) -> Result<PassingFile, Error> {
-    let file = PassingFile::new(folder);
+fn export_pins(view: &dyn KvRead, directory: &Path) -> Result<TempFile, Error> {
+    let file = TempFile::new(directory);
     let failed =
         |cause: std::io::Error| Error::Message(format!("writing {}: {cause}", file.path().display()));
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, File::create(file.path()).map_err(failed)?);
@@ -199,23 +202,23 @@ fn copy(view: &dyn KvRead, folder: &Path) -> Result<PassingFile, Error> {
 }
 
 /// Syncs a completely received snapshot file and renames it to [`INSTALLING`], so that it survives a crash.
-pub(super) fn settle(file: &PassingFile, folder: &Path) -> Result<(), Error> {
-    let target = folder.join(INSTALLING);
-    let settled = File::open(file.path())
+pub(super) fn persist(file: &TempFile, directory: &Path) -> Result<(), Error> {
+    let target = directory.join(INSTALLING);
+    let persisted = File::open(file.path())
         .and_then(|file| file.sync_all())
         .and_then(|()| std::fs::rename(file.path(), &target))
-        .and_then(|()| File::open(folder)?.sync_all());
-    settled.map_err(|cause| Error::Message(format!("keeping {}: {cause}", target.display())))
+        .and_then(|()| File::open(directory)?.sync_all());
+    persisted.map_err(|cause| Error::Message(format!("keeping {}: {cause}", target.display())))
 }
 
 /// Deletes leftover snapshot files. The [`INSTALLING`] file is kept if `is_installing` is set.
-pub(super) fn sweep(folder: &Path, is_installing: bool) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+pub(super) fn remove_leftovers(directory: &Path, is_installing: bool) {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        let is_ours = name
+        let is_leftover = name
             .to_str()
-            .is_some_and(|name| name.starts_with(PASSING) || (name == INSTALLING && !is_installing));
-        if is_ours {
+            .is_some_and(|name| name.starts_with(TEMP_PREFIX) || (name == INSTALLING && !is_installing));
+        if is_leftover {
             let _ = std::fs::remove_file(entry.path());
         }
     }
@@ -223,12 +226,12 @@ pub(super) fn sweep(folder: &Path, is_installing: bool) {
 
 /// A merge join that makes the local pinset equal to a snapshot file, in as many transactions as necessary.
 pub(super) struct Merge {
-    new: Rows,
+    new: RowReader,
     /// Rows of the local pinset that have been read but not yet compared with the snapshot.
     old: std::collections::VecDeque<Row>,
     /// The key of the last row that was read from the local pinset.
     cursor: Option<Vec<u8>>,
-    is_old_over: bool,
+    is_old_exhausted: bool,
     /// Pinset events since the last call of [`Merge::take_events`].
     events: Vec<PinsetEvent>,
     pub(super) bulk: Bulk,
@@ -237,12 +240,12 @@ pub(super) struct Merge {
 
 impl Merge {
     /// Opens the snapshot file that [`persist`] has stored.
-    pub(super) fn open(folder: &Path, indexer: Indexer) -> Result<Self, Error> {
+    pub(super) fn open(directory: &Path, indexer: Indexer) -> Result<Self, Error> {
         Ok(Self {
-            new: Rows::open(folder.join(INSTALLING))?,
+            new: RowReader::open(directory.join(INSTALLING))?,
             old: Default::default(),
             cursor: None,
-            is_old_over: false,
+            is_old_exhausted: false,
             events: Vec::new(),
             bulk: Bulk::new(indexer),
             is_done: false,
@@ -260,7 +263,7 @@ impl Merge {
         self.bulk.prepare(t)?;
         let mut n_bytes = 0;
         while n_bytes < MAX_WRITE_BYTES && self.events.len() < MAX_CHANGES {
-            if self.old.is_empty() && !self.is_old_over {
+            if self.old.is_empty() && !self.is_old_exhausted {
                 self.read_old(t.as_read())?;
             }
             let new = self.new.peek()?;
@@ -319,7 +322,7 @@ impl Merge {
             old.push_back((key.to_vec(), value.to_vec()));
             if old.len() < PAGE_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        self.is_old_over = self.old.len() < PAGE_ROWS;
+        self.is_old_exhausted = self.old.len() < PAGE_ROWS;
         self.cursor = self.old.back().map(|(key, _)| key.clone());
         Ok(())
     }
@@ -329,7 +332,7 @@ impl Merge {
 type Row = (Vec<u8>, Vec<u8>);
 
 /// A sequential reader of the rows in a snapshot file.
-struct Rows {
+struct RowReader {
     file: BufReader<File>,
     path: PathBuf,
     buffer: Vec<u8>,
@@ -339,7 +342,7 @@ struct Rows {
     last: Vec<u8>,
 }
 
-impl Rows {
+impl RowReader {
     fn open(path: PathBuf) -> Result<Self, Error> {
         let file = File::open(&path);
         let file = file.map_err(|cause| Error::Message(format!("opening {}: {cause}", path.display())))?;

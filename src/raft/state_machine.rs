@@ -19,50 +19,51 @@ use store::{Table, kv, outbox};
 use tokio::sync::{mpsc, watch};
 use wire::{key, pin_pb};
 
-use super::disk::{Disk, Writes};
-use super::incarnation::Gate;
+use super::disk::{Disk, WriteQueue};
+use super::incarnation::IncarnationGate;
 use super::log::{unreadable, unwritable};
-use super::restart::Parts;
+use super::restart::EngineDeps;
 use super::schema;
-use super::snapshot::{self, Extent, Image, Merge};
+use super::snapshot::{self, Merge, Metadata, SnapshotBody};
 use super::types::{Applied, Types};
 use crate::protocol::{
-    BatchId, Change, LogId, Member, Payload, SnapshotHead, StoredMembership, Vote, decode_head, encode_head,
+    BatchId, Change, LogId, Member, Payload, SnapshotHeader, StoredMembership, Vote, decode_snapshot_header,
+    encode_snapshot_header,
 };
 
 /// Applies committed log entries to the pinset in the database.
-pub(super) struct Machine {
+pub(super) struct StateMachine {
     disk: Arc<dyn Disk>,
-    writes: Writes,
-    recent: Recent,
+    writes: WriteQueue,
+    recent: RecentBatches,
     events: mpsc::Sender<PinsetEvent>,
     indexer: Indexer,
     /// Publishes the index of the last entry that is visible in the pinset.
     applied: Arc<watch::Sender<u64>>,
     /// Publishes the highest index that the log may purge.
-    covered: watch::Sender<u64>,
+    purgeable: watch::Sender<u64>,
     /// Notified whenever entries or a part of a snapshot have been applied.
     progress: Arc<watch::Sender<()>>,
-    gate: Arc<Gate>,
+    gate: Arc<IncarnationGate>,
     _panic_guard: PanicGuard,
 }
 
 /// The ids of recently applied batches, for detecting duplicates.
 #[derive(Default)]
-struct Recent {
+struct RecentBatches {
     by_index: VecDeque<(u64, BatchId)>,
     ids: HashSet<BatchId>,
 }
 
-impl Recent {
+impl RecentBatches {
     fn new(recent: Vec<(u64, BatchId)>) -> Self {
         Self { ids: recent.iter().map(|(_, id)| *id).collect(), by_index: recent.into() }
     }
 
     /// Decides whether the batch at `index` is applied, and records its id if so.
-    fn judge(&mut self, index: u64, id: BatchId, base: u64) -> Verdict {
+    fn classify(&mut self, index: u64, id: BatchId, base: u64) -> Verdict {
         if self.ids.contains(&id) {
-            return Verdict::Known;
+            return Verdict::Duplicate;
         }
         if base.saturating_add(schema::MAX_RECENT) < index {
             return Verdict::TooOld;
@@ -89,13 +90,13 @@ impl Recent {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     New,
-    Known,
+    Duplicate,
     TooOld,
 }
 
 /// The database changes from one call of `apply`, which are written in one transaction.
 #[derive(Default)]
-struct Rows {
+struct Update {
     pins: Vec<(String, Option<Vec<u8>>)>,
     forgotten_peers: Vec<PeerId>,
     recent: Vec<(u64, BatchId)>,
@@ -104,44 +105,46 @@ struct Rows {
     first: Option<BatchId>,
 }
 
-impl Machine {
+impl StateMachine {
     /// Loads the state machine. Finishes a snapshot installation that a crash has interrupted.
-    pub(super) async fn open(parts: &Parts) -> Result<Self, Error> {
-        let head = kv::read(parts.disk.kv(), schema::installing)?;
-        snapshot::sweep(&parts.disk.folder(), head.is_some());
-        let mut machine = Self {
-            disk: Arc::clone(&parts.disk),
-            writes: parts.writes.clone(),
-            recent: Recent::default(),
-            events: parts.events.clone(),
-            indexer: parts.indexer.clone(),
-            applied: Arc::clone(&parts.applied),
-            covered: watch::Sender::new(0),
-            progress: Arc::clone(&parts.progress),
-            gate: Arc::clone(&parts.gate),
-            _panic_guard: parts.panic_guard.clone(),
+    pub(super) async fn open(deps: &EngineDeps) -> Result<Self, Error> {
+        let header = kv::read(deps.disk.kv(), schema::installing)?;
+        snapshot::remove_leftovers(&deps.disk.directory(), header.is_some());
+        let mut state_machine = Self {
+            disk: Arc::clone(&deps.disk),
+            writes: deps.writes.clone(),
+            recent: RecentBatches::default(),
+            events: deps.events.clone(),
+            indexer: deps.indexer.clone(),
+            applied: Arc::clone(&deps.applied),
+            purgeable: watch::Sender::new(0),
+            progress: Arc::clone(&deps.progress),
+            gate: Arc::clone(&deps.gate),
+            _panic_guard: deps.panic_guard.clone(),
         };
-        if let Some(head) = head {
-            let head = decode_head(&head).map_err(|cause| Error::Message(cause.to_string()))?;
-            machine.put_in_place(&head).await?;
+        if let Some(header) = header {
+            let header =
+                decode_snapshot_header(&header).map_err(|cause| Error::Message(cause.to_string()))?;
+            state_machine.install(&header).await?;
         }
-        let Extent { applied, recent, first, .. } = kv::read(machine.disk.kv(), snapshot::extent)?;
-        machine.gate.learn_first(first);
-        machine.recent = Recent::new(recent);
-        machine.publish_applied(applied);
-        Ok(machine)
+        let Metadata { applied, recent, first, .. } =
+            kv::read(state_machine.disk.kv(), snapshot::read_metadata)?;
+        state_machine.gate.learn_cluster_id(first);
+        state_machine.recent = RecentBatches::new(recent);
+        state_machine.publish_applied(applied);
+        Ok(state_machine)
     }
 
     /// Subscribes to the highest index that the log may purge.
-    pub(super) fn covered(&self) -> watch::Receiver<u64> {
-        self.covered.subscribe()
+    pub(super) fn purgeable(&self) -> watch::Receiver<u64> {
+        self.purgeable.subscribe()
     }
 
     fn publish_applied(&self, applied: Option<LogId>) {
         self.progress.send_replace(());
         if let Some(applied) = applied {
             raise(&self.applied, applied.index);
-            raise(&self.covered, applied.index);
+            raise(&self.purgeable, applied.index);
         }
     }
 
@@ -165,17 +168,17 @@ impl Machine {
     }
 
     /// Merges the persisted snapshot file into the pinset, and then stores the snapshot's metadata.
-    async fn put_in_place(&mut self, head: &SnapshotHead) -> Result<(), Error> {
-        let folder = self.disk.folder();
-        let merge = Arc::new(Mutex::new(Merge::open(&folder, self.indexer.clone())?));
+    async fn install(&mut self, header: &SnapshotHeader) -> Result<(), Error> {
+        let directory = self.disk.directory();
+        let merge = Arc::new(Mutex::new(Merge::open(&directory, self.indexer.clone())?));
         let merged = self.merge(&merge).await;
         let last_event = merge.lock().bulk.end();
         self.send(last_event).await;
         merged?;
-        let (last, members, recent) = (head.last, head.membership.clone(), head.recent.clone());
-        let first = head.first;
+        let (last, members, recent) = (header.last, header.membership.clone(), header.recent.clone());
+        let first = header.first;
         let finished = self.writes.commit(move |t| {
-            first.iter().try_for_each(|id| schema::put_first(t, id))?;
+            first.iter().try_for_each(|id| schema::put_cluster_id(t, id))?;
             t.clear(Table::RaftRecent)?;
             recent.iter().try_for_each(|(at, id)| schema::put_recent(t, *at, id))?;
             schema::put_members(t, &members)?;
@@ -183,15 +186,15 @@ impl Machine {
             schema::put_installing(t, None)
         });
         finished.await?;
-        snapshot::sweep(&folder, false);
-        self.recent = Recent::new(head.recent.clone());
-        self.gate.learn_first(first);
-        self.publish_applied(Some(head.last));
+        snapshot::remove_leftovers(&directory, false);
+        self.recent = RecentBatches::new(header.recent.clone());
+        self.gate.learn_cluster_id(first);
+        self.publish_applied(Some(header.last));
         Ok(())
     }
 }
 
-impl Machine {
+impl StateMachine {
     /// Returns the stored pin that `change` overwrites, or `None` if there is none or it cannot be read.
     fn stored(&self, change: &Change) -> Option<Pin> {
         let Change::Pin(pin) = change else { return None };
@@ -212,19 +215,19 @@ fn raise(sender: &watch::Sender<u64>, to: u64) {
     });
 }
 
-fn meta(extent: &Extent) -> SnapshotMeta<Member, openraft::EmptyNode> {
+fn meta(metadata: &Metadata) -> SnapshotMeta<Member, openraft::EmptyNode> {
     SnapshotMeta {
-        last_log_id: extent.applied,
-        last_membership: extent.members.clone(),
-        snapshot_id: extent
+        last_log_id: metadata.applied,
+        last_membership: metadata.members.clone(),
+        snapshot_id: metadata
             .applied
             .map(|at| format!("{}-{}", at.leader_id.term, at.index))
             .unwrap_or_default(),
     }
 }
 
-impl RaftStateMachine<Types> for Machine {
-    type SnapshotBuilder = Builder;
+impl RaftStateMachine<Types> for StateMachine {
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError<Member>> {
         let state = kv::read(self.disk.kv(), |view| Ok((schema::applied(view)?, schema::members(view)?)));
@@ -236,7 +239,8 @@ impl RaftStateMachine<Types> for Machine {
         I: IntoIterator<Item = crate::protocol::Entry> + Send,
         I::IntoIter: Send,
     {
-        let (mut outcomes, mut events, mut rows, mut last) = (Vec::new(), Vec::new(), Rows::default(), None);
+        let (mut outcomes, mut events, mut update, mut last) =
+            (Vec::new(), Vec::new(), Update::default(), None);
         for entry in entries {
             let index = entry.log_id.index;
             last = Some(entry.log_id);
@@ -244,23 +248,23 @@ impl RaftStateMachine<Types> for Machine {
             match entry.payload {
                 Payload::Blank => {}
                 Payload::Membership(members) => {
-                    rows.members = Some(StoredMembership::new(Some(entry.log_id), members));
+                    update.members = Some(StoredMembership::new(Some(entry.log_id), members));
                 }
                 Payload::Batch(batch) => {
                     let read = batch.read();
                     let (id, base, changes) =
                         read.map_err(|cause| unreadable(format!("entry {index} of the log: {cause}")))?;
-                    match self.recent.judge(index, id, base) {
-                        Verdict::Known => {}
+                    match self.recent.classify(index, id, base) {
+                        Verdict::Duplicate => {}
                         Verdict::TooOld => outcome = Applied::TooOld,
                         Verdict::New => {
-                            rows.recent.push((index, id));
-                            if self.gate.first().or(rows.first).is_none() {
-                                rows.first = Some(id);
+                            update.recent.push((index, id));
+                            if self.gate.cluster_id().or(update.first).is_none() {
+                                update.first = Some(id);
                             }
                             for change in changes {
                                 let before = self.stored(&change);
-                                rows.add(change, before.as_ref(), &mut events);
+                                update.add(change, before.as_ref(), &mut events);
                             }
                         }
                     }
@@ -269,31 +273,31 @@ impl RaftStateMachine<Types> for Machine {
             outcomes.push(outcome);
         }
         let Some(last) = last else { return Ok(outcomes) };
-        rows.forgotten = self.recent.forget_before(last.index.saturating_sub(schema::MAX_RECENT));
-        let (forgotten, first) = (rows.forgotten_peers.clone(), rows.first);
-        self.writes.commit(move |t| rows.write(t, &last)).await.map_err(unwritable)?;
-        self.gate.learn_first(first);
+        update.forgotten = self.recent.forget_before(last.index.saturating_sub(schema::MAX_RECENT));
+        let (forgotten, first) = (update.forgotten_peers.clone(), update.first);
+        self.writes.commit(move |t| update.write(t, &last)).await.map_err(unwritable)?;
+        self.gate.learn_cluster_id(first);
         forgotten.iter().for_each(|peer| self.gate.forget(peer));
         self.publish_applied(Some(last));
         self.send(events).await;
         Ok(outcomes)
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder(Arc::clone(&self.disk))
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        SnapshotBuilder(Arc::clone(&self.disk))
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Image>, StorageError<Member>> {
-        Ok(Box::new(Image::empty()))
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotBody>, StorageError<Member>> {
+        Ok(Box::new(SnapshotBody::empty()))
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta<Member, openraft::EmptyNode>,
-        snapshot: Box<Image>,
+        snapshot: Box<SnapshotBody>,
     ) -> Result<(), StorageError<Member>> {
         let last = meta.last_log_id.ok_or_else(|| unwritable("a snapshot of nothing"))?;
-        let head = SnapshotHead {
+        let header = SnapshotHeader {
             vote: Vote::default(),
             last,
             membership: meta.last_membership.clone(),
@@ -301,21 +305,21 @@ impl RaftStateMachine<Types> for Machine {
             first: snapshot.first,
         };
         let file = snapshot.into_file().await.map_err(unwritable)?;
-        snapshot::settle(&file, &self.disk.folder()).map_err(unwritable)?;
-        let noted = encode_head(&head);
-        self.writes.commit(move |t| schema::put_installing(t, Some(&noted))).await.map_err(unwritable)?;
-        raise(&self.covered, last.index);
-        self.put_in_place(&head).await.map_err(unwritable)
+        snapshot::persist(&file, &self.disk.directory()).map_err(unwritable)?;
+        let encoded = encode_snapshot_header(&header);
+        self.writes.commit(move |t| schema::put_installing(t, Some(&encoded))).await.map_err(unwritable)?;
+        raise(&self.purgeable, last.index);
+        self.install(&header).await.map_err(unwritable)
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError<Member>> {
-        let (extent, image) = snapshot::take(&self.disk).await.map_err(unreadable)?;
-        let is_any = extent.applied.is_some();
-        Ok(is_any.then(|| Snapshot { meta: meta(&extent), snapshot: Box::new(image) }))
+        let (metadata, body) = snapshot::capture(&self.disk).await.map_err(unreadable)?;
+        let is_any = metadata.applied.is_some();
+        Ok(is_any.then(|| Snapshot { meta: meta(&metadata), snapshot: Box::new(body) }))
     }
 }
 
-impl Rows {
+impl Update {
     /// Adds one change to the transaction and queues its events. `before` is the pin that the change overwrites.
     fn add(&mut self, change: Change, before: Option<&Pin>, events: &mut Vec<PinsetEvent>) {
         match change {
@@ -344,7 +348,7 @@ impl Rows {
             outbox::enqueue(t, key.as_bytes())?;
         }
         for peer in &self.forgotten_peers {
-            schema::put_folder_of(t, &peer.to_bytes(), None)?;
+            schema::put_incarnation_of(t, &peer.to_bytes(), None)?;
         }
         self.recent.iter().try_for_each(|(at, id)| schema::put_recent(t, *at, id))?;
         for at in self.forgotten {
@@ -353,22 +357,22 @@ impl Rows {
         if let Some(members) = &self.members {
             schema::put_members(t, members)?;
         }
-        self.first.iter().try_for_each(|id| schema::put_first(t, id))?;
+        self.first.iter().try_for_each(|id| schema::put_cluster_id(t, id))?;
         schema::put_applied(t, last)
     }
 }
 
 /// Builds snapshots that have only metadata. The pinset is already durable, so openraft just needs to know how far it
 /// may purge the log.
-pub(super) struct Builder(Arc<dyn Disk>);
+pub(super) struct SnapshotBuilder(Arc<dyn Disk>);
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError<Member>> {
-        let extent = kv::read(self.0.kv(), |view| {
+        let metadata = kv::read(self.0.kv(), |view| {
             let (applied, members) = (schema::applied(view)?, schema::members(view)?);
-            Ok(Extent { applied, members, ..Extent::default() })
+            Ok(Metadata { applied, members, ..Metadata::default() })
         });
-        let extent = extent.map_err(|cause: store::Error| unreadable(cause))?;
-        Ok(Snapshot { meta: meta(&extent), snapshot: Box::new(Image::empty()) })
+        let metadata = metadata.map_err(|cause: store::Error| unreadable(cause))?;
+        Ok(Snapshot { meta: meta(&metadata), snapshot: Box::new(SnapshotBody::empty()) })
     }
 }

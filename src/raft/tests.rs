@@ -11,10 +11,10 @@ use tempfile::TempDir;
 use tokio::sync::oneshot;
 
 use super::log::Log;
-use super::network::Answer;
-use super::snapshot::PassingFile;
+use super::network::RpcResult;
+use super::snapshot::TempFile;
 use super::*;
-use crate::protocol::{ClusterIdentity, SnapshotHead, StoredMembership};
+use crate::protocol::{ClusterIdentity, SnapshotHeader, StoredMembership};
 
 const MAP: u64 = 1 << 30;
 
@@ -23,29 +23,29 @@ struct NoMembers;
 
 #[async_trait]
 impl Transport for NoMembers {
-    fn send(&self, _: PeerId, _: Request) -> oneshot::Receiver<Answer> {
+    fn send(&self, _: PeerId, _: Request) -> oneshot::Receiver<RpcResult> {
         oneshot::channel().1
     }
 
-    async fn send_snapshot(&self, _: PeerId, _: SnapshotHead, _: PassingFile) -> Answer {
+    async fn send_snapshot(&self, _: PeerId, _: SnapshotHeader, _: TempFile) -> RpcResult {
         Err("there are no other members".into())
     }
 }
 
-struct Alone {
+struct SingleMember {
     raft: Arc<Raft>,
     events: mpsc::Receiver<PinsetEvent>,
     tasks: Tasks,
     db: Db,
 }
 
-impl Alone {
-    async fn start(folder: &Path, peer: PeerId, config: config::Raft) -> Result<Self, Error> {
-        let db = Db::open(folder, MAP)?;
+impl SingleMember {
+    async fn start(directory: &Path, peer: PeerId, config: config::Raft) -> Result<Self, Error> {
+        let db = Db::open(directory, MAP)?;
         let tasks = Tasks::new();
         let disk: Arc<dyn Disk> = Arc::new(Lmdb(db.clone()));
-        let writes = Writes::start(&disk, &tasks);
-        let gate = match Gate::open(&disk, &writes, peer).await {
+        let writes = WriteQueue::start(&disk, &tasks);
+        let gate = match IncarnationGate::open(&disk, &writes, peer).await {
             Ok(gate) => Arc::new(gate),
             Err(refused) => {
                 // Wait for the writer task to end, so that the caller can open the database again.
@@ -81,72 +81,78 @@ impl Alone {
         tasks.join(GRACE).await;
         drop((raft, events));
         let closed = tokio::task::spawn_blocking(move || db.close(GRACE));
-        assert!(closed.await.unwrap(), "the database stays open");
+        assert!(closed.await.unwrap(), "the database was not closed");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn passes_the_suite() {
+async fn passes_the_consensus_suite() {
     consensus_suite::run(|| {
-        let folder = TempDir::new().unwrap();
-        let start = Alone::start(folder.path(), PeerId::random(), config::Raft::default());
-        let alone = tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(start));
-        let Alone { raft, events, tasks, .. } = alone.unwrap();
-        Subject { consensus: raft, events, guard: Box::new((folder, tasks)) }
+        let directory = TempDir::new().unwrap();
+        let start = SingleMember::start(directory.path(), PeerId::random(), config::Raft::default());
+        let member = tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(start));
+        let SingleMember { raft, events, tasks, .. } = member.unwrap();
+        Subject { consensus: raft, events, guard: Box::new((directory, tasks)) }
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_opens_again_for_its_own_peer_alone() {
-    let (folder, peer) = (TempDir::new().unwrap(), PeerId::random());
-    let alone = Alone::start(folder.path(), peer, config::Raft::default()).await.unwrap();
+async fn data_directory_reopens_only_for_its_owner() {
+    let (directory, peer) = (TempDir::new().unwrap(), PeerId::random());
+    let member = SingleMember::start(directory.path(), peer, config::Raft::default()).await.unwrap();
     for n in 0..20 {
-        alone.raft.log_pin(pin(n, "kept")).await.unwrap();
+        member.raft.log_pin(pin(n, "kept")).await.unwrap();
     }
-    alone.stop().await;
-    let refused = Alone::start(folder.path(), PeerId::random(), config::Raft::default()).await.err().unwrap();
+    member.stop().await;
+    let refused =
+        SingleMember::start(directory.path(), PeerId::random(), config::Raft::default()).await.err().unwrap();
     assert!(refused.to_string().contains(&peer.to_string()), "{refused}");
-    let alone = Alone::start(folder.path(), peer, config::Raft::default()).await.unwrap();
-    assert_eq!(alone.raft.pinset().get(&cid(7)).unwrap().unwrap().options.name, "kept");
-    alone.raft.log_pin(pin(20, "new")).await.unwrap();
-    alone.stop().await;
+    let member = SingleMember::start(directory.path(), peer, config::Raft::default()).await.unwrap();
+    assert_eq!(member.raft.pinset().get(&cid(7)).unwrap().unwrap().options.name, "kept");
+    member.raft.log_pin(pin(20, "new")).await.unwrap();
+    member.stop().await;
 }
 
-/// Creates a gate on a new data directory. `known` gives the byte that fills the cluster id, and the membership's log
+/// Creates a gate on a new data directory. `cluster_and_index` gives the byte that fills the cluster id, and the membership's log
 /// index.
-async fn gate(peer: PeerId, tasks: &Tasks, known: Option<(u8, u64)>, members: &[PeerId]) -> (TempDir, Gate) {
-    let folder = TempDir::new().unwrap();
-    let disk: Arc<dyn Disk> = Arc::new(Lmdb(Db::open(folder.path(), MAP).unwrap()));
-    let writes = Writes::start(&disk, tasks);
-    let gate = Gate::open(&disk, &writes, peer).await.unwrap();
+async fn gate(
+    peer: PeerId,
+    tasks: &Tasks,
+    cluster_and_index: Option<(u8, u64)>,
+    members: &[PeerId],
+) -> (TempDir, IncarnationGate) {
+    let directory = TempDir::new().unwrap();
+    let disk: Arc<dyn Disk> = Arc::new(Lmdb(Db::open(directory.path(), MAP).unwrap()));
+    let writes = WriteQueue::start(&disk, tasks);
+    let gate = IncarnationGate::open(&disk, &writes, peer).await.unwrap();
     gate.bind(ClusterIdentity::default()).await.unwrap();
-    if let Some((first, at)) = known {
-        gate.learn_first(Some([first; 16]));
+    if let Some((first, at)) = cluster_and_index {
+        gate.learn_cluster_id(Some([first; 16]));
         let leader = openraft::CommittedLeaderId::new(1, Member(members[0]));
         let members = Membership::new(vec![members.iter().copied().map(Member).collect()], ());
         let at = LogId::new(leader, at);
-        gate.keep(&StoredMembership::new(Some(at), members), &writes).await.unwrap();
+        gate.update_membership(&StoredMembership::new(Some(at), members), &writes).await.unwrap();
     }
-    (folder, gate)
+    (directory, gate)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_came_back_is_welcome_where_no_member_knows_that_it_left() {
+async fn new_incarnation_is_admitted_only_with_a_later_membership() {
     let tasks = Tasks::new();
-    let (away, back) = (PeerId::random(), PeerId::random());
-    let both = [away, back];
-    let (_a, here) = gate(away, &tasks, Some((1, 5)), &both).await;
-    let (_b, old) = gate(back, &tasks, Some((1, 5)), &both).await;
-    let admits = |other: &Gate| here.admit(&back, &other.greeting(true).unwrap());
+    let (local_peer, rejoined) = (PeerId::random(), PeerId::random());
+    let both = [local_peer, rejoined];
+    let (_a, here) = gate(local_peer, &tasks, Some((1, 5)), &both).await;
+    let (_b, old) = gate(rejoined, &tasks, Some((1, 5)), &both).await;
+    let admits = |other: &IncarnationGate| here.admit(&rejoined, &other.handshake(true).unwrap());
     admits(&old).unwrap();
     // A new incarnation without a later membership has lost its directory and has not been added again yet.
-    for known in [None, Some((1, 0)), Some((1, 4))] {
-        let (_c, lost) = gate(back, &tasks, known, &both).await;
+    for cluster_and_index in [None, Some((1, 0)), Some((1, 4))] {
+        let (_c, lost) = gate(rejoined, &tasks, cluster_and_index, &both).await;
         let refusal = admits(&lost).unwrap_err();
         assert!(refusal.contains("its raft folder is another one"), "{refusal}");
     }
-    let (_d, new) = gate(back, &tasks, Some((1, 9)), &both).await;
+    let (_d, new) = gate(rejoined, &tasks, Some((1, 9)), &both).await;
     admits(&new).unwrap();
     admits(&old).unwrap_err();
     tasks.stop();
@@ -154,86 +160,92 @@ async fn a_member_that_came_back_is_welcome_where_no_member_knows_that_it_left()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_of_another_cluster_is_refused_at_first_contact_in_both_protocol_versions() {
+async fn peer_of_another_cluster_is_refused_in_both_protocol_versions() {
     let tasks = Tasks::new();
     let both = [PeerId::random(), PeerId::random()];
     let (_a, here) = gate(both[0], &tasks, Some((1, 5)), &both).await;
-    let (_b, stranger) = gate(both[1], &tasks, Some((2, 9)), &both).await;
-    let (_c, fellow) = gate(both[1], &tasks, Some((1, 5)), &both).await;
+    let (_b, foreign) = gate(both[1], &tasks, Some((2, 9)), &both).await;
+    let (_c, same_cluster) = gate(both[1], &tasks, Some((1, 5)), &both).await;
     for is_identified in [true, false] {
-        let refusal = here.admit(&both[1], &stranger.greeting(is_identified).unwrap()).unwrap_err();
+        let refusal = here.admit(&both[1], &foreign.handshake(is_identified).unwrap()).unwrap_err();
         assert!(refusal.contains(&hex::encode([2; 16])), "{refusal}");
     }
     for is_identified in [true, false] {
-        here.admit(&both[1], &fellow.greeting(is_identified).unwrap()).unwrap();
+        here.admit(&both[1], &same_cluster.handshake(is_identified).unwrap()).unwrap();
     }
     tasks.stop();
     tasks.join(GRACE).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_entry_is_named() {
-    let folder = TempDir::new().unwrap();
-    let alone = Alone::start(folder.path(), PeerId::random(), config::Raft::default()).await.unwrap();
+async fn read_error_names_the_damaged_entry() {
+    let directory = TempDir::new().unwrap();
+    let member =
+        SingleMember::start(directory.path(), PeerId::random(), config::Raft::default()).await.unwrap();
     for n in 0..5 {
-        alone.raft.log_pin(pin(n, "")).await.unwrap();
+        member.raft.log_pin(pin(n, "")).await.unwrap();
     }
-    let row = kv::read(&alone.db, |view| {
+    let row = kv::read(&member.db, |view| {
         Ok::<_, store::Error>(view.get(Table::RaftLog, &schema::key(3))?.unwrap().to_vec())
     });
     let mut row = row.unwrap();
     *row.last_mut().unwrap() ^= 1;
-    kv::write(&alone.db, |t| t.put(Table::RaftLog, &schema::key(3), &row)).unwrap();
-    let disk: Arc<dyn Disk> = Arc::new(Lmdb(alone.db.clone()));
-    let writes = Writes::start(&disk, &alone.tasks);
-    let mut log =
-        Log { disk, writes, tail: Arc::new(Tail::new()), covered: watch::Sender::new(0).subscribe() };
+    kv::write(&member.db, |t| t.put(Table::RaftLog, &schema::key(3), &row)).unwrap();
+    let disk: Arc<dyn Disk> = Arc::new(Lmdb(member.db.clone()));
+    let writes = WriteQueue::start(&disk, &member.tasks);
+    let mut log = Log {
+        disk,
+        writes,
+        unstable: Arc::new(UnstableLog::new()),
+        purgeable: watch::Sender::new(0).subscribe(),
+    };
     assert_eq!(log.try_get_log_entries(0..3).await.unwrap().len(), 3);
     let error = log.try_get_log_entries(0..5).await.unwrap_err().to_string();
     assert!(error.contains("entry 3 has another checksum"), "{error}");
     // The log holds the database open, so it must be dropped before the member stops.
     drop(log);
-    alone.stop().await;
+    member.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_panic_in_the_engine_is_reported_to_the_owner_of_its_tasks() {
-    let folder = TempDir::new().unwrap();
-    let alone = Alone::start(folder.path(), PeerId::random(), config::Raft::default()).await.unwrap();
-    alone.raft.local.engine().external_request(|_| panic!("a broken invariant"));
-    let name = tokio::time::timeout(GRACE, alone.tasks.panicked()).await.unwrap();
+async fn engine_panic_is_reported_to_the_task_group() {
+    let directory = TempDir::new().unwrap();
+    let member =
+        SingleMember::start(directory.path(), PeerId::random(), config::Raft::default()).await.unwrap();
+    member.raft.local.engine().external_request(|_| panic!("a broken invariant"));
+    let name = tokio::time::timeout(GRACE, member.tasks.panicked()).await.unwrap();
     assert_eq!(name, "the Raft engine");
-    alone.tasks.stop();
+    member.tasks.stop();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_is_trimmed_as_configured() {
-    let folder = TempDir::new().unwrap();
+async fn log_is_compacted_as_configured() {
+    let directory = TempDir::new().unwrap();
     let config = config::Raft {
         snapshot_interval: GoDuration::from_millis(50),
         snapshot_threshold: 20,
         trailing_logs: 10,
         ..config::Raft::default()
     };
-    let alone = Alone::start(folder.path(), PeerId::random(), config).await.unwrap();
+    let member = SingleMember::start(directory.path(), PeerId::random(), config).await.unwrap();
     for n in 0..100 {
-        alone.raft.log_pin(pin(n, "")).await.unwrap();
+        member.raft.log_pin(pin(n, "")).await.unwrap();
     }
     // After compaction, the log holds at most `snapshot_threshold` plus `trailing_logs` entries.
     let is_short = async || {
-        while alone.db.len(Table::RaftLog).unwrap() > 30 {
+        while member.db.len(Table::RaftLog).unwrap() > 30 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(20), is_short()).await.unwrap();
-    assert!(alone.db.len(Table::RaftLog).unwrap() >= 10);
-    assert_eq!(alone.db.len(Table::Values).unwrap(), 100);
-    alone.stop().await;
+    assert!(member.db.len(Table::RaftLog).unwrap() >= 10);
+    assert_eq!(member.db.len(Table::Values).unwrap(), 100);
+    member.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_member_has_the_time_it_needs_and_gives_up_at_a_standstill() {
-    let patience = Duration::from_secs(20);
+async fn joining_member_times_out_only_when_progress_stalls() {
+    let stall_timeout = Duration::from_secs(20);
     let progress = watch::Sender::new(());
     let steps = async {
         for _ in 0..10 {
@@ -241,9 +253,15 @@ async fn a_new_member_has_the_time_it_needs_and_gives_up_at_a_standstill() {
             progress.send_replace(());
         }
     };
-    assert!(while_it_goes_on(steps, progress.subscribe(), patience).await, "there was a step every 19 s");
-    let begun = tokio::time::Instant::now();
+    assert!(
+        wait_while_progressing(steps, progress.subscribe(), stall_timeout).await,
+        "progress every 19 s must prevent the timeout"
+    );
+    let started_at = tokio::time::Instant::now();
     let never = std::future::pending();
-    assert!(!while_it_goes_on(never, progress.subscribe(), patience).await, "nothing happens any more");
-    assert_eq!(begun.elapsed(), patience);
+    assert!(
+        !wait_while_progressing(never, progress.subscribe(), stall_timeout).await,
+        "a stall must time out"
+    );
+    assert_eq!(started_at.elapsed(), stall_timeout);
 }

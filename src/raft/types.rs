@@ -5,7 +5,7 @@ use std::fmt;
 use openraft::entry::{FromAppData, RaftEntry, RaftPayload};
 use openraft::{EmptyNode, RaftLogId, RaftTypeConfig};
 
-use super::snapshot::Image;
+use super::snapshot::SnapshotBody;
 use crate::protocol::{Batch, Entry, LogId, Member, Membership, Payload};
 
 /// The Raft engine: an openraft instance that uses this crate's types.
@@ -24,7 +24,7 @@ impl RaftTypeConfig for Types {
     type NodeId = Member;
     type Node = EmptyNode;
     type Entry = Entry;
-    type SnapshotData = Image;
+    type SnapshotData = SnapshotBody;
     #[cfg(not(test))]
     type AsyncRuntime = openraft::TokioRuntime;
     #[cfg(test)]

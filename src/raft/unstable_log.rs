@@ -21,13 +21,13 @@ use crate::protocol::{Entry, LogId, Payload};
 
 /// Maximum number of entries that stay cached after they are durable, because they are replicated and applied shortly
 /// after.
-const MAX_KEPT: usize = 512;
-const MAX_KEPT_BYTES: usize = 2 << 20;
+const MAX_CACHED: usize = 512;
+const MAX_CACHED_BYTES: usize = 2 << 20;
 
 /// Estimated memory use of a cached entry, not counting its batch.
 const ENTRY_BYTES: usize = 64;
 
-pub(super) struct Tail {
+pub(super) struct UnstableLog {
     /// The cached entries and pending writes. The lock is never held across an await or a disk write.
     state: Mutex<State>,
     /// Notified whenever a log write completes or fails.
@@ -55,21 +55,21 @@ fn len(entry: &Entry) -> usize {
 
 impl State {
     /// Returns the lowest log index that may not be durable yet, or `u64::MAX` if no write is pending.
-    fn first_unwritten(&self) -> u64 {
+    fn first_unstable(&self) -> u64 {
         self.writing.iter().map(|(first, _)| *first).min().unwrap_or(u64::MAX)
     }
 
-    fn forget(&mut self) {
-        let first_unwritten = self.first_unwritten();
-        while (self.entries.len() > MAX_KEPT || self.n_bytes > MAX_KEPT_BYTES)
-            && let Some(entry) = self.entries.pop_front_if(|entry| entry.log_id.index < first_unwritten)
+    fn evict(&mut self) {
+        let first_unstable = self.first_unstable();
+        while (self.entries.len() > MAX_CACHED || self.n_bytes > MAX_CACHED_BYTES)
+            && let Some(entry) = self.entries.pop_front_if(|entry| entry.log_id.index < first_unstable)
         {
             self.n_bytes -= len(&entry);
         }
     }
 }
 
-impl Tail {
+impl UnstableLog {
     pub(super) fn new() -> Self {
         Self { state: Mutex::default(), writes: watch::Sender::new(()) }
     }
@@ -79,9 +79,9 @@ impl Tail {
         *self.state.lock() = State::default();
     }
 
-    /// Records that a write of `entries` is pending. Each call must be matched by a call of [`Tail::finish_write`], in
+    /// Records that a write of `entries` is pending. Each call must be matched by a call of [`UnstableLog::finish_write`], in
     /// order.
-    pub(super) fn begin(&self, entries: &[Entry]) {
+    pub(super) fn begin_write(&self, entries: &[Entry]) {
         let Some(first) = entries.first().map(|entry| entry.log_id.index) else { return };
         let mut state = self.state.lock();
         if state.entries.back().is_some_and(|last| last.log_id.index + 1 != first) {
@@ -95,12 +95,12 @@ impl Tail {
     }
 
     /// Records the result of the oldest pending write.
-    pub(super) fn end(&self, outcome: Result<(), String>) {
+    pub(super) fn finish_write(&self, outcome: Result<(), String>) {
         let mut state = self.state.lock();
         match outcome {
             Ok(()) => {
                 state.writing.pop_front();
-                state.forget();
+                state.evict();
             }
             Err(cause) => state.failure = state.failure.take().or(Some(cause)),
         }
@@ -109,7 +109,7 @@ impl Tail {
     }
 
     /// Drops the cached entries from index `since` onwards.
-    pub(super) fn cut(&self, since: u64) {
+    pub(super) fn truncate(&self, since: u64) {
         let mut state = self.state.lock();
         while let Some(entry) = state.entries.pop_back_if(|entry| entry.log_id.index >= since) {
             state.n_bytes -= len(&entry);
@@ -139,8 +139,8 @@ impl Tail {
     }
 
     /// Whether all log entries up to `index` are durable.
-    pub(super) fn is_written(&self, index: u64) -> bool {
-        index < self.state.lock().first_unwritten()
+    pub(super) fn is_durable(&self, index: u64) -> bool {
+        index < self.state.lock().first_unstable()
     }
 
     /// Whether the oldest pending write has been waiting for at least `limit`.
@@ -149,12 +149,12 @@ impl Tail {
     }
 
     /// Waits until all log entries up to `index` are durable. Returns the disk's error if their write fails.
-    pub(super) async fn written(&self, index: u64) -> Result<(), String> {
+    pub(super) async fn wait_durable(&self, index: u64) -> Result<(), String> {
         let mut writes = self.writes.subscribe();
         loop {
             {
                 let state = self.state.lock();
-                if index < state.first_unwritten() {
+                if index < state.first_unstable() {
                     return Ok(());
                 }
                 if let Some(cause) = &state.failure {
@@ -167,7 +167,7 @@ impl Tail {
     }
 
     /// Waits until a log write fails, and returns the error.
-    pub(super) async fn failed(&self) -> String {
+    pub(super) async fn wait_for_failure(&self) -> String {
         let mut writes = self.writes.subscribe();
         loop {
             if let Some(cause) = self.state.lock().failure.clone() {

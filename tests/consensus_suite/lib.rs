@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use wire::crdt_pb::node_cid;
 
 /// Timeout for a pinset event that a test expects.
-const PATIENCE: Duration = Duration::from_secs(20);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A consensus implementation under test. `guard` keeps its resources, such as a temporary directory, alive.
 pub struct Subject {
@@ -27,14 +27,14 @@ type Check = fn(Subject) -> Pinned<Box<dyn Future<Output = ()>>>;
 /// Runs all conformance checks, each on a new peer from `make`.
 pub async fn run(make: impl Fn() -> Subject) {
     let checks: [Check; 8] = [
-        |subject| Box::pin(a_pin_is_listed_when_acknowledged(subject)),
-        |subject| Box::pin(a_later_pin_replaces_an_earlier_one(subject)),
-        |subject| Box::pin(an_unpinned_cid_is_gone(subject)),
-        |subject| Box::pin(a_pin_is_replaced_only_as_it_was_read(subject)),
-        |subject| Box::pin(unpinning_what_is_not_there_is_no_error(subject)),
+        |subject| Box::pin(acknowledged_pin_is_listed(subject)),
+        |subject| Box::pin(later_pin_replaces_earlier_pin(subject)),
+        |subject| Box::pin(unpin_removes_the_pin(subject)),
+        |subject| Box::pin(replace_changes_only_unmodified_pins(subject)),
+        |subject| Box::pin(unpinning_an_unknown_cid_succeeds(subject)),
         |subject| Box::pin(events_follow_the_order_of_writes(subject)),
-        |subject| Box::pin(a_pin_that_goes_to_other_peers_is_reported_with_both(subject)),
-        |subject| Box::pin(after_stopping_nothing_is_accepted(subject)),
+        |subject| Box::pin(reallocation_event_lists_old_and_new_peers(subject)),
+        |subject| Box::pin(writes_fail_after_stop(subject)),
     ];
     for check in checks {
         check(make()).await;
@@ -55,13 +55,13 @@ pub fn pin(n: u64, name: &str) -> Pin {
 
 /// Returns the next pinset event. On a timeout it panics with `missing`, which describes the expected event.
 pub async fn next_event(events: &mut mpsc::Receiver<PinsetEvent>, missing: &str) -> PinsetEvent {
-    let event = tokio::time::timeout(PATIENCE, events.recv()).await;
+    let event = tokio::time::timeout(EVENT_TIMEOUT, events.recv()).await;
     event
-        .unwrap_or_else(|_| panic!("no event within {PATIENCE:?}: {missing}"))
-        .expect("the consensus still runs")
+        .unwrap_or_else(|_| panic!("no event within {EVENT_TIMEOUT:?}: {missing}"))
+        .expect("the event channel must stay open")
 }
 
-async fn a_pin_is_listed_when_acknowledged(subject: Subject) {
+async fn acknowledged_pin_is_listed(subject: Subject) {
     subject.consensus.log_pin(pin(1, "one")).await.unwrap();
     let pinset = subject.consensus.pinset();
     assert_eq!(pinset.get(&cid(1)).unwrap().unwrap().options.name, "one");
@@ -69,14 +69,14 @@ async fn a_pin_is_listed_when_acknowledged(subject: Subject) {
     assert_eq!(listed, [cid(1)]);
 }
 
-async fn a_later_pin_replaces_an_earlier_one(subject: Subject) {
+async fn later_pin_replaces_earlier_pin(subject: Subject) {
     for name in ["z", "a", "m"] {
         subject.consensus.log_pin(pin(1, name)).await.unwrap();
         assert_eq!(subject.consensus.pinset().get(&cid(1)).unwrap().unwrap().options.name, name);
     }
 }
 
-async fn an_unpinned_cid_is_gone(subject: Subject) {
+async fn unpin_removes_the_pin(subject: Subject) {
     subject.consensus.log_pin(pin(1, "one")).await.unwrap();
     subject.consensus.log_pin(pin(1, "again")).await.unwrap();
     subject.consensus.log_unpin(pin(1, "")).await.unwrap();
@@ -85,7 +85,7 @@ async fn an_unpinned_cid_is_gone(subject: Subject) {
     assert!(subject.consensus.pinset().contains(&cid(1)).unwrap());
 }
 
-async fn a_pin_is_replaced_only_as_it_was_read(subject: Subject) {
+async fn replace_changes_only_unmodified_pins(subject: Subject) {
     let consensus = &subject.consensus;
     for n in 1..=3 {
         consensus.log_pin(pin(n, "read")).await.unwrap();
@@ -106,7 +106,7 @@ async fn a_pin_is_replaced_only_as_it_was_read(subject: Subject) {
     assert_eq!(name(3), None);
 }
 
-async fn unpinning_what_is_not_there_is_no_error(subject: Subject) {
+async fn unpinning_an_unknown_cid_succeeds(subject: Subject) {
     subject.consensus.log_unpin(pin(1, "")).await.unwrap();
 }
 
@@ -118,7 +118,7 @@ async fn events_follow_the_order_of_writes(mut subject: Subject) {
     for n in 0..50 {
         match next_event(&mut subject.events, "a pin").await {
             PinsetEvent::Pinned(pin) => assert_eq!(pin.cid, cid(n)),
-            other => panic!("{other:?} came too early"),
+            other => panic!("expected a pin event, got {other:?}"),
         }
     }
     assert!(
@@ -126,7 +126,7 @@ async fn events_follow_the_order_of_writes(mut subject: Subject) {
     );
 }
 
-async fn a_pin_that_goes_to_other_peers_is_reported_with_both(mut subject: Subject) {
+async fn reallocation_event_lists_old_and_new_peers(mut subject: Subject) {
     let peers = [PeerId::random(), PeerId::random()];
     let to = |peer: PeerId, name| Pin { allocations: Some(vec![peer]), ..pin(1, name) };
     for pin in [to(peers[0], "one"), to(peers[0], "renamed"), to(peers[1], "moved")] {
@@ -135,15 +135,15 @@ async fn a_pin_that_goes_to_other_peers_is_reported_with_both(mut subject: Subje
     for _ in 0..3 {
         assert!(matches!(next_event(&mut subject.events, "a pin").await, PinsetEvent::Pinned(_)));
     }
-    match next_event(&mut subject.events, "its peers").await {
+    match next_event(&mut subject.events, "the reallocation").await {
         PinsetEvent::Reallocated { cid: moved, before, now } => {
             assert_eq!((moved, &before[..], &now[..]), (cid(1), &peers[..1], &peers[1..]));
         }
-        other => panic!("{other:?} came in its place"),
+        other => panic!("expected a reallocation, got {other:?}"),
     }
 }
 
-async fn after_stopping_nothing_is_accepted(subject: Subject) {
+async fn writes_fail_after_stop(subject: Subject) {
     subject.consensus.log_pin(pin(1, "one")).await.unwrap();
     subject.consensus.stop().await.unwrap();
     assert!(subject.consensus.log_pin(pin(2, "two")).await.is_err());

@@ -47,7 +47,7 @@ pub fn encode_vote(vote: &Vote) -> Vec<u8> {
 
 /// Decodes a vote.
 pub fn decode_vote(message: &[u8]) -> Result<Vote, Error> {
-    let (term, member, is_committed) = decode_place(message)?;
+    let (term, member, is_committed) = decode_leader_and_number(message)?;
     Ok(if is_committed != 0 { Vote::new_committed(term, member) } else { Vote::new(term, member) })
 }
 
@@ -61,7 +61,7 @@ pub fn encode_log_id(log_id: &LogId) -> Vec<u8> {
 
 /// Decodes a log id.
 pub fn decode_log_id(message: &[u8]) -> Result<LogId, Error> {
-    let (term, member, index) = decode_place(message)?;
+    let (term, member, index) = decode_leader_and_number(message)?;
     Ok(LogId::new(CommittedLeaderId::new(term, member), index))
 }
 
@@ -123,7 +123,7 @@ pub(super) fn put_log_id(out: &mut Vec<u8>, field: u8, log_id: Option<&LogId>) {
 }
 
 /// Decodes the layout that votes and log ids share: the term, the leader, and the committed flag or the index.
-fn decode_place(message: &[u8]) -> Result<(u64, Member, u64), Error> {
+fn decode_leader_and_number(message: &[u8]) -> Result<(u64, Member, u64), Error> {
     let (mut term, mut member, mut third) = (0, Member::default(), 0);
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {

@@ -10,7 +10,7 @@ use super::codec::{
     decode_entry, decode_log_id, decode_member, decode_membership, decode_vote, encode_entry,
     encode_membership, put_log_id, put_vote,
 };
-use super::{Batch, LogId, Reply, Request, SnapshotHead, StoredMembership, Vote};
+use super::{Batch, LogId, Reply, Request, SnapshotHeader, StoredMembership, Vote};
 
 /// Encodes a request frame. The reply will carry the same `number`.
 pub fn encode_request(number: u64, request: &Request) -> Vec<u8> {
@@ -60,26 +60,26 @@ pub fn encode_request(number: u64, request: &Request) -> Vec<u8> {
 /// Decodes a request frame into its request number and the request.
 pub fn decode_request(frame: &Bytes) -> Result<(u64, Request), Error> {
     let (number, kind, body) = decode_frame(frame)?;
-    let parts = Parts::read(&body)?;
+    let body_fields = BodyFields::read(&body)?;
     let request = match kind {
         2 => {
-            let entries = parts.lists.iter().map(|bytes| decode_entry(&body.slice_ref(bytes)));
+            let entries = body_fields.repeated.iter().map(|bytes| decode_entry(&body.slice_ref(bytes)));
             Request::Append {
-                vote: parts.vote()?,
-                previous: parts.log_id(2)?,
-                committed: parts.log_id(3)?,
+                vote: body_fields.vote()?,
+                previous: body_fields.log_id(2)?,
+                committed: body_fields.log_id(3)?,
                 entries: entries.collect::<Result<_, _>>()?,
             }
         }
-        3 => Request::Vote { vote: parts.vote()?, last: parts.log_id(2)? },
-        4 => Request::Probe { last: parts.log_id(2)? },
+        3 => Request::Vote { vote: body_fields.vote()?, last: body_fields.log_id(2)? },
+        4 => Request::Probe { last: body_fields.log_id(2)? },
         5 => Request::Propose(Batch(body.clone())),
-        6 => Request::Members { peer: parts.peer()?, is_removal: parts.number(2) != 0 },
+        6 => Request::Members { peer: body_fields.peer()?, is_removal: body_fields.number(2) != 0 },
         7 => Request::ReadIndex,
         8 => Request::Lags,
         9 => Request::Replace {
-            read: parts.lists.iter().map(|bytes| bytes.to_vec()).collect(),
-            pins: Batch(parts.bytes(1).map(|pins| body.slice_ref(pins)).unwrap_or_default()),
+            read: body_fields.repeated.iter().map(|bytes| bytes.to_vec()).collect(),
+            pins: Batch(body_fields.bytes(1).map(|pins| body.slice_ref(pins)).unwrap_or_default()),
         },
         other => return Err(malformed(format!("unknown request {other}"))),
     };
@@ -144,69 +144,75 @@ pub fn encode_reply(number: u64, reply: &Reply) -> Vec<u8> {
 /// Decodes a reply frame into the number of its request and the reply.
 pub fn decode_reply(frame: &Bytes) -> Result<(u64, Reply), Error> {
     let (number, kind, body) = decode_frame(frame)?;
-    let parts = Parts::read(&body)?;
+    let body_fields = BodyFields::read(&body)?;
     let reply = match kind {
         2 => Reply::Appended,
         3 => Reply::Conflict,
-        4 => Reply::HigherVote(parts.vote()?),
-        5 => Reply::Voted { vote: parts.vote()?, is_granted: parts.number(3) != 0, last: parts.log_id(2)? },
-        6 => Reply::Probed {
-            is_welcome: parts.number(1) != 0,
-            is_member: parts.number(2) != 0,
-            known_by: parts.number(3),
+        4 => Reply::HigherVote(body_fields.vote()?),
+        5 => Reply::Voted {
+            vote: body_fields.vote()?,
+            is_granted: body_fields.number(3) != 0,
+            last: body_fields.log_id(2)?,
         },
-        7 => Reply::Index(parts.number(1)),
+        6 => Reply::Probed {
+            is_welcome: body_fields.number(1) != 0,
+            is_member: body_fields.number(2) != 0,
+            known_by: body_fields.number(3),
+        },
+        7 => Reply::Index(body_fields.number(1)),
         8 => Reply::Done,
-        9 => Reply::NotLeader(if parts.bytes(1).is_some() { Some(parts.peer()?) } else { None }),
-        10 => Reply::Failed(String::from_utf8_lossy(parts.bytes(1).unwrap_or_default()).into_owned()),
+        9 => Reply::NotLeader(if body_fields.bytes(1).is_some() { Some(body_fields.peer()?) } else { None }),
+        10 => Reply::Failed(String::from_utf8_lossy(body_fields.bytes(1).unwrap_or_default()).into_owned()),
         11 => {
-            let lags = parts.lists.iter().map(|row| {
+            let lags = body_fields.repeated.iter().map(|row| {
                 let (lag, peer) =
                     row.split_first_chunk::<8>().ok_or_else(|| malformed("a cut lag".into()))?;
                 Ok((decode_member(peer)?.0, u64::from_be_bytes(*lag)))
             });
             Reply::Lags(lags.collect::<Result<_, Error>>()?)
         }
-        12 => Reply::Replaced(parts.bytes(1).unwrap_or_default().iter().map(|byte| *byte != 0).collect()),
+        12 => {
+            Reply::Replaced(body_fields.bytes(1).unwrap_or_default().iter().map(|byte| *byte != 0).collect())
+        }
         other => return Err(malformed(format!("unknown reply {other}"))),
     };
     Ok((number, reply))
 }
 
 /// Encodes a snapshot header.
-pub fn encode_head(head: &SnapshotHead) -> Vec<u8> {
+pub fn encode_snapshot_header(header: &SnapshotHeader) -> Vec<u8> {
     let mut out = Vec::new();
-    put_vote(&mut out, 1, &head.vote);
-    put_log_id(&mut out, 2, Some(&head.last));
-    put_log_id(&mut out, 3, head.membership.log_id().as_ref());
-    put_bytes(&mut out, 5, &encode_membership(head.membership.membership()));
-    let mut recent = Vec::with_capacity(head.recent.len() * 24);
-    for (index, id) in &head.recent {
+    put_vote(&mut out, 1, &header.vote);
+    put_log_id(&mut out, 2, Some(&header.last));
+    put_log_id(&mut out, 3, header.membership.log_id().as_ref());
+    put_bytes(&mut out, 5, &encode_membership(header.membership.membership()));
+    let mut recent = Vec::with_capacity(header.recent.len() * 24);
+    for (index, id) in &header.recent {
         recent.extend_from_slice(&index.to_be_bytes());
         recent.extend_from_slice(id);
     }
     put_bytes(&mut out, 6, &recent);
-    if let Some(first) = &head.first {
+    if let Some(first) = &header.first {
         put_bytes(&mut out, 7, first);
     }
     out
 }
 
 /// Decodes a snapshot header.
-pub fn decode_head(message: &[u8]) -> Result<SnapshotHead, Error> {
-    let parts = Parts::read(message)?;
-    let last = parts.log_id(2)?.ok_or_else(|| malformed("a snapshot of nothing".into()))?;
-    let membership = decode_membership(parts.bytes(5).unwrap_or_default())?;
-    let recent = parts.bytes(6).unwrap_or_default().chunks_exact(24).filter_map(|row| {
+pub fn decode_snapshot_header(message: &[u8]) -> Result<SnapshotHeader, Error> {
+    let body_fields = BodyFields::read(message)?;
+    let last = body_fields.log_id(2)?.ok_or_else(|| malformed("a snapshot of nothing".into()))?;
+    let membership = decode_membership(body_fields.bytes(5).unwrap_or_default())?;
+    let recent = body_fields.bytes(6).unwrap_or_default().chunks_exact(24).filter_map(|row| {
         let (index, id) = row.split_first_chunk::<8>()?;
         Some((u64::from_be_bytes(*index), id.try_into().ok()?))
     });
-    Ok(SnapshotHead {
-        vote: parts.vote()?,
+    Ok(SnapshotHeader {
+        vote: body_fields.vote()?,
         last,
-        membership: StoredMembership::new(parts.log_id(3)?, membership),
+        membership: StoredMembership::new(body_fields.log_id(3)?, membership),
         recent: recent.collect(),
-        first: parts.bytes(7).and_then(|id| id.try_into().ok()),
+        first: body_fields.bytes(7).and_then(|id| id.try_into().ok()),
     })
 }
 
@@ -252,26 +258,26 @@ fn decode_frame(frame: &Bytes) -> Result<(u64, u32, Bytes), Error> {
 const MAX_FIELD: usize = 7;
 
 /// The protobuf fields of a message body. Field 4 is the only field that may repeat.
-struct Parts<'a> {
+struct BodyFields<'a> {
     values: [Option<Value<'a>>; MAX_FIELD + 1],
-    lists: Vec<&'a [u8]>,
+    repeated: Vec<&'a [u8]>,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> BodyFields<'a> {
     fn read(body: &'a [u8]) -> Result<Self, Error> {
-        let mut parts = Self { values: [None; MAX_FIELD + 1], lists: Vec::new() };
+        let mut body_fields = Self { values: [None; MAX_FIELD + 1], repeated: Vec::new() };
         let mut fields = Fields::new(body);
         while let Some((field, value)) = fields.next()? {
             match value {
-                Value::Bytes(bytes) if field == 4 => parts.lists.push(bytes),
+                Value::Bytes(bytes) if field == 4 => body_fields.repeated.push(bytes),
                 value => {
-                    if let Some(slot) = parts.values.get_mut(field as usize) {
+                    if let Some(slot) = body_fields.values.get_mut(field as usize) {
                         *slot = Some(value);
                     }
                 }
             }
         }
-        Ok(parts)
+        Ok(body_fields)
     }
 
     fn bytes(&self, field: usize) -> Option<&'a [u8]> {

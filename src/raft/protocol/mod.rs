@@ -27,8 +27,8 @@ pub use self::codec::{
     encode_membership, encode_vote,
 };
 pub use self::messages::{
-    decode_head, decode_reply, decode_request, decode_row, encode_head, encode_reply, encode_request,
-    encode_row,
+    decode_reply, decode_request, decode_row, decode_snapshot_header, encode_reply, encode_request,
+    encode_row, encode_snapshot_header,
 };
 pub use self::status::{ClusterIdentity, ClusterView, Origin, STARTING, STATUS_PROTOCOL, Status};
 
@@ -45,7 +45,7 @@ pub const IDENTIFIED_PROTOCOL: &str = "/ipfs-cluster-rs/raft/1.1.0";
 pub const IDENTIFIED_SNAPSHOT_PROTOCOL: &str = "/ipfs-cluster-rs/raft-snapshot/1.1.0";
 
 /// Protocol id of the Go implementation's incompatible Raft transport. It is used only to recognise Go peers.
-pub const ORIGINAL_PROTOCOL: &str = "/raft/1.0.0/rpc";
+pub const GO_PROTOCOL: &str = "/raft/1.0.0/rpc";
 
 /// Maximum size of a frame. It fits the largest pin that an RPC call may carry, with ample space for other entries.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;
@@ -318,7 +318,7 @@ pub enum Reply {
 
 /// The metadata that precedes the pins in a snapshot transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SnapshotHead {
+pub struct SnapshotHeader {
     /// The vote of the leader that sends the snapshot.
     pub vote: Vote,
     /// The last log entry that the snapshot includes.

@@ -90,13 +90,13 @@ pub struct ClusterView {
     /// The leader, if the peer is in contact with one.
     pub leader: Option<PeerId>,
     /// The incarnation id that the responding peer has on record for the requesting peer.
-    pub asker_directory: Option<Vec<u8>>,
+    pub requester_incarnation: Option<Vec<u8>>,
     /// The latest membership under which the requesting peer's recorded incarnation was seen.
-    pub asker_seen_at: LogId,
+    pub requester_seen_at: LogId,
     /// Whether another process serves Raft requests under the id of the requesting peer.
-    pub is_asker_running: bool,
+    pub is_requester_running: bool,
     /// Whether the responding peer is alone with an imported pinset and names the requesting peer in its `--bootstrap`.
-    pub invites_asker: bool,
+    pub invites_requester: bool,
 }
 
 impl Status {
@@ -115,10 +115,10 @@ impl Status {
                 put_log_id(&mut out, 4, Some(&view.last));
                 put_number_if_any(&mut out, 5, view.n_pins);
                 view.leader.iter().for_each(|peer| put_bytes(&mut out, 6, &peer.to_bytes()));
-                view.asker_directory.iter().for_each(|id| put_bytes(&mut out, 7, id));
-                put_log_id(&mut out, 8, Some(&view.asker_seen_at));
-                put_number_if_any(&mut out, 9, view.is_asker_running.into());
-                put_number_if_any(&mut out, 11, view.invites_asker.into());
+                view.requester_incarnation.iter().for_each(|id| put_bytes(&mut out, 7, id));
+                put_log_id(&mut out, 8, Some(&view.requester_seen_at));
+                put_number_if_any(&mut out, 9, view.is_requester_running.into());
+                put_number_if_any(&mut out, 11, view.invites_requester.into());
             }
         }
         out
@@ -136,11 +136,11 @@ impl Status {
                 (4, Value::Bytes(bytes)) => view.last = decode_log_id(bytes)?,
                 (5, Value::Varint(number)) => view.n_pins = number,
                 (6, Value::Bytes(bytes)) => view.leader = Some(decode_member(bytes)?.0),
-                (7, Value::Bytes(bytes)) => view.asker_directory = Some(bytes.to_vec()),
-                (8, Value::Bytes(bytes)) => view.asker_seen_at = decode_log_id(bytes)?,
-                (9, Value::Varint(number)) => view.is_asker_running = number != 0,
+                (7, Value::Bytes(bytes)) => view.requester_incarnation = Some(bytes.to_vec()),
+                (8, Value::Bytes(bytes)) => view.requester_seen_at = decode_log_id(bytes)?,
+                (9, Value::Varint(number)) => view.is_requester_running = number != 0,
                 (10, Value::Bytes(bytes)) => would_found = Some(ClusterIdentity::decode(bytes)?.origin),
-                (11, Value::Varint(number)) => view.invites_asker = number != 0,
+                (11, Value::Varint(number)) => view.invites_requester = number != 0,
                 _ => {}
             }
         }
@@ -173,7 +173,7 @@ mod tests {
                 would_found: rng.random::<bool>().then(|| rng.random()),
             };
         }
-        let [members_at, last, asker_seen_at] = [(); 3].map(|()| {
+        let [members_at, last, requester_seen_at] = [(); 3].map(|()| {
             LogId::new(CommittedLeaderId::new(rng.random(), Member(random_peer(rng))), rng.random())
         });
         Status::Member(Box::new(ClusterView {
@@ -183,15 +183,15 @@ mod tests {
             members_at,
             last,
             n_pins: rng.random(),
-            asker_directory: rng.random::<bool>().then(|| rng.random::<[u8; 16]>().to_vec()),
-            asker_seen_at,
-            is_asker_running: rng.random(),
-            invites_asker: rng.random(),
+            requester_incarnation: rng.random::<bool>().then(|| rng.random::<[u8; 16]>().to_vec()),
+            requester_seen_at,
+            is_requester_running: rng.random(),
+            invites_requester: rng.random(),
         }))
     }
 
     #[test]
-    fn a_status_survives_encoding_and_an_altered_one_never_panics() {
+    fn status_round_trips_and_corrupt_input_never_panics() {
         let mut rng = StdRng::seed_from_u64(1);
         for _ in 0..100 {
             let status = random_status(&mut rng);

@@ -88,7 +88,7 @@ fn replies() -> Vec<Reply> {
 }
 
 #[test]
-fn messages_survive_both_ways() {
+fn requests_and_replies_round_trip() {
     for (number, request) in (0..).zip(requests()) {
         let frame = encode_request(number, &request).into();
         assert_eq!(decode_request(&frame).unwrap(), (number, request));
@@ -100,7 +100,7 @@ fn messages_survive_both_ways() {
 }
 
 #[test]
-fn a_batch_holds_what_was_written_into_it() {
+fn batch_round_trips() {
     let (id, base, changes) = batch().read().unwrap();
     assert_eq!((id, base, changes.len()), ([7; 16], 300, 3));
     assert!(matches!(&changes[0], Change::Pin(read) if read.options.name == "name" && read.cid == pin().cid));
@@ -109,27 +109,27 @@ fn a_batch_holds_what_was_written_into_it() {
 }
 
 #[test]
-fn the_head_of_a_snapshot_survives_both_ways() {
-    let head = SnapshotHead {
+fn snapshot_header_round_trips() {
+    let header = SnapshotHeader {
         vote: Vote::new_committed(5, member(1)),
         last: log_id(4, 1, 1000),
         membership: StoredMembership::new(Some(log_id(3, 2, 1)), membership()),
         recent: vec![(998, [1; 16]), (999, [2; 16])],
         first: Some([3; 16]),
     };
-    assert_eq!(decode_head(&encode_head(&head)).unwrap(), head);
+    assert_eq!(decode_snapshot_header(&encode_snapshot_header(&header)).unwrap(), header);
 }
 
 /// The expected bytes follow the snapshot row format of the `dsstate` package in ipfs-cluster 1.1.6.
 #[test]
-fn rows_of_a_snapshot_are_those_of_the_original() {
+fn snapshot_rows_match_the_go_encoding() {
     let row = encode_row(b"/CIQAAA", &[0x0a, 0x02, 0x01, 0x02]);
     assert_eq!(hex::encode(&row), "82a16ba6434951414141a176a40a020102");
     assert_eq!(decode_row(&row).unwrap(), (b"/CIQAAA".to_vec(), vec![0x0a, 0x02, 0x01, 0x02]));
 }
 
 #[test]
-fn cut_and_altered_messages_never_panic() {
+fn truncated_and_corrupt_messages_never_panic() {
     let (requests, replies) = (requests(), replies());
     let frames = requests.iter().map(|request| encode_request(3, request));
     for frame in frames.chain(replies.iter().map(|reply| encode_reply(3, reply))) {

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn possible_histories_are_distinguished_from_impossible_ones() {
+    fn checker_accepts_only_linearizable_histories() {
         let possible = [
             history(&[]),
             history(&[(0, Some(1), Read(None)), (2, Some(3), Write(Some(1))), (4, Some(5), Read(Some(1)))]),

@@ -38,7 +38,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::linearizability::{Action, Call, MAX_CALLS, Value, is_linearizable};
 use self::replay::record;
 pub(super) use self::runtime::Runtime;
-use self::world::{Handles, World, below, happens, up_to};
+use self::world::{Handles, World, random_below, random_duration, with_probability};
 use super::{Raft, rng};
 
 /// Default number of simulated histories in a test run. `RAFT_HISTORIES` overrides it.
@@ -49,13 +49,13 @@ const N_CLIENTS: usize = 6;
 const N_PINS: u64 = 4;
 
 /// The simulated time during which faults are injected.
-const TROUBLE: Duration = Duration::from_secs(10);
+const FAULT_DURATION: Duration = Duration::from_secs(10);
 
 /// Timeout after which a simulated client abandons a call.
-const CLIENT_PATIENCE: Duration = Duration::from_secs(2);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Longest simulated wait for the members to converge after the faults have stopped.
-const PATIENCE: Duration = Duration::from_secs(120);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A deliberately injected bug, which proves that the simulation can detect such bugs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,18 +92,18 @@ fn value_of(raft: &Raft, cid: &Cid) -> Value {
 /// Runs one client, which reads, pins and unpins on random members until the time `until`.
 async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Option<Bug>) {
     while Instant::now() < until {
-        sleep(Duration::from_millis(20) + up_to(Duration::from_millis(500))).await;
-        let Some(raft) = handles.lock().unwrap()[below(N_NODES)].clone() else { continue };
-        let key = below(N_PINS as usize) as u64;
+        sleep(Duration::from_millis(20) + random_duration(Duration::from_millis(500))).await;
+        let Some(raft) = handles.lock().unwrap()[random_below(N_NODES)].clone() else { continue };
+        let key = random_below(N_PINS as usize) as u64;
         if history.calls.lock().unwrap()[key as usize].len() + N_NODES + N_CLIENTS >= MAX_CALLS {
             continue;
         }
         let begin = history.now();
-        if happens(0.4) {
+        if with_probability(0.4) {
             let is_confirmed = if bug == Some(Bug::StaleRead) {
                 raft.local.metrics().state.is_leader()
             } else {
-                matches!(timeout(CLIENT_PATIENCE, raft.read_barrier()).await, Ok(Ok(())))
+                matches!(timeout(CLIENT_TIMEOUT, raft.read_barrier()).await, Ok(Ok(())))
             };
             if is_confirmed {
                 let action = Action::Read(value_of(&raft, &cid(key)));
@@ -111,7 +111,7 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
             }
             continue;
         }
-        let value = happens(0.7).then_some(begin as u32);
+        let value = with_probability(0.7).then_some(begin as u32);
         let written = async {
             match value {
                 Some(value) => {
@@ -121,43 +121,46 @@ async fn client(handles: Handles, history: Arc<History>, until: Instant, bug: Op
             }
         };
         // Some clients wait long enough to receive the member's own error instead of timing out first.
-        let end = match timeout(if happens(0.2) { PATIENCE } else { CLIENT_PATIENCE }, written).await {
-            Ok(Ok(())) => Some(history.now()),
-            // A write reported as not applied is left out of the history, so any read of its value is a violation.
-            Ok(Err(error)) if error.to_string().ends_with(NOT_APPLIED) => continue,
-            Ok(Err(_)) | Err(_) => None,
-        };
+        let end =
+            match timeout(if with_probability(0.2) { CONVERGENCE_TIMEOUT } else { CLIENT_TIMEOUT }, written)
+                .await
+            {
+                Ok(Ok(())) => Some(history.now()),
+                // A write reported as not applied is left out of the history, so any read of its value is a violation.
+                Ok(Err(error)) if error.to_string().ends_with(NOT_APPLIED) => continue,
+                Ok(Err(_)) | Err(_) => None,
+            };
         history.add(key, Call { begin, end, action: Action::Write(value) });
     }
 }
 
 /// Injects or repairs one random fault. The leader is targeted more often than other nodes.
-async fn trouble(world: &mut World) {
+async fn inject_fault(world: &mut World) {
     let n = match world.leader() {
-        Some(leader) if happens(0.4) => leader,
-        _ => below(N_NODES),
+        Some(leader) if with_probability(0.4) => leader,
+        _ => random_below(N_NODES),
     };
-    let fault = below(13);
+    let fault = random_below(13);
     record(format_args!("fault {fault} at node {n}"));
     match fault {
         0 | 1 => world.crash(n).await,
         2..=4 if !world.nodes[n].is_blank => world.launch(n, !world.has_log(n)).await,
         5 | 6 => {
             // Isolate one node, in one direction or in both.
-            let (is_deaf, is_mute) = (happens(0.7), happens(0.7));
+            let (drops_incoming, drops_outgoing) = (with_probability(0.7), with_probability(0.7));
             for other in (0..N_NODES).filter(|other| *other != n) {
-                world.cut(other, n, is_deaf);
-                world.cut(n, other, is_mute);
+                world.cut(other, n, drops_incoming);
+                world.cut(n, other, drops_outgoing);
             }
-            sleep(up_to(Duration::from_secs(4))).await;
+            sleep(random_duration(Duration::from_secs(4))).await;
         }
         7 => world.net.heal(),
-        8 => tokio::time::advance(Duration::from_millis(below(3000) as u64)).await,
+        8 => tokio::time::advance(Duration::from_millis(random_below(3000) as u64)).await,
         9 => {
-            world.net.is_rough.store(happens(0.7), Ordering::Relaxed);
-            world.net.is_silent.store(happens(0.5), Ordering::Relaxed);
+            world.net.is_lossy.store(with_probability(0.7), Ordering::Relaxed);
+            world.net.is_silent.store(with_probability(0.5), Ordering::Relaxed);
         }
-        10 => swing(world, n).await,
+        10 => flip_partition(world, n).await,
         11 => lose_power(world).await,
         _ => change_members(world, n).await,
     }
@@ -180,25 +183,25 @@ async fn start_all(world: &mut World) {
 }
 
 /// Splits the cluster in half, and moves one node back and forth between the halves with a crash before each move.
-async fn swing(world: &mut World, swinging: usize) {
-    let others: Vec<usize> = (1..N_NODES).map(|i| (swinging + i) % N_NODES).collect();
+async fn flip_partition(world: &mut World, mover: usize) {
+    let others: Vec<usize> = (1..N_NODES).map(|i| (mover + i) % N_NODES).collect();
     let halves = others.split_at(N_NODES / 2);
     for round in 0..4 {
         world.net.heal();
-        let away = if round % 2 == 0 { halves.1 } else { halves.0 };
+        let unreachable_half = if round % 2 == 0 { halves.1 } else { halves.0 };
         for (one, other) in halves.0.iter().flat_map(|one| halves.1.iter().map(move |other| (*one, *other))) {
             world.cut(one, other, true);
             world.cut(other, one, true);
         }
-        for other in away {
-            world.cut(swinging, *other, true);
-            world.cut(*other, swinging, true);
+        for other in unreachable_half {
+            world.cut(mover, *other, true);
+            world.cut(*other, mover, true);
         }
-        if !world.nodes[swinging].is_blank {
-            world.launch(swinging, !world.has_log(swinging)).await;
+        if !world.nodes[mover].is_blank {
+            world.launch(mover, !world.has_log(mover)).await;
         }
-        sleep(up_to(Duration::from_millis(1500))).await;
-        world.crash(swinging).await;
+        sleep(random_duration(Duration::from_millis(1500))).await;
+        world.crash(mover).await;
     }
     world.net.heal();
 }
@@ -206,7 +209,7 @@ async fn swing(world: &mut World, swinging: usize) {
 /// Removes node `n` from the cluster and wipes it, or adds it to the cluster if it is already blank.
 async fn change_members(world: &mut World, n: usize) {
     let peer = world.nodes[n].peer;
-    let other = (n + 1 + below(N_NODES - 1)) % N_NODES;
+    let other = (n + 1 + random_below(N_NODES - 1)) % N_NODES;
     let Some(raft) = world.handles.lock().unwrap()[other].clone() else { return };
     if world.nodes[n].is_blank {
         world.nodes[n].is_blank = false;
@@ -219,35 +222,35 @@ async fn change_members(world: &mut World, n: usize) {
 
 /// Runs one history. The error describes the violation.
 async fn run(bug: Option<Bug>) -> Result<(), String> {
-    let mut world = World::start(N_NODES, 3 + below(3), bug).await;
+    let mut world = World::start(N_NODES, 3 + random_below(3), bug).await;
     let history =
         Arc::new(History { clock: AtomicU64::new(1), calls: Mutex::new(vec![Vec::new(); N_PINS as usize]) });
-    let until = Instant::now() + TROUBLE;
+    let until = Instant::now() + FAULT_DURATION;
     let clients = base::task::Tasks::new();
     for _ in 0..N_CLIENTS {
         clients.spawn("client", client(Arc::clone(&world.handles), Arc::clone(&history), until, bug));
     }
     while Instant::now() < until {
-        sleep(up_to(Duration::from_millis(900))).await;
-        trouble(&mut world).await;
+        sleep(random_duration(Duration::from_millis(900))).await;
+        inject_fault(&mut world).await;
     }
     world.net.heal();
-    world.net.is_rough.store(false, Ordering::Relaxed);
-    clients.join(PATIENCE).await;
+    world.net.is_lossy.store(false, Ordering::Relaxed);
+    clients.join(CONVERGENCE_TIMEOUT).await;
     start_all(&mut world).await;
-    settle(&world, &history).await?;
-    world.net.forgotten.get().cloned().map_or(Ok(()), Err)?;
+    await_convergence(&world, &history).await?;
+    world.net.lost_entry.get().cloned().map_or(Ok(()), Err)?;
     for (key, calls) in history.calls.lock().unwrap().iter().enumerate() {
         if !is_linearizable(calls) {
-            return Err(format!("pin {key} has no history that makes sense: {calls:#?}"));
+            return Err(format!("pin {key} has a history that is not linearizable: {calls:#?}"));
         }
     }
-    world.end().await;
+    world.stop().await;
     Ok(())
 }
 
 /// Waits until all members have the same pinset, and adds that pinset to the history as a final read.
-async fn settle(world: &World, history: &History) -> Result<(), String> {
+async fn await_convergence(world: &World, history: &History) -> Result<(), String> {
     let rafts: Vec<Arc<Raft>> = world.handles.lock().unwrap().iter().flatten().cloned().collect();
     let agreed = async {
         loop {
@@ -269,9 +272,9 @@ async fn settle(world: &World, history: &History) -> Result<(), String> {
             }
         }
     };
-    let values = timeout(PATIENCE, agreed).await.map_err(|_| {
+    let values = timeout(CONVERGENCE_TIMEOUT, agreed).await.map_err(|_| {
         let states = rafts.iter().map(|raft| format!("\n{:?} {}", values_of(raft), raft.local.metrics()));
-        format!("the members do not come to an agreement:{}", states.collect::<String>())
+        format!("the members did not converge:{}", states.collect::<String>())
     })?;
     for (key, value) in (0..).zip(values) {
         let begin = history.now();
@@ -293,7 +296,7 @@ thread_local! {
 }
 
 /// Installs a panic hook that records panics in a history. Otherwise a panicked task would look like a crashed node.
-fn watch_panics() {
+fn record_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let before = std::panic::take_hook();
@@ -308,14 +311,14 @@ fn watch_panics() {
 }
 
 /// Wall-clock time after which a history is assumed to be in a livelock. A normal history takes less than a second.
-const MAX_REAL: Duration = Duration::from_secs(120);
+const LIVELOCK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Aborts the process if a history does not end. Simulated time stops in a livelock, so the watchdog is a real thread.
-fn watch_clock(seed: u64) -> std::sync::mpsc::Sender<()> {
+fn start_watchdog(seed: u64) -> std::sync::mpsc::Sender<()> {
     let (is_over, over) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
-        if over.recv_timeout(MAX_REAL) == Err(std::sync::mpsc::RecvTimeoutError::Timeout) {
-            eprintln!("no end after {MAX_REAL:?}\n{}", replay_command(seed));
+        if over.recv_timeout(LIVELOCK_TIMEOUT) == Err(std::sync::mpsc::RecvTimeoutError::Timeout) {
+            eprintln!("the history did not end within {LIVELOCK_TIMEOUT:?}\n{}", replay_command(seed));
             std::process::abort();
         }
     });
@@ -324,13 +327,13 @@ fn watch_clock(seed: u64) -> std::sync::mpsc::Sender<()> {
 
 /// Runs the history of one seed in a new Tokio runtime.
 fn run_seed(seed: u64, bug: Option<Bug>) -> Result<(), String> {
-    watch_panics();
+    record_panics();
     let _log = std::env::var("RAFT_LOG").map(|filter| {
         tracing::subscriber::set_default(
             tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).without_time().finish(),
         )
     });
-    let _is_over = watch_clock(seed);
+    let _is_over = start_watchdog(seed);
     rng::seed(seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     RUNS_HISTORIES.set(true);
@@ -343,17 +346,19 @@ fn run_seed(seed: u64, bug: Option<Bug>) -> Result<(), String> {
 }
 
 fn replay_command(seed: u64) -> String {
-    format!("to replay: RAFT_SEED={seed} RAFT_HISTORIES=1 cargo test -p cluster_raft sim::what_clients_see")
+    format!(
+        "to replay: RAFT_SEED={seed} RAFT_HISTORIES=1 cargo test -p cluster_raft sim::histories_are_linearizable"
+    )
 }
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
 #[test]
-fn what_clients_see_makes_sense_whatever_fails() {
-    let first = number("RAFT_SEED").unwrap_or(1);
-    let end = first + number("RAFT_HISTORIES").unwrap_or(N_HISTORIES);
+fn histories_are_linearizable_under_random_faults() {
+    let first = env_number("RAFT_SEED").unwrap_or(1);
+    let end = first + env_number("RAFT_HISTORIES").unwrap_or(N_HISTORIES);
     let next = AtomicU64::new(first);
     let n_threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
@@ -374,25 +379,26 @@ fn what_clients_see_makes_sense_whatever_fails() {
 }
 
 /// Maximum number of histories within which an injected bug must be detected.
-const MAX_UNNOTICED: u64 = 1000;
+const MAX_HISTORIES_TO_DETECT: u64 = 1000;
 
-fn is_noticed(bug: Bug) {
-    let noticed = (1..=MAX_UNNOTICED).find_map(|seed| Some((seed, run_seed(seed, Some(bug)).err()?)));
-    eprintln!("{bug:?} was noticed in history {noticed:?}");
-    assert!(noticed.is_some(), "{bug:?} was not noticed in {MAX_UNNOTICED} histories");
+fn assert_detected(bug: Bug) {
+    let detected =
+        (1..=MAX_HISTORIES_TO_DETECT).find_map(|seed| Some((seed, run_seed(seed, Some(bug)).err()?)));
+    eprintln!("{bug:?} was detected in history {detected:?}");
+    assert!(detected.is_some(), "{bug:?} was not detected in {MAX_HISTORIES_TO_DETECT} histories");
 }
 
 #[test]
-fn a_sync_that_is_left_out_is_noticed() {
-    is_noticed(Bug::NoSync);
+fn simulation_detects_a_missing_fsync() {
+    assert_detected(Bug::NoSync);
 }
 
 #[test]
-fn a_vote_that_is_forgotten_is_noticed() {
-    is_noticed(Bug::ForgottenVote);
+fn simulation_detects_a_lost_vote() {
+    assert_detected(Bug::ForgottenVote);
 }
 
 #[test]
-fn a_read_from_a_deposed_leader_is_noticed() {
-    is_noticed(Bug::StaleRead);
+fn simulation_detects_a_stale_read() {
+    assert_detected(Bug::StaleRead);
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tokio::time::Instant;
 
-use super::{number, run_seed};
+use super::{env_number, run_seed};
 
 /// Default number of seeds that are replayed. `RAFT_SEED` and `RAFT_HISTORIES` override the range.
 const N_REPLAYED: u64 = 6;
@@ -51,9 +51,9 @@ fn assert_same(seed: u64, first: &str, second: &str) {
 }
 
 #[test]
-fn a_seed_replays_exactly_in_this_process_and_in_another() {
-    let first = number("RAFT_SEED").unwrap_or(1);
-    let seeds = first..first + number("RAFT_HISTORIES").unwrap_or(N_REPLAYED);
+fn seed_replays_exactly_within_and_across_processes() {
+    let first = env_number("RAFT_SEED").unwrap_or(1);
+    let seeds = first..first + env_number("RAFT_HISTORIES").unwrap_or(N_REPLAYED);
     if let Some(directory) = std::env::var_os(TRACE_DIRECTORY).map(std::path::PathBuf::from) {
         // Running the seeds in reverse order shows that no history depends on the previous one.
         seeds
@@ -63,7 +63,7 @@ fn a_seed_replays_exactly_in_this_process_and_in_another() {
     }
     let directory = tempfile::tempdir().unwrap();
     let other = Command::new(std::env::current_exe().unwrap())
-        .arg("sim::replay::a_seed_replays_exactly")
+        .args(["--exact", "sim::replay::seed_replays_exactly_within_and_across_processes"])
         .env(TRACE_DIRECTORY, directory.path())
         .output()
         .unwrap();

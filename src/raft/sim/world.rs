@@ -18,31 +18,31 @@ use store::{Kv, KvRead, Mem, Reads};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, trace};
 
-use super::super::disk::{Disk, Write, Writes, gather, write_group};
-use super::super::incarnation::Gate;
-use super::super::network::{Answer, Transport};
-use super::super::node::Local;
-use super::super::snapshot::PassingFile;
+use super::super::disk::{Disk, QueuedWrite, WriteQueue, take_group, write_group};
+use super::super::incarnation::IncarnationGate;
+use super::super::network::{RpcResult, Transport};
+use super::super::node::RaftNode;
+use super::super::snapshot::TempFile;
 use super::super::{Raft, RunArgs, rng};
 use super::Bug;
 use super::replay::record;
-use crate::protocol::{ClusterIdentity, LogId, Member, Reply, Request, SnapshotHead};
+use crate::protocol::{ClusterIdentity, LogId, Member, Reply, Request, SnapshotHeader};
 
 const NETWORK_TIMEOUT_MILLIS: u16 = 3000;
 
 pub(super) const WAIT_FOR_LEADER: Duration = Duration::from_secs(4);
 
 /// Returns true with the given probability.
-pub(super) fn happens(probability: f32) -> bool {
+pub(super) fn with_probability(probability: f32) -> bool {
     rng::fraction() < probability
 }
 
 /// Returns a random number in `0..n`.
-pub(super) fn below(n: usize) -> usize {
+pub(super) fn random_below(n: usize) -> usize {
     (u64::from_be_bytes(rng::bytes()) % n as u64) as usize
 }
 
-pub(super) fn up_to(limit: Duration) -> Duration {
+pub(super) fn random_duration(limit: Duration) -> Duration {
     limit.mul_f32(rng::fraction())
 }
 
@@ -52,17 +52,17 @@ type Following = (PeerId, LeaderId<Member>);
 /// The simulated network, which all nodes share.
 pub(super) struct Net {
     /// The running nodes. The lock is never held across an await.
-    locals: Mutex<BTreeMap<PeerId, Arc<Local>>>,
+    locals: Mutex<BTreeMap<PeerId, Arc<RaftNode>>>,
     /// The (sender, receiver) pairs between which all messages are dropped.
     cut: Mutex<BTreeSet<(PeerId, PeerId)>>,
-    folders: BTreeMap<PeerId, PathBuf>,
+    directories: BTreeMap<PeerId, PathBuf>,
     /// The last entry that the current incarnation of each follower has acknowledged to each leader.
     confirmed: Mutex<BTreeMap<Following, Option<LogId>>>,
     /// The first case of a follower lacking an entry that it had acknowledged. Clients rarely see such a loss, because
     /// the cluster recovers from it, so it is checked separately.
-    pub(super) forgotten: OnceLock<String>,
+    pub(super) lost_entry: OnceLock<String>,
     /// Whether messages are randomly lost, duplicated and delayed.
-    pub(super) is_rough: AtomicBool,
+    pub(super) is_lossy: AtomicBool,
     /// Whether a request to an unreachable node fails only after [`NETWORK_TIMEOUT_MILLIS`], as if the host hung.
     pub(super) is_silent: AtomicBool,
 }
@@ -70,42 +70,45 @@ pub(super) struct Net {
 impl Net {
     /// Returns the node that a message reaches, if any. As on a real stream, both ends must accept each other's
     /// handshake.
-    fn target(&self, from: PeerId, to: PeerId) -> Option<Arc<Local>> {
+    fn target(&self, from: PeerId, to: PeerId) -> Option<Arc<RaftNode>> {
         if self.cut.lock().unwrap().contains(&(from, to)) {
             return None;
         }
         let locals = self.locals.lock().unwrap();
         let (sender, target) = (locals.get(&from)?, locals.get(&to)?);
-        let admits = |one: &Local, other: &Local| {
-            one.gate.admit(&other.peer, &other.gate.greeting(true).unwrap()).is_ok()
+        let admits = |one: &RaftNode, other: &RaftNode| {
+            one.gate.admit(&other.peer, &other.gate.handshake(true).unwrap()).is_ok()
         };
         (admits(target, sender) && admits(sender, target)).then(|| Arc::clone(target))
     }
 
     /// Delivers a request, and checks that the receiver has not lost entries that it acknowledged earlier.
-    async fn deliver(&self, from: PeerId, to: &Arc<Local>, request: Request) -> Reply {
+    async fn deliver(&self, from: PeerId, to: &Arc<RaftNode>, request: Request) -> Reply {
         let Request::Append { vote, previous, ref entries, .. } = request else {
-            return to.answer(from, request).await;
+            return to.handle_request(from, request).await;
         };
         let (key, last) = ((to.peer, vote.leader_id), entries.last().map(|entry| entry.log_id));
         let before = self.confirmed.lock().unwrap().get(&key).copied().flatten();
-        let reply = to.answer(from, request).await;
+        let reply = to.handle_request(from, request).await;
         let is_running = self.locals.lock().unwrap().get(&to.peer).is_some_and(|now| Arc::ptr_eq(now, to));
         if reply == Reply::Appended && is_running {
             self.confirmed.lock().unwrap().insert(key, last.max(before));
         } else if reply == Reply::Conflict && previous <= before {
-            self.forgotten
-                .get_or_init(|| format!("{} has confirmed {before:?} and lacks {previous:?}", to.peer));
+            self.lost_entry
+                .get_or_init(|| format!("{} acknowledged {before:?} but now lacks {previous:?}", to.peer));
         }
         reply
     }
 
     async fn pass(&self) -> bool {
-        let is_rough = self.is_rough.load(Ordering::Relaxed);
-        let late =
-            if is_rough && happens(0.02) { Duration::from_millis(1500) } else { Duration::from_millis(4) };
-        tokio::time::sleep(Duration::from_micros(100) + up_to(late)).await;
-        !(is_rough && happens(0.02))
+        let is_lossy = self.is_lossy.load(Ordering::Relaxed);
+        let late = if is_lossy && with_probability(0.02) {
+            Duration::from_millis(1500)
+        } else {
+            Duration::from_millis(4)
+        };
+        tokio::time::sleep(Duration::from_micros(100) + random_duration(late)).await;
+        !(is_lossy && with_probability(0.02))
     }
 
     fn cut(&self, from: PeerId, to: PeerId) {
@@ -127,8 +130,8 @@ struct Link {
 
 #[async_trait]
 impl Transport for Link {
-    fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<Answer> {
-        let (respond_to, answer) = oneshot::channel();
+    fn send(&self, to: PeerId, request: Request) -> oneshot::Receiver<RpcResult> {
+        let (respond_to, response) = oneshot::channel();
         let (from, net, is_alive) = (self.peer, Arc::clone(&self.net), Arc::clone(&self.is_alive));
         record(format_args!("{from} sends to {to}: {request:?}"));
         self.tasks.spawn("message", async move {
@@ -141,9 +144,9 @@ impl Transport for Link {
                 }
                 return;
             };
-            if net.is_rough.load(Ordering::Relaxed) && happens(0.02) {
+            if net.is_lossy.load(Ordering::Relaxed) && with_probability(0.02) {
                 // Deliver a duplicate of the request.
-                local.answer(from, request.clone()).await;
+                local.handle_request(from, request.clone()).await;
             }
             trace!(target: "sim", "{from} to {to}: {request:?}");
             let reply = net.deliver(from, &local, request).await;
@@ -153,28 +156,28 @@ impl Transport for Link {
                 let _ = respond_to.send(Ok(reply));
             }
         });
-        answer
+        response
     }
 
-    async fn send_snapshot(&self, to: PeerId, head: SnapshotHead, file: PassingFile) -> Answer {
+    async fn send_snapshot(&self, to: PeerId, header: SnapshotHeader, file: TempFile) -> RpcResult {
         let lost = || "lost".to_owned();
-        tokio::time::sleep(up_to(Duration::from_millis(300))).await;
+        tokio::time::sleep(random_duration(Duration::from_millis(300))).await;
         if !self.net.pass().await || !self.is_alive.load(Ordering::Relaxed) {
             return Err(lost());
         }
         let local = self.net.target(self.peer, to).ok_or_else(lost)?;
-        let copy = PassingFile::new(&self.net.folders[&to]);
+        let copy = TempFile::new(&self.net.directories[&to]);
         std::fs::copy(file.path(), copy.path()).map_err(|cause| cause.to_string())?;
-        record(format_args!("{} sends to {to}: {head:?}", self.peer));
-        let reply = local.on_snapshot(head, copy).await;
+        record(format_args!("{} sends to {to}: {header:?}", self.peer));
+        let reply = local.on_snapshot(header, copy).await;
         if self.net.pass().await { Ok(reply) } else { Err(lost()) }
     }
 }
 
 /// A simulated disk. Writes take time, and a crash loses those that have not completed.
 struct SimDisk {
-    kv: Arc<Forgetful>,
-    folder: PathBuf,
+    kv: Arc<CrashableKv>,
+    directory: PathBuf,
     is_alive: Arc<AtomicBool>,
     /// While this flag is set, no write to the disk completes.
     is_stuck: Arc<AtomicBool>,
@@ -186,17 +189,17 @@ impl Disk for SimDisk {
         &*self.kv
     }
 
-    fn folder(&self) -> PathBuf {
-        self.folder.clone()
+    fn directory(&self) -> PathBuf {
+        self.directory.clone()
     }
 
-    fn serve(self: Arc<Self>, mut writes: mpsc::Receiver<Write>, tasks: &Tasks) {
+    fn serve(self: Arc<Self>, mut writes: mpsc::Receiver<QueuedWrite>, tasks: &Tasks) {
         tasks.spawn("disk", async move {
             while let Some(first) = writes.recv().await {
-                let group = gather(first, &mut writes);
-                record(format_args!("{:?} commits {} writes", self.folder.file_name(), group.len()));
-                let is_slow = happens(0.01);
-                let sync = up_to(Duration::from_millis(if is_slow { 700 } else { 3 }));
+                let group = take_group(first, &mut writes);
+                record(format_args!("{:?} commits {} writes", self.directory.file_name(), group.len()));
+                let is_slow = with_probability(0.01);
+                let sync = random_duration(Duration::from_millis(if is_slow { 700 } else { 3 }));
                 if self.bug == Some(Bug::NoSync) {
                     // The write is acknowledged and readable at once, but is lost if the node crashes before the fsync
                     // ends.
@@ -220,7 +223,7 @@ impl Disk for SimDisk {
         });
     }
 
-    fn background(self: Arc<Self>, job: super::super::disk::Look) {
+    fn background(self: Arc<Self>, job: super::super::disk::BlockingRead) {
         job(&*self.kv);
     }
 
@@ -231,7 +234,7 @@ impl Disk for SimDisk {
 
 /// An in-memory database that can lose unsynced writes in a crash.
 #[derive(Default)]
-struct Forgetful {
+struct CrashableKv {
     kv: Mem,
     /// A copy of all rows from before the unsynced writes, which a crash restores.
     undo: Mutex<Option<Vec<Row>>>,
@@ -239,7 +242,7 @@ struct Forgetful {
 
 type Row = (store::Table, Vec<u8>, Option<Vec<u8>>);
 
-impl Forgetful {
+impl CrashableKv {
     fn begin_unsynced(&self) {
         *self.undo.lock().unwrap() = Some(self.rows());
     }
@@ -277,13 +280,13 @@ impl Forgetful {
     }
 }
 
-impl Reads for Forgetful {
+impl Reads for CrashableKv {
     fn with_snapshot(&self, job: &mut dyn FnMut(&dyn KvRead)) -> Result<(), store::Error> {
         self.kv.with_snapshot(job)
     }
 }
 
-impl Kv for Forgetful {
+impl Kv for CrashableKv {
     fn with_transaction(
         &self,
         job: &mut dyn FnMut(&mut dyn store::KvWrite) -> store::Outcome,
@@ -297,7 +300,7 @@ pub(super) struct Node {
     pub(super) peer: PeerId,
     /// Whether the node has no state and is certainly not a member.
     pub(super) is_blank: bool,
-    kv: Arc<Forgetful>,
+    kv: Arc<CrashableKv>,
     pub(super) is_disk_stuck: Arc<AtomicBool>,
     running: Option<Running>,
     bug: Option<Bug>,
@@ -318,23 +321,23 @@ pub(super) struct World {
     pub(super) handles: Handles,
     pub(super) nodes: Vec<Node>,
     config: config::Raft,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
     _wake_order: SeededWakeOrder,
 }
 
 impl World {
     /// Creates `n_nodes` nodes, of which the first `n_members` found a cluster.
     pub(super) async fn start(n_nodes: usize, n_members: usize, bug: Option<Bug>) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let peers: Vec<PeerId> = (0..n_nodes)
             .map(|n| {
                 let key = libp2p::identity::Keypair::ed25519_from_bytes([n as u8 + 1; 32]).unwrap();
                 key.public().to_peer_id()
             })
             .collect();
-        let folders: BTreeMap<_, _> =
-            peers.iter().map(|peer| (*peer, folder.path().join(peer.to_string()))).collect();
-        folders.values().for_each(|folder| std::fs::create_dir(folder).unwrap());
+        let directories: BTreeMap<_, _> =
+            peers.iter().map(|peer| (*peer, directory.path().join(peer.to_string()))).collect();
+        directories.values().for_each(|directory| std::fs::create_dir(directory).unwrap());
         let millis = cluster_compat::go::time::Duration::from_millis;
         let config = config::Raft {
             init_peerset: peers[..n_members].to_vec(),
@@ -349,10 +352,10 @@ impl World {
         let net = Net {
             locals: Mutex::default(),
             cut: Mutex::default(),
-            folders,
+            directories,
             confirmed: Mutex::default(),
-            forgotten: OnceLock::new(),
-            is_rough: AtomicBool::new(false),
+            lost_entry: OnceLock::new(),
+            is_lossy: AtomicBool::new(false),
             is_silent: AtomicBool::new(false),
         };
         let nodes = peers.iter().map(|peer| Node {
@@ -368,7 +371,7 @@ impl World {
             handles: Arc::new(Mutex::new(vec![None; n_nodes])),
             nodes: nodes.collect(),
             config,
-            _folder: folder,
+            _directory: directory,
             _wake_order: SeededWakeOrder::new(u64::from_be_bytes(rng::bytes())),
         };
         for n in 0..n_members {
@@ -389,13 +392,13 @@ impl World {
         let (is_alive, tasks) = (Arc::new(AtomicBool::new(true)), Tasks::new());
         let disk: Arc<dyn Disk> = Arc::new(SimDisk {
             kv: Arc::clone(&node.kv),
-            folder: self.net.folders[&node.peer].clone(),
+            directory: self.net.directories[&node.peer].clone(),
             is_alive: Arc::clone(&is_alive),
             is_stuck: Arc::clone(&node.is_disk_stuck),
             bug: node.bug,
         });
-        let writes = Writes::start(&disk, &tasks);
-        let gate = Arc::new(Gate::open(&disk, &writes, node.peer).await.unwrap());
+        let writes = WriteQueue::start(&disk, &tasks);
+        let gate = Arc::new(IncarnationGate::open(&disk, &writes, node.peer).await.unwrap());
         gate.bind(ClusterIdentity::default()).await.unwrap();
         let transport = Link {
             peer: node.peer,
@@ -448,7 +451,7 @@ impl World {
     }
 
     /// Stops all nodes.
-    pub(super) async fn end(mut self) {
+    pub(super) async fn stop(mut self) {
         for n in 0..self.nodes.len() {
             self.crash(n).await;
         }
@@ -457,7 +460,7 @@ impl World {
     /// Crashes node `n` and erases its state, as after a removal from the cluster.
     pub(super) async fn wipe(&mut self, n: usize) {
         self.crash(n).await;
-        debug!(target: "sim", "{} loses its folder", self.nodes[n].peer);
+        debug!(target: "sim", "{} loses its data directory", self.nodes[n].peer);
         self.net.confirmed.lock().unwrap().retain(|(peer, _), _| *peer != self.nodes[n].peer);
         self.nodes[n].kv = Arc::default();
         self.nodes[n].is_blank = true;

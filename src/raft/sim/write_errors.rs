@@ -9,12 +9,12 @@ use futures::future::join_all;
 use state::consensus::{Consensus as _, Error, Replacement, operation};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::scenarios::{member, part, running, until};
+use super::scenarios::{member, partition, running_cluster, wait_until};
 use super::world::{WAIT_FOR_LEADER, World};
-use super::{PATIENCE, Raft, value_of};
+use super::{CONVERGENCE_TIMEOUT, Raft, value_of};
 
 fn isolate(world: &World, n: usize) {
-    (0..3).filter(|other| *other != n).for_each(|other| part(world, n, other));
+    (0..3).filter(|other| *other != n).for_each(|other| partition(world, n, other));
 }
 
 fn renaming(raft: &Raft, key: u64, name: &str) -> Vec<Replacement> {
@@ -22,50 +22,50 @@ fn renaming(raft: &Raft, key: u64, name: &str) -> Vec<Replacement> {
 }
 
 /// Asserts that a call fails with the no-leader error within `wait_for_leader_timeout`, and returns the error.
-async fn failure<T: std::fmt::Debug>(call: impl Future<Output = Result<T, Error>>) -> Error {
-    let began = Instant::now();
+async fn expect_no_leader<T: std::fmt::Debug>(call: impl Future<Output = Result<T, Error>>) -> Error {
+    let started_at = Instant::now();
     let error = call.await.unwrap_err();
-    assert!(began.elapsed() <= WAIT_FOR_LEADER, "{error} after {:?}", began.elapsed());
+    assert!(started_at.elapsed() <= WAIT_FOR_LEADER, "{error} after {:?}", started_at.elapsed());
     assert!(error.to_string().starts_with(NO_LEADER), "{error}");
     error
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_quorum_every_write_fails_in_time_and_says_whether_it_may_take_effect() {
+async fn writes_without_quorum_fail_in_time_and_report_whether_they_may_apply() {
     for role in [0, 1] {
-        let (world, members) = running(1).await;
+        let (world, members) = running_cluster(1).await;
         let raft = &member(&world, members[role]);
         isolate(&world, members[role]);
         // Send more writes than the queue holds, spread over the time that the member needs to notice its isolation.
         let writes = (1..=1500).map(|key| async move {
             sleep(Duration::from_millis(key * 2)).await;
-            (key, failure(raft.log_pin(pin(key, "2"))).await)
+            (key, expect_no_leader(raft.log_pin(pin(key, "2"))).await)
         });
         let (failures, barrier, replaced, removed, is_caught_up) = tokio::join!(
             join_all(writes),
-            failure(raft.read_barrier()),
-            failure(raft.replace(renaming(raft, 0, "2"))),
-            failure(raft.rm_peer(world.nodes[members[2]].peer)),
+            expect_no_leader(raft.read_barrier()),
+            expect_no_leader(raft.replace(renaming(raft, 0, "2"))),
+            expect_no_leader(raft.rm_peer(world.nodes[members[2]].peer)),
             raft.is_caught_up(),
         );
         assert!(barrier.to_string().ends_with(NOT_APPLIED) && !is_caught_up, "{barrier}");
         assert!(failures[0].1.may_take_effect() && replaced.may_take_effect() && removed.may_take_effect());
         assert!(!failures[1499].1.may_take_effect());
 
-        assert!(timeout(PATIENCE, raft.wait_for_pending_writes()).await.is_err());
+        assert!(timeout(CONVERGENCE_TIMEOUT, raft.wait_for_pending_writes()).await.is_err());
         world.net.heal();
-        timeout(PATIENCE, raft.wait_for_pending_writes()).await.unwrap();
+        timeout(CONVERGENCE_TIMEOUT, raft.wait_for_pending_writes()).await.unwrap();
         for (key, error) in failures.iter().filter(|(_, error)| !error.may_take_effect()) {
             assert!(error.to_string().ends_with(NOT_APPLIED), "{error}");
             assert_eq!(value_of(raft, &cid(*key)), None);
         }
-        world.end().await;
+        world.stop().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_in_doubt_is_visible_once_the_wait_for_it_ends() {
-    let (world, [leader, follower, _]) = running(1).await;
+async fn in_doubt_write_is_visible_after_waiting_for_pending_writes() {
+    let (world, [leader, follower, _]) = running_cluster(1).await;
     let raft = member(&world, follower);
     // The leader receives the write, but the follower is partitioned before the response arrives.
     world.nodes[leader].is_disk_stuck.store(true, Ordering::Relaxed);
@@ -74,18 +74,18 @@ async fn a_write_in_doubt_is_visible_once_the_wait_for_it_ends() {
         isolate(&world, follower);
         world.nodes[leader].is_disk_stuck.store(false, Ordering::Relaxed);
     };
-    let (error, ()) = tokio::join!(failure(raft.log_pin(pin(1, "2"))), unstick);
+    let (error, ()) = tokio::join!(expect_no_leader(raft.log_pin(pin(1, "2"))), unstick);
     assert!(error.may_take_effect(), "{error}");
     assert_eq!(value_of(&raft, &cid(1)), None);
     world.net.heal();
-    timeout(PATIENCE, raft.wait_for_pending_writes()).await.unwrap();
+    timeout(CONVERGENCE_TIMEOUT, raft.wait_for_pending_writes()).await.unwrap();
     assert_eq!(value_of(&raft, &cid(1)), Some(2));
-    world.end().await;
+    world.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_steps_of_a_request_share_one_deadline_which_a_quorum_renews() {
-    let (world, [_, follower, _]) = running(1).await;
+async fn request_steps_share_one_deadline_that_a_quorum_renews() {
+    let (world, [_, follower, _]) = running_cluster(1).await;
     let raft = member(&world, follower);
     let long = operation(async {
         for key in 1..4 {
@@ -93,20 +93,20 @@ async fn the_steps_of_a_request_share_one_deadline_which_a_quorum_renews() {
             raft.log_pin(pin(key, "2")).await.unwrap();
         }
         isolate(&world, follower);
-        failure(raft.read_barrier()).await
+        expect_no_leader(raft.read_barrier()).await
     });
     assert!(long.await.to_string().ends_with(PARTLY_APPLIED));
     let slow = operation(async {
         sleep(WAIT_FOR_LEADER / 2).await;
         raft.log_pin(pin(4, "2")).await
     });
-    assert!(failure(slow).await.to_string().ends_with(NOT_APPLIED));
-    world.end().await;
+    assert!(expect_no_leader(slow).await.to_string().ends_with(NOT_APPLIED));
+    world.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_with_a_slow_disk_sees_its_write_or_says_that_it_is_committed() {
-    let (world, [_, slow, _]) = running(1).await;
+async fn member_with_slow_disk_reads_its_write_or_reports_it_as_committed() {
+    let (world, [_, slow, _]) = running_cluster(1).await;
     let (raft, is_stuck) = (member(&world, slow), &world.nodes[slow].is_disk_stuck);
     for stall in [WAIT_FOR_LEADER * 3 / 4, WAIT_FOR_LEADER * 2] {
         for expected in [Some(2), Some(3), None] {
@@ -130,8 +130,8 @@ async fn a_member_with_a_slow_disk_sees_its_write_or_says_that_it_is_committed()
                 let error = seen.unwrap_err().to_string();
                 assert!(error.ends_with("was committed, but is not visible on this peer yet"), "{error}");
             }
-            until(async || value_of(&raft, &cid(1)) == expected).await;
+            wait_until(async || value_of(&raft, &cid(1)) == expected).await;
         }
     }
-    world.end().await;
+    world.stop().await;
 }

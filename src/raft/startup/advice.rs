@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use cluster_compat::types::PeerId;
 use net::Network;
 
-use super::super::ORIGINAL_PEER;
+use super::super::GO_PEER_ADVICE;
 use super::decision::{Obsolete, Obstacle};
 
 /// Builds error messages for the operator, with commands that use this peer's real paths and addresses.
@@ -31,7 +31,7 @@ impl Advisor {
                  this peer's identity.json by the new one, and run `{service} state cleanup` and {}",
                 bootstrap(witness)
             ),
-            Obstacle::GoCluster { via } => format!("{via} {ORIGINAL_PEER}"),
+            Obstacle::GoCluster { via } => format!("{via} {GO_PEER_ADVICE}"),
             Obstacle::NotAMember { via } => format!(
                 "this peer has no Raft state, and it will not found a second cluster beside that of {via}. To join that \
                  cluster, run {}. To found a separate one, remove its peers from {peerstore}, peer_addresses and \

@@ -15,7 +15,7 @@ pub(super) struct Facts<'a> {
     /// The members according to the member file.
     pub(super) former_members: &'a [PeerId],
     /// The responses to the status survey. A peer that did not respond has no entry.
-    pub(super) answers: &'a Answers,
+    pub(super) responses: &'a Responses,
 }
 
 /// The inputs of the start-up decision that come from the command line and the configuration.
@@ -56,7 +56,7 @@ pub(super) enum State {
 pub(super) struct OwnLog {
     pub(super) cluster: ClusterIdentity,
     /// The incarnation id of the data directory.
-    pub(super) directory: Option<Vec<u8>>,
+    pub(super) incarnation: Option<Vec<u8>>,
     /// The latest membership, committed or not.
     pub(super) members: Vec<PeerId>,
     pub(super) members_at: LogId,
@@ -68,11 +68,11 @@ pub(super) struct OwnLog {
 }
 
 /// The response of each peer to the status survey.
-pub(super) type Answers = BTreeMap<PeerId, Answer>;
+pub(super) type Responses = BTreeMap<PeerId, Response>;
 
 /// One peer's response to the status survey.
 #[derive(Debug, Clone)]
-pub(super) enum Answer {
+pub(super) enum Response {
     Status(Status),
     /// The peer runs the Go implementation in Raft mode.
     GoPeer,
@@ -84,7 +84,7 @@ pub(super) enum Decision {
     /// Open the existing state and run. If the state is unusable, opening it reports why.
     Resume {
         /// If set, vote for no candidate whose log ends before this entry.
-        floor: Option<LogId>,
+        min_log_id: Option<LogId>,
         /// Ask this member to add this peer, because the cluster does not list it yet.
         join_via: Option<PeerId>,
     },
@@ -158,14 +158,14 @@ pub(super) enum Obstacle {
 }
 
 /// The decision for an ordinary restart: continue with the existing state.
-pub(super) const RESUME: Decision = Decision::Resume { floor: None, join_via: None };
+pub(super) const RESUME: Decision = Decision::Resume { min_log_id: None, join_via: None };
 
 /// A peer that responded to the survey, and its view of its cluster.
 type Witness<'a> = (PeerId, &'a ClusterView);
 
 /// Decides how a peer starts.
 pub(super) fn decide(facts: Facts<'_>) -> Decision {
-    if let Some((witness, _)) = facts.witnesses().find(|(_, view)| view.is_asker_running) {
+    if let Some((witness, _)) = facts.witnesses().find(|(_, view)| view.is_requester_running) {
         return Decision::Refuse(Obstacle::DuplicateIdentity { witness });
     }
     match facts.state {
@@ -195,8 +195,8 @@ fn decide_without_log(facts: Facts<'_>) -> Decision {
         return join(chosen);
     }
     let is_go_peer =
-        |(peer, answer): &(&PeerId, &Answer)| matches!(answer, Answer::GoPeer) && facts.knows(peer);
-    if let Some((via, _)) = facts.answers.iter().find(is_go_peer) {
+        |(peer, response): &(&PeerId, &Response)| matches!(response, Response::GoPeer) && facts.knows(peer);
+    if let Some((via, _)) = facts.responses.iter().find(is_go_peer) {
         return Decision::Refuse(Obstacle::GoCluster { via: *via });
     }
     if intent.has_bootstrap {
@@ -223,8 +223,8 @@ fn decide_to_found(facts: Facts<'_>) -> Decision {
         required.extend(&intent.peerstore);
     }
     let mut other_founder = None;
-    for (peer, answer) in facts.answers.iter().filter(|(peer, _)| facts.knows(peer)) {
-        let Answer::Status(Status::Empty { former_members, would_found }) = answer else { continue };
+    for (peer, response) in facts.responses.iter().filter(|(peer, _)| facts.knows(peer)) {
+        let Response::Status(Status::Empty { former_members, would_found }) = response else { continue };
         required.extend(former_members);
         // If two peers would found different clusters at the same time, the peer with the lower id goes first.
         if *peer < intent.peer && would_found.is_some_and(|origin| origin != intent.origin) {
@@ -242,22 +242,25 @@ fn decide_with_log(facts: Facts<'_>, log: &OwnLog) -> Decision {
     if let Some(decision) = check_own_cluster(facts, log).or_else(|| check_other_clusters(facts, log)) {
         return decision;
     }
-    let fellows = || facts.fellows(log);
-    if !log.members.contains(&facts.intent.peer) && fellows().next().is_none() {
+    let own_cluster_views = || facts.own_cluster_views(log);
+    if !log.members.contains(&facts.intent.peer) && own_cluster_views().next().is_none() {
         return Decision::Wait(Obstacle::MembershipUnconfirmed);
     }
     // A restored member has lost entries that it acknowledged. It must hear from the leader or from all other members,
     // because either source is sure to have every committed entry.
     let silent = facts.silent(facts.former_members);
-    if log.is_restored && !silent.is_empty() && !fellows().any(|(peer, view)| view.leader == Some(peer)) {
+    if log.is_restored
+        && !silent.is_empty()
+        && !own_cluster_views().any(|(peer, view)| view.leader == Some(peer))
+    {
         return Decision::Wait(Obstacle::Restored { silent });
     }
-    let floor = fellows().map(|(_, view)| view.last).max().filter(|_| log.is_restored);
-    let newest = fellows().max_by_key(|(_, view)| view.members_at);
+    let min_log_id = own_cluster_views().map(|(_, view)| view.last).max().filter(|_| log.is_restored);
+    let newest = own_cluster_views().max_by_key(|(_, view)| view.members_at);
     let is_unlisted =
         |view: &ClusterView| !facts.is_listed_in(view) || !log.members.contains(&facts.intent.peer);
     let join_via = newest.filter(|(_, view)| facts.wants_to_join() && is_unlisted(view)).map(|(via, _)| via);
-    Decision::Resume { floor, join_via }
+    Decision::Resume { min_log_id, join_via }
 }
 
 /// Looks for proof from this log's own cluster that the log is obsolete.
@@ -269,12 +272,14 @@ fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
         });
     }
     let is_alone = log.members == [facts.intent.peer];
-    let (via, _) = facts.fellows(log).filter(|(_, view)| view.cluster.id.is_some()).find(|(_, view)| {
-        let knows_other_directory = view.asker_directory.is_some() && view.asker_directory != log.directory;
-        let is_replaced = log.cluster.id.is_none() || view.asker_seen_at > log.members_at;
-        // A copy from before the first join lists only this peer, which would elect itself leader.
-        (knows_other_directory && is_replaced) || (is_alone && view.members_at > log.members_at)
-    })?;
+    let (via, _) =
+        facts.own_cluster_views(log).filter(|(_, view)| view.cluster.id.is_some()).find(|(_, view)| {
+            let knows_other_incarnation =
+                view.requester_incarnation.is_some() && view.requester_incarnation != log.incarnation;
+            let is_replaced = log.cluster.id.is_none() || view.requester_seen_at > log.members_at;
+            // A copy from before the first join lists only this peer, which would elect itself leader.
+            (knows_other_incarnation && is_replaced) || (is_alone && view.members_at > log.members_at)
+        })?;
     let is_import = log.cluster.id.is_none() && log.n_pins > 0;
     Some(match is_import {
         true => Decision::Refuse(Obstacle::OtherCluster { via }),
@@ -284,8 +289,9 @@ fn check_own_cluster(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
 
 /// Finds a peer of this log's cluster that has committed a later membership without this peer.
 pub(super) fn witness_of_removal(facts: Facts<'_>, log: &OwnLog) -> Option<PeerId> {
-    let certain =
-        facts.fellows(log).filter(|(_, view)| view.cluster.id.is_some() || log.cluster.id.is_none());
+    let certain = facts
+        .own_cluster_views(log)
+        .filter(|(_, view)| view.cluster.id.is_some() || log.cluster.id.is_none());
     let (via, newest) = certain.max_by_key(|(_, view)| view.members_at)?;
     let is_later = newest.members_at > log.members_at
         || (newest.members_at == log.members_at && !log.members.contains(&facts.intent.peer));
@@ -297,13 +303,13 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let is_alone = log.members == [facts.intent.peer];
     let was_always_alone = is_alone && log.members_at.index == 0;
     if was_always_alone && facts.intent.has_bootstrap {
-        return give_way_to_bootstrap(facts, log);
+        return defer_to_bootstrap(facts, log);
     }
     let is_foreign = |(_, view): &Witness<'_>| !view.cluster.matches(&log.cluster) && is_established(view);
-    let strangers: Vec<Witness<'_>> = facts.witnesses().filter(is_foreign).collect();
-    let mut claimants = strangers.iter().filter(|(_, view)| facts.is_listed_in(view));
+    let foreign_peers: Vec<Witness<'_>> = facts.witnesses().filter(is_foreign).collect();
+    let mut claimants = foreign_peers.iter().filter(|(_, view)| facts.is_listed_in(view));
     let is_unused = log.cluster.id.is_none() && log.n_pins == 0;
-    let has_other_bootstrap = strangers.iter().any(|(peer, _)| facts.intent.bootstrap.contains(peer));
+    let has_other_bootstrap = foreign_peers.iter().any(|(peer, _)| facts.intent.bootstrap.contains(peer));
     if is_unused && (has_other_bootstrap || claimants.clone().next().is_some()) {
         return Some(Decision::SetAside(Obsolete::NeverShared));
     }
@@ -315,16 +321,19 @@ fn check_other_clusters(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
         });
     }
     let lost: Vec<PeerId> =
-        strangers.iter().map(|(peer, _)| *peer).filter(|peer| log.members.contains(peer)).collect();
+        foreign_peers.iter().map(|(peer, _)| *peer).filter(|peer| log.members.contains(peer)).collect();
     let has_no_quorum = lost.len() * 2 >= log.members.len();
     lost.first().filter(|_| has_no_quorum).map(|via| Decision::Refuse(Obstacle::OtherCluster { via: *via }))
 }
 
 /// A peer that has only ever run alone joins the cluster of its bootstrap peer. But if it has imported a backup, the
 /// bootstrap peer may be the one that is being restored, and must join this peer instead.
-fn give_way_to_bootstrap(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
+fn defer_to_bootstrap(facts: Facts<'_>, log: &OwnLog) -> Option<Decision> {
     let is_empty_founder = |peer: &PeerId| {
-        matches!(facts.answers.get(peer), Some(Answer::Status(Status::Empty { would_found: Some(_), .. })))
+        matches!(
+            facts.responses.get(peer),
+            Some(Response::Status(Status::Empty { would_found: Some(_), .. }))
+        )
     };
     match facts.bootstrap_cluster() {
         // The bootstrap peer has just joined this peer's cluster.
@@ -346,14 +355,14 @@ const fn is_established(view: &ClusterView) -> bool {
 impl<'a> Facts<'a> {
     /// Returns the responding peers that have a log.
     pub(super) fn witnesses(self) -> impl Iterator<Item = Witness<'a>> {
-        self.answers.iter().filter_map(|(peer, answer)| match answer {
-            Answer::Status(Status::Member(view)) => Some((*peer, &**view)),
+        self.responses.iter().filter_map(|(peer, response)| match response {
+            Response::Status(Status::Member(view)) => Some((*peer, &**view)),
             _ => None,
         })
     }
 
     /// Returns the responding peers that belong to the same cluster as `log`.
-    fn fellows(self, log: &'a OwnLog) -> impl Iterator<Item = Witness<'a>> {
+    fn own_cluster_views(self, log: &'a OwnLog) -> impl Iterator<Item = Witness<'a>> {
         self.witnesses().filter(|(_, view)| view.cluster.matches(&log.cluster))
     }
 
@@ -390,7 +399,7 @@ impl<'a> Facts<'a> {
     }
 
     fn is_wanted_by(self, view: &ClusterView) -> bool {
-        self.is_listed_in(view) || view.invites_asker
+        self.is_listed_in(view) || view.invites_requester
     }
 
     const fn wants_to_join(self) -> bool {
@@ -398,7 +407,7 @@ impl<'a> Facts<'a> {
     }
 
     fn silent<'p>(self, peers: impl IntoIterator<Item = &'p PeerId>) -> Vec<PeerId> {
-        let is_silent = |peer: &PeerId| *peer != self.intent.peer && !self.answers.contains_key(peer);
+        let is_silent = |peer: &PeerId| *peer != self.intent.peer && !self.responses.contains_key(peer);
         peers.into_iter().copied().filter(is_silent).collect()
     }
 }

@@ -16,8 +16,8 @@ use state::consensus::import::message;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::super::disk::Writes;
-use super::super::node::Local;
+use super::super::disk::WriteQueue;
+use super::super::node::RaftNode;
 use super::super::schema;
 use crate::protocol::ClusterIdentity;
 
@@ -92,14 +92,14 @@ impl MemberRecord {
 pub(crate) struct Recorder {
     path: PathBuf,
     record: MemberRecord,
-    writes: Writes,
+    writes: WriteQueue,
     has_failed: bool,
 }
 
 impl Recorder {
     /// Increments the generation number, so that any copy of the directory from before this start is recognised as
     /// older.
-    pub(super) async fn start(path: PathBuf, record: Option<MemberRecord>, writes: Writes) -> Self {
+    pub(super) async fn start(path: PathBuf, record: Option<MemberRecord>, writes: WriteQueue) -> Self {
         let mut recorder =
             Self { path, record: record.clone().unwrap_or_default(), writes, has_failed: false };
         if let Some(record) = record {
@@ -109,7 +109,7 @@ impl Recorder {
     }
 
     /// Rewrites the member file when the membership changes, and periodically while the log grows. Never returns.
-    pub(crate) async fn run(mut self, local: Arc<Local>) {
+    pub(crate) async fn run(mut self, local: Arc<RaftNode>) {
         let (mut saved_at, mut saved_index) = (Instant::now(), None);
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
@@ -118,8 +118,8 @@ impl Recorder {
                 metrics.membership_config.nodes().map(|(member, _)| member.0).collect();
             // A new member first replays old memberships from before it joined, which must not be recorded.
             let is_current =
-                members.contains(&local.peer) && local.newcomer.is_reached_by(metrics.last_applied);
-            let Some(id) = local.gate.first().filter(|_| is_current) else { continue };
+                members.contains(&local.peer) && local.join_fence.is_reached_by(metrics.last_applied);
+            let Some(id) = local.gate.cluster_id().filter(|_| is_current) else { continue };
             let record =
                 MemberRecord { cluster: hex::encode(id), generation: self.record.generation, members };
             let is_due = saved_at.elapsed() >= GENERATION_EVERY;

@@ -39,10 +39,10 @@ use self::member_file::{MemberRecord, Recorder};
 use self::responder::{Responder, Source};
 use self::stored::Summary;
 use self::survey::Surveyor;
-use super::disk::Writes;
-use super::incarnation::Gate;
-use super::node::Local;
-use super::offline::{self, Folder};
+use super::disk::WriteQueue;
+use super::incarnation::IncarnationGate;
+use super::node::RaftNode;
+use super::offline::{self, RaftDirectory};
 use super::{READY_MARGIN, identity, schema};
 use crate::protocol::{ClusterIdentity, Member, STARTING, Status};
 
@@ -61,7 +61,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 /// Arguments of [`Startup::decide`].
 pub struct StartupArgs {
     pub config: config::Raft,
-    pub folder: Folder,
+    pub directory: RaftDirectory,
     pub config_directory: PathBuf,
     pub peerstore_file: PathBuf,
     /// The addresses in the peerstore file.
@@ -69,7 +69,7 @@ pub struct StartupArgs {
     pub peer_addresses: Vec<Multiaddr>,
     pub bootstrap: Vec<Multiaddr>,
     /// Whether the peer leaves its cluster when it stops.
-    pub leaves: bool,
+    pub leaves_on_shutdown: bool,
     pub network: Network,
     pub tasks: Tasks,
 }
@@ -89,7 +89,7 @@ impl Startup {
     /// Makes the start-up decision before the database is opened. This may move an obsolete state to a backup. An error
     /// tells the operator what to do.
     pub async fn decide(args: StartupArgs) -> Result<Self, Error> {
-        let StartupArgs { config, folder, config_directory, peerstore_file, network, tasks, .. } = args;
+        let StartupArgs { config, directory, config_directory, peerstore_file, network, tasks, .. } = args;
         let peer = network.local_peer();
         let others = |addrs: &[Multiaddr]| {
             addrs.iter().filter_map(multiaddr_peer).filter(|other| *other != peer).collect()
@@ -99,7 +99,7 @@ impl Startup {
         let intent = Intent {
             has_bootstrap: !bootstrap.is_empty(),
             // If all peers share one command line, `--bootstrap` on the first peer names only that peer itself.
-            always_joins: args.leaves || (bootstrap.is_empty() && !args.bootstrap.is_empty()),
+            always_joins: args.leaves_on_shutdown || (bootstrap.is_empty() && !args.bootstrap.is_empty()),
             peerstore: others(&args.peerstore),
             configured: others(&args.peer_addresses),
             ..intent_of(peer, &config)
@@ -112,13 +112,13 @@ impl Startup {
         let surveyor = Surveyor { network, intent, bootstrap, former_members };
         let mut startup = Self::new(surveyor, Some(advisor), record, &tasks)?;
         startup.decision =
-            startup.repeat_until_decided(&folder, config.wait_for_leader_timeout.to_std()).await?;
+            startup.repeat_until_decided(&directory, config.wait_for_leader_timeout.to_std()).await?;
         Ok(startup)
     }
 
     /// Creates a `Startup` without a survey, for a caller that has chosen through `is_staging` whether to found or to
     /// join.
-    pub(super) fn given(
+    pub(super) fn without_survey(
         network: &Network,
         config: &config::Raft,
         is_staging: bool,
@@ -151,13 +151,13 @@ impl Startup {
 
     async fn repeat_until_decided(
         &self,
-        folder: &Folder,
+        directory: &RaftDirectory,
         wait_for_leader: Duration,
     ) -> Result<Decision, Error> {
-        let began = Instant::now();
-        let (mut state, mut logged) = (self.examine(folder).await?, None);
+        let started_at = Instant::now();
+        let (mut state, mut logged) = (self.examine(directory).await?, None);
         loop {
-            let is_settled = began.elapsed() >= FOUNDING_DELAY;
+            let has_founding_delay_passed = started_at.elapsed() >= FOUNDING_DELAY;
             match decide(self.surveyor.survey(&state, STARTING).await.facts()) {
                 Decision::SetAside(reason) => {
                     let pins = match &state {
@@ -165,16 +165,16 @@ impl Startup {
                         _ => String::new(),
                     };
                     warn!(target: "raft", "setting the Raft state aside{pins}: {}", advice::describe(reason));
-                    let obsolete = folder.clone();
+                    let obsolete = directory.clone();
                     blocking(move || offline::clean(&obsolete)).await?;
-                    state = self.examine(folder).await?;
+                    state = self.examine(directory).await?;
                     if !matches!(state, State::Empty) {
-                        return Err(message(format!("{} could not be emptied", folder.path.display())));
+                        return Err(message(format!("{} could not be emptied", directory.path.display())));
                     }
                     continue;
                 }
-                Decision::Wait(obstacle) if began.elapsed() < wait_for_leader + READY_MARGIN => {
-                    if is_settled && logged.as_ref() != Some(&obstacle) {
+                Decision::Wait(obstacle) if started_at.elapsed() < wait_for_leader + READY_MARGIN => {
+                    if has_founding_delay_passed && logged.as_ref() != Some(&obstacle) {
                         warn!(target: "raft", "waiting for other peers: {}", self.explain(&obstacle));
                         logged = Some(obstacle);
                     }
@@ -182,7 +182,7 @@ impl Startup {
                 Decision::Wait(obstacle) | Decision::Refuse(obstacle) => {
                     return Err(message(self.explain(&obstacle)));
                 }
-                Decision::Found if !is_settled => {}
+                Decision::Found if !has_founding_delay_passed => {}
                 decision => {
                     if matches!(state, State::Log(_)) && self.surveyor.intent.has_bootstrap {
                         info!(target: "service", "this peer is a member of a cluster already: its Raft data folder stays");
@@ -195,9 +195,10 @@ impl Startup {
     }
 
     /// Examines the data directory, and reports the result in later responses to status requests.
-    async fn examine(&self, folder: &Folder) -> Result<State, Error> {
-        let (folder, peer, record) = (folder.clone(), self.surveyor.intent.peer, self.record.clone());
-        let (state, summary) = blocking(move || Ok(stored::examine(&folder, peer, record.as_ref())?)).await?;
+    async fn examine(&self, directory: &RaftDirectory) -> Result<State, Error> {
+        let (directory, peer, record) = (directory.clone(), self.surveyor.intent.peer, self.record.clone());
+        let (state, summary) =
+            blocking(move || Ok(stored::examine(&directory, peer, record.as_ref())?)).await?;
         *self.responder.source.lock() = match state {
             State::Empty | State::Log(_) => Source::Stored(summary.map(Arc::new)),
             State::Unusable if self.surveyor.intent.has_bootstrap => Source::Stored(None),
@@ -212,7 +213,11 @@ impl Startup {
     }
 
     /// Stores the decision in the database, before the Raft engine starts. Returns the recorder of the member file.
-    pub(super) async fn apply(&self, gate: &Gate, writes: &Writes) -> Result<Option<Recorder>, Error> {
+    pub(super) async fn apply(
+        &self,
+        gate: &IncarnationGate,
+        writes: &WriteQueue,
+    ) -> Result<Option<Recorder>, Error> {
         match self.decision {
             Decision::Found => {
                 let cluster = ClusterIdentity { origin: self.surveyor.intent.origin, id: None };
@@ -222,11 +227,11 @@ impl Startup {
                 info!(target: "raft", "joining {cluster} through {via}");
                 gate.bind(cluster).await?;
             }
-            Decision::Resume { floor: Some(floor), .. } => {
+            Decision::Resume { min_log_id: Some(min_log_id), .. } => {
                 warn!(target: "raft", "the Raft directory is an older copy; this peer catches up before it can lead");
                 let raised = writes.commit(move |t| {
-                    let floor = schema::floor(t.as_read())?.unwrap_or(floor).max(floor);
-                    schema::put_floor(t, &floor)
+                    let min_log_id = schema::min_log_id(t.as_read())?.unwrap_or(min_log_id).max(min_log_id);
+                    schema::put_min_log_id(t, &min_log_id)
                 });
                 raised.await?;
             }
@@ -237,13 +242,13 @@ impl Startup {
     }
 
     /// Serves later status requests from the running node instead of from the stored summary.
-    pub(super) fn report(&self, local: &Arc<Local>) {
+    pub(super) fn report(&self, local: &Arc<RaftNode>) {
         *self.responder.source.lock() = Source::Running(Arc::downgrade(local));
     }
 
     /// Completes the start of a running member. `join` receives addresses through which it must ask to be added. Returns
     /// only if the peer must stop, with the reason.
-    pub(super) async fn supervise(&self, local: &Local, join: impl Fn(Vec<Multiaddr>)) -> String {
+    pub(super) async fn supervise(&self, local: &RaftNode, join: impl Fn(Vec<Multiaddr>)) -> String {
         let outcome = match self.decision {
             Decision::Join { via, .. } | Decision::Resume { join_via: Some(via), .. } => {
                 join(self.surveyor.entry_points(via));
@@ -261,7 +266,7 @@ impl Startup {
         }
     }
 
-    async fn await_cluster(&self, local: &Local, join: impl Fn(Vec<Multiaddr>)) -> Result<(), String> {
+    async fn await_cluster(&self, local: &RaftNode, join: impl Fn(Vec<Multiaddr>)) -> Result<(), String> {
         while local.gate.cluster().is_none() {
             sleep(RETRY_PAUSE).await;
             let survey = self.surveyor.survey(&State::Empty, STARTING).await;
@@ -282,7 +287,7 @@ impl Startup {
 
     /// Repeats the start-up decision until the cluster has had a leader and has a second member. A peer may have
     /// founded a cluster only because the members of its real cluster were unreachable, and must stop when they return.
-    async fn recheck_founding(&self, local: &Local) -> Result<(), String> {
+    async fn recheck_founding(&self, local: &RaftNode) -> Result<(), String> {
         loop {
             sleep(RECHECK_PAUSE).await;
             let state = running_state(local);
@@ -306,7 +311,7 @@ impl Startup {
     }
 
     /// Explains why a running member does not become ready, if a survey of the other peers reveals a reason.
-    pub(super) async fn why_not_ready(&self, local: &Local) -> Option<String> {
+    pub(super) async fn why_not_ready(&self, local: &RaftNode) -> Option<String> {
         let state = running_state(local);
         let mut survey = self.surveyor.survey(&state, b"").await;
         // The advice is the same whichever flags the peer was started with.
@@ -330,7 +335,7 @@ impl Startup {
     }
 
     /// Whether the cluster has committed the removal of this running member.
-    pub(super) async fn is_removal_confirmed(&self, local: &Local) -> bool {
+    pub(super) async fn is_removal_confirmed(&self, local: &RaftNode) -> bool {
         let confirmed = async {
             loop {
                 let state = running_state(local);
@@ -377,7 +382,7 @@ fn intent_of(peer: PeerId, config: &config::Raft) -> Intent {
 }
 
 /// Reads the state of a running member. A read error gives `Unusable`; the Raft engine reports the error itself.
-fn running_state(local: &Local) -> State {
+fn running_state(local: &RaftNode) -> State {
     match kv::read(local.disk.kv(), Summary::read) {
         Ok(Some(summary)) => State::Log(Box::new(summary.own_log(Some(&local.metrics().membership_config)))),
         Ok(None) => State::Empty,

@@ -14,7 +14,7 @@ use store::kv;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::super::node::Local;
+use super::super::node::RaftNode;
 use super::super::{framing, network};
 use super::stored::Summary;
 use crate::protocol::{ClusterView, Request, STARTING, STATUS_PROTOCOL, Status};
@@ -35,7 +35,7 @@ pub(super) enum Source {
     Unknown,
     /// The peer is starting and its database is closed, so it responds from a summary that was read earlier.
     Stored(Option<Arc<Summary>>),
-    Running(Weak<Local>),
+    Running(Weak<RaftNode>),
 }
 
 /// Serves status requests from other peers.
@@ -67,15 +67,15 @@ impl Responder {
         Ok(())
     }
 
-    async fn respond(&self, asker: PeerId, mut stream: Stream) -> io::Result<()> {
+    async fn respond(&self, requester: PeerId, mut stream: Stream) -> io::Result<()> {
         let request = framing::read(&mut stream, STARTING.len()).await?.unwrap_or_default();
         let source = self.source.lock().clone();
         let view = match source {
             Source::Unknown => return Ok(()),
-            Source::Stored(summary) => summary.map(|summary| summary.view_for(&asker, &self.bootstrap)),
+            Source::Stored(summary) => summary.map(|summary| summary.view_for(&requester, &self.bootstrap)),
             Source::Running(local) => {
                 let Some(local) = local.upgrade() else { return Ok(()) };
-                live_view(&local, asker, &self.bootstrap, request == STARTING).await?
+                live_view(&local, requester, &self.bootstrap, request == STARTING).await?
             }
         };
         let status = view.map_or_else(|| self.when_empty.clone(), |view| Status::Member(Box::new(view)));
@@ -85,18 +85,21 @@ impl Responder {
 }
 
 async fn live_view(
-    local: &Local,
-    asker: PeerId,
+    local: &RaftNode,
+    requester: PeerId,
     bootstrap: &[PeerId],
     is_starting: bool,
 ) -> io::Result<Option<ClusterView>> {
     let summary = kv::read(local.disk.kv(), Summary::read).map_err(io::Error::other)?;
-    let Some(mut view) = summary.map(|summary| summary.view_for(&asker, bootstrap)) else { return Ok(None) };
+    let Some(mut view) = summary.map(|summary| summary.view_for(&requester, bootstrap)) else {
+        return Ok(None);
+    };
     view.leader = local.leader();
-    if is_starting && view.members.contains(&asker) {
+    if is_starting && view.members.contains(&requester) {
         // A starting peer serves no Raft requests, so a reply can only come from another process with the same id.
-        let probe = network::ask(&*local.transport, asker, Request::Probe { last: None }, DUPLICATE_TIMEOUT);
-        view.is_asker_running = probe.await.is_ok();
+        let probe =
+            network::call(&*local.transport, requester, Request::Probe { last: None }, DUPLICATE_TIMEOUT);
+        view.is_requester_running = probe.await.is_ok();
     }
     Ok(Some(view))
 }

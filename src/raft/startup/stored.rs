@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use cluster_compat::types::PeerId;
 use store::{KvRead, Table, backups, kv};
 
-use super::super::offline::Folder;
+use super::super::offline::RaftDirectory;
 use super::super::schema;
 use super::decision::{OwnLog, State};
 use super::member_file::MemberRecord;
@@ -17,8 +17,8 @@ use crate::protocol::{ClusterView, LogId, Payload, StoredMembership};
 pub(super) struct Summary {
     view: ClusterView,
     /// The incarnation id on record for each other member, and the latest membership under which it was seen.
-    directories: BTreeMap<PeerId, (Vec<u8>, LogId)>,
-    own_directory: Option<Vec<u8>>,
+    incarnations: BTreeMap<PeerId, (Vec<u8>, LogId)>,
+    own_incarnation: Option<Vec<u8>>,
     is_imported: bool,
 }
 
@@ -37,27 +37,27 @@ impl Summary {
         }
         let n_pins = tables.len(Table::Values)?;
         let (members, members_at) = unpack(&committed);
-        let mut directories = BTreeMap::new();
+        let mut incarnations = BTreeMap::new();
         for member in &members {
-            if let Some(directory) = schema::folder_of(tables, &member.to_bytes())? {
-                let seen_at = schema::seen_at(tables, &directory)?.unwrap_or_default();
-                directories.insert(*member, (directory, seen_at));
+            if let Some(incarnation) = schema::incarnation_of(tables, &member.to_bytes())? {
+                let seen_at = schema::seen_at(tables, &incarnation)?.unwrap_or_default();
+                incarnations.insert(*member, (incarnation, seen_at));
             }
         }
         let view = ClusterView { cluster, members, members_at, last, n_pins, ..ClusterView::default() };
         // Founding and joining both store a minimum log id, so a log without one was imported.
-        let is_imported = schema::floor(tables)?.is_none();
-        Ok(Some(Self { view, directories, own_directory: schema::folder(tables)?, is_imported }))
+        let is_imported = schema::min_log_id(tables)?.is_none();
+        Ok(Some(Self { view, incarnations, own_incarnation: schema::incarnation(tables)?, is_imported }))
     }
 
-    /// Returns the cluster view to report to `asker`. `bootstrap` lists this peer's own bootstrap peers.
-    pub(super) fn view_for(&self, asker: &PeerId, bootstrap: &[PeerId]) -> ClusterView {
-        let (asker_directory, seen_at) = self.directories.get(asker).cloned().unzip();
+    /// Returns the cluster view to report to `requester`. `bootstrap` lists this peer's own bootstrap peers.
+    pub(super) fn view_for(&self, requester: &PeerId, bootstrap: &[PeerId]) -> ClusterView {
+        let (requester_incarnation, seen_at) = self.incarnations.get(requester).cloned().unzip();
         let is_alone = self.view.members.len() == 1 && self.view.members_at.index == 0;
         ClusterView {
-            asker_directory,
-            asker_seen_at: seen_at.unwrap_or_default(),
-            invites_asker: self.is_imported && is_alone && bootstrap.contains(asker),
+            requester_incarnation,
+            requester_seen_at: seen_at.unwrap_or_default(),
+            invites_requester: self.is_imported && is_alone && bootstrap.contains(requester),
             ..self.view.clone()
         }
     }
@@ -70,7 +70,7 @@ impl Summary {
             latest.map(unpack).filter(|(_, at)| *at > committed.1).unwrap_or(committed);
         OwnLog {
             cluster: self.view.cluster,
-            directory: self.own_directory.clone(),
+            directory: self.own_incarnation.clone(),
             members,
             members_at,
             n_pins: self.view.n_pins,
@@ -82,17 +82,17 @@ impl Summary {
 
 /// Examines the directory of a peer that is not running, including every entry of its log. Performs blocking I/O.
 pub(super) fn examine(
-    folder: &Folder,
+    directory: &RaftDirectory,
     peer: PeerId,
     record: Option<&MemberRecord>,
 ) -> Result<(State, Option<Summary>), store::Error> {
-    if !store::exists(&folder.path) && !backups::is_go_state(&folder.path) {
+    if !store::exists(&directory.path) && !backups::is_go_state(&directory.path) {
         return Ok((State::Empty, None));
     }
-    if folder.is_unreadable() {
+    if directory.is_unreadable() {
         return Ok((State::Unusable, None));
     }
-    let db = Folder::open(&folder.path, folder.map_size_bytes)?;
+    let db = RaftDirectory::open(&directory.path, directory.map_size_bytes)?;
     let examined = kv::read(&db, |tables| {
         let is_own = schema::owner(tables)?.is_none_or(|owner| owner == peer.to_bytes());
         let Some(summary) = Summary::read(tables)? else {

@@ -13,8 +13,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
 
 use super::super::{framing, incarnation};
-use super::decision::{Answer, Answers, Facts, Intent, State};
-use crate::protocol::{ClusterIdentity, ClusterView, ORIGINAL_PROTOCOL, PROTOCOL, STATUS_PROTOCOL, Status};
+use super::decision::{Facts, Intent, Response, Responses, State};
+use crate::protocol::{ClusterIdentity, ClusterView, GO_PROTOCOL, PROTOCOL, STATUS_PROTOCOL, Status};
 
 /// Maximum size of a status response, which is enough for more than a thousand members.
 const MAX_STATUS_BYTES: usize = 64 << 10;
@@ -42,7 +42,7 @@ pub(super) struct Survey<'a> {
     pub(super) intent: Intent,
     pub(super) state: &'a State,
     pub(super) former_members: &'a [PeerId],
-    pub(super) answers: Answers,
+    pub(super) responses: Responses,
 }
 
 impl Surveyor {
@@ -71,12 +71,12 @@ impl Surveyor {
         let peers: Vec<PeerId> =
             lists.into_iter().flatten().copied().filter(|peer| seen.insert(*peer)).take(MAX_ASKED).collect();
         // A response from this peer's own leader is conclusive, unless a bootstrap peer may still name another cluster.
-        let is_enough = |answers: &Answers| {
-            let is_own_leader = |(peer, answer): (&PeerId, &Answer)| matches!(answer, Answer::Status(Status::Member(view)) if view.leader == Some(*peer) && view.members.contains(&intent.peer));
-            answers.iter().any(is_own_leader) && bootstrap.iter().all(|peer| answers.contains_key(peer))
+        let is_enough = |responses: &Responses| {
+            let is_own_leader = |(peer, response): (&PeerId, &Response)| matches!(response, Response::Status(Status::Member(view)) if view.leader == Some(*peer) && view.members.contains(&intent.peer));
+            responses.iter().any(is_own_leader) && bootstrap.iter().all(|peer| responses.contains_key(peer))
         };
-        let answers = ask_all(&self.network, &peers, request, limit, is_enough).await;
-        Survey { intent, state, former_members: &self.former_members, answers }
+        let responses = query_all(&self.network, &peers, request, limit, is_enough).await;
+        Survey { intent, state, former_members: &self.former_members, responses }
     }
 
     /// Returns the addresses through which this peer asks to join the cluster of `via`.
@@ -95,40 +95,40 @@ impl Survey<'_> {
             intent: &self.intent,
             state: self.state,
             former_members: self.former_members,
-            answers: &self.answers,
+            responses: &self.responses,
         }
     }
 }
 
 /// Queries all `peers` concurrently. Returns when all have responded or failed, when `is_enough` holds, or after
 /// `limit`.
-async fn ask_all(
+async fn query_all(
     network: &Network,
     peers: &[PeerId],
     request: &[u8],
     limit: Duration,
-    is_enough: impl Fn(&Answers) -> bool,
-) -> Answers {
+    is_enough: impl Fn(&Responses) -> bool,
+) -> Responses {
     let deadline = Instant::now() + limit;
-    let mut asked: FuturesUnordered<_> =
-        peers.iter().map(|peer| async move { (*peer, ask(network, *peer, request).await) }).collect();
-    let mut answers = Answers::new();
-    while !is_enough(&answers)
-        && let Ok(Some((peer, answer))) = timeout_at(deadline, asked.next()).await
+    let mut pending: FuturesUnordered<_> =
+        peers.iter().map(|peer| async move { (*peer, query(network, *peer, request).await) }).collect();
+    let mut responses = Responses::new();
+    while !is_enough(&responses)
+        && let Ok(Some((peer, response))) = timeout_at(deadline, pending.next()).await
     {
-        match answer {
-            Ok(answer) => drop(answers.insert(peer, answer)),
+        match response {
+            Ok(response) => drop(responses.insert(peer, response)),
             Err(cause) => debug!(target: "raft", %peer, "no status: {cause}"),
         }
     }
-    answers
+    responses
 }
 
-async fn ask(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Answer> {
-    let opened = network.open(peer, &[STATUS_PROTOCOL, PROTOCOL, ORIGINAL_PROTOCOL]).await;
+async fn query(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Response> {
+    let opened = network.open(peer, &[STATUS_PROTOCOL, PROTOCOL, GO_PROTOCOL]).await;
     let (mut stream, protocol) = opened.map_err(io::Error::other)?;
-    if protocol == ORIGINAL_PROTOCOL {
-        return Ok(Answer::GoPeer);
+    if protocol == GO_PROTOCOL {
+        return Ok(Response::GoPeer);
     }
     // A peer without the status protocol responds to an empty handshake with its own, and then closes the stream.
     let is_current = protocol == STATUS_PROTOCOL;
@@ -139,11 +139,11 @@ async fn ask(network: &Network, peer: PeerId, request: &[u8]) -> io::Result<Answ
         true => Status::decode(&response).map_err(io::Error::other)?,
         false => status_of_older_peer(network, peer, &response).await?,
     };
-    Ok(Answer::Status(status))
+    Ok(Response::Status(status))
 }
 
 /// Derives a status from the handshake and the `Id` RPC of a peer whose release has no status protocol.
-async fn status_of_older_peer(network: &Network, peer: PeerId, greeting: &[u8]) -> io::Result<Status> {
+async fn status_of_older_peer(network: &Network, peer: PeerId, handshake: &[u8]) -> io::Result<Status> {
     let client = rpc::Client::new(network.clone());
     let response =
         client.call(peer, rpc::Call::Id, rpc::NOTHING.to_vec(), None).await.map_err(io::Error::other)?;
@@ -152,7 +152,7 @@ async fn status_of_older_peer(network: &Network, peer: PeerId, greeting: &[u8]) 
         return Ok(Status::Empty { former_members: Vec::new(), would_found: None });
     }
     let (id, members_at) =
-        incarnation::parse_greeting(greeting).and_then(|greeting| greeting.membership).unzip();
+        incarnation::parse_handshake(handshake).and_then(|handshake| handshake.membership).unzip();
     Ok(Status::Member(Box::new(ClusterView {
         cluster: ClusterIdentity { id, ..ClusterIdentity::default() },
         members,

@@ -47,7 +47,7 @@ fn without_pins(view: ClusterView) -> ClusterView {
 
 /// Returns the view of a member that has another incarnation on record for the deciding peer.
 fn replaced(view: ClusterView, seen_at: u64) -> ClusterView {
-    ClusterView { asker_directory: Some(vec![9]), asker_seen_at: entry(seen_at), ..view }
+    ClusterView { requester_incarnation: Some(vec![9]), requester_seen_at: entry(seen_at), ..view }
 }
 
 #[derive(Clone)]
@@ -55,7 +55,7 @@ struct Start {
     intent: Intent,
     state: State,
     former_members: Vec<PeerId>,
-    answers: Answers,
+    responses: Responses,
 }
 
 fn empty() -> Start {
@@ -69,14 +69,14 @@ fn empty() -> Start {
         cofounders: Vec::new(),
         origin: HOME.origin,
     };
-    Start { intent, state: State::Empty, former_members: Vec::new(), answers: Answers::new() }
+    Start { intent, state: State::Empty, former_members: Vec::new(), responses: Responses::new() }
 }
 
 fn with_log(view: ClusterView) -> Start {
     let ClusterView { cluster, members, members_at, n_pins, .. } = view;
     let log = OwnLog {
         cluster,
-        directory: Some(vec![1]),
+        incarnation: Some(vec![1]),
         members,
         members_at,
         n_pins,
@@ -100,7 +100,7 @@ impl Start {
         self
     }
 
-    fn leaves(mut self) -> Self {
+    fn leaves_on_shutdown(mut self) -> Self {
         self.intent.always_joins = true;
         self
     }
@@ -131,24 +131,27 @@ impl Start {
         self.member_file(ALL)
     }
 
-    fn answer(mut self, n: u8, answer: Answer) -> Self {
-        self.answers.insert(peer(n), answer);
+    fn responds(mut self, n: u8, response: Response) -> Self {
+        self.responses.insert(peer(n), response);
         self
     }
 
     fn sees(self, n: u8, view: ClusterView) -> Self {
-        self.answer(n, Answer::Status(Status::Member(Box::new(view))))
+        self.responds(n, Response::Status(Status::Member(Box::new(view))))
     }
 
     fn sees_empty(self, n: u8, former_members: &[u8], would_found: Option<Origin>) -> Self {
-        self.answer(n, Answer::Status(Status::Empty { former_members: peers(former_members), would_found }))
+        self.responds(
+            n,
+            Response::Status(Status::Empty { former_members: peers(former_members), would_found }),
+        )
     }
 }
 
 fn check(rows: Vec<(&str, Start, Decision)>) {
-    for (situation, Start { intent, state, former_members, answers }, expected) in rows {
+    for (situation, Start { intent, state, former_members, responses }, expected) in rows {
         let facts =
-            Facts { intent: &intent, state: &state, former_members: &former_members, answers: &answers };
+            Facts { intent: &intent, state: &state, former_members: &former_members, responses: &responses };
         assert_eq!(decide(facts), expected, "{situation}");
     }
 }
@@ -159,7 +162,7 @@ fn join(cluster: ClusterIdentity, via: u8) -> Decision {
 
 #[test]
 #[rustfmt::skip]
-fn a_peer_without_a_log_founds_a_cluster_only_if_none_can_exist() {
+fn empty_peer_founds_a_cluster_only_if_none_can_exist() {
     let waits_for = |silent: &[u8]| Decision::Wait(Obstacle::MayHaveCluster { silent: peers(silent) });
     let was_member = || empty().peerstore().member_file(ALL);
     let cofounder = without_pins(view(NEW_HOME, ALL, 0));
@@ -184,10 +187,10 @@ fn a_peer_without_a_log_founds_a_cluster_only_if_none_can_exist() {
 
 #[test]
 #[rustfmt::skip]
-fn a_peer_without_a_log_joins_its_cluster_or_names_the_command() {
+fn empty_peer_joins_its_cluster_or_refuses_to_start() {
     let (home, without_b) = (view(HOME, ALL, 5), view(HOME, &[A, C], 8));
     let new_founder = without_pins(view(NEW_HOME, ALL, 0));
-    let duplicate = ClusterView { is_asker_running: true, ..home.clone() };
+    let duplicate = ClusterView { is_requester_running: true, ..home.clone() };
     check(vec![
         ("first join", empty().bootstrap(A).sees(A, view(HOME, &[A], 0)), join(HOME, A)),
         ("it lost its directory", empty().peerstore().sees(C, home.clone()), join(HOME, C)),
@@ -197,19 +200,19 @@ fn a_peer_without_a_log_joins_its_cluster_or_names_the_command() {
         ("--bootstrap names another cluster", empty().bootstrap(A).sees(A, view(OTHER, &[A], 0)).sees(C, home.clone()), join(OTHER, A)),
         ("--bootstrap names a founder", empty().bootstrap(A).sees(A, new_founder.clone()), join(NEW_HOME, A)),
         ("an import wins over a founder", empty().init_peerset().sees(A, new_founder).sees(C, view(IMPORT, ALL, 0)), join(IMPORT, C)),
-        ("a peer with an import names it in --bootstrap", empty().sees(C, ClusterView { invites_asker: true, ..view(IMPORT, &[C], 0) }), join(IMPORT, C)),
-        ("it left when it stopped", empty().peerstore().leaves().sees(C, without_b.clone()), join(HOME, C)),
+        ("a peer with an import names it in --bootstrap", empty().sees(C, ClusterView { invites_requester: true, ..view(IMPORT, &[C], 0) }), join(IMPORT, C)),
+        ("it left when it stopped", empty().peerstore().leaves_on_shutdown().sees(C, without_b.clone()), join(HOME, C)),
         ("it was removed", empty().peerstore().sees(A, home.clone()).sees(C, without_b.clone()), Decision::Refuse(Obstacle::NotAMember { via: peer(C) })),
         ("only another peer has a cluster", empty().bootstrap(A).peerstore().sees(C, without_b), Decision::AwaitBootstrap),
         ("two clusters list it", empty().sees(A, home).sees(C, view(IMPORT, ALL, 0)), Decision::Refuse(Obstacle::TwoClusters { via: [peer(A), peer(C)] })),
-        ("a Go cluster", empty().bootstrap(A).answer(A, Answer::GoPeer), Decision::Refuse(Obstacle::GoCluster { via: peer(A) })),
+        ("a Go cluster", empty().bootstrap(A).responds(A, Response::GoPeer), Decision::Refuse(Obstacle::GoCluster { via: peer(A) })),
         ("the real member runs", empty().peerstore().sees(A, duplicate), Decision::Refuse(Obstacle::DuplicateIdentity { witness: peer(A) })),
     ]);
 }
 
 #[test]
 #[rustfmt::skip]
-fn a_shared_log_is_set_aside_only_if_its_own_cluster_says_so() {
+fn replicated_log_is_set_aside_only_on_evidence_from_its_own_cluster() {
     let (home, without_b) = (view(HOME, ALL, 5), view(HOME, &[A, C], 8));
     let other_cluster = Decision::Refuse(Obstacle::OtherCluster { via: peer(A) });
     let last_member = || with_log(view(HOME, &[B], 9));
@@ -222,11 +225,11 @@ fn a_shared_log_is_set_aside_only_if_its_own_cluster_says_so() {
         ("a cluster with the same founders lacks it", member().bootstrap(A).sees(A, view(REFOUNDED, &[A], 9)), RESUME),
         ("the last member after all others left", last_member().bootstrap(A).sees(A, view(OTHER, &[A], 0)), RESUME),
         ("a member has not seen its addition", member().sees(C, view(HOME, &[A, C], 3)), RESUME),
-        ("the same, with --bootstrap", member().bootstrap(A).sees(C, view(HOME, &[A, C], 3)), Decision::Resume { floor: None, join_via: Some(peer(C)) }),
+        ("the same, with --bootstrap", member().bootstrap(A).sees(C, view(HOME, &[A, C], 3)), Decision::Resume { min_log_id: None, join_via: Some(peer(C)) }),
         ("a member knows only its earlier directory", member().sees(C, replaced(view(HOME, ALL, 2), 2)), RESUME),
         ("its removal is not committed", leaving().sees(A, home.clone()), RESUME),
         ("its removal is unconfirmed", leaving().bootstrap(A), Decision::Wait(Obstacle::MembershipUnconfirmed)),
-        ("its removal is confirmed", leaving().leaves().sees(A, without_b.clone()), Decision::SetAside(Obsolete::Removed)),
+        ("its removal is confirmed", leaving().leaves_on_shutdown().sees(A, without_b.clone()), Decision::SetAside(Obsolete::Removed)),
         ("removed while offline, --bootstrap", member().bootstrap(A).sees(C, without_b.clone()), Decision::SetAside(Obsolete::Removed)),
         ("removed while offline", member().sees(A, home).sees(C, without_b), Decision::Refuse(Obstacle::Removed { via: peer(C) })),
         ("a copy from before a replacement", member().sees(A, replaced(view(HOME, ALL, 9), 9)), Decision::SetAside(Obsolete::Superseded)),
@@ -239,7 +242,7 @@ fn a_shared_log_is_set_aside_only_if_its_own_cluster_says_so() {
 
 #[test]
 #[rustfmt::skip]
-fn a_log_that_was_never_shared_gives_way_unless_its_pins_would_be_lost() {
+fn unreplicated_log_is_set_aside_unless_its_pins_would_be_lost() {
     let set_aside = Decision::SetAside(Obsolete::NeverShared);
     let other_cluster = Decision::Refuse(Obstacle::OtherCluster { via: peer(A) });
     let imported = || with_log(view(IMPORT, ALL, 0));
@@ -267,8 +270,8 @@ fn a_log_that_was_never_shared_gives_way_unless_its_pins_would_be_lost() {
 
 #[test]
 #[rustfmt::skip]
-fn a_restored_member_votes_only_for_logs_that_have_what_it_forgot() {
-    let resumes_above = |index: u64| Decision::Resume { floor: Some(entry(index)), join_via: None };
+fn restored_member_votes_only_for_logs_with_the_entries_it_lost() {
+    let resumes_above = |index: u64| Decision::Resume { min_log_id: Some(entry(index)), join_via: None };
     check(vec![
         ("the leader answers", member().restored().sees(A, led(view(HOME, ALL, 7))), resumes_above(17)),
         ("all members answer", member().restored().sees(A, view(HOME, ALL, 5)).sees(C, view(HOME, ALL, 6)), resumes_above(16)),
