@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_compat::file::AtomicFile;
 use cluster_compat::types::PeerId;
 use serde::{Deserialize, Serialize};
 use state::consensus::Error;
@@ -79,12 +80,9 @@ impl MemberRecord {
     fn write(&self, path: &Path) -> io::Result<()> {
         let members = self.members.iter().map(PeerId::to_string).collect();
         let json = Json { cluster: self.cluster.clone(), generation: self.generation, members };
-        let temporary = path.with_extension("json.tmp");
-        let mut file = std::fs::File::create(&temporary)?;
-        file.write_all(format!("{}\n", serde_json::to_string_pretty(&json)?).as_bytes())?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, path)?;
-        path.parent().map_or(Ok(()), |directory| std::fs::File::open(directory)?.sync_all())
+        let mut file = AtomicFile::create(path)?;
+        writeln!(file, "{}", serde_json::to_string_pretty(&json)?)?;
+        file.commit()
     }
 }
 
