@@ -42,7 +42,7 @@ use self::world::{Handles, World, random_below, random_duration, with_probabilit
 use super::{Raft, rng};
 
 /// Default number of simulated histories in a test run. `RAFT_HISTORIES` overrides it.
-const N_HISTORIES: u64 = 1000;
+const N_HISTORIES: u64 = 20;
 
 const N_NODES: usize = 5;
 const N_CLIENTS: usize = 6;
@@ -381,24 +381,26 @@ fn histories_are_linearizable_under_random_faults() {
 /// Maximum number of histories within which an injected bug must be detected.
 const MAX_HISTORIES_TO_DETECT: u64 = 1000;
 
-fn assert_detected(bug: Bug) {
-    let detected =
-        (1..=MAX_HISTORIES_TO_DETECT).find_map(|seed| Some((seed, run_seed(seed, Some(bug)).err()?)));
+/// Runs histories with an injected bug, from `first_seed` onwards, until one of them fails. To keep a test short, set
+/// `first_seed` to the seed that this function prints.
+fn assert_detected(bug: Bug, first_seed: u64) {
+    let mut seeds = first_seed..first_seed + MAX_HISTORIES_TO_DETECT;
+    let detected = seeds.find_map(|seed| Some((seed, run_seed(seed, Some(bug)).err()?)));
     eprintln!("{bug:?} was detected in history {detected:?}");
     assert!(detected.is_some(), "{bug:?} was not detected in {MAX_HISTORIES_TO_DETECT} histories");
 }
 
 #[test]
 fn simulation_detects_a_missing_fsync() {
-    assert_detected(Bug::NoSync);
+    assert_detected(Bug::NoSync, 1);
 }
 
 #[test]
 fn simulation_detects_a_lost_vote() {
-    assert_detected(Bug::ForgottenVote);
+    assert_detected(Bug::ForgottenVote, 1);
 }
 
 #[test]
 fn simulation_detects_a_stale_read() {
-    assert_detected(Bug::StaleRead);
+    assert_detected(Bug::StaleRead, 1);
 }

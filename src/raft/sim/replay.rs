@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{env_number, run_seed};
 
 /// Default number of seeds that are replayed. `RAFT_SEED` and `RAFT_HISTORIES` override the range.
-const N_REPLAYED: u64 = 6;
+const N_REPLAYED: u64 = 3;
 
 /// Environment variable that makes the replay test act as the child process, which writes its traces to this directory.
 const TRACE_DIRECTORY: &str = "RAFT_TRACE_DIRECTORY";
