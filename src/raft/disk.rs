@@ -170,6 +170,10 @@ pub(super) fn take_group(first: QueuedWrite, writes: &mut mpsc::Receiver<QueuedW
 /// Commits a group of writes in one transaction and reports the result to each caller.
 pub(super) fn write_group(kv: &dyn Kv, group: Vec<QueuedWrite>) {
     let Some(sticky_error) = group.first().map(|write| Arc::clone(&write.sticky_error)) else { return };
+    debug_assert!(
+        group.iter().all(|write| Arc::ptr_eq(&write.sticky_error, &sticky_error)),
+        "a failed asynchronous write must block the whole queue"
+    );
     let is_async = group.iter().any(|write| write.is_async);
     let (jobs, waiting): (Vec<_>, Vec<_>) = group.into_iter().map(|write| (write.job, write.done)).unzip();
     let earlier_error = sticky_error.lock().clone();

@@ -115,6 +115,7 @@ impl JoinFence {
             None if self.is_founder(from).await => LogId::default(),
             None => return tokio::time::sleep(RETRY_BACKOFF).await,
         };
+        debug_assert!(self.min_log_id.get().is_none(), "the minimum log id must be established only once");
         let Some(writes) = self.writes.upgrade() else { return };
         match writes.commit(move |t| schema::put_min_log_id(t, &min_log_id)).await {
             Ok(()) => drop(self.min_log_id.set(min_log_id)),

@@ -110,6 +110,11 @@ impl LeaderClient {
         };
         match self.deliver_by(Request::ReadIndex, deadline).await {
             Ok((_, Reply::Index(index))) => {
+                debug_assert_eq!(
+                    self.read_barrier.rounds.lock().n_started,
+                    round,
+                    "ReadIndex rounds must not overlap"
+                );
                 *self.read_barrier.rounds.lock() = ReadRounds { n_started: round, confirmed: round, index };
                 Ok(index)
             }

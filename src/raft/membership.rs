@@ -209,6 +209,11 @@ impl RaftNode {
     }
 
     async fn change(&self, change: ChangeMembers<Member, EmptyNode>) -> Result<(), Reply> {
+        debug_assert_eq!(
+            self.changes.available_permits(),
+            0,
+            "the caller must hold the membership change permit"
+        );
         self.engine().change_membership(change, false).await.map(drop).map_err(error_reply)
     }
 }

@@ -321,6 +321,10 @@ impl RaftNode {
     /// Replicates and applies a batch if this node is the leader. The caller must hold a permit of
     /// [`RaftNode::proposals`].
     pub(super) async fn write(&self, batch: Batch) -> Reply {
+        debug_assert!(
+            self.proposals.available_permits() < MAX_PROPOSALS as usize,
+            "the caller must hold a proposal permit"
+        );
         let metrics = self.metrics();
         if self.leader_of(&metrics) != Some(self.peer) {
             return Reply::NotLeader(metrics.current_leader.map(|leader| leader.0));

@@ -200,6 +200,10 @@ async fn collect(
         if waiting.is_empty() {
             continue;
         }
+        debug_assert!(
+            waiting.len() == 1 || batch.len() <= MAX_BATCH_BYTES,
+            "only a single write may exceed the batch size"
+        );
         let (client, batches, last) = (Arc::clone(&client), Arc::clone(&batches), Arc::clone(&last));
         tasks.spawn_until_stopped("raft batch", async move {
             let (started_at, n_writes) = (Instant::now(), waiting.len());

@@ -67,6 +67,11 @@ impl RaftNode {
         if !is_applied {
             return Reply::Failed("the last writes are not agreed on yet".into());
         }
+        debug_assert_eq!(
+            self.proposals.available_permits(),
+            0,
+            "a compare-and-swap must exclude other proposals"
+        );
         let (mut batch, mut replaced) = (BatchWriter::default(), Vec::with_capacity(read.len()));
         for (read, change) in read.iter().zip(&changes) {
             let Change::Pin(pin) = change else { return Reply::Failed("only pins can be replaced".into()) };

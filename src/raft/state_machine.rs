@@ -70,6 +70,10 @@ impl RecentBatches {
         }
         self.by_index.push_back((index, id));
         self.ids.insert(id);
+        debug_assert!(
+            self.ids.len() <= self.by_index.len(),
+            "every remembered batch id must be able to expire"
+        );
         Verdict::New
     }
 

@@ -60,6 +60,11 @@ impl State {
     }
 
     fn evict(&mut self) {
+        debug_assert_eq!(
+            self.entries.is_empty(),
+            self.n_bytes == 0,
+            "the cached size must match the entries"
+        );
         let first_unstable = self.first_unstable();
         while (self.entries.len() > MAX_CACHED || self.n_bytes > MAX_CACHED_BYTES)
             && let Some(entry) = self.entries.pop_front_if(|entry| entry.log_id.index < first_unstable)

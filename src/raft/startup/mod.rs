@@ -220,6 +220,10 @@ impl Startup {
     ) -> Result<Option<Recorder>, Error> {
         match self.decision {
             Decision::Found => {
+                debug_assert!(
+                    !self.surveyor.intent.has_bootstrap,
+                    "a peer with --bootstrap must not found a cluster"
+                );
                 let cluster = ClusterIdentity { origin: self.surveyor.intent.origin, id: None };
                 gate.bind(cluster).await?;
             }
