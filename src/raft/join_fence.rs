@@ -1,9 +1,9 @@
 //! The join fence: limits which leaders and candidates a node that started with an empty data directory may support.
 //!
 //! An earlier member may have had the same peer id. A stale peer that missed that member's removal still counts the id
-//! as a voter, and the [incarnation check](super::incarnation) cannot help if the stale peer never met the old incarnation.
-//! Together the two could form a quorum that lacks committed entries. So an empty node neither votes nor accepts
-//! entries until it has a *minimum log id*, which is one of:
+//! as a voter, and the [incarnation check](super::incarnation) cannot help if the stale peer never met the old
+//! incarnation. Together the two could form a quorum that lacks committed entries. So an empty node neither votes nor
+//! accepts entries until it has a *minimum log id*, which is one of:
 //! - the read index of a leader whose leadership a quorum has confirmed without this node;
 //! - the first log entry, if all of `init_peerset` report that the membership has never changed, so this node is a
 //!   founder;

@@ -193,7 +193,7 @@ impl Raft {
         }
     }
 
-    /// Whether the cluster has committed the removal of this member. Until then it may still need this member's vote.
+    /// Whether the cluster has committed the removal of this member. Until then the cluster may still need its vote.
     pub async fn is_removal_confirmed(&self) -> bool {
         let Some(startup) = self.startup.get() else { return false };
         startup.is_removal_confirmed(&self.local).await

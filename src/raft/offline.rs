@@ -106,7 +106,7 @@ impl RaftDirectory {
     fn carry_over(&self, next: &Db) -> Result<(), Error> {
         let old = Self::open(&self.path, self.map_size_bytes)?;
         outbox::enqueue_unpins(next, &outbox::unpins(&old)?)?;
-        Ok(orphan_candidates::carry_over(&old, &old, next)?)
+        Ok(orphan_candidates::carry(&old, &old, next)?)
     }
 }
 
@@ -139,8 +139,8 @@ fn check_rows(view: &dyn KvRead, directory: &Path) -> Result<(), store::Error> {
     })
 }
 
-/// The other members according to the state of `peer`. There are none if the state cannot be read or does not list `peer`.
-/// Performs blocking I/O.
+/// Returns the other members in the stored state of `peer`. There are none if the state cannot be read or does not list
+/// `peer`. Performs blocking I/O.
 pub fn other_members(directory: &RaftDirectory, peer: PeerId) -> Vec<PeerId> {
     let stored = directory.members().ok().flatten().unwrap_or_default();
     let members: Vec<PeerId> = stored.nodes().map(|(member, _)| member.0).collect();

@@ -9,8 +9,8 @@
 //! If the leader fails during a proposal, the outcome is unknown. The batch is then proposed again with the same id,
 //! and the [state machine](super::state_machine) applies it only once.
 //!
-//! Each write has its own deadline. Writes stay in the queue while there is no leader, so a write that times out there is
-//! withdrawn and certainly never takes effect.
+//! Each write has its own deadline. Writes stay in the queue while there is no leader, so a write that times out there
+//! is withdrawn and certainly never takes effect.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -49,7 +49,8 @@ pub(super) const MAX_WRITE_BYTES: usize = 4 << 20;
 struct QueuedWrite {
     change: EncodedChange,
     deadline: Instant,
-    /// Set by whichever comes first: the batch that takes the write, or the caller that withdraws it.
+    /// Whether the write has been claimed by whichever comes first: the batch that takes the write, or the caller that
+    /// withdraws it.
     is_claimed: Arc<AtomicBool>,
     /// Receives the index of the log entry that contains the write.
     respond_to: oneshot::Sender<Result<u64, DeliveryError>>,

@@ -114,8 +114,8 @@ async fn data_directory_reopens_only_for_its_owner() {
     member.stop().await;
 }
 
-/// Creates a gate on a new data directory. `cluster_and_index` gives the byte that fills the cluster id, and the membership's log
-/// index.
+/// Creates a gate on a new data directory. `cluster_and_index` gives the byte that fills the cluster id, and the
+/// membership's log index.
 async fn gate(
     peer: PeerId,
     tasks: &Tasks,

@@ -84,8 +84,8 @@ impl UnstableLog {
         *self.state.lock() = State::default();
     }
 
-    /// Records that a write of `entries` is pending. Each call must be matched by a call of [`UnstableLog::finish_write`], in
-    /// order.
+    /// Records that a write of `entries` is pending. Each call must be matched by a call of
+    /// [`UnstableLog::finish_write`], in order.
     pub(super) fn begin_write(&self, entries: &[Entry]) {
         let Some(first) = entries.first().map(|entry| entry.log_id.index) else { return };
         let mut state = self.state.lock();

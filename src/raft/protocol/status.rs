@@ -42,7 +42,7 @@ impl ClusterIdentity {
         self.origin.into_iter().chain(self.id.into_iter().flatten()).collect()
     }
 
-    /// Reads what [`ClusterIdentity::encode`] wrote.
+    /// Decodes the output of [`ClusterIdentity::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let invalid = || malformed(format!("a cluster identity of {} bytes", bytes.len()));
         let (origin, id) = bytes.split_first_chunk().ok_or_else(invalid)?;

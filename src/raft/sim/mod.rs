@@ -10,9 +10,10 @@
 //! prints the log with starts and crashes, and `sim=trace` adds every message.
 //!
 //! A seed replays exactly, which [`replay`] checks. For that, the code under test must take its random numbers from
-//! [`rng`] and its time from Tokio, spawn through `Tasks`, mark each `select!` as `biased`, and not depend on the order of
-//! a hash map. [`base::task::wake_order`] seeds the order of tasks. The one `select!` without `biased` that openraft runs
-//! here, in its replication backoff, has the same effect in either order as long as the clock moves by whole milliseconds.
+//! [`rng`] and its time from Tokio, spawn through `Tasks`, mark each `select!` as `biased`, and not depend on the order
+//! of a hash map. [`base::task::wake_order`] seeds the order of tasks. The one `select!` without `biased` that openraft
+//! runs here, in its replication backoff, has the same effect in either order as long as the clock moves by whole
+//! milliseconds.
 
 mod linearizability;
 mod replay;

@@ -26,7 +26,7 @@ pub(super) struct Intent {
     pub(super) has_bootstrap: bool,
     /// The peers of `--bootstrap`, as far as their addresses could be resolved.
     pub(super) bootstrap: Vec<PeerId>,
-    /// Whether the peer joins a cluster that does not list it. A peer that leaves on every shutdown has to.
+    /// Whether the peer joins a cluster that does not list it. This is set if the peer leaves on every shutdown.
     pub(super) always_joins: bool,
     /// The other peers of the peerstore file.
     pub(super) peerstore: Vec<PeerId>,
@@ -43,7 +43,7 @@ pub(super) struct Intent {
 pub(super) enum State {
     /// The directory has no Raft log.
     Empty,
-    /// Nothing that this peer can use: a damaged database, a Go peer's log, or the state of another peer that ran alone.
+    /// The state is unusable: a damaged database, a Go peer's log, or the state of another peer that ran alone.
     Unusable,
     /// The state of another peer that was a member of a larger cluster.
     OfAnotherMember,
@@ -85,7 +85,7 @@ pub(super) enum Decision {
     Resume {
         /// If set, vote for no candidate whose log ends before this entry.
         min_log_id: Option<LogId>,
-        /// Ask this member to add this peer, because the cluster does not list it yet.
+        /// If set, ask the given member to add this peer, because the cluster does not list it yet.
         join_via: Option<PeerId>,
     },
     /// Begin with an empty log in the cluster of `via`.

@@ -250,8 +250,8 @@ impl Startup {
         *self.responder.source.lock() = Source::Running(Arc::downgrade(local));
     }
 
-    /// Completes the start of a running member. `join` receives addresses through which it must ask to be added. Returns
-    /// only if the peer must stop, with the reason.
+    /// Completes the start of a running member. `join` receives addresses through which it must ask to be added.
+    /// Returns only if the peer must stop, with the reason.
     pub(super) async fn supervise(&self, local: &RaftNode, join: impl Fn(Vec<Multiaddr>)) -> String {
         let outcome = match self.decision {
             Decision::Join { via, .. } | Decision::Resume { join_via: Some(via), .. } => {

@@ -70,7 +70,7 @@ impl Summary {
             latest.map(unpack).filter(|(_, at)| *at > committed.1).unwrap_or(committed);
         OwnLog {
             cluster: self.view.cluster,
-            directory: self.own_incarnation.clone(),
+            incarnation: self.own_incarnation.clone(),
             members,
             members_at,
             n_pins: self.view.n_pins,
