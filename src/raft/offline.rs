@@ -106,7 +106,7 @@ impl RaftDirectory {
     fn carry_over(&self, next: &Db) -> Result<(), Error> {
         let old = Self::open(&self.path, self.map_size_bytes)?;
         outbox::enqueue_unpins(next, &outbox::unpins(&old)?)?;
-        Ok(orphan_candidates::carry(&old, &old, next)?)
+        Ok(orphan_candidates::carry_over(&old, &old, next)?)
     }
 }
 
