@@ -1,4 +1,4 @@
-//! Builds the blocks of files, links and directories, as Kubo writes them.
+//! Encodes the UnixFS blocks of files, symlinks and directories exactly as Kubo does.
 
 use base::protobuf::{put_bytes, put_bytes_head};
 use bytes::Bytes;
@@ -8,46 +8,46 @@ use super::cids::CidBuilder;
 use super::pb::RawLink;
 use super::unixfs::{self, Kind};
 
-/// Room in front of a chunk for the headers of a dag-pb leaf: two tags of one byte with lengths of up to
-/// four bytes (chunks are below 2 MiB), and the two bytes of the type.
+/// Bytes reserved before a chunk for the headers of a dag-pb leaf: two one-byte tags, each with a length of up to four
+/// bytes, and two bytes for the UnixFS type.
 pub(crate) const LEAF_HEAD: usize = 12;
-/// Room behind a chunk: tag and value of the file size.
+/// Bytes reserved after a chunk for the tag and value of the UnixFS file size.
 pub(crate) const LEAF_TAIL: usize = 6;
 
-/// A link of a dag-pb node.
+/// A named link to be written into a dag-pb node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Link {
-    /// Any bytes.
+    /// The link's name, which need not be UTF-8.
     pub name: Vec<u8>,
-    /// What it leads to.
+    /// The CID of the link's target.
     pub cid: Cid,
-    /// Cumulative size of what it leads to.
+    /// Cumulative size of the target's DAG in bytes.
     pub tsize: u64,
 }
 
-/// A finished node with what its parent needs to know.
+/// An encoded node, with the sizes that its parent needs.
 #[derive(Debug, Clone)]
 pub struct Node {
-    /// Name and bytes.
+    /// The node's CID and encoded bytes.
     pub block: Block,
     /// Length of the block plus the cumulative sizes of its children.
     pub tsize: u64,
-    /// Bytes of file content beneath it.
+    /// Number of bytes of file content under this node.
     pub(crate) file_size: u64,
 }
 
-/// How leaves of a file are written.
+/// The encoding of a file's leaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeafKind {
-    /// The chunk itself.
+    /// A raw block that contains only the chunk.
     Raw,
-    /// A UnixFS file in a dag-pb node (balanced).
+    /// A dag-pb node of UnixFS type `File`, as used by the balanced layout.
     File,
-    /// UnixFS raw data in a dag-pb node (trickle).
+    /// A dag-pb node of UnixFS type `Raw`, as used by the trickle layout.
     Data,
 }
 
-/// The leaf of one chunk. `owner` has [`LEAF_HEAD`] free bytes and then the chunk; the chunk is not copied.
+/// Encodes a chunk as a leaf without copying it. `owner` must hold `LEAF_HEAD` reserved bytes followed by the chunk.
 pub fn leaf(kind: LeafKind, cids: CidBuilder, mut owner: impl AsMut<Vec<u8>> + Into<Bytes>) -> Node {
     let buffer = owner.as_mut();
     let len = buffer.len() - LEAF_HEAD;
@@ -74,35 +74,35 @@ pub fn leaf(kind: LeafKind, cids: CidBuilder, mut owner: impl AsMut<Vec<u8>> + I
     Node { tsize: data.len() as u64, file_size: len as u64, block: Block { cid, data, is_spare: false } }
 }
 
-/// An inner node of a file, over children of `(cid, cumulative size, file size)`.
+/// Encodes an inner node of a file. Each child is given as `(cid, cumulative size, file size)`.
 pub(crate) fn file_node(cids: CidBuilder, children: &[(Cid, u64, u64)]) -> Node {
     let sizes = children.iter().map(|child| child.2);
     let links = children.iter().map(|&(cid, tsize, _)| (&[][..], cid, tsize));
     Node { file_size: sizes.clone().sum(), ..dag_pb(cids, links, &unixfs::file_of_parts(sizes)) }
 }
 
-/// A symbolic link.
+/// Encodes a symbolic link.
 pub fn symlink(cids: CidBuilder, target: &[u8]) -> Node {
     with_links(cids, &[], &unixfs::symlink(target))
 }
 
-/// A directory in one node. Links are sorted by name.
+/// Encodes a single-node directory. `links` must be sorted by name.
 pub fn directory(cids: CidBuilder, links: &[Link]) -> Node {
     with_links(cids, links, &unixfs::begin(Kind::Directory))
 }
 
-/// The node of named links and a UnixFS message.
+/// Encodes a dag-pb node with named links and a UnixFS message.
 pub(super) fn with_links(cids: CidBuilder, links: &[Link], message: &[u8]) -> Node {
     dag_pb(cids, links.iter().map(|link| (&link.name[..], link.cid, link.tsize)), message)
 }
 
-/// A dag-pb node: links in the order given, then the data.
+/// Encodes a dag-pb node: the links in the given order, followed by the data.
 fn dag_pb<'a>(
     cids: CidBuilder,
     links: impl Iterator<Item = (&'a [u8], Cid, u64)> + Clone,
     message: &[u8],
 ) -> Node {
-    // Hash, name and size of a link with their tags take less than 24 bytes besides the CID and the name.
+    // A link takes less than 24 bytes in addition to its CID and name.
     let estimate: usize = links.clone().map(|(name, cid, _)| name.len() + cid.encoded_len() + 24).sum();
     let mut out = Vec::with_capacity(estimate + message.len() + 8);
     let mut tsize = 0u64;

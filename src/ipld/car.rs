@@ -1,5 +1,5 @@
-//! CAR files. Version 1 is written and read; of version 2 the file of version 1 inside is read.
-//! (<https://ipld.io/specs/transport/car/>)
+//! Reads and writes CARv1 files, and reads the CARv1 payload of CARv2 files. See
+//! <https://ipld.io/specs/transport/car/>.
 
 use std::collections::HashSet;
 
@@ -11,32 +11,32 @@ use super::hash::verify;
 use super::names::{IDENTITY, MIN_DIGEST_BYTES};
 use super::{DAG_CBOR, DAG_PB, RAW, Value, cbor, encode_cbor, pb};
 
-/// Longest header or section. (Go: `go-car/util`)
+/// Maximum size of a CAR header or section. Go: `go-car/util`.
 const MAX_SECTION_BYTES: u64 = 32 * 1024 * 1024;
 
-/// Most roots of a file; each is pinned.
+/// Maximum number of roots in a CAR file. The limit exists because each root becomes a pin.
 const MAX_ROOTS: usize = 16384;
 
-/// The first bytes of version 2 after their length, in place of a header of version 1.
+/// The CARv2 pragma without its length prefix. It appears where a CARv1 file has its header.
 const PRAGMA: &[u8] = b"\xa1gversion\x02";
 
-/// Bytes of the pragma and of the header behind it.
+/// Combined size of the CARv2 pragma and header in bytes.
 const V2_HEADER_END: u64 = 51;
 
-/// Most memory that is reserved for a section before its bytes have come.
+/// Maximum memory that is allocated for a section before its bytes arrive, because the declared length is untrusted.
 const MAX_RESERVED_BYTES: usize = 4 * 1024 * 1024;
 
-/// Most bytes of a section's length.
+/// Maximum size of a section's varint length prefix in bytes.
 pub const MAX_LENGTH_BYTES: usize = 10;
 
-/// Why a file cannot be read.
+/// An error while reading a CAR file.
 #[derive(Debug)]
 pub enum Error {
-    /// Its bytes did not arrive.
+    /// Reading the upload failed.
     Upload(api::Error),
-    /// It is broken, or no CAR; the text is go-car's where that has one.
+    /// The file is not a valid CAR. The message is the same as go-car's if go-car detects the same error.
     Invalid(String),
-    /// What it uses that is valid and not implemented.
+    /// The file is valid but uses the named feature, which is not implemented.
     NotSupported(String),
 }
 
@@ -44,7 +44,7 @@ fn invalid(text: impl Into<String>) -> Error {
     Error::Invalid(text.into())
 }
 
-/// The header of a file with these roots, which is the body of its first section.
+/// Encodes a CARv1 header with the given roots, without its length prefix.
 pub fn header(roots: &[Cid]) -> Vec<u8> {
     encode_cbor(&Value::Map(vec![
         ("roots".into(), Value::List(roots.iter().map(|root| Value::link(*root, None)).collect())),
@@ -52,7 +52,7 @@ pub fn header(roots: &[Cid]) -> Vec<u8> {
     ]))
 }
 
-/// Appends a section: its length, a head (the CID of a block) and a body.
+/// Appends a CAR section: a length prefix, `head` (the block's CID) and `body`.
 pub fn put_section(out: &mut impl BufMut, head: &[u8], body: &[u8]) {
     let mut buffer = unsigned_varint::encode::u64_buffer();
     out.put_slice(unsigned_varint::encode::u64((head.len() + body.len()) as u64, &mut buffer));
@@ -60,7 +60,7 @@ pub fn put_section(out: &mut impl BufMut, head: &[u8], body: &[u8]) {
     out.put_slice(body);
 }
 
-/// The block of a section: a CID and its bytes, which must belong together and be readable.
+/// Parses a CAR section into a block, and verifies that the block matches its CID and can be decoded.
 pub fn check(section: Bytes) -> Result<Block, Error> {
     let mut rest = &section[..];
     let cid = Cid::read_bytes(&mut rest).map_err(|error| invalid(format!("invalid cid: {error}")))?;
@@ -86,21 +86,21 @@ pub fn check(section: Bytes) -> Result<Block, Error> {
     Ok(Block { cid, data, is_spare: false })
 }
 
-/// A file read as sections of a length and that many bytes.
+/// Reads an upload as a sequence of length-prefixed CAR sections.
 pub(crate) struct Sections<'a> {
     upload: &'a mut dyn Upload,
     rest: Bytes,
-    /// Bytes that are still to come, where that is known.
+    /// Number of CARv2 payload bytes that are still to be read from the upload. It is `None` for CARv1.
     left: Option<u64>,
 }
 
 impl<'a> Sections<'a> {
-    /// Reads the current entry of an upload, beginning with [`Sections::roots`].
+    /// Creates a reader for the upload's current entry. [`Sections::roots`] must be called first.
     pub(crate) fn new(upload: &'a mut dyn Upload) -> Self {
         Self { upload, rest: Bytes::new(), left: None }
     }
 
-    /// The roots the header names, each once.
+    /// Reads the CAR header and returns its roots without duplicates.
     pub(crate) async fn roots(&mut self) -> Result<Vec<Cid>, Error> {
         let mut header = self.header().await?;
         if header == PRAGMA {
@@ -135,11 +135,11 @@ impl<'a> Sections<'a> {
         self.take(len as usize).await
     }
 
-    /// After the pragma of version 2: goes to the file of version 1 inside, and ends with it. The index, which
-    /// stands behind it or before it, is not read.
+    /// Reads the CARv2 header after the pragma, skips to the CARv1 payload and limits reading to that payload. The
+    /// CARv2 index is ignored.
     async fn enter_v2(&mut self) -> Result<(), Error> {
         let mut header = self.take(V2_HEADER_END as usize - PRAGMA.len() - 1).await?;
-        // what readers may expect of the index, which is no matter here
+        // Skip the 16-byte characteristics field, which only describes the index.
         header.advance(16);
         let (offset, size, index) = (header.get_u64_le(), header.get_u64_le(), header.get_u64_le());
         let bad = |text: String| Err(invalid(format!("invalid header of CAR version 2: {text}")));
@@ -162,7 +162,7 @@ impl<'a> Sections<'a> {
         Ok(())
     }
 
-    /// The next section; one without bytes ends the file.
+    /// Reads the next section. Returns `None` at the end of the file or at a zero-length section.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         match self.length().await? {
             None | Some(0) => Ok(None),
@@ -173,12 +173,12 @@ impl<'a> Sections<'a> {
         }
     }
 
-    /// A varint; `None` at the end of the file.
+    /// Reads a varint length prefix. Returns `None` at the end of the file.
     async fn length(&mut self) -> Result<Option<u64>, Error> {
         let mut value = 0u64;
         for n in 0..10 {
             if self.rest.is_empty() && !self.fill().await? {
-                // a file of known length ends there and not before
+                // A CARv2 payload must not end before its declared size.
                 let is_end = n == 0 && self.left.is_none_or(|left| left == 0);
                 return if is_end { Ok(None) } else { Err(invalid("unexpected EOF")) };
             }
@@ -194,7 +194,7 @@ impl<'a> Sections<'a> {
         Err(invalid("binary: varint overflows a 64-bit integer"))
     }
 
-    /// So many bytes.
+    /// Reads exactly `len` bytes.
     async fn take(&mut self, len: usize) -> Result<Bytes, Error> {
         if self.rest.len() >= len {
             return Ok(self.rest.split_to(len));
@@ -211,7 +211,7 @@ impl<'a> Sections<'a> {
         Ok(taken.freeze())
     }
 
-    /// Passes over so many bytes.
+    /// Skips exactly `len` bytes.
     async fn skip(&mut self, mut len: u64) -> Result<(), Error> {
         while len > 0 {
             if self.rest.is_empty() && !self.fill().await? {
@@ -224,7 +224,7 @@ impl<'a> Sections<'a> {
         Ok(())
     }
 
-    /// The next piece that is not empty; `false` at the end of the file.
+    /// Refills the buffer from the upload if it is empty. Returns `false` at the end of the file.
     async fn fill(&mut self) -> Result<bool, Error> {
         while self.rest.is_empty() {
             if self.left == Some(0) {
@@ -244,14 +244,14 @@ impl<'a> Sections<'a> {
     }
 }
 
-/// A CAR's header.
+/// A decoded CARv1 header.
 #[derive(Debug, Default)]
 struct Header {
     roots: Vec<Cid>,
     version: u64,
 }
 
-/// Reads a header: a map with `roots` and `version`.
+/// Decodes a CARv1 header, which is a CBOR map with the keys `roots` and `version`.
 fn read_header(bytes: &[u8]) -> Result<Header, String> {
     if bytes.is_empty() {
         return Err("EOF".into());

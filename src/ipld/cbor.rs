@@ -1,24 +1,24 @@
-//! DAG-CBOR, which is written with definite lengths, text keys, links behind tag 42 and floats of 64 bits. What others
-//! wrote is read as Kubo reads it: texts need not be UTF-8, lengths may be indefinite, and other tags have no effect.
+//! The DAG-CBOR codec. The encoder writes definite lengths, string keys, links as tag 42 and 64-bit floats. The decoder
+//! is as lenient as Kubo's: strings need not be UTF-8, lengths may be indefinite, and other tags are ignored.
 
 use cluster_compat::types::Cid;
 
 use super::sink::{MapBuilder, Sink};
 use super::{MAX_DEPTH, Value, sorted};
 
-/// The tag of links.
+/// The CBOR tag that marks an IPLD link.
 pub(crate) const LINK_TAG: u64 = 42;
-/// Deepest nesting of a block that [`check`] lets through.
+/// Maximum nesting depth that [`check`] accepts.
 const MAX_CHECKED_DEPTH: usize = 128;
 const EOF: &str = "unexpected EOF";
 const INDEFINITE: &str = "indefinite lengths are not allowed in DAG-CBOR";
 
-/// Reads a block. `links` is whether tag 42 has its meaning.
+/// Decodes a CBOR block. Tag 42 is decoded as a link if `links` is set, and is an error otherwise.
 pub fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
     read(bytes, links, Sink::Values(0))
 }
 
-/// Reads a block into a sink.
+/// Decodes a CBOR block into a sink.
 pub(super) fn read(mut bytes: &[u8], links: bool, mut sink: Sink<'_>) -> Result<Value, String> {
     let value = item(&mut bytes, links, &mut sink, 0)?;
     ended(bytes).map(|()| value)
@@ -28,13 +28,13 @@ fn ended(rest: &[u8]) -> Result<(), String> {
     if rest.is_empty() { Ok(()) } else { Err("unexpected content after end of cbor object".into()) }
 }
 
-/// Whether a block is DAG-CBOR by the letter, which is more than [`decode`] asks for. Copies nothing.
+/// Validates a DAG-CBOR block without copying it. This check is stricter than [`decode`].
 pub fn check(mut block: &[u8]) -> Result<(), String> {
     skip(&mut block, 0)?;
     ended(block)
 }
 
-/// Visits the entries of a map, each value as its bytes. A key may come twice, and what follows the map is left alone.
+/// Visits each key of a CBOR map with its encoded value. Duplicate keys and trailing bytes are allowed.
 pub(crate) fn each_entry(
     mut bytes: &[u8],
     mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
@@ -57,7 +57,7 @@ pub(crate) fn each_entry(
     Ok(())
 }
 
-/// Takes one item of any kind.
+/// Validates and skips one CBOR item of any type.
 fn skip(bytes: &mut &[u8], depth: usize) -> Result<(), String> {
     if depth == MAX_CHECKED_DEPTH {
         return Err(format!("CBOR is nested more than {MAX_CHECKED_DEPTH} levels deep"));
@@ -78,7 +78,7 @@ fn skip(bytes: &mut &[u8], depth: usize) -> Result<(), String> {
             Cid::try_from(link_bytes(bytes)?).map(drop).map_err(|cause| format!("invalid cid: {cause}"))
         }
         (6, _, tag) => Err(format!("unhandled cbor tag {tag}")),
-        // numbers, false, true, null, and floats, whose bytes are the argument
+        // Integers, booleans, null and floats have no bytes after their head.
         _ => Ok(()),
     }
 }
@@ -90,10 +90,11 @@ fn take<'a>(bytes: &mut &'a [u8], len: u64) -> Result<&'a [u8], String> {
     Ok(taken)
 }
 
-/// What ends an item of indefinite length.
+/// The CBOR break code, which ends an item of indefinite length.
 const BREAK: u8 = 0xff;
 
-/// The head of an item: major type, short count, argument. The short count 31 stands for an indefinite length.
+/// Reads the head of a CBOR item: its major type, additional information and argument. Additional information 31 means
+/// an indefinite length, and its argument is returned as `u64::MAX`.
 fn head(bytes: &mut &[u8]) -> Result<(u8, u8, u64), String> {
     let first = take(bytes, 1)?[0];
     let (major, short) = (first >> 5, first & 31);
@@ -108,7 +109,7 @@ fn head(bytes: &mut &[u8]) -> Result<(u8, u8, u64), String> {
     Ok((major, short, argument))
 }
 
-/// Whether there is another of `n` things; those of indefinite number end with a mark.
+/// Whether a container of `n` items has an item at index `at`. For an indefinite length, consumes the break code.
 fn has_next(bytes: &mut &[u8], at: u64, n: u64) -> Result<bool, String> {
     if n != u64::MAX {
         return Ok(at < n);
@@ -120,7 +121,7 @@ fn has_next(bytes: &mut &[u8], at: u64, n: u64) -> Result<bool, String> {
     }
 }
 
-/// Bytes or a text, in one piece or several.
+/// Reads a byte string or text string, joining its chunks if its length is indefinite.
 fn string(bytes: &mut &[u8], major: u8, len: u64) -> Result<Vec<u8>, String> {
     if len != u64::MAX {
         return Ok(take(bytes, len)?.to_vec());
@@ -186,7 +187,7 @@ fn link(bytes: &mut &[u8], sink: &mut Sink<'_>) -> Result<Value, String> {
     super::inline::read(link_bytes(bytes)?).and_then(|(cid, long)| sink.link(cid, long))
 }
 
-/// Takes the CID behind the tag of a link.
+/// Reads the CID bytes that follow a link tag.
 fn link_bytes<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], String> {
     let (2, _, len) = head(bytes)? else { return Err("a link in DAG-CBOR is a byte string".into()) };
     match take(bytes, len)? {
@@ -195,7 +196,7 @@ fn link_bytes<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], String> {
     }
 }
 
-/// A float of 16 bits.
+/// Decodes an IEEE 754 half-precision float.
 fn half(bits: u16) -> f64 {
     let sign = if bits & 0x8000 == 0 { 1.0 } else { -1.0 };
     let exponent = i32::from(bits >> 10 & 0x1f);
@@ -208,14 +209,14 @@ fn half(bits: u16) -> f64 {
     }
 }
 
-/// Writes a value canonically.
+/// Encodes a value as canonical DAG-CBOR.
 pub fn encode(value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
     put(&mut out, value);
     out
 }
 
-/// Writes the head of an item: its major type and an argument in the fewest bytes.
+/// Writes the head of a CBOR item: its major type and the shortest encoding of its argument.
 pub(crate) fn put_head(out: &mut Vec<u8>, major: u8, argument: u64) {
     let major = major << 5;
     match argument {
@@ -286,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_text_that_is_not_utf8_is_kept_and_printed_as_by_kubo() {
-        // a2 61 ff 01 61 80 62 c3 28: two keys and a value that are none
+        // Both keys and one value of this map are invalid UTF-8.
         let block = [0xa2, 0x61, 0xff, 0x01, 0x61, 0x80, 0x62, 0xc3, 0x28];
         let value = decode(&block, true).unwrap();
         assert_eq!(encode_json(&value, true), br#"{"\ufffd":"\ufffd(","\ufffd":1}"#);

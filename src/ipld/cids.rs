@@ -1,4 +1,4 @@
-//! CIDs of blocks: version and hash function of an import.
+//! Computes the CIDs of new blocks from an import's CID version and hash function.
 
 use cluster_compat::types::Cid;
 use multihash::Multihash;
@@ -8,37 +8,37 @@ use super::hash::Function;
 use super::names::IDENTITY;
 use super::{DAG_PB, RAW};
 
-/// Why a version or hash function is refused, in the words of ipfs-cluster 1.1.6 (`adder/adder.go`) and go-multihash.
+/// An invalid CID version or hash function. The messages match ipfs-cluster 1.1.6 (`adder/adder.go`) and go-multihash.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Neither 0 nor 1.
+    /// The CID version is neither 0 nor 1.
     #[error("bad CID Version: unknown CID version: {0}")]
     CidVersion(i64),
-    /// No multihash has this name.
+    /// No multihash function has the given name.
     #[error("hash function name not known")]
     UnknownHash,
-    /// A multihash that has a name and no function.
+    /// go-multihash knows the name of the hash function but has no implementation of it.
     #[error("invalid cid: unknown multihash code {0} ({0:#x}): no such hash registered")]
     UnregisteredHash(u64),
 }
 
-/// Whether a CID that this module made names its block; not if the block is too long to be its own name.
+/// Whether a CID from [`CidBuilder`] identifies `block`. It does not if the block is too long for an identity hash.
 pub(crate) fn is_named(cid: &Cid, block: &[u8]) -> bool {
     cid.hash().code() != IDENTITY || cid.hash().digest() == block
 }
 
-/// How blocks of one import are named.
+/// Computes CIDs with a fixed version and hash function.
 #[derive(Debug, Clone, Copy)]
 pub struct CidBuilder {
     version: i64,
     function: Function,
-    /// Blocks up to this size stand in their CIDs. (Go: `cidutil.InlineBuilder`)
+    /// Blocks up to this size are inlined into identity CIDs. Go: `cidutil.InlineBuilder`.
     inline_limit: Option<usize>,
 }
 
 impl CidBuilder {
-    /// From the parameters `cid-version` and `hash`. A hash other than SHA-256 needs version 1, to which
-    /// version 0 is raised, as Kubo does.
+    /// Creates a builder from the `cid-version` and `hash` parameters. As in Kubo, version 0 is upgraded to version 1
+    /// if the hash function is not SHA-256.
     pub(crate) fn new(version: i64, hash: &str) -> Result<Self, Error> {
         if !(0..=1).contains(&version) {
             return Err(Error::CidVersion(version));
@@ -49,24 +49,24 @@ impl CidBuilder {
         Ok(Self { version, function, inline_limit: None })
     }
 
-    /// The version after [`CidBuilder::new`] looked at the hash.
+    /// Returns the effective CID version, after any upgrade by [`CidBuilder::new`].
     #[cfg(test)]
     pub(crate) fn version(self) -> i64 {
         self.version
     }
 
-    /// The same, with small blocks in their CIDs.
+    /// Returns a builder that inlines blocks of up to `inline_limit` bytes into identity CIDs.
     pub(crate) fn with_inline(self, inline_limit: Option<usize>) -> Self {
         Self { inline_limit, ..self }
     }
 
-    /// A CID that holds its block, where the block is small enough.
+    /// Returns an identity CID for `block` if the block is small enough to be inlined.
     fn inlined(self, codec: u64, block: &[u8]) -> Option<Cid> {
         self.inline_limit.filter(|limit| block.len() <= *limit)?;
         Multihash::wrap(IDENTITY, block).ok().map(|hash| Cid::new_v1(codec, hash))
     }
 
-    /// The CID of a dag-pb node.
+    /// Computes the CID of a dag-pb node.
     pub(crate) fn dag_pb(self, block: &[u8]) -> Cid {
         if let Some(cid) = self.inlined(DAG_PB, block) {
             return cid;
@@ -80,7 +80,7 @@ impl CidBuilder {
         Cid::new_v1(DAG_PB, digest)
     }
 
-    /// The CID of a raw block; version 1 always.
+    /// Computes the CID of a raw block, which is always a CIDv1.
     pub(crate) fn raw(self, block: &[u8]) -> Cid {
         if let Some(cid) = self.inlined(RAW, block) {
             return cid;
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(CidBuilder::new(0, "SHA2-512").unwrap().version(), 1);
     }
 
-    /// Vectors D08 and A04, and `hashes-refused.json`.
+    /// Covers test vectors D08 and A04, and the recording `hashes-refused.json`.
     #[test]
     fn digests_carry_their_code_and_length() {
         let raw = |hash, data: &str| CidBuilder::new(1, hash).unwrap().raw(data.as_bytes()).to_string();
@@ -108,7 +108,7 @@ mod tests {
         assert_eq!(raw("blake2b-256", "Cid4Data"), cid);
         let cid = "bafkvmif4mlklqdm6g3nctqlmlvgz6eltd43akldsianhnqr4b622tn2eem";
         assert_eq!(raw("dbl-sha2-256", "hello world"), cid);
-        // what Kubo 0.42.0 answers to `add --cid-version=1 --raw-leaves --hash=…`
+        // Kubo 0.42.0 returns these CIDs for `add --cid-version=1 --raw-leaves --hash=…`.
         for (hash, cid) in [
             ("sha3-224", "bafkrohg7w7yyy57jfc5vn6xlfwrhfen5pef4cbc43zc7giilw3cq"),
             ("sha3-256", "bafkrmidejpgh4vsdomcatgnkzcphmixtzjy7xiozol6zjiy4hp57etrzha"),
@@ -169,7 +169,7 @@ mod tests {
             text(1, "blake2s-128"),
             "invalid cid: unknown multihash code 45648 (0xb250): no such hash registered"
         );
-        // those Kubo 0.42.0 has a name and no function for
+        // Kubo 0.42.0 knows these hash names but has no implementation of them.
         for (hash, code) in [
             ("keccak-224", "26 (0x1a)"),
             ("keccak-384", "28 (0x1c)"),
@@ -180,7 +180,7 @@ mod tests {
             let expected = format!("invalid cid: unknown multihash code {code}: no such hash registered");
             assert_eq!(text(1, hash), expected);
         }
-        // and those it does not know
+        // Kubo 0.42.0 does not know these hash names.
         for hash in ["murmur3", "sha2-384", "sha2-224", "skein256-256", "ripemd-160", "sm3-256"] {
             assert_eq!(text(1, hash), "hash function name not known");
         }

@@ -1,4 +1,4 @@
-//! Objects of git, under codec `git-raw`: a header with kind and length, then the object. (Go: `go-ipld-git`)
+//! Decodes the `git-raw` codec: a header with the Git object's type and length, then its content. Go: `go-ipld-git`.
 
 use cluster_compat::types::Cid;
 use multihash::Multihash;
@@ -9,7 +9,7 @@ use super::{GIT_RAW, Value};
 const SHA1: u64 = 0x11;
 const EOF: &str = "unexpected EOF";
 
-/// Reads an object.
+/// Decodes a Git blob, tree, commit or tag.
 pub(super) fn decode(block: &[u8]) -> Result<Value, String> {
     let (kind, rest) = split(block, b' ')?;
     let (length, body) = split(rest, 0)?;
@@ -25,7 +25,7 @@ pub(super) fn decode(block: &[u8]) -> Result<Value, String> {
     }
 }
 
-/// What stands before a byte, and what behind it.
+/// Splits `bytes` at the first occurrence of the delimiter `at`, which is dropped.
 fn split(bytes: &[u8], at: u8) -> Result<(&[u8], &[u8]), String> {
     let end = bytes.iter().position(|byte| *byte == at).ok_or(EOF)?;
     Ok((&bytes[..end], &bytes[end + 1..]))
@@ -54,7 +54,7 @@ fn tree(mut body: &[u8]) -> Result<Value, String> {
     Ok(Value::Map(entries))
 }
 
-/// The lines of a header, and the message behind the empty line that ends it.
+/// The header lines of a commit or tag, and the message that follows the first empty line.
 type Header<'a> = (Vec<&'a [u8]>, Option<&'a [u8]>);
 
 fn header(mut body: &[u8]) -> Result<Header<'_>, String> {
@@ -65,7 +65,7 @@ fn header(mut body: &[u8]) -> Result<Header<'_>, String> {
             return Ok((lines, Some(rest)));
         }
         lines.push(line);
-        // A line that names a person becomes a key, a map and four entries.
+        // A header line yields at most ten values: an author line becomes a key, a map and four entries.
         check_count(lines.len() * 10)?;
         body = rest;
     }
@@ -88,7 +88,7 @@ fn commit(body: &[u8]) -> Result<Value, String> {
             b"author" | b"committer" => fields.push((key.to_vec(), person(value)?)),
             b"encoding" => fields.push((key.to_vec(), text(value))),
             b"gpgsig" => signature = Some(Vec::new()),
-            // a tag that was merged, line by line behind a space
+            // A `mergetag` header embeds a tag object, whose further lines start with a space.
             b"mergetag" => merged.push(value.to_vec()),
             b"" => match (&mut signature, merged.last_mut()) {
                 (Some(signature), _) if value != b"-----END PGP SIGNATURE-----" => {
@@ -133,7 +133,7 @@ fn tag(body: &[u8]) -> Result<Value, String> {
     Ok(Value::Map(fields))
 }
 
-/// `Name <email> date timezone`.
+/// Parses a Git identity of the form `Name <email> date timezone`.
 fn person(line: &[u8]) -> Result<Value, String> {
     let invalid = || format!("invalid personInfo: {:?}", String::from_utf8_lossy(line));
     let (name, rest) = split(line, b'<').map_err(|_| invalid())?;

@@ -1,4 +1,5 @@
-//! Sharded directories: a trie of 256-way nodes over the hash of each name. (Go: boxo `ipld/unixfs/hamt`)
+//! Sharded UnixFS directories: a hash array mapped trie (HAMT) keyed by the hash of each name. Go: boxo
+//! `ipld/unixfs/hamt`.
 
 use cluster_compat::types::Cid;
 
@@ -12,33 +13,33 @@ use super::unixfs;
 #[error("sharded directory too deep")]
 pub struct TooDeep;
 
-/// Children of the nodes that are written.
+/// Number of slots in each HAMT node that this module writes.
 const FANOUT: usize = 256;
-/// Bytes of a hash, and so levels of a trie.
+/// Maximum depth of a HAMT. Each level consumes one byte of the 64-bit name hash.
 const LEVELS: usize = 8;
 
-/// The hash of a name; compared as a number it gives the order of the trie.
+/// Hashes an entry name. The numeric order of the hashes is the order of the entries in the HAMT.
 pub use crate::hash::murmur3 as hash;
 
-/// A sharded directory that is built from entries in the order of their hashes: a node is complete when an entry
-/// beside it comes, so only the nodes on the way to the last entry are held.
+/// Builds a HAMT from entries sorted by name hash. A node is emitted as soon as no later entry can belong to it, so
+/// only the nodes on the path to the current entry stay in memory.
 #[derive(Debug)]
 pub(crate) struct Trie {
     cids: CidBuilder,
-    /// The open nodes, the root first.
+    /// The unfinished nodes, starting with the root.
     open: Vec<Shard>,
 }
 
-/// A node that takes entries.
+/// An unfinished HAMT node.
 #[derive(Debug, Default)]
 struct Shard {
-    /// Which slots are used: a big-endian number of [`FANOUT`] bits.
+    /// Bitmap of the occupied slots, as a big-endian number of [`FANOUT`] bits.
     bits: [u8; FANOUT / 8],
     links: Vec<Link>,
 }
 
 impl Shard {
-    /// Puts an entry, or with an empty name a node, into a slot.
+    /// Puts a link into a slot. A link with an empty name points to a child node rather than a directory entry.
     fn put(&mut self, slot: u8, link: Link) {
         self.bits[FANOUT / 8 - 1 - usize::from(slot) / 8] |= 1 << (slot % 8);
         let mut name = format!("{slot:02X}").into_bytes();
@@ -53,12 +54,13 @@ impl Shard {
 }
 
 impl Trie {
-    /// Without entries.
+    /// Creates a builder for an empty directory.
     pub(crate) fn new(cids: CidBuilder) -> Self {
         Self { cids, open: vec![Shard::default()] }
     }
 
-    /// Takes the entry of a hash; `next` is the hash of the one after it. Nodes that are complete with it go to `out`.
+    /// Adds the entry whose name hash is `hash`, and passes finished nodes to `out`. `next` is the hash of the
+    /// following entry, or `None` for the last entry.
     pub(crate) fn push(
         &mut self,
         hash: u64,
@@ -66,7 +68,8 @@ impl Trie {
         link: Link,
         mut out: impl FnMut(Node),
     ) -> Result<(), TooDeep> {
-        // The open nodes are those that this entry shares with the one before; the next one may need deeper ones.
+        // The open nodes cover the hash prefix shared with the previous entry. A longer prefix shared with the next
+        // entry needs deeper nodes.
         let n_shared = next.map_or(0, |next| ((hash ^ next).leading_zeros() / 8) as usize);
         if n_shared == LEVELS {
             return Err(TooDeep);
@@ -88,13 +91,13 @@ impl Trie {
         Ok(())
     }
 
-    /// The root; the entry pushed last had no next one.
+    /// Returns the root node. The last call to `push` must have had `None` as `next`.
     pub(crate) fn finish(mut self) -> Node {
         self.open.pop().unwrap_or_default().into_node(self.cids)
     }
 }
 
-/// The nodes of a sharded directory, children before parents, the root last.
+/// Builds the nodes of a HAMT directory. Children precede their parents, so the root is last.
 pub fn build(links: Vec<Link>, cids: CidBuilder) -> Result<Vec<Node>, TooDeep> {
     let mut hashed: Vec<(u64, Link)> = links.into_iter().map(|link| (hash(&link.name), link)).collect();
     hashed.sort_by_key(|entry| entry.0);
@@ -107,24 +110,25 @@ pub fn build(links: Vec<Link>, cids: CidBuilder) -> Result<Vec<Node>, TooDeep> {
     Ok(nodes)
 }
 
-/// Hexadecimal digits in front of each name.
+/// Returns the number of hexadecimal digits of the slot prefix in each link name.
 pub fn prefix_len(fanout: u64) -> usize {
     fanout.saturating_sub(1).checked_ilog(16).map_or(1, |log| log as usize + 1)
 }
 
-/// Bits of the hash that one level uses.
+/// Returns the number of hash bits that one HAMT level consumes, or `None` if the fanout is invalid.
 fn bits(fanout: u64) -> Option<u32> {
     (fanout.is_power_of_two() && (8..=1 << 16).contains(&fanout)).then(|| fanout.trailing_zeros())
 }
 
-/// What one node of a directory has.
+/// The target of a link in a HAMT node.
 pub enum Listed {
     Entry(PbLink),
-    /// Another node of the same directory.
+    /// A child node of the same HAMT.
     Node(Cid),
 }
 
-/// A link of a node: an entry without its prefix, or the node that the prefix alone leads to.
+/// Classifies a HAMT link. A name that is only a slot prefix denotes a child node. Any other link is a directory entry,
+/// which is returned without the prefix.
 pub fn listed(mut link: PbLink, fanout: u64) -> Result<Listed, &'static str> {
     let width = prefix_len(fanout);
     match link.name.len() {
@@ -137,7 +141,7 @@ pub fn listed(mut link: PbLink, fanout: u64) -> Result<Listed, &'static str> {
     }
 }
 
-/// The search for one name, from the root down.
+/// The state of a search for one name in a HAMT, from the root downwards.
 pub struct Lookup {
     name: Vec<u8>,
     hash: u64,
@@ -149,7 +153,7 @@ impl Lookup {
         Self { name: name.to_vec(), hash: hash(name), n_bits_used: 0 }
     }
 
-    /// The entry among the links of the next node, or the node to go on with; `None` if the directory lacks the name.
+    /// Searches one HAMT node. Returns the entry, the child node to search next, or `None` if the name is absent.
     pub fn step(&mut self, node: &[u8], fanout: u64) -> Result<Option<Listed>, String> {
         let n_bits = bits(fanout).ok_or("hamt size should be a power of two")?;
         if self.n_bits_used + n_bits > 64 {
@@ -177,7 +181,7 @@ mod tests {
         assert_eq!(Trie::new(cids).push(7, Some(7), link, |_| ()), Err(TooDeep));
     }
 
-    /// The nodes by their definition: entries that share a slot share a node.
+    /// Builds a HAMT recursively, as an oracle: entries with the same slot go into one child node.
     fn by_recursion(entries: &[(u64, Link)], level: usize, cids: CidBuilder, out: &mut Vec<Node>) -> Node {
         let mut shard = Shard::default();
         let slot = |hash: u64| hash.to_be_bytes()[level];

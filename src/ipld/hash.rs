@@ -1,4 +1,4 @@
-//! Hashes of blocks, and of names in sharded directories.
+//! Hash functions for blocks and for the entry names of HAMT directories.
 
 use blake2::digest::{Update, VariableOutput};
 use blake2::{Blake2bVar, Blake2sVar};
@@ -11,7 +11,7 @@ use shake::{Shake128, Shake256};
 
 use super::names::{BLAKE2B_8, BLAKE2S_8, IDENTITY, hash_code, natural_length};
 
-/// Multihash codes outside the table of `multihash-codetable`.
+/// Multihash codes that `multihash-codetable` does not provide.
 const SHA1: u64 = 0x11;
 const SHAKE_128: u64 = 0x18;
 const SHAKE_256: u64 = 0x19;
@@ -19,34 +19,35 @@ const MURMUR3_X64_64: u64 = 0x22;
 const DBL_SHA2_256: u64 = 0x56;
 const MD5: u64 = 0xd5;
 
-/// A hash function.
+/// A multihash function that this crate can compute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Function {
     Identity,
     Sha1,
-    /// One of the table of `multihash-codetable`.
+    /// A function provided by `multihash-codetable`.
     Listed(Code),
     /// SHA-256 applied twice.
     DoubleSha2_256,
-    /// With a digest of so many bytes, as the next one.
+    /// BLAKE2b with the given digest length in bytes. `Blake2s` takes the same argument.
     Blake2b(u8),
     Blake2s(u8),
     Shake128,
     Shake256,
-    /// This and the next are no safe names for blocks: every daemon refuses them.
+    /// Murmur3 and MD5 are not collision resistant, so IPFS daemons reject blocks that use them.
     Murmur3,
     Md5,
 }
 
 impl Function {
-    /// The function of a name. An error is the code of a name that go-multihash has no function for, or `None`.
+    /// Looks up a hash function by name. The error is `None` for an unknown name, or the multihash code if go-multihash
+    /// knows the name but does not implement it.
     pub(crate) fn parse(name: &str) -> Result<Self, Option<u64>> {
         let code = hash_code(name).ok_or(None)?;
         let is_registered = natural_length(code, b"").is_some() && !(BLAKE2S_8..0xb260).contains(&code);
         Self::from_code(code).filter(|_| is_registered).ok_or(Some(code))
     }
 
-    /// The function of a multihash code.
+    /// Looks up a hash function by multihash code.
     fn from_code(code: u64) -> Option<Self> {
         Some(match code {
             IDENTITY => Self::Identity,
@@ -65,7 +66,7 @@ impl Function {
     pub(crate) fn digest(self, data: &[u8]) -> Multihash<64> {
         let mut buffer = [0; 64];
         let (code, len) = match self {
-            // What is too long for a CID of ours becomes the name of nothing, which the sink refuses.
+            // Data over 64 bytes does not fit in an identity hash. It gets an empty digest, which the importer rejects.
             Self::Identity => return Multihash::wrap(IDENTITY, data).unwrap_or_default(),
             Self::Listed(code) => return code.digest(data),
             Self::Sha1 => {
@@ -107,18 +108,18 @@ impl Function {
     }
 }
 
-/// The multihash of `data` with the function of a multicodec and a digest of `len` bytes; `None` if this table
-/// cannot compute it.
+/// Computes the multihash of `data` with the function `code`, truncated to `len` bytes. Returns `None` if the function
+/// or the length is not supported.
 pub fn digest(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
     let whole = Function::from_code(code)?.digest(data);
     if code == IDENTITY {
         return Some(whole);
     }
-    // A digest may be cut short.
+    // A multihash may use a truncated digest.
     Multihash::wrap(code, whole.digest().get(..usize::from(len))?).ok()
 }
 
-/// Whether a block matches its CID. An error is the CID of its bytes, or `None` where this table cannot compute it.
+/// Verifies that a block matches its CID. The error is the block's actual CID, or `None` if the hash is not supported.
 pub fn verify(cid: &Cid, block: &[u8]) -> Result<(), Option<Cid>> {
     let digest = digest(cid.hash().code(), cid.hash().size(), block).ok_or(None)?;
     if digest == *cid.hash() {
@@ -127,7 +128,7 @@ pub fn verify(cid: &Cid, block: &[u8]) -> Result<(), Option<Cid>> {
     Err(Some(Cid::new(cid.version(), cid.codec(), digest).unwrap_or(*cid)))
 }
 
-/// Hashes into `out`, whose length is the one the hasher was made for.
+/// Hashes `data` into `out`, whose length must equal the hasher's output size.
 fn finish<H: Update + VariableOutput, E>(hasher: Result<H, E>, data: &[u8], out: &mut [u8]) {
     if let Ok(mut hasher) = hasher {
         hasher.update(data);
@@ -135,7 +136,7 @@ fn finish<H: Update + VariableOutput, E>(hasher: Result<H, E>, data: &[u8], out:
     }
 }
 
-/// The first half of MurmurHash3 x64-128 with seed 0, by which names are spread over sharded directories.
+/// Computes the first 64 bits of MurmurHash3 x64-128 with seed 0, the hash that HAMT directories apply to names.
 pub fn murmur3(data: &[u8]) -> u64 {
     const C1: u64 = 0x87c3_7b91_1142_53d5;
     const C2: u64 = 0x4cf5_ad43_2745_937f;

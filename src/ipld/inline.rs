@@ -1,7 +1,7 @@
-//! CIDs that hold their block, up to the 128 bytes that Kubo allows. (Go: boxo `verifcid`)
+//! Support for long CIDs: identity CIDs with 65 to 128 bytes of inline data, which Kubo allows. Go: boxo `verifcid`.
 //!
-//! A CID of ours has room for 64. A longer one stands for another: the same block under its SHA2-256. That block is
-//! stored beside the one that links to it ([`stored_apart`]), and from then on it is a block like any other.
+//! The `Cid` type holds at most 64 digest bytes. A long CID is therefore replaced by a substitute: the SHA2-256 CID of
+//! its inline data. That data is stored as an ordinary block along with the block that links to it ([`stored_apart`]).
 
 use bytes::Bytes;
 use cid::CidGeneric;
@@ -11,15 +11,15 @@ use multihash_codetable::{Code, MultihashDigest as _};
 use super::names::IDENTITY;
 use super::{RAW, each_link};
 
-/// Longest block that a CID may hold.
+/// Maximum size of the inline data in an identity CID.
 const MAX_BYTES: usize = 128;
 
 type Long = CidGeneric<MAX_BYTES>;
 
-/// The bytes of a CID that holds its block and is longer than ours.
+/// The binary form of an identity CID whose inline data does not fit in a `Cid`.
 pub type LongCid = Box<[u8]>;
 
-/// Reads the CID of a link; with its bytes, where it stands for a longer one.
+/// Decodes the CID of a link. For a long identity CID, returns its SHA2-256 substitute and its original bytes.
 pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
     let cause = match Cid::try_from(bytes) {
         Ok(cid) => return Ok((cid, None)),
@@ -31,7 +31,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
     }
 }
 
-/// Reads a long CID from text; the block that it holds, and its bytes.
+/// Parses a long identity CID from text, and returns its inline block and its binary form.
 pub fn parse(text: &str) -> Option<(Block, LongCid)> {
     cluster_compat::types::check_id_length(text).ok()?;
     let (_, bytes) = multibase::decode(text).ok()?;
@@ -39,7 +39,7 @@ pub fn parse(text: &str) -> Option<(Block, LongCid)> {
     Some((inlined(&long), long.to_bytes().into()))
 }
 
-/// Takes the CID in front of a block; `None` where the CID is a long one and its block needs no place of its own.
+/// Reads the CID that precedes a block. Returns `None` for a long identity CID, whose block need not be stored.
 pub fn take(bytes: &mut &[u8]) -> Result<Option<Cid>, String> {
     let mut rest = *bytes;
     match Cid::read_bytes(&mut rest) {
@@ -62,7 +62,7 @@ fn inlined(long: &Long) -> Block {
     Block { cid: stand_in(long), data: Bytes::copy_from_slice(long.hash().digest()), is_spare: false }
 }
 
-/// The blocks that the long CIDs of a block hold, which have to be stored with it.
+/// Returns the blocks that are inlined in the long identity CIDs of `block`. They must be stored along with `block`.
 pub fn stored_apart(block: &Block) -> Vec<Block> {
     if block.cid.codec() == RAW || !may_have_long_cid(&block.data) {
         return Vec::new();
@@ -79,11 +79,11 @@ pub fn stored_apart(block: &Block) -> Vec<Block> {
     decoded.map(|()| found).unwrap_or_default()
 }
 
-/// Whether something in a block looks like a long CID. Most blocks have nothing that does, and need not be decoded.
+/// Whether a block may contain a long identity CID. This quick scan avoids decoding most blocks.
 fn may_have_long_cid(data: &[u8]) -> bool {
     memchr::memchr_iter(1, data).any(|at| {
         let rest = &data[at..];
-        // behind the version stand the codec, the code of the hash, which is 0, and the length
+        // The CID version is followed by the codec, the identity hash code 0 and the digest length.
         rest.get(1..4).is_some_and(|next| next.contains(&0))
             && Long::read_bytes(rest)
                 .is_ok_and(|long| long.hash().code() == IDENTITY && long.hash().digest().len() > 64)
@@ -95,7 +95,7 @@ mod tests {
     use super::super::{DAG_PB, pb};
     use super::*;
 
-    /// A CID with `len` bytes in it.
+    /// Returns an identity CID with `len` bytes of inline data.
     fn holding(len: u8) -> Vec<u8> {
         let mut length = unsigned_varint::encode::u8_buffer();
         [&[1, 0x55, 0], unsigned_varint::encode::u8(len, &mut length), &vec![7; usize::from(len)]].concat()
@@ -106,7 +106,7 @@ mod tests {
         for len in [0, 64, 65, 127, 128] {
             let cid = holding(len);
             let link = [&[0x0a, cid.len() as u8][..], &cid, &[0x12, 1, b'a']].concat();
-            // lengths above 127 take two bytes
+            // Lengths above 127 take two bytes as varints.
             let (mut hash_len, mut link_len) =
                 (unsigned_varint::encode::u64_buffer(), unsigned_varint::encode::u64_buffer());
             let hash_len = unsigned_varint::encode::u64(cid.len() as u64, &mut hash_len);
@@ -129,7 +129,7 @@ mod tests {
         assert!(read(&holding(129)).is_err());
     }
 
-    /// Both directions of base 58 take quadratic time.
+    /// The length of a CID must be bounded, because base58 encoding and decoding take quadratic time.
     #[test]
     fn a_long_cid_has_no_trailing_bytes() {
         let padded = [holding(100), vec![7; 10_000]].concat();

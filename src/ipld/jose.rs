@@ -1,5 +1,5 @@
-//! DAG-JOSE: signed and encrypted messages of JOSE in DAG-CBOR, texts in base64url as bytes.
-//! (<https://ipld.io/specs/codecs/dag-jose/>; what is left out or refused follows `go-dag-jose`, as in Kubo.)
+//! The DAG-JOSE codec, which stores signed (JWS) and encrypted (JWE) messages as DAG-CBOR with base64url fields as
+//! bytes. Validation follows `go-dag-jose`, which Kubo uses. See <https://ipld.io/specs/codecs/dag-jose/>.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -7,16 +7,16 @@ use cluster_compat::types::Cid;
 
 use super::{Value, cbor};
 
-/// What a field holds.
+/// The type of a field in a JOSE message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Field {
-    /// Bytes in the block, base64url without padding outside.
+    /// An optional field that is bytes in the block and unpadded base64url in the decoded value.
     Base64Url,
-    /// The same, and it must be there.
+    /// A base64url field that must be present.
     Needed,
-    /// Any value.
+    /// A field of any type, which is passed through unchanged.
     Any,
-    /// Maps of fields.
+    /// A list of maps with the given fields.
     List(&'static [(&'static str, Field)]),
 }
 
@@ -36,7 +36,7 @@ const JWS: &[(&str, Field)] = &[("payload", Field::Needed), ("signatures", Field
 
 const INVALID: &str = "invalid JOSE object";
 
-/// Reads a block. A signed message gets the link that its payload is.
+/// Decodes a DAG-JOSE block. A signed message gets an additional `link` field with the CID in its payload.
 pub(crate) fn decode(block: &[u8]) -> Result<Value, String> {
     let value = cbor::decode(block, true)?;
     if value.step("ciphertext").is_some() {
@@ -49,7 +49,7 @@ pub(crate) fn decode(block: &[u8]) -> Result<Value, String> {
     Ok(Value::Map(entries))
 }
 
-/// Writes a message, in its general or its flattened form.
+/// Encodes a JOSE message that is given in general or flattened serialization.
 pub(crate) fn encode(value: &Value) -> Result<Vec<u8>, String> {
     let general = if value.step("ciphertext").is_some() {
         unflatten(value, &["encrypted_key", "header"], "recipients", "JWE")?
@@ -68,7 +68,7 @@ pub(crate) fn encode(value: &Value) -> Result<Vec<u8>, String> {
     Ok(cbor::encode(&convert(&general, fields, &to_bytes)?))
 }
 
-/// The CID that a payload is.
+/// Decodes the base64url payload of a signed message as a CID.
 fn payload_link(payload: &Value) -> Result<Cid, String> {
     let bytes = match to_bytes(payload)? {
         Value::Bytes(bytes) => bytes,
@@ -94,7 +94,7 @@ fn to_bytes(value: &Value) -> Result<Value, String> {
     }
 }
 
-/// The fields of a message, each turned; others are refused.
+/// Applies `turn` to the base64url fields of a message. Unknown fields and missing required fields are errors.
 fn convert(
     value: &Value,
     fields: &[(&str, Field)],
@@ -124,7 +124,7 @@ fn convert(
     turned.collect::<Result<_, String>>().map(Value::Map)
 }
 
-/// The general form of a message: what a flattened one has of its only recipient or signature goes into the list.
+/// Converts a flattened message to general serialization by moving its single recipient or signature into `list`.
 fn unflatten(value: &Value, flattened: &[&str], list: &str, kind: &str) -> Result<Value, String> {
     let Value::Map(entries) = value else { return Err(INVALID.into()) };
     let is_flat = |key: &[u8]| flattened.iter().any(|name| name.as_bytes() == key);

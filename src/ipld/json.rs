@@ -1,4 +1,5 @@
-//! DAG-JSON: `{"/": "cid"}` is a link, `{"/": {"bytes": "base64"}}` are bytes, keys are sorted, no white space.
+//! The DAG-JSON codec. A link is `{"/": "cid"}` and bytes are `{"/": {"bytes": "base64"}}`. The encoder sorts keys and
+//! writes no whitespace.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -8,12 +9,12 @@ use multibase::Base;
 use super::sink::{MapBuilder, Sink};
 use super::{MAX_DEPTH, Value, inline, sorted};
 
-/// Reads a document. `links` is whether the key `/` has its meaning.
+/// Decodes a JSON document. If `links` is set, maps with the key `/` are decoded as links or bytes.
 pub fn decode(text: &[u8], links: bool) -> Result<Value, String> {
     read(text, links, Sink::Values(0))
 }
 
-/// Reads a document into a sink.
+/// Decodes a JSON document into a sink.
 pub(super) fn read(text: &[u8], links: bool, sink: Sink<'_>) -> Result<Value, String> {
     let mut reader = Reader { bytes: text, at: 0, links, sink };
     let value = reader.value(0)?;
@@ -85,7 +86,7 @@ impl Reader<'_, '_> {
         Ok(Value::Int(number))
     }
 
-    /// A string, whose escapes serde reads.
+    /// Reads a JSON string, using `serde_json` to decode its escapes.
     fn text(&mut self) -> Result<String, String> {
         let start = self.at;
         self.at += 1;
@@ -161,7 +162,7 @@ impl Reader<'_, '_> {
         self.finish_map(map)
     }
 
-    /// A map, or the link or bytes that it stands for.
+    /// Finishes a map, converting it to a link or bytes if it has the reserved key `/`.
     fn finish_map(&mut self, map: MapBuilder) -> Result<Value, String> {
         let entries = map.finish().map_err(|key| format!("cannot repeat map key {key:?}"))?;
         if !self.links || entries.first().is_none_or(|(key, _)| key != b"/") {
@@ -196,20 +197,20 @@ impl Reader<'_, '_> {
     }
 }
 
-/// Writes a value. `links` is whether bytes and links can be written.
+/// Encodes a value as JSON. Map keys are sorted if `links` is set, which selects DAG-JSON.
 pub fn encode(value: &Value, links: bool) -> Vec<u8> {
     let mut out = Vec::new();
     put(&mut out, value, links);
     out
 }
 
-/// A float as Go writes it: without a fraction it has no point.
+/// Writes a float as Go does, without a decimal point if the value is integral.
 fn put_float(out: &mut Vec<u8>, number: f64) {
     let text = serde_json::to_string(&number).unwrap_or_default();
     out.extend_from_slice(text.strip_suffix(".0").unwrap_or(&text).as_bytes());
 }
 
-/// A string as the codec's writer does it. (Go: refmt `emitString`)
+/// Writes a string with the same escapes as Go's DAG-JSON encoder. Go: refmt `emitString`.
 fn put_text(out: &mut Vec<u8>, text: &[u8]) {
     out.push(b'"');
     for chunk in text.utf8_chunks() {

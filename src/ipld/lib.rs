@@ -1,6 +1,7 @@
-//! IPLD: values and their codecs, hashes and CIDs, UnixFS with its sharded directories, CAR files.
+//! IPLD values and codecs, hashes and CIDs, UnixFS, CAR files, and the importer that turns uploads into blocks. The
+//! importer's design is described in `docs/design/add.md`.
 //!
-//! Blocks come from others: lengths and depths are bounded, and what is no valid block is an error.
+//! Blocks are untrusted input. Decoders limit lengths and nesting depth, and return an error for an invalid block.
 
 pub mod adder;
 pub mod builder;
@@ -25,7 +26,7 @@ use cluster_compat::types::Cid;
 use self::pb::PbLink;
 use self::sink::{LinkVisitor, Sink};
 
-/// Codecs of blocks.
+/// Multicodec codes of the block formats.
 pub const RAW: u64 = 0x55;
 pub const DAG_PB: u64 = 0x70;
 pub const DAG_CBOR: u64 = 0x71;
@@ -36,34 +37,34 @@ pub(crate) const DAG_JOSE: u64 = 0x85;
 pub const LIBP2P_KEY: u64 = 0x72;
 pub(crate) const GIT_RAW: u64 = 0x78;
 
-/// Deepest nesting that is read.
+/// Maximum nesting depth that the decoders accept.
 const MAX_DEPTH: usize = 256;
 
 pub use self::cbor::{decode as decode_cbor, encode as encode_cbor};
 pub use self::inline::{LongCid, parse as parse_long_cid, stored_apart, take as take_cid};
 pub use self::json::{decode as decode_json, encode as encode_json};
 
-/// A value of the data model.
+/// A value in the IPLD data model.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
     Null,
     Bool(bool),
     Int(i128),
     Float(f64),
-    /// Mostly UTF-8: blocks of others hold what they like.
+    /// A string. It is stored as bytes because blocks from other sources may contain invalid UTF-8.
     Text(Vec<u8>),
     Bytes(Vec<u8>),
     List(Vec<Value>),
-    /// In the order of the block.
+    /// A map, with its entries in the order in which the block has them.
     Map(Vec<(Vec<u8>, Value)>),
-    /// Boxed, because a CID is three times as large as any other value.
+    /// A link. The CID is boxed because it is three times as large as any other value.
     Link(Box<Cid>),
-    /// A CID that holds its block and is longer than ours: the one that stands for it, and its bytes.
+    /// A link with an identity CID that does not fit in a `Cid`: its SHA2-256 substitute and its original bytes.
     LongLink(Box<Cid>, LongCid),
 }
 
 impl Value {
-    /// A link, whose CID may stand for a longer one.
+    /// Creates a link. `long` holds the original bytes if `cid` is the substitute for a long identity CID.
     pub fn link(cid: Cid, long: Option<LongCid>) -> Self {
         let cid = Box::new(cid);
         match long {
@@ -72,7 +73,7 @@ impl Value {
         }
     }
 
-    /// What `segment` of a path leads to.
+    /// Resolves one path segment as a map key or list index.
     pub fn step(&self, segment: &str) -> Option<&Value> {
         match self {
             Self::Map(entries) => {
@@ -83,7 +84,7 @@ impl Value {
         }
     }
 
-    /// Visits all links in it, in order.
+    /// Visits all links in this value, in order.
     pub fn each_link(&self, visit: LinkVisitor<'_>) -> Result<(), String> {
         match self {
             Self::Link(cid) => visit(PbLink::unnamed(**cid, None)),
@@ -95,7 +96,8 @@ impl Value {
     }
 }
 
-/// Visits the links of a block in order. (Go: `go-ipld-legacy`: formats without links are leaves, unknown ones errors.)
+/// Visits the links of a block in order. As in `go-ipld-legacy`, a codec without links yields none, and an unknown
+/// codec is an error.
 pub fn each_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), String> {
     match cid.codec() {
         RAW => Ok(()),
@@ -106,7 +108,7 @@ pub fn each_link(cid: &Cid, block: &[u8], visit: LinkVisitor<'_>) -> Result<(), 
     }
 }
 
-/// A block as a value.
+/// Decodes a block with the codec of its CID.
 pub fn value(cid: &Cid, block: &[u8]) -> Result<Value, String> {
     match cid.codec() {
         RAW | LIBP2P_KEY => Ok(Value::Bytes(block.to_vec())),
@@ -121,7 +123,7 @@ pub fn value(cid: &Cid, block: &[u8]) -> Result<Value, String> {
     }
 }
 
-/// A value in a codec.
+/// Encodes a value with the given codec.
 pub fn encode(codec: u64, value: &Value) -> Result<Vec<u8>, String> {
     match codec {
         RAW => match value {
@@ -153,7 +155,7 @@ fn has_link(value: &Value) -> bool {
 }
 
 impl Value {
-    /// Its kind, as IPLD names it.
+    /// Returns the name of the value's kind in the IPLD data model.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -169,7 +171,7 @@ impl Value {
     }
 }
 
-/// Keys in the order of DAG-CBOR and DAG-JSON: DAG-CBOR by length first.
+/// Sorts map entries by key: bytewise for DAG-JSON, or by length first (`by_length`) for DAG-CBOR.
 fn sorted(entries: &[(Vec<u8>, Value)], by_length: bool) -> Vec<&(Vec<u8>, Value)> {
     type Key<'a> = (usize, &'a [u8]);
     let mut by_key: BTreeMap<Key<'_>, &(Vec<u8>, Value)> = BTreeMap::new();

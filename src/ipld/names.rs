@@ -1,18 +1,18 @@
-//! Names of codecs and hashes. (multicodec table; go-multihash `multihash.go`, `Names`)
+//! Names and codes of codecs and hash functions, from the multicodec table and `Names` in go-multihash's
+//! `multihash.go`.
 
-/// Multihash code of the identity, whose digest is the data.
+/// Multihash code of the identity hash, whose digest is the data itself.
 pub const IDENTITY: u64 = 0;
 /// Multihash code of SHA-256.
 pub const SHA2_256: u64 = 0x12;
-/// Multihash codes of BLAKE2b and BLAKE2s with digests of one byte; each further byte adds one.
+/// Multihash codes of BLAKE2b and BLAKE2s with one-byte digests. Each further digest byte adds 1 to the code.
 pub(super) const BLAKE2B_8: u64 = 0xb201;
 pub(super) const BLAKE2S_8: u64 = 0xb241;
 
-/// Shortest digest that names data: shorter ones are easy to forge, and daemons refuse them. (Go: boxo
-/// `verifcid`)
+/// Minimum digest length in bytes. Shorter digests are easy to forge, so IPFS daemons reject them. Go: boxo `verifcid`.
 pub const MIN_DIGEST_BYTES: u8 = 20;
 
-/// Codecs of content, by their codes. (tags `ipld` and `serialization`)
+/// The multicodecs tagged `ipld` or `serialization`, sorted by code.
 const CODECS: &[(u64, &str)] = &[
     (0x50, "protobuf"),
     (0x51, "cbor"),
@@ -73,7 +73,7 @@ const CODECS: &[(u64, &str)] = &[
     (0xb601, "json-jcs"),
 ];
 
-/// Hashes with the lengths of their digests; no length where there is no function.
+/// Name, code and digest length of each hash function. The length is `None` if the function is not implemented.
 const HASHES: &[(&str, u64, Option<u8>)] = &[
     ("sha1", 0x11, Some(20)),
     ("sha2-256", SHA2_256, Some(32)),
@@ -98,17 +98,17 @@ const HASHES: &[(&str, u64, Option<u8>)] = &[
     ("poseidon-bls12_381-a2-fc1", 0xb401, None),
 ];
 
-/// The name of a codec.
+/// Returns the name of the codec with the given code.
 pub fn codec_name(code: u64) -> Option<&'static str> {
     CODECS.binary_search_by_key(&code, |(code, _)| *code).ok().map(|at| CODECS[at].1)
 }
 
-/// The code of a codec.
+/// Returns the code of the codec with the given name.
 pub fn codec_code(name: &str) -> Option<u64> {
     CODECS.iter().find(|(_, known)| *known == name).map(|(code, _)| *code)
 }
 
-/// The code of a hash.
+/// Returns the multihash code of the hash function with the given name.
 pub fn hash_code(name: &str) -> Option<u64> {
     if name == "identity" {
         return Some(IDENTITY);
@@ -126,7 +126,7 @@ pub fn hash_code(name: &str) -> Option<u64> {
     HASHES.iter().find(|(known, ..)| *known == name).map(|(_, code, _)| *code)
 }
 
-/// The name of a hash.
+/// Returns the name of the hash function with the given multihash code.
 pub fn hash_name(code: u64) -> Option<String> {
     match code {
         IDENTITY => Some("identity".into()),
@@ -136,12 +136,12 @@ pub fn hash_name(code: u64) -> Option<String> {
     }
 }
 
-/// The name of a hash, or its code where it has none.
+/// Returns the name of a hash function, or its code in hexadecimal if the name is unknown.
 pub fn hash_label(code: u64) -> String {
     hash_name(code).unwrap_or_else(|| format!("{code:#x}"))
 }
 
-/// The length of a digest that is not cut; `None` where there is no function.
+/// Returns the untruncated digest length for `data`, or `None` if the hash function is not supported for it.
 pub fn natural_length(code: u64, data: &[u8]) -> Option<u8> {
     match code {
         IDENTITY => u8::try_from(data.len()).ok().filter(|length| *length <= 64),
@@ -151,7 +151,7 @@ pub fn natural_length(code: u64, data: &[u8]) -> Option<u8> {
     }
 }
 
-/// (Go: go-multihash `registry.go`)
+/// Returns the error message for an unimplemented hash function. Go: go-multihash `registry.go`.
 pub fn no_such_hash(code: u64) -> String {
     format!("invalid cid: unknown multihash code {code} ({code:#x}): no such hash registered")
 }

@@ -1,4 +1,4 @@
-//! dag-pb nodes, read and written.
+//! The dag-pb codec.
 
 use base::protobuf::{
     Fields, Value as Field, bytes_field_len, put_bytes, put_bytes_head, put_number, varint_len,
@@ -8,11 +8,11 @@ use cluster_compat::types::Cid;
 use super::sink::MAX_VALUES;
 use super::{LongCid, Value, inline};
 
-/// Most links of a [`Node`], where each takes 150 bytes, and seven values in the data model. With SHA-256, a block of
-/// 4 MiB holds about 110,000. [`each_link`] has no limit.
+/// Maximum number of links in a decoded [`Node`]. Each link takes 150 bytes of memory and seven data model values. A 4
+/// MiB block holds about 110,000 SHA-256 links. [`each_link`] has no limit.
 const MAX_LINKS: usize = MAX_VALUES / 8;
 
-/// A link of a node. Links of other codecs have no name and no size.
+/// A decoded link. Only dag-pb links have a name and a size.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PbLink {
     pub name: Vec<u8>,
@@ -20,17 +20,17 @@ pub struct PbLink {
     pub tsize: u64,
     has_name: bool,
     has_tsize: bool,
-    /// The CID as it is written, where `cid` stands for a longer one.
+    /// The original CID bytes, if `cid` is the substitute for a long identity CID.
     pub long_cid: Option<Box<[u8]>>,
 }
 
 impl PbLink {
-    /// A link that is only a CID.
+    /// Creates a link without a name or size.
     pub fn unnamed(cid: Cid, long_cid: Option<LongCid>) -> Self {
         Self { name: Vec::new(), cid, tsize: 0, has_name: false, has_tsize: false, long_cid }
     }
 
-    /// Decodes the CID of a link.
+    /// Converts a raw link by decoding its CID.
     pub fn decode(link: &RawLink<'_>) -> Result<Self, String> {
         let (cid, long_cid) = inline::read(link.hash)?;
         Ok(Self {
@@ -44,14 +44,14 @@ impl PbLink {
     }
 }
 
-/// A node.
+/// A decoded dag-pb node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Node {
     pub links: Vec<PbLink>,
     pub data: Option<Vec<u8>>,
 }
 
-/// A link as its node has it.
+/// A dag-pb link whose fields borrow from the encoded node and whose CID is not decoded.
 pub struct RawLink<'a> {
     pub hash: &'a [u8],
     pub name: Option<&'a [u8]>,
@@ -59,7 +59,7 @@ pub struct RawLink<'a> {
 }
 
 impl RawLink<'_> {
-    /// Appends it to a node. Links come before the data.
+    /// Appends this link to an encoded node. All links must precede the node's data field.
     pub(super) fn put(&self, node: &mut Vec<u8>) {
         let name_len = self.name.map_or(0, |name| bytes_field_len(name.len()));
         let tsize_len = self.tsize.map_or(0, |tsize| 1 + varint_len(tsize));
@@ -74,7 +74,8 @@ impl RawLink<'_> {
     }
 }
 
-/// Reads a node as strictly as go-codec-dagpb, and copies nothing: its links in order, and its data.
+/// Parses a dag-pb node without copying, with go-codec-dagpb's error messages. Visits the links in order and returns
+/// the data field.
 pub fn read<'a>(
     node: &'a [u8],
     mut on_link: impl FnMut(RawLink<'a>) -> Result<(), String>,
@@ -105,7 +106,7 @@ pub fn each_link(
     read(node, |link| visit(PbLink::decode(&link)?))
 }
 
-/// The first link whose name is wanted.
+/// Returns the first link whose name satisfies `is_wanted`.
 pub fn find_link(node: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Result<Option<PbLink>, String> {
     let mut found = None;
     read(node, |link| {
@@ -117,7 +118,7 @@ pub fn find_link(node: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Result<Optio
     Ok(found)
 }
 
-/// Whether a block is a dag-pb node.
+/// Checks that a block is a valid dag-pb node.
 pub(super) fn check(node: &[u8]) -> Result<(), String> {
     read(node, |link| Cid::try_from(link.hash).map(drop).map_err(|error| format!("invalid cid: {error}")))
         .map(drop)
@@ -147,7 +148,7 @@ fn read_link(link: &[u8]) -> Result<RawLink<'_>, String> {
 }
 
 impl Node {
-    /// Reads a node.
+    /// Decodes a dag-pb node.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let mut links = Vec::new();
         let data = each_link(bytes, |link| {
@@ -162,7 +163,7 @@ impl Node {
         Ok(Self { links, data: data.map(<[u8]>::to_vec) })
     }
 
-    /// Writes it: links first, as the format has it.
+    /// Encodes the node with its links before its data, as dag-pb requires.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for link in &self.links {
@@ -177,7 +178,7 @@ impl Node {
         out
     }
 
-    /// Its view in the data model.
+    /// Converts the node to its representation in the IPLD data model.
     pub(super) fn into_value(self) -> Value {
         let mut entries = Vec::new();
         if let Some(data) = self.data {
@@ -198,7 +199,7 @@ impl Node {
         Value::Map(entries)
     }
 
-    /// The node of a value in that shape.
+    /// Builds a node from its representation in the IPLD data model, sorting the links by name.
     pub(super) fn from_value(value: &Value) -> Result<Self, String> {
         let Value::Map(entries) = value else {
             return Err("invalid DAG-PB form: a node is a map".into());

@@ -1,7 +1,7 @@
-//! What a decoder keeps of a block: a limited number of values, or only the links.
+//! The output of the CBOR and JSON decoders: either a bounded number of values, or only the links.
 //!
-//! A value can take one byte in a block and 32 in memory. Walks over DAGs need only the links, so they build no values
-//! and work on blocks of any content.
+//! A value can take one byte in a block but 32 bytes in memory, so the number of values is limited. DAG traversals need
+//! only the links, so they build no values and are not subject to that limit.
 
 use std::ops::Range;
 
@@ -10,17 +10,17 @@ use cluster_compat::types::Cid;
 use super::pb::PbLink;
 use super::{LongCid, Value};
 
-/// Most values and map keys of a decoded block. Every CBOR or JSON block of up to 1 MiB fits.
+/// Maximum number of values and map keys in a decoded block. Every CBOR or JSON block of up to 1 MiB fits.
 pub(super) const MAX_VALUES: usize = 1 << 20;
 
-/// Receives the links of a block in order; its error ends the decoding.
+/// A callback that receives the links of a block in order. Returning an error stops the decoder.
 pub(crate) type LinkVisitor<'a> = &'a mut dyn FnMut(PbLink) -> Result<(), String>;
 
-/// Where a decoder puts what it has read.
+/// The destination of a decoder's output.
 pub(super) enum Sink<'a> {
-    /// Builds the value, and counts its parts.
+    /// Builds the decoded value and counts its nested values and keys.
     Values(usize),
-    /// Reports the links and drops everything else.
+    /// Reports links to a callback and discards all other values.
     Links(LinkVisitor<'a>),
 }
 
@@ -28,12 +28,12 @@ pub(super) enum Sink<'a> {
 #[derive(Default)]
 pub(super) struct MapBuilder {
     entries: Vec<(Vec<u8>, Value)>,
-    /// All keys, also those of dropped entries, and the position of each.
+    /// The concatenated keys of all entries, including discarded ones, for detecting duplicate keys.
     key_bytes: Vec<u8>,
     keys: Vec<Range<u32>>,
 }
 
-/// Refuses a block that has too many values.
+/// Returns an error if a block has more than [`MAX_VALUES`] values.
 pub(super) fn check_count(n_values: usize) -> Result<(), String> {
     if n_values > MAX_VALUES {
         return Err(format!("the block exceeds the limit of {MAX_VALUES} values; read it as a raw block"));
@@ -42,7 +42,7 @@ pub(super) fn check_count(n_values: usize) -> Result<(), String> {
 }
 
 impl Sink<'_> {
-    /// The value of a link.
+    /// Returns a decoded link as a value, or reports it to the link callback and returns null.
     pub(super) fn link(&mut self, cid: Cid, long: Option<LongCid>) -> Result<Value, String> {
         match self {
             Self::Values(_) => Ok(Value::link(cid, long)),
@@ -84,12 +84,12 @@ impl Sink<'_> {
 }
 
 impl MapBuilder {
-    /// The number of entries that were read.
+    /// Returns the number of entries that were read, including discarded ones.
     pub(super) fn n_entries(&self) -> usize {
         self.keys.len()
     }
 
-    /// The entries. The error is a key that occurs twice.
+    /// Returns the map's entries, or a duplicate key as the error.
     pub(super) fn finish(self) -> Result<Vec<(Vec<u8>, Value)>, String> {
         let Self { mut entries, key_bytes, mut keys } = self;
         let key = |range: &Range<u32>| &key_bytes[range.start as usize..range.end as usize];

@@ -1,11 +1,11 @@
-//! The UnixFS message inside a dag-pb node, read and written. (<https://specs.ipfs.tech/unixfs/>)
+//! Encodes and decodes the UnixFS message in the data field of a dag-pb node. See <https://specs.ipfs.tech/unixfs/>.
 
 use base::protobuf::{Fields, Value as Field, put_bytes, put_bytes_head, put_number};
 
-/// Multicodec of murmur3-x64-64, the hash of sharded directories.
+/// Multihash code of murmur3-x64-64, the hash function of HAMT directories.
 const HAMT_HASH: u64 = 0x22;
 
-/// What a UnixFS node is.
+/// The type of a UnixFS node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Raw = 0,
@@ -16,7 +16,7 @@ pub enum Kind {
     Hamt = 5,
 }
 
-/// The UnixFS message of a node.
+/// A decoded UnixFS message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnixFs {
     pub kind: Kind,
@@ -29,7 +29,7 @@ pub struct UnixFs {
 }
 
 impl UnixFs {
-    /// Reads the message.
+    /// Decodes a UnixFS message.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let mut kind = None;
         let mut message = Self {
@@ -87,7 +87,7 @@ impl UnixFs {
         Ok(message)
     }
 
-    /// The message `bytes` with mode and time as given, and all else as it was.
+    /// Returns the encoded message `bytes` with its mode and modification time replaced. Other fields are unchanged.
     pub fn with_meta(bytes: &[u8], mode: Option<u32>, mtime: Option<(i64, u32)>) -> Result<Vec<u8>, String> {
         let mut out = Vec::with_capacity(bytes.len() + 24);
         let mut fields = Fields::new(bytes);
@@ -113,13 +113,13 @@ impl UnixFs {
         Ok(out)
     }
 
-    /// The message of a file whose content is in it. (Go: boxo `FilePBData`)
+    /// Encodes the message of a file whose content is stored in the node itself. Go: boxo `FilePBData`.
     pub fn file(data: &[u8]) -> Vec<u8> {
         let (before, behind) = around_content(Kind::File, data.len());
         [&before, data, &behind].concat()
     }
 
-    /// Bytes of content beneath the node.
+    /// Returns the number of content bytes under this node, which is 0 for directories.
     pub fn size(&self) -> u64 {
         match self.kind {
             Kind::File | Kind::Raw => self.file_size.unwrap_or(self.data.len() as u64),
@@ -129,14 +129,14 @@ impl UnixFs {
     }
 }
 
-/// A message with nothing but its type, which is all that a directory has.
+/// Encodes a message with only the type field. That is the complete message of a basic directory.
 pub(super) fn begin(kind: Kind) -> Vec<u8> {
     let mut message = Vec::with_capacity(16);
     put_number(&mut message, 1, kind as u64);
     message
 }
 
-/// What stands before and behind `len` bytes of content in their message.
+/// Returns the bytes that precede and follow `len` bytes of content in a leaf's UnixFS message.
 pub(super) fn around_content(kind: Kind, len: usize) -> (Vec<u8>, Vec<u8>) {
     let (mut before, mut behind) = (begin(kind), Vec::new());
     if len > 0 {
@@ -146,7 +146,7 @@ pub(super) fn around_content(kind: Kind, len: usize) -> (Vec<u8>, Vec<u8>) {
     (before, behind)
 }
 
-/// The message of a file whose content is in children of these sizes.
+/// Encodes the message of an inner file node whose children have the given content sizes.
 pub(super) fn file_of_parts(sizes: impl Iterator<Item = u64> + Clone) -> Vec<u8> {
     let mut message = begin(Kind::File);
     put_number(&mut message, 3, sizes.clone().sum());
@@ -154,14 +154,14 @@ pub(super) fn file_of_parts(sizes: impl Iterator<Item = u64> + Clone) -> Vec<u8>
     message
 }
 
-/// The message of a symbolic link.
+/// Encodes the message of a symbolic link.
 pub(super) fn symlink(target: &[u8]) -> Vec<u8> {
     let mut message = begin(Kind::Symlink);
     put_bytes(&mut message, 2, target);
     message
 }
 
-/// The message of a node of a sharded directory. `bitfield` is big-endian without leading zeros.
+/// Encodes the message of a HAMT node. `bitfield` is big-endian without leading zeros.
 pub(super) fn hamt(fanout: u64, bitfield: &[u8]) -> Vec<u8> {
     let mut message = begin(Kind::Hamt);
     put_bytes(&mut message, 2, bitfield);

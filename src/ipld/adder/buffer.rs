@@ -1,5 +1,5 @@
-//! Room for chunks, used again: a large buffer that goes back to the system costs a page fault for each of its pages
-//! when the next one is taken, which is a tenth of what importing a large file costs.
+//! A pool of chunk buffers. Without reuse, each new large buffer causes a page fault per page, which is about a tenth
+//! of the cost of importing a large file.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -7,16 +7,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// Buffers from this size on are kept; smaller ones cost the allocator nothing.
+/// Minimum capacity of a pooled buffer. The allocator handles smaller buffers cheaply.
 const KEPT_FROM_BYTES: usize = 64 * 1024;
 
-/// Most bytes that wait for their next use in one import: the blocks that are under way at the default chunk size.
+/// Maximum total capacity of the idle buffers of one import. It covers the blocks in flight at the default chunk size.
 const MAX_KEPT_BYTES: usize = 4 * 1024 * 1024;
 
-/// The free buffers of an import. Clones share them.
+/// The idle buffers of one import. Clones share the buffers.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Pool {
-    /// Taken by a task that takes or gives back a buffer, for a push or a pop.
+    /// The lock is held only to push or pop one buffer.
     free: Arc<Mutex<Free>>,
 }
 
@@ -26,16 +26,16 @@ struct Free {
     n_bytes: usize,
 }
 
-/// Bytes that grow like a `Vec`, and become a block without a copy.
+/// A growable byte buffer that can become a block without being copied.
 #[derive(Debug, Default)]
 pub(super) struct Buffer {
     bytes: Vec<u8>,
-    /// Where it goes in the end.
+    /// The pool that the buffer returns to when it is dropped.
     pool: Option<Pool>,
 }
 
 impl Pool {
-    /// An empty buffer with room for `capacity` bytes.
+    /// Returns an empty buffer with a capacity of at least `capacity` bytes.
     pub(super) fn take(&self, capacity: usize) -> Buffer {
         if capacity < KEPT_FROM_BYTES {
             return Buffer { bytes: Vec::with_capacity(capacity), pool: None };
@@ -64,7 +64,7 @@ impl Pool {
 }
 
 impl From<Buffer> for Bytes {
-    /// The content, without a copy; the room goes back to its pool when the last part of it is dropped.
+    /// Converts the buffer without copying. The allocation returns to its pool when the last slice of it is dropped.
     fn from(mut buffer: Buffer) -> Self {
         match buffer.pool {
             Some(_) => Self::from_owner(buffer),

@@ -1,6 +1,7 @@
-//! Imports CAR files: finished blocks that only need checking.
+//! Imports CAR files. Their blocks are already encoded and only need to be verified.
 //!
-//! A section is in memory as a whole, none is larger than 32 MiB; those being checked hold 16 MiB beside it at most.
+//! The section being read is held in memory and has at most 32 MiB. The sections that are being verified on other
+//! threads add at most 16 MiB.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -15,14 +16,14 @@ use super::{Error, decode, files};
 use crate::car;
 use crate::car::{Sections, check};
 
-/// Sections of these sizes are checked on a blocking thread: below, handing over costs more than it frees; above,
-/// too many bytes would wait.
+/// Sizes of the sections that are verified on a blocking thread. Smaller sections are not worth the handoff, and larger
+/// ones would queue too much memory.
 const CHECK_ELSEWHERE: std::ops::Range<usize> = 128 * 1024..4 * 1024 * 1024;
 
-/// Sections that are being checked while the next is read.
+/// Maximum number of sections that are being verified while the next section is read.
 const MAX_CHECKING: usize = 4;
 
-/// Imports the first part of an upload; the others are not looked at. Gives the roots.
+/// Imports the first part of an upload as a CAR file and returns its roots. Further parts are ignored.
 pub(super) async fn read(
     upload: &mut dyn Upload,
     sink: &mut Sink,
@@ -60,16 +61,16 @@ pub(super) async fn read(
             size: sizes.get(root).copied().unwrap_or_default(),
             allocations: sink.allocations(),
         };
-        // A reader that left drops the import.
+        // A send error is ignored, because dropping the event stream also drops the import.
         let _ = outputs.send(output).await;
     }
     Ok(roots)
 }
 
-/// The blocks of a file, on their way to the sink.
+/// Forwards the verified blocks of a CAR file to the sink and counts them.
 struct Blocks<'a> {
     sink: &'a mut Sink,
-    /// The size of the file each root is; 0 for other roots, and those whose block has not come.
+    /// The UnixFS file size of each root. It is 0 if the root is not a file or its block has not arrived.
     sizes: HashMap<Cid, u64>,
     n_bytes: u64,
     n: u64,
@@ -88,7 +89,7 @@ impl Blocks<'_> {
     }
 }
 
-/// A section that is being checked.
+/// A CAR section whose verification has started.
 enum Checking {
     Done(Result<Block, car::Error>),
     Elsewhere(JoinHandle<Result<Block, car::Error>>),
@@ -111,7 +112,7 @@ impl Checking {
     }
 }
 
-/// The name of a part that is a file at the top; a link counts as an empty one.
+/// Returns the name of the CAR part, which must be a top-level file. A symlink is treated like an empty file.
 fn name(entry: &Entry) -> Result<String, Error> {
     let path = files::clean(&entry.path)?;
     match (&path[..], &entry.kind) {

@@ -1,4 +1,4 @@
-//! Where a file is cut: the `chunker` parameter, and the buffer that becomes a leaf.
+//! Parses the `chunker` parameter and splits files into the chunks that become leaves.
 
 use bytes::{Buf, Bytes};
 use cluster_compat::api::Upload;
@@ -10,28 +10,28 @@ use crate::builder::{LEAF_HEAD, LEAF_TAIL};
 
 /// Chunk size when none is requested.
 const DEFAULT_SIZE: usize = 262_144;
-/// Largest chunk: 2 MiB less 256 bytes for the headers of a leaf. (Go: `boxo/chunker`)
+/// Maximum chunk size: 2 MiB minus 256 bytes for the headers of a leaf. Go: `boxo/chunker`.
 const MAX_SIZE: i64 = 2_096_896;
-/// Longest block, and so the longest chunk of a chunker that never cuts. (Go: `boxo/chunker`)
+/// Maximum block size. It also limits the chunk of a chunker that never splits. Go: `boxo/chunker`.
 const MAX_BLOCK_BYTES: usize = 2 * 1024 * 1024;
-/// Bytes between two progress events. (Go: `adder/ipfsadd`)
+/// Number of bytes between two progress events. Go: `adder/ipfsadd`.
 const PROGRESS_EVERY: u64 = 262_144;
 
-/// A way to cut files.
+/// An algorithm that splits files into chunks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Chunker {
-    /// Chunks of so many bytes.
+    /// Fixed-size chunks of the given number of bytes.
     Size(usize),
-    /// Chunks that end by their Rabin fingerprint.
+    /// Content-defined chunks, split by Rabin fingerprint.
     Rabin(Rabin),
-    /// Chunks that end by their buzhash.
+    /// Content-defined chunks, split by buzhash.
     Buzhash,
-    /// The whole file in one chunk, which must not be longer than a block.
+    /// One chunk for the entire file, which must fit in a block.
     Whole,
 }
 
 impl Chunker {
-    /// Reads the parameter; errors are the reference's. (Go: boxo `chunker/parse.go`)
+    /// Parses the `chunker` parameter, with the same error messages as Go. Go: boxo `chunker/parse.go`.
     pub(super) fn parse(text: &str) -> Result<Self, Error> {
         if text.is_empty() || text == "default" {
             return Ok(Self::Size(DEFAULT_SIZE));
@@ -45,7 +45,7 @@ impl Chunker {
         }
     }
 
-    /// The longest chunk.
+    /// Returns the maximum chunk length.
     pub(super) fn max(self) -> usize {
         match self {
             Self::Size(size) => size,
@@ -55,7 +55,8 @@ impl Chunker {
         }
     }
 
-    /// Length of the chunk at the start of `data`, which is as long as a chunk can be or all that is left.
+    /// Returns the length of the first chunk in `data`, which holds either a maximum-length chunk or the rest of the
+    /// file.
     fn cut(self, data: &[u8]) -> usize {
         match self {
             Self::Size(_) | Self::Whole => data.len(),
@@ -84,13 +85,13 @@ fn parse_size(parts: &[&str]) -> Result<Chunker, Error> {
     }
 }
 
-/// `rabin`, `rabin-AVG` or `rabin-MIN-AVG-MAX`.
+/// Parses `rabin`, `rabin-AVG` or `rabin-MIN-AVG-MAX`.
 fn parse_rabin(parts: &[&str]) -> Result<Chunker, Error> {
     let (min, average, max) = match *parts {
         [_] => around(DEFAULT_SIZE as i64),
         [_, average] => {
             let average = atoi(average)?;
-            // The reference multiplies in 32-bit floating point.
+            // The Go implementation multiplies in 32-bit floating point, so this check rounds the same way.
             if (average as f32 * 1.5) as i64 > MAX_SIZE {
                 return too_large();
             }
@@ -122,12 +123,12 @@ fn parse_rabin(parts: &[&str]) -> Result<Chunker, Error> {
     Ok(Rabin::new(size(min), size(average), size(max)).map_or(Chunker::Whole, Chunker::Rabin))
 }
 
-/// Minimum, average and maximum of the reference around an average.
+/// Returns the minimum, average and maximum chunk sizes that the Go implementation derives from an average size.
 fn around(average: i64) -> (i64, i64, i64) {
     (average / 3, average, average + average / 2)
 }
 
-/// `N` or `label:N`.
+/// Parses a number written as `N` or `label:N`.
 fn labelled(text: &str, label: &str, error: &str) -> Result<i64, Error> {
     match text.split_once(':') {
         Some((found, _)) if found != label => chunker_error(error),
@@ -136,7 +137,7 @@ fn labelled(text: &str, label: &str, error: &str) -> Result<i64, Error> {
     }
 }
 
-/// Go's `strconv.Atoi`.
+/// Parses an integer like Go's `strconv.Atoi`, including its error messages.
 fn atoi(text: &str) -> Result<i64, Error> {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     let fault = if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -150,30 +151,30 @@ fn atoi(text: &str) -> Result<i64, Error> {
     Err(Error::Chunker(format!("strconv.Atoi: parsing {text:?}: {fault}")))
 }
 
-/// One file of an upload, cut into chunks.
+/// Reads one file of an upload and splits it into chunks.
 pub(super) struct Chunks<'a> {
     upload: &'a mut dyn Upload,
     chunker: Chunker,
     pool: Pool,
-    /// What the last piece held beyond the last chunk.
+    /// Bytes that were read from the upload but not yet copied into a chunk.
     rest: Bytes,
     is_at_end: bool,
     n_bytes: u64,
     progress: Option<u64>,
 }
 
-/// What [`Chunks::next`] found.
+/// The result of [`Chunks::next`].
 pub(super) enum Next {
-    /// [`LEAF_HEAD`] free bytes, then a chunk of at least one byte.
+    /// A buffer with [`LEAF_HEAD`] reserved bytes followed by a non-empty chunk.
     Chunk(Buffer),
-    /// So many bytes have been read: time for a progress event. Ask again.
+    /// A progress event is due for this total number of bytes read. The caller should then continue reading.
     Progress(u64),
-    /// The file ended.
+    /// The end of the file was reached.
     End,
 }
 
 impl<'a> Chunks<'a> {
-    /// The content of the entry `upload` has just given out.
+    /// Creates a reader for the content of the upload's current entry.
     pub(super) fn new(upload: &'a mut dyn Upload, chunker: Chunker, pool: Pool, progress: bool) -> Self {
         Self {
             upload,
@@ -186,17 +187,17 @@ impl<'a> Chunks<'a> {
         }
     }
 
-    /// Bytes read so far.
+    /// Returns the number of bytes read so far.
     pub(super) fn n_bytes(&self) -> u64 {
         self.n_bytes
     }
 
-    /// Takes the next chunk out of a buffer that is full or holds the end.
+    /// Splits the next chunk off a buffer that is full or contains the end of the file.
     async fn chunk(&mut self, buffer: &mut Buffer) -> Result<Buffer, Error> {
         if self.chunker == Chunker::Whole && buffer.len() == LEAF_HEAD + MAX_BLOCK_BYTES {
             let is_more = !self.rest.is_empty() || self.upload.read().await?.is_some();
             if is_more {
-                // (Go: `boxo/ipld/unixfs/importer/helpers`)
+                // The error message comes from Go's `boxo/ipld/unixfs/importer/helpers`.
                 return chunker_error("object size limit exceeded");
             }
         }
@@ -212,7 +213,7 @@ impl<'a> Chunks<'a> {
         Ok(chunk)
     }
 
-    /// Whether the file ended with a whole chunk, so that its end was found by one more read.
+    /// Whether the file ended exactly on a fixed-size chunk boundary, so that detecting its end took an extra read.
     pub(super) fn ended_on_a_border(&self) -> bool {
         match self.chunker {
             Chunker::Size(size) => self.n_bytes > 0 && self.n_bytes.is_multiple_of(size as u64),
@@ -220,7 +221,7 @@ impl<'a> Chunks<'a> {
         }
     }
 
-    /// Continues with `buffer`, which is empty or what an earlier call left in it.
+    /// Reads up to the next chunk or progress event. `buffer` must be empty or unchanged since the previous call.
     pub(super) async fn next(&mut self, buffer: &mut Buffer) -> Result<Next, Error> {
         let full = LEAF_HEAD + self.chunker.max();
         loop {
@@ -249,7 +250,7 @@ impl<'a> Chunks<'a> {
                 return self.chunk(buffer).await.map(Next::Chunk);
             }
             if buffer.is_empty() {
-                // Small files are one piece: no need for the room of a whole chunk.
+                // A small file arrives in a single read, so a buffer for a full chunk is not allocated yet.
                 *buffer = self.pool.take(LEAF_HEAD + self.rest.len().min(self.chunker.max()) + LEAF_TAIL);
                 buffer.resize(LEAF_HEAD, 0);
             } else if buffer.capacity() < full + LEAF_TAIL {
@@ -259,7 +260,7 @@ impl<'a> Chunks<'a> {
             }
             let mut n = self.rest.len().min(full - buffer.len());
             if let Some(reported) = self.progress {
-                // Stop where an event is due.
+                // Stop copying at the offset where the next progress event is due.
                 let due = (reported + PROGRESS_EVERY).saturating_sub(self.n_bytes);
                 n = n.min(usize::try_from(due).unwrap_or(usize::MAX));
             }

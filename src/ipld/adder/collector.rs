@@ -1,4 +1,4 @@
-//! A host for tests: keeps blocks and pins in memory, and can refuse.
+//! A fake `Host` for tests. It records blocks and pins in memory and can simulate failing destinations.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{Batch, Error, Hold, Host};
 
-/// What a collector does with blocks.
+/// How the fake destination handles blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Destination {
     Takes,
-    /// Fails at the first block.
+    /// The destination fails after the first batch.
     Refuses,
-    /// Waits for ever.
+    /// The destination never reads a block and never finishes.
     Stalls,
 }
 
-/// See the module.
+/// A [`Host`] that records what an import sends and pins.
 pub(super) struct Collector {
     local: PeerId,
     allocations: Vec<PeerId>,
@@ -32,21 +32,21 @@ pub(super) struct Collector {
 #[derive(Default)]
 pub(super) struct Kept {
     pub(super) blocks: HashMap<Cid, Bytes>,
-    /// CIDs of all blocks, as they came.
+    /// CIDs of all blocks in arrival order.
     pub(super) puts: Vec<Cid>,
-    /// Those of them that a daemon may lose before they are pinned.
+    /// CIDs of the spare blocks, which need no protection from garbage collection.
     pub(super) spare: HashSet<Cid>,
-    /// Of the last transfer.
+    /// Destinations of the most recent transfer.
     pub(super) destinations: Vec<PeerId>,
     pub(super) all_destinations: Vec<Vec<PeerId>>,
-    /// How many blocks had come when each transfer began.
+    /// Number of blocks that had arrived when each transfer began.
     pub(super) starts: Vec<usize>,
     pub(super) pins: Vec<Pin>,
     pub(super) taken_back: Vec<Cid>,
     pub(super) is_put_dropped: bool,
 }
 
-/// A peer id made of one byte.
+/// Returns a test peer ID derived from `n`.
 pub(super) fn peer(n: u8) -> PeerId {
     let digest = multihash::Multihash::wrap(0, &[n; 38]).unwrap();
     PeerId::from_multihash(digest).unwrap()
@@ -65,7 +65,7 @@ impl Collector {
         self.kept.lock()
     }
 
-    /// Whether the whole DAG of `root` is here.
+    /// Asserts that every block of the DAG under `root` was received.
     #[track_caller]
     pub(super) fn assert_complete(&self, root: Cid) {
         let kept = self.kept();
@@ -79,7 +79,7 @@ impl Collector {
     }
 }
 
-/// CIDs of the links of a dag-pb node.
+/// Returns the CIDs that a dag-pb node links to.
 pub(super) fn links(mut node: &[u8]) -> Vec<Cid> {
     fn field<'a>(bytes: &mut &'a [u8]) -> (u8, &'a [u8]) {
         let tag = bytes[0];

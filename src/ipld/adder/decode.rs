@@ -1,11 +1,11 @@
-//! What the importer reads of blocks that others made.
+//! Extracts links and sizes from blocks that the importer did not create.
 
 use cluster_compat::types::{Block, Cid};
 
 use crate::unixfs::{Kind, UnixFs};
 use crate::{DAG_PB, Value, cbor, pb};
 
-/// What a dag-pb node links to, up to the first thing that cannot be read; nothing of other blocks.
+/// Returns the links of a dag-pb node, stopping at the first decoding error. Blocks of other codecs yield no links.
 pub(super) fn dag_pb_links(block: &Block) -> Vec<Cid> {
     let mut links = Vec::new();
     if block.cid.codec() == DAG_PB {
@@ -17,7 +17,7 @@ pub(super) fn dag_pb_links(block: &Block) -> Vec<Cid> {
     links
 }
 
-/// The size of the file whose root a block is; 0 if it is none.
+/// Returns the size of the UnixFS file rooted at `block`, or 0 if the block is not a file root.
 pub(super) fn file_size(block: &Block) -> u64 {
     if block.cid.codec() != DAG_PB {
         return 0;
@@ -27,7 +27,7 @@ pub(super) fn file_size(block: &Block) -> u64 {
     message.and_then(|message| message.file_size).unwrap_or_default()
 }
 
-/// Reads a map from decimal numbers to links, and nothing after it.
+/// Decodes a DAG-CBOR map from decimal numbers to links. Trailing bytes are an error.
 pub(super) fn numbered_links(node: &[u8]) -> Result<Vec<(u64, Cid)>, String> {
     let Value::Map(entries) = cbor::decode(node, true)? else { return Err("not a map".into()) };
     let read = |(key, value): (Vec<u8>, Value)| {

@@ -1,4 +1,4 @@
-//! Nodes of directories, once the content of all their files is known.
+//! Builds UnixFS directory nodes once the CIDs of all files in them are known.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -11,25 +11,25 @@ use crate::builder::{Link, Node, directory};
 use crate::cids::CidBuilder;
 use crate::hamt;
 
-/// Bytes of names and CIDs above which a directory is sharded. (Go: `boxo/ipld/unixfs/io`)
+/// A directory becomes a HAMT if its names and CIDs total more bytes than this. Go: `boxo/ipld/unixfs/io`.
 const HAMT_ABOVE: usize = 262_144;
 
-/// An entry of a directory that stands alone.
+/// An entry of a directory that is built by [`directory_of`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirectoryEntry {
-    /// Its name, any bytes without a slash.
+    /// The entry's name. It may contain any bytes except a slash.
     pub name: Vec<u8>,
-    /// What stands there.
+    /// The root CID of the entry.
     pub cid: Cid,
-    /// Bytes of the DAG beneath it.
+    /// Cumulative size of the entry's DAG in bytes.
     pub tsize: u64,
 }
 
-/// The nodes of one directory, children before parents, its root last, each with the bytes of the DAG it is the root of.
-/// It is sharded where Kubo's importer would shard it. `version` and `hash` are those of the CIDs.
+/// Builds the blocks of one directory and returns each with its cumulative size. Children precede their parents, so the
+/// root is last. The directory becomes a HAMT at the same size as in Kubo. `version` and `hash` select the CID format.
 ///
 /// # Errors
-/// A CID version or hash that is not known, or entries whose names have the same hash.
+/// Fails if the CID version or hash function is unknown, or if two names in a HAMT have the same hash.
 pub fn directory_of(
     mut entries: Vec<DirectoryEntry>,
     version: i64,
@@ -44,57 +44,56 @@ pub fn directory_of(
     Ok(nodes.into_iter().map(|node| (node.block, node.tsize)).collect())
 }
 
-/// Nodes of a directory and all beneath it, children before parents. A walk rather than a function, so that the caller
-/// may wait for room between nodes; it holds four bytes for each entry, sixteen more while the directory is sharded,
-/// and the nodes that are not complete.
+/// Yields the nodes of a directory tree in post-order. It is incremental so that the caller can wait for backpressure
+/// between nodes. It holds the unfinished nodes, 4 bytes per entry, and 16 more bytes per entry of an open HAMT.
 pub(super) struct Nodes<'a> {
     tree: &'a Tree,
-    /// All entries, those of a directory together.
+    /// IDs of all entries, grouped by parent directory.
     entries: Vec<u32>,
     cids: CidBuilder,
-    /// Length of a CID of a directory, for the size rule.
+    /// Length of a directory's CID, used to decide whether its parent becomes a HAMT.
     cid_len: usize,
     open: Vec<Open>,
-    /// Path of the innermost open directory; those of the others are beginnings of it.
+    /// Path of the innermost open directory. The paths of the other open directories are prefixes of it.
     path: Vec<u8>,
-    /// What is complete and was not given out.
+    /// Finished nodes that have not been returned yet.
     complete: VecDeque<Step>,
 }
 
 /// A directory whose entries are being visited.
 struct Open {
-    /// Length of its path.
+    /// Length of the directory's path in bytes.
     path_len: usize,
-    /// Its own entry in the directory above, and the hash of its name where that one is sharded.
+    /// The directory's entry ID in its parent, and the hash of its name if the parent is a HAMT.
     id: Option<(u32, u64)>,
     todo: Todo,
 }
 
-/// What is still to visit, and what was.
+/// The unvisited entries of an open directory and the links built so far.
 enum Todo {
-    /// Entries in the order of their names.
+    /// A single-node directory, whose entries are visited in name order.
     Basic { rest: Range<usize>, links: Vec<Link> },
-    /// Entries in the order of their hashes, the last one first.
+    /// A HAMT directory. `rest` is sorted by descending name hash, so that entries are popped in ascending order.
     Sharded { rest: Vec<(u64, u32)>, trie: hamt::Trie },
 }
 
-/// What [`Nodes::next`] found.
+/// The result of [`Nodes::next`].
 pub(super) enum Step {
-    /// A part of a sharded directory.
+    /// A non-root node of a HAMT directory.
     Node(Node),
-    /// A directory is complete.
+    /// The root node of a finished directory.
     Directory {
-        /// Its path, for the event.
+        /// The directory's path, which is reported to the client.
         path: Vec<u8>,
-        /// Its root.
+        /// The directory's root node.
         root: Node,
-        /// Whether it has other nodes, which came before.
+        /// Whether the directory is a HAMT. Its other nodes were returned earlier.
         is_sharded: bool,
     },
 }
 
 impl<'a> Nodes<'a> {
-    /// The nodes of the directory `dir`, which stands at `path`.
+    /// Starts a traversal of the directory `dir`, whose path is `path`.
     pub(super) fn new(tree: &'a Tree, dir: Dir, path: Vec<u8>, cids: CidBuilder) -> Self {
         let cid_len = cids.with_inline(None).dag_pb(b"").encoded_len();
         let entries = tree.below(dir);
@@ -104,7 +103,7 @@ impl<'a> Nodes<'a> {
         nodes
     }
 
-    /// Whether no directory here or below has two of them.
+    /// Whether every directory in the tree has at most one subdirectory.
     pub(super) fn is_chain(&self) -> bool {
         let mut directories = self
             .entries
@@ -132,7 +131,7 @@ impl<'a> Nodes<'a> {
         self.open.push(Open { path_len: self.path.len(), id, todo });
     }
 
-    /// What an entry counts for the size rule.
+    /// Returns the number of bytes that an entry counts towards the HAMT threshold.
     fn size(&self, id: u32) -> usize {
         let entry = self.tree.entry(id);
         entry.name.len()
@@ -142,7 +141,7 @@ impl<'a> Nodes<'a> {
             }
     }
 
-    /// The next complete node; that of the directory itself comes last.
+    /// Returns the next finished node. The root of the top directory is returned last.
     pub(super) fn next(&mut self) -> Result<Option<Step>, Error> {
         loop {
             if let Some(step) = self.complete.pop_front() {
@@ -184,7 +183,7 @@ impl<'a> Nodes<'a> {
         Ok(())
     }
 
-    /// Ends the innermost directory.
+    /// Finishes the innermost open directory and links it into its parent.
     fn leave(&mut self) -> Result<(), Error> {
         let Some(open) = self.open.pop() else { return Ok(()) };
         let (root, is_sharded) = match open.todo {

@@ -1,12 +1,12 @@
-//! Blocks that the reference sends besides a DAG, and in which order (Go: `adder/ipfsadd/add.go`).
+//! Reproduces the extra blocks that the Go implementation sends in addition to a DAG. Go: `adder/ipfsadd/add.go`.
 //!
-//! It imports into a tree of its own and sends what that tree writes meanwhile: an empty directory for the tree
-//! and for each directory made in it, a directory around a file that stands alone, and roots once more. They are
-//! garbage to the daemon, whose collector lists them; a cluster of both kinds of peers shall not differ there.
-//! The sink leaves out what was one of the last two blocks, as the reference does.
+//! The Go importer builds an MFS tree and sends every block that the tree writes: an empty directory for the tree and
+//! for each new subdirectory, a directory around a single file, and repeated roots. These blocks are garbage, but `repo
+//! gc` lists them, and Go and Rust peers should not differ in that output. Like Go, the unsharded sink skips a block
+//! that equals one of the previous two.
 //!
-//! Sent once here, where the reference sends it several times: directories of which one has two subdirectories,
-//! which it takes in random order, and sharded ones.
+//! Go also sends directories several times. The repeats are omitted here for a tree with a HAMT, and for a tree with
+//! sibling directories, which Go visits in random order.
 
 use cluster_compat::types::Block;
 
@@ -15,10 +15,10 @@ use super::sink::Sink;
 use crate::builder::{Link, directory};
 use crate::cids::{CidBuilder, is_named};
 
-/// How often the reference writes all directories.
+/// Number of times that the Go implementation writes each directory.
 const N_PASSES: usize = 3;
 
-/// The extra blocks of one import.
+/// Sends the extra blocks of one import.
 pub(super) struct Extras {
     cids: CidBuilder,
     empty: Block,
@@ -26,17 +26,17 @@ pub(super) struct Extras {
 }
 
 impl Extras {
-    /// For an import whose blocks are named by `cids`.
+    /// Creates the state for an import that computes its CIDs with `cids`.
     pub(super) fn new(cids: CidBuilder) -> Self {
         Self { cids, empty: spare(directory(cids, &[]).block), is_unused: true }
     }
 
-    /// Whether no entry has come yet.
+    /// Whether no entry has been added to the tree yet.
     pub(super) fn is_unused(&self) -> bool {
         self.is_unused
     }
 
-    /// Before an entry goes into the tree: the first one makes it.
+    /// Called before an entry is added to the tree. The first call sends the tree's empty root directory.
     pub(super) async fn entry(&mut self, sink: &mut Sink) -> Result<(), Error> {
         if std::mem::take(&mut self.is_unused) {
             sink.put(self.empty.clone()).await?;
@@ -44,7 +44,8 @@ impl Extras {
         Ok(())
     }
 
-    /// After a directory began at a depth counted from 1. One that is a root is the tree itself.
+    /// Called after a directory was opened at `depth`, counted from 1. An unwrapped top-level directory is the tree's
+    /// own root, so nothing is sent for it.
     pub(super) async fn directory(
         &mut self,
         is_new: bool,
@@ -61,7 +62,8 @@ impl Extras {
         Ok(())
     }
 
-    /// After a file or link without a directory: one around it, which calls it by its CID, and its root again.
+    /// Called after a top-level file or symlink. Sends a directory that contains the entry under its CID as the name,
+    /// and then the entry's root again.
     pub(super) async fn lone(&mut self, root: Block, tsize: u64, sink: &mut Sink) -> Result<(), Error> {
         let link = Link { name: root.cid.to_string().into_bytes(), cid: root.cid, tsize };
         let around = spare(directory(self.cids, &[link]).block);
@@ -72,7 +74,7 @@ impl Extras {
     }
 }
 
-/// After the directories of a chain, innermost first, were sent: sends them again.
+/// Sends a chain of nested directories again, innermost first, as often as the Go implementation does.
 pub(super) async fn chain(directories: &[Block], sink: &mut Sink) -> Result<(), Error> {
     for _ in 1..N_PASSES {
         for block in directories {

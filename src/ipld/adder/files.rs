@@ -1,42 +1,42 @@
-//! Which entry of a flat upload stands where in a tree.
+//! Reconstructs a directory tree from the flat sequence of parts in an upload.
 //!
-//! Parts come one after the other, each with a path from the root; directories may be announced, or implied by
-//! what lies below them, and end when a part lies outside. The rules are those of Go's reader of multipart
-//! bodies (boxo `files/multipartfile.go`), which Kubo shares.
+//! Each part has a path from the root. A directory is either declared by its own part or implied by the paths below it,
+//! and it ends when a part outside it arrives. The rules are those of the multipart reader that Kubo uses. Go: boxo
+//! `files/multipartfile.go`.
 
 use super::{Error, MAX_DEPTH};
 
-/// The directories that are open, outermost first.
+/// The stack of open directories, outermost first.
 #[derive(Debug, Default)]
 pub(super) struct Walk {
     open: Vec<Frame>,
-    /// The path of the innermost one; those of the others are beginnings of it.
+    /// Path of the innermost open directory. The paths of the other open directories are prefixes of it.
     path: Vec<Vec<u8>>,
-    /// Name of the last entry of the root.
+    /// Name of the most recent top-level entry.
     last_at_root: Option<Vec<u8>>,
 }
 
 /// One open directory.
 #[derive(Debug)]
 struct Frame {
-    /// Its name in the directory above; empty if its own path was the root's.
+    /// The directory's name in its parent. It is empty if the part's path was the root path.
     name: Vec<u8>,
-    /// How many components of a path lead to it. Less than the number of frames if one is unnamed.
+    /// Number of components in the directory's path. An unnamed directory adds a frame but no component.
     depth: usize,
-    /// Name of its last entry.
+    /// Name of the directory's most recent entry.
     last: Option<Vec<u8>>,
 }
 
-/// What to do about a part. All but [`Step::Take`] and [`Step::Skip`] mean: do it, then ask again.
+/// The next action for a part. After [`Step::Leave`] and [`Step::Enter`], the caller asks again for the same part.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The innermost directory is complete.
+    /// The innermost open directory is complete.
     Leave,
-    /// A directory without a part of its own begins; its name is the last of [`Walk::names`].
+    /// An implied directory was opened. Its name is the last of [`Walk::names`].
     Enter,
-    /// The part is the entry of this name in the innermost directory.
+    /// The part is an entry with this name in the innermost open directory.
     Take(Vec<u8>),
-    /// The part lies below an entry that was a file.
+    /// The part is ignored because its path is below a file.
     Skip,
 }
 
@@ -56,7 +56,7 @@ impl Walk {
         self.open.len()
     }
 
-    /// The next step towards the entry at `path` (cleaned components).
+    /// Returns the next step towards the entry at `path`, whose components come from [`clean`].
     pub(super) fn step(&mut self, path: &[Vec<u8>]) -> Step {
         let (depth, last) = match self.open.last_mut() {
             Some(frame) => {
@@ -69,7 +69,7 @@ impl Walk {
         };
         let rest = &path[depth..];
         let [name, below @ ..] = rest else {
-            // The root itself: an entry without a name.
+            // The root path denotes an entry without a name.
             *last = Some(Vec::new());
             return Step::Take(Vec::new());
         };
@@ -85,25 +85,26 @@ impl Walk {
         Step::Enter
     }
 
-    /// The entry just taken is a directory.
+    /// Opens the entry returned by the last step as a directory.
     pub(super) fn enter(&mut self, name: Vec<u8>, path: &[Vec<u8>]) {
         self.path.extend_from_slice(&path[self.path.len()..]);
         self.open.push(Frame { name, depth: path.len(), last: None });
     }
 
-    /// Follows [`Step::Leave`], and the end of the upload.
+    /// Closes the innermost directory. Called after [`Step::Leave`] and at the end of the upload.
     pub(super) fn leave(&mut self) {
         self.open.pop();
         self.path.truncate(self.open.last().map_or(0, |frame| frame.depth));
     }
 }
 
-/// Whether `path` lies below `directory`; everything lies below the root, the root included.
+/// Whether `path` is below `directory`. Every path, including the root path, counts as below the root.
 fn is_below(path: &[Vec<u8>], directory: &[Vec<u8>]) -> bool {
     directory.is_empty() || (path.len() > directory.len() && path.starts_with(directory))
 }
 
-/// The components of a path, with `.` and `..` resolved and nothing above the root: Go's `path.Clean("/" + path)`.
+/// Splits a path into components and resolves `.` and `..` without leaving the root, like Go's `path.Clean("/" +
+/// path)`.
 pub(super) fn clean(path: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let mut components: Vec<Vec<u8>> = Vec::new();
     for component in path.split(|&byte| byte == b'/') {
@@ -124,7 +125,7 @@ pub(super) fn clean(path: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     Ok(components)
 }
 
-/// Names joined by `/`, unnamed ones left out.
+/// Joins the non-empty names with `/`.
 pub(super) fn join<'a>(names: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut path = Vec::new();
     for name in names.filter(|name| !name.is_empty()) {
@@ -136,7 +137,7 @@ pub(super) fn join<'a>(names: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     path
 }
 
-/// Bytes as Go's JSON encoder shows them: each byte that is not UTF-8 is one replacement character.
+/// Converts bytes to a string like Go's JSON encoder, with one replacement character per invalid UTF-8 byte.
 pub(super) fn text(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -150,7 +151,7 @@ pub(super) fn text(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// Walks a list of parts; directories end in `/`.
+    /// Walks the given parts and compares the steps with `expected`. Directory paths end in `/`.
     #[track_caller]
     fn check(parts: &[&str], expected: &str) {
         let mut walk = Walk::default();

@@ -1,4 +1,4 @@
-//! What the importer needs from the peer around it.
+//! The interface between the importer and the peer that runs it.
 
 use std::sync::Arc;
 
@@ -8,44 +8,46 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::Error;
 
-/// Blocks that travel together: many small ones, or a single large one.
+/// Blocks that are sent together, so that small blocks do not need a channel message each.
 pub type Batch = Vec<Block>;
 
-/// What keeps the blocks of an import from the garbage collections of this peer's daemon. Dropped before it has pinned
-/// anything, it keeps nothing.
+/// Protects the blocks of an import from garbage collection in the local IPFS daemon. Dropping it before anything was
+/// pinned releases the blocks.
 #[async_trait]
 pub trait Hold: Send + Sync {
-    /// Gives blocks to the daemon until the channel ends.
+    /// Writes blocks to the local IPFS daemon until the channel is closed.
     async fn store(&self, blocks: mpsc::Receiver<Batch>) -> Result<(), String>;
 
-    /// Pins the roots of what was stored in the daemon, and gives those that were not pinned there before. It is an error
-    /// if something below them is not there, unless it `may_lack`: then it is for the pin to find.
+    /// Pins `roots` in the local IPFS daemon and returns the roots that were not pinned there before. A missing block
+    /// is an error unless `may_lack` is set, in which case the cluster pin fetches the block later.
     async fn keep(&self, roots: &[Cid], may_lack: bool) -> Result<Vec<Cid>, Error>;
 
-    /// Keeps what was stored until the daemon has `pin`, which is to be submitted next. What the blocks link to may be with
-    /// other peers.
+    /// Protects the stored blocks until the IPFS daemon has pinned `pin`, which the caller submits next. The blocks may
+    /// link to blocks that only other peers have.
     async fn keep_until(&self, pin: Cid) -> Result<Box<dyn Guard>, Error>;
 }
 
-/// Keeps blocks whose pin has yet to be submitted. Dropped before that, it keeps nothing.
+/// Protects blocks whose cluster pin has not been submitted yet. Dropping it before then releases the blocks.
 pub trait Guard: Send + Sync {
-    /// The pin was submitted.
+    /// Reports that the cluster pin was submitted, so the protection must last until that pin takes effect.
     fn submitted(self: Box<Self>);
 }
 
-/// The peer an import runs in. Implemented by the cluster peer, and by the collector of the tests.
+/// The services that an import needs from its peer: allocation, block transfer and pinning.
 #[async_trait]
 pub trait Host: Send + Sync {
-    /// This peer, for imports with `local=true`.
+    /// Returns the ID of this peer, which receives all blocks of an import with `local=true`.
     fn local_peer(&self) -> PeerId;
 
-    /// Peers that shall hold content with these options, in the order shown to clients; called when the first
-    /// block is ready: of an import, or of each of its shards.
+    /// Chooses the peers that will store content with these options, in the order shown to clients. Called when the
+    /// first block of the import, or of each shard, is ready.
     async fn allocate(&self, options: &PinOptions) -> Result<Vec<PeerId>, Error>;
 
-    /// Writes blocks to every destination until the channel ends, to this peer's daemon through `hold` if there is one.
-    /// A destination that fails is left out from then on; [`Error::AllDestinationsFailed`] if none took all blocks, which
-    /// are of one hash function. Called once an import, or shard; dropping the future ends all transfers.
+    /// Streams blocks to every destination until the channel is closed. Writes to the local IPFS daemon use `hold` if
+    /// it is given. All blocks of one call use the same hash function, and dropping the future cancels the transfer.
+    ///
+    /// A destination that fails gets no further blocks. Returns [`Error::AllDestinationsFailed`] if no destination
+    /// stored all blocks.
     async fn put_blocks(
         &self,
         destinations: &[PeerId],
@@ -53,21 +55,21 @@ pub trait Host: Send + Sync {
         blocks: mpsc::Receiver<Batch>,
     ) -> Result<(), Error>;
 
-    /// What keeps the blocks that this peer's daemon will get, if it is a destination; called before the first block of
-    /// what is pinned at the end. `None` where nothing has to be kept so.
+    /// Returns the garbage collection protection for the blocks that the local IPFS daemon will receive, or `None` if
+    /// none is needed. Called before the first block of content that will be pinned.
     fn hold(&self, _destinations: &[PeerId]) -> Option<Arc<dyn Hold>> {
         None
     }
 
-    /// Lets this peer's daemon forget roots that it [keeps](Hold::keep), as their pins were refused.
+    /// Unpins roots that [`Hold::keep`] pinned in the local IPFS daemon, because their cluster pins failed.
     fn let_go(&self, _roots: Vec<Cid>) {}
 
-    /// Submits a pin whose allocations are given.
+    /// Submits a cluster pin whose allocations are already chosen.
     async fn pin(&self, pin: Pin) -> Result<Pin, Error>;
 
-    /// Whether the pinset has a pin of this CID.
+    /// Whether the pinset contains this CID.
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error>;
 
-    /// Removes pins that an import made before it failed, whether or not anyone waits for the end of it.
+    /// Rolls back the pins of a failed import. The rollback continues even if the returned receiver is dropped.
     fn take_back(&self, cids: Vec<Cid>) -> oneshot::Receiver<()>;
 }

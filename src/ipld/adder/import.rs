@@ -1,4 +1,4 @@
-//! The import itself: entries to nodes, nodes to the sink, events to the reader.
+//! Drives an import: turns entries into DAG nodes, writes the nodes to the sink and reports events to the client.
 
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
@@ -25,31 +25,32 @@ use super::{BATCH_BYTES, Error, Host, MAX_QUEUED_BATCHES, MAX_QUEUED_OUTPUTS, ca
 use crate::builder::{LEAF_HEAD, LeafKind, Node, leaf, symlink};
 use crate::cids::CidBuilder;
 
-/// Chunks from this size on are hashed on a blocking thread: below, handing over costs more than it frees.
+/// Minimum size of a chunk that is hashed on a blocking thread. Smaller chunks are not worth the handoff.
 const HASH_ELSEWHERE_FROM: usize = 128 * 1024;
 
-/// Most chunks of one file that are being hashed while the next is read; one for each core up to this.
+/// Maximum number of chunks that are hashed concurrently. Below this limit, there is one chunk per core.
 const MAX_HASHING: usize = 16;
 
 fn max_hashing() -> usize {
     std::thread::available_parallelism().map_or(2, usize::from).clamp(2, MAX_HASHING)
 }
 
-/// Memory of an import beside its chunks.
+/// Estimated memory use of an import, excluding its chunks.
 const FIXED_BYTES: usize = 4 << 20;
 
-/// The memory that an import takes, but for the names of its entries.
+/// Estimates the memory that an import needs in bytes, excluding the names of its entries.
 pub fn memory_of(params: &AddParams) -> u64 {
-    // one that cannot be read is refused at once
+    // An invalid chunker fails at the first file, so it needs no chunk memory.
     let chunk = Chunker::parse(&params.chunker).map_or(0, Chunker::max);
-    // batches wait before the slowest destination, and in its connection
+    // Batches queue twice: in the importer's channel and in the connection to the slowest destination.
     let n_chunks = max_hashing() + 2 * MAX_QUEUED_BATCHES;
     (FIXED_BYTES + n_chunks * chunk.max(BATCH_BYTES)) as u64
 }
 
-/// Imports an upload: its blocks go to the peers `host` allocates, then its roots are pinned. Yields an event
-/// for each file, link and directory, and byte counts if requested; an error is the last item. Dropping the
-/// stream stops the import and leaves nothing pinned.
+/// Imports an upload: sends its blocks to the peers that `host` allocates, then pins its roots.
+///
+/// The stream yields an event for each file, symlink and directory, plus progress events if requested. An error is
+/// always the last item. Dropping the stream cancels the import and rolls back the shard pins that it made.
 pub fn import(
     params: AddParams,
     upload: Box<dyn Upload>,
@@ -58,12 +59,12 @@ pub fn import(
     import_shaped(params, Shape::default(), upload, host)
 }
 
-/// The options of a daemon's importer beyond the parameters of a cluster's.
+/// DAG options that Kubo's `add` command has but the cluster's add parameters lack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
-    /// Blocks up to this size stand in their CIDs and are not sent.
+    /// Blocks up to this size are inlined into identity CIDs.
     pub inline_limit: Option<usize>,
-    /// Links of a node of a file; from 2.
+    /// Maximum number of links in a file node. Values below 2 are treated as 2.
     pub max_file_links: usize,
 }
 
@@ -73,7 +74,7 @@ impl Default for Shape {
     }
 }
 
-/// [`import`] with DAGs of another shape.
+/// Like [`import`], but with a custom DAG shape.
 pub fn import_shaped(
     params: AddParams,
     shape: Shape,
@@ -85,7 +86,7 @@ pub fn import_shaped(
     Import { work: Some(Box::pin(work)), outputs: received, failure: None }.boxed()
 }
 
-/// An import that runs while it is polled.
+/// The event stream of an import. The import makes progress only while the stream is polled.
 struct Import {
     work: Option<BoxFuture<'static, Result<(), Error>>>,
     outputs: mpsc::Receiver<AddedOutput>,
@@ -99,7 +100,7 @@ impl Stream for Import {
         loop {
             match self.outputs.poll_recv(cx) {
                 Poll::Ready(Some(output)) => return Poll::Ready(Some(Ok(output))),
-                // The work has ended and its events have been read.
+                // The import has finished and all its events have been delivered.
                 Poll::Ready(None) if self.work.is_none() => {
                     return Poll::Ready(self.failure.take().map(Err));
                 }
@@ -111,7 +112,7 @@ impl Stream for Import {
                         self.work = None;
                         self.failure = result.err();
                     }
-                    // An event sent by this very poll has woken us.
+                    // If this poll sent an event, the channel has already woken the task, so no event is missed.
                     Poll::Pending => return Poll::Pending,
                 },
                 None => return Poll::Pending,
@@ -120,7 +121,7 @@ impl Stream for Import {
     }
 }
 
-/// Imports, waits for the destinations, pins; a failure takes back what was pinned meanwhile.
+/// Runs the import and its block transfers concurrently. On failure, rolls back the pins made so far.
 async fn run(
     params: AddParams,
     shape: Shape,
@@ -146,7 +147,7 @@ async fn run(
     result
 }
 
-/// The import alone: what it sends is carried by the transfers beside it.
+/// Reads the upload into the sink and pins the roots. The caller must poll the block transfers concurrently.
 async fn whole(
     params: AddParams,
     shape: Shape,
@@ -166,12 +167,12 @@ async fn whole(
     importer.sink.finish(&importer.roots).await
 }
 
-/// An import on its way.
+/// The state of a running UnixFS import.
 struct Importer {
     sink: Sink,
     outputs: mpsc::Sender<AddedOutput>,
     cids: CidBuilder,
-    /// A bad chunker is an error of the first file, as in the reference.
+    /// An invalid chunker is reported only when the first file arrives, as in the Go implementation.
     chunker: Result<Chunker, Error>,
     layout: LayoutParam,
     max_file_links: usize,
@@ -180,19 +181,19 @@ struct Importer {
     no_copy: bool,
     wrap: bool,
     walk: Walk,
-    /// The directories that are open in `walk`.
+    /// The tree IDs of the directories that are open in `walk`.
     dirs: Vec<Dir>,
     tree: Tree,
-    /// The last block of a file or link: its root, once all are written.
+    /// The most recently written block. After a file or symlink is finished, this is its root.
     last: Option<Block>,
     extras: Extras,
     roots: Vec<Cid>,
     buffers: Pool,
-    /// See [`MAX_HASHING`].
+    /// Number of chunks that may be hashed concurrently, at most [`MAX_HASHING`].
     max_hashing: usize,
 }
 
-/// The root of an entry.
+/// The root CID and cumulative size of an imported entry.
 struct Root {
     cid: Cid,
     tsize: u64,
@@ -228,7 +229,7 @@ impl Importer {
         })
     }
 
-    /// Takes all entries of the upload.
+    /// Imports all entries of the upload.
     async fn read(&mut self, upload: &mut dyn Upload) -> Result<(), Error> {
         while let Some(entry) = upload.next_entry().await? {
             let path = files::clean(&entry.path)?;
@@ -262,7 +263,7 @@ impl Importer {
         Ok(())
     }
 
-    /// Ends the innermost directory; one at the top is a root unless all entries are wrapped.
+    /// Closes the innermost directory. A top-level directory is written as a root unless the upload is wrapped.
     async fn leave(&mut self) -> Result<(), Error> {
         let is_root = self.walk.depth() == 1 && !self.wrap;
         let path = if is_root { self.walk.name().to_vec() } else { Vec::new() };
@@ -272,7 +273,7 @@ impl Importer {
         if is_root { self.finish_directory(dir, path).await } else { Ok(()) }
     }
 
-    /// The innermost directory.
+    /// Returns the innermost open directory.
     fn dir(&self) -> Dir {
         self.dirs.last().copied().unwrap_or(Dir::ROOT)
     }
@@ -310,7 +311,7 @@ impl Importer {
         let is_lone = !self.wrap && self.walk.depth() == 0 && self.extras.is_unused();
         self.extras.entry(&mut self.sink).await?;
         if self.wrap || self.walk.depth() > 0 {
-            // An unnamed entry of a directory is called by its CID, as in Kubo.
+            // An unnamed directory entry gets its CID as its name, as in Kubo.
             let link = if name.is_empty() { root.cid.to_string().into_bytes() } else { name.clone() };
             self.tree.insert(dir, &link, root.cid, root.tsize)?;
         } else {
@@ -324,7 +325,7 @@ impl Importer {
         Ok(())
     }
 
-    /// Before the first block of an entry at the top.
+    /// Starts a new root in a sharded sink. Called before the first block of each top-level entry.
     async fn begin_root(&mut self, path: &[Vec<u8>], is_new: bool) -> Result<(), Error> {
         if self.wrap || !self.sink.wants_roots_apart() {
             return Ok(());
@@ -347,7 +348,7 @@ impl Importer {
         if self.no_copy && entry.abspath.as_ref().is_none_or(String::is_empty) {
             return Err(Error::MissingPath);
         }
-        // Progress names leave out the top-level entry. (Go: `adder/ipfsadd`)
+        // Names in progress events omit the top-level entry. Go: `adder/ipfsadd`.
         let skipped = usize::from(!self.wrap);
         let progress_name = files::text(&files::join(
             self.walk.names().chain([name]).skip(skipped).collect::<Vec<_>>().into_iter(),
@@ -394,7 +395,8 @@ impl Importer {
         Ok(Root { cid, tsize })
     }
 
-    /// Waits for the oldest leaf, sends what is complete without it, and sends it.
+    /// Waits until the oldest leaf is hashed and adds it to the layout. Sends the inner nodes that this closes, then
+    /// the leaf.
     async fn push_oldest(
         &mut self,
         layout: &mut Layout,
@@ -420,10 +422,10 @@ impl Importer {
         self.sink.put(block).await
     }
 
-    /// Writes the directory `dir`, which stands at `path`, and all beneath it, children first; it is a root.
+    /// Writes the directory `dir` at `path` and all its subdirectories, children first, and records `dir` as a root.
     async fn finish_directory(&mut self, dir: Dir, path: Vec<u8>) -> Result<(), Error> {
         self.extras.entry(&mut self.sink).await?;
-        // The tree stays: a later part may name the same directory again.
+        // The tree is put back afterwards, because a later part may add to the same directory.
         let tree = std::mem::take(&mut self.tree);
         let mut nodes = Nodes::new(&tree, dir, path, self.cids);
         let mut again = nodes.is_chain().then(Vec::new);
@@ -459,7 +461,8 @@ impl Importer {
         }
     }
 
-    /// Sends the event of a finished entry. A reader that left drops the import, so no error is handled here.
+    /// Sends the event for a finished entry. A send error is ignored, because dropping the stream also drops the
+    /// import.
     async fn report(&self, path: &[u8], root: &Root) {
         let output = AddedOutput {
             name: files::text(path),

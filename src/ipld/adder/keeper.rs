@@ -1,4 +1,4 @@
-//! Keepers: nodes that hold blocks in a daemon whose own pin has yet to come.
+//! Builds the DAG of a temporary pin, which protects blocks in an IPFS daemon until their cluster pin exists.
 
 use cluster_compat::types::{Block, Cid};
 use multihash_codetable::Multihash;
@@ -8,37 +8,38 @@ use super::shard_dag::Index;
 use crate::RAW;
 use crate::names::IDENTITY;
 
-/// Bytes by which keepers of the same blocks differ, so that the end of one upload leaves what another needs.
+/// Length of the random salt in a temporary pin. The salt gives two uploads of the same blocks different temporary
+/// pins, so releasing one does not expose the other's blocks.
 const SALT_BYTES: usize = 16;
 
-/// Blocks that shall be held.
+/// Collects the blocks that one temporary pin will protect.
 #[derive(Debug, Default)]
 pub struct Keeper {
     index: Index,
 }
 
 impl Keeper {
-    /// Adds a block without what it links to: the link calls it raw, so that no walk looks for links in it.
+    /// Adds a block without its descendants. The link uses the raw codec, so the daemon does not traverse the block.
     pub fn push(&mut self, cid: &Cid) {
         self.index.push(&Cid::new_v1(RAW, *cid.hash()));
     }
 
-    /// Adds all that an earlier keeper holds.
+    /// Adds all blocks that are protected by the earlier temporary pin `root`.
     pub fn push_keeper(&mut self, root: &Cid) {
         self.index.push(root);
     }
 
-    /// How many blocks and keepers it holds.
+    /// Returns the number of blocks and earlier temporary pins that were added.
     pub fn len(&self) -> usize {
         self.index.len()
     }
 
-    /// Whether it holds nothing.
+    /// Whether nothing has been added.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The nodes, root first. They are to be pinned recursively.
+    /// Returns the nodes of the temporary pin, root first. The root must be pinned recursively.
     pub fn into_nodes(mut self) -> Vec<Block> {
         let salt: [u8; SALT_BYTES] = rand::rng().random();
         if let Ok(salt) = Multihash::wrap(IDENTITY, &salt) {

@@ -1,42 +1,42 @@
-//! Shapes of a file's DAG: leaves go in, finished nodes come out as early as they can.
+//! The balanced and trickle layouts of a file's DAG. Both consume leaves and emit inner nodes incrementally.
 //!
-//! Both shapes are built as state, not by recursion, so that the importer may wait between leaves. Equal to the
-//! recursive builders of Kubo for every number of leaves (`fixtures/add`, and the tests below).
+//! The layouts are state machines rather than recursive functions, so the importer can await between leaves. They
+//! produce the same DAGs as Kubo's recursive builders, which `fixtures/add` and the tests below check.
 
 use cluster_compat::types::Cid;
 
 use crate::builder::{LeafKind, Node, file_node};
 use crate::cids::CidBuilder;
 
-/// Most children of a node. (Go: `boxo/ipld/unixfs/importer/helpers`)
+/// Default maximum number of children of a file node. Go: `boxo/ipld/unixfs/importer/helpers`.
 pub(super) const MAX_LINKS: usize = 174;
-/// Subtrees of each depth in a trickle node. (Go: `boxo/ipld/unixfs/importer/trickle`)
+/// Number of subtrees of each depth in a trickle node. Go: `boxo/ipld/unixfs/importer/trickle`.
 const DEPTH_REPEAT: usize = 4;
 
-/// A child as its parent sees it: CID, cumulative size, file size.
+/// The CID, cumulative size and file size of a child node.
 type Child = (Cid, u64, u64);
 
-/// The DAG of one file while it grows.
+/// The partly built DAG of one file.
 pub(super) enum Layout {
-    /// All leaves at the same depth.
+    /// A tree with all leaves at the same depth.
     Balanced(Balanced),
-    /// Subtrees of growing depth.
+    /// A tree whose nodes have leaves followed by subtrees of increasing depth.
     Trickle(Trickle),
 }
 
-/// The end of a file.
+/// The result of finishing a file's DAG.
 pub(super) struct Finished {
-    /// The root: the last node given out, or the leaf if that is all.
+    /// The root CID: the last node that was emitted, or the only leaf of a balanced file.
     pub(super) cid: Cid,
-    /// Its cumulative size.
+    /// Cumulative size of the DAG in bytes.
     pub(super) tsize: u64,
-    /// How often the reference asks for another chunk after the last one. It reads, and reports progress, each
-    /// time if the file ended with a whole chunk.
+    /// Number of times that the Go builder asks for another chunk after the last one. If the file ended on a chunk
+    /// boundary, each of these reads produces a progress event.
     pub(super) reads_at_end: usize,
 }
 
 impl Layout {
-    /// How its leaves are written when they are not raw blocks.
+    /// Returns the leaf format that this layout uses when raw leaves are off.
     pub(super) fn leaf_kind(&self) -> LeafKind {
         match self {
             Self::Balanced(_) => LeafKind::File,
@@ -44,7 +44,7 @@ impl Layout {
         }
     }
 
-    /// Takes the next leaf; nodes that are complete without it go to `out`, and are written before it.
+    /// Adds the next leaf. Nodes that cannot take the leaf are closed and appended to `out`, to be written before it.
     pub(super) fn push(&mut self, leaf: &Node, out: &mut Vec<Node>) {
         match self {
             Self::Balanced(layout) => layout.push(leaf, out),
@@ -52,7 +52,7 @@ impl Layout {
         }
     }
 
-    /// Closes what is open. `None` if the shape has no node for an empty file: its root is an empty leaf.
+    /// Closes all open nodes. Returns `None` for an empty balanced file, whose root is an empty leaf.
     pub(super) fn finish(self, out: &mut Vec<Node>) -> Option<Finished> {
         match self {
             Self::Balanced(layout) => layout.finish(out),
@@ -61,7 +61,7 @@ impl Layout {
     }
 }
 
-/// See [`Layout::Balanced`]: the open node of each level, leaves' parents first.
+/// Builds a balanced DAG. It holds one open node per level, starting with the parents of the leaves.
 pub(super) struct Balanced {
     cids: CidBuilder,
     max_links: usize,
@@ -69,20 +69,20 @@ pub(super) struct Balanced {
 }
 
 impl Balanced {
-    /// An empty file.
+    /// Creates an empty layout with the default number of links per node.
     #[cfg(test)]
     pub(super) fn new(cids: CidBuilder) -> Self {
         Self::with_width(cids, MAX_LINKS)
     }
 
-    /// With nodes of a width, from 2.
+    /// Creates an empty layout with at most `max_links` children per node, which must be at least 2.
     pub(super) fn with_width(cids: CidBuilder, max_links: usize) -> Self {
         Self { cids, max_links, levels: Vec::new() }
     }
 
     fn push(&mut self, leaf: &Node, out: &mut Vec<Node>) {
         let mut level = 0;
-        // A full node is closed only when a sibling arrives: without one it is the root.
+        // A full node is closed only when another leaf arrives, because otherwise it may be the root.
         while let Some(full) = self.levels.get_mut(level).filter(|open| open.len() == self.max_links) {
             let node = file_node(self.cids, &std::mem::take(full));
             level += 1;
@@ -106,7 +106,7 @@ impl Balanced {
             let is_top = level + 1 == self.levels.len();
             let children = std::mem::take(self.levels.get_mut(level)?);
             if let (true, &[(cid, tsize, _)]) = (is_top, &children[..]) {
-                // Only a single leaf gets here: a level above has been opened by a sibling.
+                // Only a single-leaf file gets here, because any higher top level has at least two children.
                 return Some(Finished { cid, tsize, reads_at_end });
             }
             reads_at_end += usize::from(children.len() < self.max_links);
@@ -122,7 +122,7 @@ impl Balanced {
     }
 }
 
-/// See [`Layout::Trickle`]: the path from the root to the node that takes leaves.
+/// Builds a trickle DAG. It holds the open nodes from the root down to the node that receives leaves.
 pub(super) struct Trickle {
     cids: CidBuilder,
     max_links: usize,
@@ -133,11 +133,11 @@ pub(super) struct Trickle {
 struct Subtree {
     children: Vec<Child>,
     n_leaves: usize,
-    /// Subtrees stay below this depth; `None` for the root, which has no limit.
+    /// Exclusive limit on the depth of this node's subtrees. It is `None` for the root, which has no limit.
     max_depth: Option<usize>,
-    /// Depth of the next subtree, from 1.
+    /// Depth of the next subtree, starting at 1.
     depth: usize,
-    /// How many subtrees of that depth there are.
+    /// Number of finished subtrees of the current depth.
     repeats: usize,
 }
 
@@ -146,12 +146,12 @@ impl Subtree {
         Self { children: Vec::new(), n_leaves: 0, max_depth, depth: 1, repeats: 0 }
     }
 
-    /// Whether it takes another subtree.
+    /// Whether this node may get another subtree.
     fn has_room(&self) -> bool {
         self.max_depth.is_none_or(|max| self.depth < max)
     }
 
-    /// Takes a finished subtree of the current depth.
+    /// Adds a finished subtree of the current depth.
     fn add(&mut self, child: Child) {
         self.children.push(child);
         self.repeats += 1;
@@ -163,13 +163,13 @@ impl Subtree {
 }
 
 impl Trickle {
-    /// An empty file.
+    /// Creates an empty layout with the default number of leaves per node.
     #[cfg(test)]
     pub(super) fn new(cids: CidBuilder) -> Self {
         Self::with_width(cids, MAX_LINKS)
     }
 
-    /// With a number of leaves in each node, from 2.
+    /// Creates an empty layout with at most `max_links` leaves per node, which must be at least 2.
     pub(super) fn with_width(cids: CidBuilder, max_links: usize) -> Self {
         Self { cids, max_links, open: vec![Subtree::new(None)] }
     }
@@ -190,7 +190,7 @@ impl Trickle {
         }
     }
 
-    /// Closes the innermost node; the root has no limit, so it is closed by `finish` alone.
+    /// Closes the innermost open node. The root has no depth limit, so only `finish` closes the root.
     fn close(&mut self, out: &mut Vec<Node>) -> Option<Child> {
         let subtree = self.open.pop()?;
         let node = file_node(self.cids, &subtree.children);
@@ -210,7 +210,8 @@ impl Trickle {
         while let Some(closed) = self.close(out) {
             root = Some(closed);
             if let Some(parent) = self.open.last() {
-                // After a child: once more for the next of the same depth, once for the next depth.
+                // After closing a child, Go reads once for another subtree of the same depth and once for the next
+                // depth.
                 reads_at_end += usize::from(parent.repeats > 0);
                 let next = parent.depth + usize::from(parent.repeats > 0);
                 reads_at_end += usize::from(parent.max_depth.is_none_or(|max| next < max));
@@ -218,7 +219,7 @@ impl Trickle {
         }
         match root {
             Some((cid, tsize, _)) => Finished { cid, tsize, reads_at_end },
-            // `open` starts with the root and only this function removes it.
+            // This case is unreachable, because `open` starts with the root and only this function removes the root.
             None => {
                 let node = file_node(self.cids, &[]);
                 let (cid, tsize, _) = child(&node);
@@ -229,7 +230,7 @@ impl Trickle {
     }
 }
 
-/// A node as its parent sees it.
+/// Returns the fields of a node that its parent needs.
 fn child(node: &Node) -> Child {
     (node.block.cid, node.tsize, node.file_size)
 }
@@ -244,7 +245,7 @@ mod tests {
         CidBuilder::new(0, "sha2-256").unwrap()
     }
 
-    /// The builder of the specification, by recursion over a list of leaves.
+    /// Builds a balanced DAG with the recursive algorithm, as an oracle for the incremental builder.
     fn balanced_by_recursion(leaves: &[Child]) -> Child {
         fn fill(node: &mut Vec<Child>, depth: usize, leaves: &mut &[Child]) {
             while node.len() < MAX_LINKS && !leaves.is_empty() {

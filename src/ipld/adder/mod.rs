@@ -1,22 +1,23 @@
-//! Files to blocks and pins: the importer behind `POST /add` and the proxy's `/api/v0/add`.
+//! The importer behind `POST /add` and the proxy's `/api/v0/add`. It turns an upload into blocks and pins. The design
+//! is described in `docs/design/add.md`.
 //!
 //! ```text
-//! Upload ──► files (which entry stands where) ──► chunker ──► leaves ──► layout ─┐
-//!                                                   directories, links, HAMT ───┴─► sink ──► Host::put_blocks
-//!        └─► car (finished blocks, checked) ──────────────────────────────────────┘
-//!                                                   events ──► the stream                └─► Host::pin, at the end
+//! Upload ─┬─► multipart_walk ──► chunker ──► leaves ──► layout ──┐
+//!         │         └──► tree ──► directory (basic or HAMT) ─────┼─► sink ─┬─► Host::put_blocks
+//!         └─► car (verifies finished blocks) ────────────────────┘         └─► Host::pin
 //! ```
 //!
-//! What holds, whatever is uploaded:
+//! Invariants:
 //! - CIDs equal Kubo's for the same parameters (`fixtures/add`).
-//! - Blocks come in the reference's order, with its extra ones (`extras`).
-//! - Memory does not grow with the size of files: chunks being hashed (one for each core, 16 at most), 174 links for
-//!   each level of a file's DAG, and a channel of [`MAX_QUEUED_BATCHES`]; some 10 MiB at the default chunk size. It
-//!   grows by some 90 bytes and its name for each entry of an upload (`tree`), and by 20 while its directory is written.
-//! - Nothing is pinned before every block is with its destinations, shards excepted; an import that fails, or
-//!   whose stream is dropped, leaves nothing pinned that was not pinned before.
-//! - Nothing is spawned: the import runs while its stream is polled, hashing aside, and stops when it is dropped.
-//! - Without wrapping, top-level entries are independent roots and each is pinned; the reference pins the last alone.
+//! - Blocks are sent in the same order as in the Go implementation, including its extra blocks (see `extras`).
+//! - Memory use of an unsharded import does not grow with file size. It consists of at most 16 chunks being hashed, 174
+//!   links per level of a file's DAG, and a channel of `MAX_QUEUED_BATCHES` batches: about 10 MiB at the default chunk
+//!   size. Each entry adds about 90 bytes plus its name, and up to 20 more while its directory is written.
+//! - A pin is submitted only after its blocks are stored. A sharded import that fails or is cancelled rolls back the
+//!   pins that it created.
+//! - The importer spawns no tasks except for hashing. It runs while its stream is polled and stops when the stream is
+//!   dropped.
+//! - Without wrapping, each top-level entry is an independent root and is pinned. Go pins only the last one.
 
 mod buffer;
 mod car;
@@ -54,77 +55,77 @@ pub use self::tops::Tops;
 pub use crate::hash::digest;
 use crate::{cids, hamt};
 
-/// Batches between the importer and the slowest destination; at the default chunk size 2 MiB of blocks, at the largest
-/// 16 MiB.
+/// Maximum number of batches queued between the importer and its destinations. That is 2 MiB at the default chunk size
+/// and 16 MiB at the largest.
 const MAX_QUEUED_BATCHES: usize = 8;
 
-/// Bytes from which a batch of blocks leaves the importer.
+/// A batch is sent as soon as it holds this many bytes.
 const BATCH_BYTES: usize = 128 * 1024;
 
-/// Blocks after which a batch leaves the importer, however small they are.
+/// A batch is sent as soon as it holds this many blocks, regardless of their size.
 const BATCH_BLOCKS: usize = 64;
 
-/// Events between the importer and its reader; the reference has 200.
+/// Maximum number of events queued for the client, as in the Go implementation.
 const MAX_QUEUED_OUTPUTS: usize = 200;
 
-/// Deepest path taken from an upload. Kubo has no limit; walking and dropping a tree must not exhaust the stack.
+/// Maximum number of components in an uploaded path. Kubo has no such limit.
 const MAX_DEPTH: usize = 1024;
 
 /// Why an import failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The upload could not be read, or the cluster refused to allocate or to pin.
+    /// The upload could not be read, or the cluster failed to allocate or pin it.
     #[error(transparent)]
     Api(#[from] api::Error),
-    /// No destination took the blocks, and why.
+    /// No destination stored all blocks. The string lists the reasons.
     #[error("{}", api::with_reason(NO_DESTINATION, .0))]
     AllDestinationsFailed(String),
-    /// The `chunker` parameter; the text is the reference's.
+    /// The `chunker` parameter is invalid or produced an oversized chunk. The message is the same as in Go.
     #[error("{0}")]
     Chunker(String),
-    /// The `cid-version` or `hash` parameter.
+    /// The `cid-version` or `hash` parameter is invalid.
     #[error(transparent)]
     Cids(#[from] cids::Error),
-    /// A valid parameter that this release does not implement.
+    /// The request is valid but uses a feature that is not implemented.
     #[error("{0} is not supported yet")]
     NotSupported(String),
-    /// `nocopy` without a path in the part. (Go: `boxo/ipld/unixfs/importer/helpers`)
+    /// `nocopy` was requested for a part without an absolute path. Go: `boxo/ipld/unixfs/importer/helpers`.
     #[error("missing file path or URL, can't create filestore reference")]
     MissingPath,
-    /// The body held no part that is a file, link or directory.
+    /// The request body contained no file, symlink or directory.
     #[error("nothing to add: the multipart body has no file parts")]
     NoParts,
-    /// A CAR that is broken, or not one; the text is the reference's where it has one.
+    /// The CAR file is invalid. The message is the same as in Go if Go detects the same error.
     #[error("{0}")]
     Car(String),
-    /// A CAR that is a header alone.
+    /// The CAR file has a header but no blocks.
     #[error("nothing to add: the CAR file has no blocks")]
     NoBlocks,
-    /// A file stands where a directory is. (Go: `boxo/mfs`)
+    /// A file has the same path as an existing directory. Go: `boxo/mfs`.
     #[error("directory already has entry by that name")]
     EntryExists,
-    /// A directory is announced where a file stands.
+    /// A directory has the same path as an existing file.
     #[error("file already exists: {0}")]
     NotADirectory(String),
-    /// More path components than [`MAX_DEPTH`].
+    /// A path has more components than the importer allows.
     #[error("path has more than {MAX_DEPTH} components: {0}…")]
     TooDeep(String),
-    /// More names than can be counted, or a name as long.
+    /// The number of entries or the length of a name does not fit in 32 bits.
     #[error("more than 4294967294 entries, or a name as long")]
     TooManyEntries,
-    /// A large directory cannot be sharded.
+    /// A large directory cannot become a HAMT because two names have the same hash.
     #[error(transparent)]
     Hamt(#[from] hamt::TooDeep),
-    /// A block as large as a shard may be, or larger. (Go: `adder/sharding/dag_service.go`)
+    /// A block is at least as large as the shard size. Go: `adder/sharding/dag_service.go`.
     #[error("block doesn't fit in empty shard: shard size too small?")]
     BlockTooLarge,
-    /// An upload without parts that is sharded. (Go: `adder/sharding/dag_service.go`)
+    /// A sharded upload has no parts. Go: `adder/sharding/dag_service.go`.
     #[error("cannot flush a nil shard")]
     NoShard,
-    /// A directory with other entries between its parts, in an upload that is sharded.
+    /// The parts of a top-level directory are not contiguous in a sharded upload.
     #[error("the parts of {0} must follow each other in an upload with shard=true")]
     PartedDirectory(String),
-    /// Hashing stopped because the process is stopping.
+    /// A hashing task or block transfer was aborted, for example because the process is shutting down.
     #[error("hashing was interrupted")]
     Interrupted,
 }

@@ -1,4 +1,4 @@
-//! What both kinds of sink share: their arguments, their peers, and the pins to take back after a failure.
+//! Code shared by the single-pin and sharded sinks: their arguments, peer allocation and the rollback of pins.
 
 use std::sync::Arc;
 
@@ -9,15 +9,15 @@ use tokio::sync::mpsc;
 use super::transfer::{Starts, Transfer};
 use super::{Error, Host};
 
-/// What both kinds of sink need.
+/// Arguments common to the single-pin and sharded sinks.
 pub(super) struct SinkArgs {
     pub(super) host: Arc<dyn Host>,
     pub(super) options: PinOptions,
-    /// Blocks go to this peer alone.
+    /// Whether blocks are sent only to this peer.
     pub(super) is_local: bool,
-    /// Nothing is pinned.
+    /// Whether the blocks are stored without being pinned.
     pub(super) no_pin: bool,
-    /// What is uploaded may be a part of what its roots name.
+    /// Whether the upload may contain only part of the DAGs under its roots, as a CAR file can.
     pub(super) may_lack: bool,
     pub(super) starts: Starts,
     pub(super) outputs: mpsc::Sender<AddedOutput>,
@@ -25,22 +25,22 @@ pub(super) struct SinkArgs {
 }
 
 impl SinkArgs {
-    /// A transfer to `destinations`, which hold its blocks until they are pinned.
+    /// Creates a transfer to `destinations`. Blocks that will be pinned are protected from garbage collection.
     pub(super) fn transfer(&self, destinations: Vec<PeerId>) -> Transfer {
         let hold = if self.no_pin { None } else { self.host.hold(&destinations) };
         Transfer::new(self.starts.clone(), destinations, hold)
     }
 }
 
-/// Who holds content, and who gets its blocks.
+/// The peers that a pin is allocated to, and the peers that receive its blocks.
 pub(super) struct Allocated {
     pub(super) allocations: Vec<PeerId>,
     pub(super) destinations: Vec<PeerId>,
 }
 
 impl Allocated {
-    /// Asks the host. If all blocks go to this peer, it takes the last place among those who hold them, unless
-    /// the user chose them. (Go: `adder/single/dag_service.go`)
+    /// Requests allocations from the host. For a local add, this peer is the only destination. It also replaces the
+    /// last allocation, unless it is already allocated or the user chose the peers. Go: `adder/single/dag_service.go`.
     pub(super) async fn new(host: &dyn Host, options: &PinOptions, is_local: bool) -> Result<Self, Error> {
         let mut allocations = host.allocate(options).await?;
         if !is_local {
@@ -56,10 +56,10 @@ impl Allocated {
     }
 }
 
-/// Pins that an import makes on its way and that must not outlive its failure: taken back when this is dropped.
+/// The pins that an unfinished import has created. Dropping this value without committing rolls them back.
 pub(super) struct Unfinished {
     pub(super) host: Arc<dyn Host>,
-    /// Taken for a push, or to empty it; never over an await.
+    /// The lock is never held across an await.
     cids: Mutex<Vec<Cid>>,
 }
 
@@ -72,21 +72,21 @@ impl Unfinished {
         self.cids.lock().push(cid);
     }
 
-    /// How many pins there are now, for [`Unfinished::take_back_from`].
+    /// Returns the number of recorded pins, for use as a savepoint in [`Unfinished::take_back_from`].
     pub(super) fn len(&self) -> usize {
         self.cids.lock().len()
     }
 
-    /// The import succeeded: its pins stay.
+    /// Commits the recorded pins after a successful import, so that they are not rolled back.
     pub(super) fn keep(&self) {
         self.cids.lock().clear();
     }
 
-    /// Takes back all pins but the first `n`.
+    /// Rolls back all recorded pins except the first `n`.
     pub(super) async fn take_back_from(&self, n: usize) {
         let cids = self.cids.lock().split_off(n);
         if !cids.is_empty() {
-            // A host that is stopping drops its end.
+            // The host drops the sender if it cannot confirm the rollback, for example during shutdown.
             let _ = self.host.take_back(cids).await;
         }
     }

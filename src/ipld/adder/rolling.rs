@@ -1,15 +1,15 @@
-//! Chunks whose ends the content decides: Rabin fingerprints and buzhash. (Go: boxo `chunker`)
+//! Content-defined chunking with Rabin fingerprints and buzhash. Go: boxo `chunker`.
 //!
-//! Both look at one chunk at a time: the buffer starts where the last chunk ended, and holds the longest chunk or
-//! the end of the file.
+//! Both algorithms find one chunk boundary at a time. Their input starts at the previous boundary and holds either a
+//! maximum-length chunk or the rest of the file.
 
-/// Bytes a Rabin fingerprint covers.
+/// Size of the Rabin fingerprint's sliding window in bytes.
 const WINDOW: usize = 16;
 /// The polynomial over GF(2) that Kubo uses, and its degree.
 const POLYNOMIAL: u64 = 0x3d_f305_dfb2_a805;
 const DEGREE: u32 = 53;
 
-/// Effect of a byte on the fingerprint when it leaves the window.
+/// For each byte value, the term to XOR into the fingerprint when that byte leaves the window.
 const OUT: [u64; 256] = {
     let mut table = [0; 256];
     let mut byte = 0;
@@ -26,7 +26,7 @@ const OUT: [u64; 256] = {
     table
 };
 
-/// What reduces a fingerprint by the polynomial, by the byte above its degree.
+/// Lookup table that reduces a fingerprint modulo the polynomial, indexed by the 8 bits above the polynomial's degree.
 const MOD: [u64; 256] = {
     let mut table = [0; 256];
     let mut byte = 0;
@@ -38,14 +38,14 @@ const MOD: [u64; 256] = {
     table
 };
 
-/// Shortest and longest chunk of buzhash, and the bits that are zero where it cuts.
+/// Minimum and maximum length of a buzhash chunk, and the hash bits that must be zero at a chunk boundary.
 const BUZ_MIN: usize = 128 * 1024;
 pub(super) const BUZ_MAX: usize = 512 * 1024;
 const BUZ_MASK: u32 = (1 << 17) - 1;
-/// Bytes a buzhash covers.
+/// Size of the buzhash sliding window in bytes.
 const BUZ_WINDOW: usize = 32;
 
-/// Bounds of Rabin chunks.
+/// Parameters of the Rabin chunker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Rabin {
     min: usize,
@@ -54,23 +54,25 @@ pub(super) struct Rabin {
 }
 
 impl Rabin {
-    /// Chunks of `average` bytes on average. `None` where the reference never cuts: a minimum below the window.
+    /// Creates a chunker for the given sizes. Returns `None` if `min` is smaller than the window, because the Go
+    /// chunker then never splits.
     pub(super) fn new(min: usize, average: usize, max: usize) -> Option<Self> {
         let bits = average.checked_ilog2()?;
         (min >= WINDOW).then_some(Self { min, max, mask: (1 << bits) - 1 })
     }
 
-    /// The longest chunk.
+    /// Returns the maximum chunk length.
     pub(super) fn max(&self) -> usize {
         self.max
     }
 
-    /// Length of the chunk at the start of `data`.
+    /// Returns the length of the first chunk in `data`.
     pub(super) fn cut(&self, data: &[u8]) -> usize {
         if data.len() <= self.min {
             return data.len();
         }
-        // A one goes first, so that leading zeros count; the bytes before the window are not looked at.
+        // The window is seeded with a 1 so that leading zeros affect the hash. Hashing starts one window before the
+        // minimum chunk length.
         let mut window = [0u8; WINDOW];
         let mut digest = 0;
         slide(&mut digest, 0, 1);
@@ -88,19 +90,19 @@ impl Rabin {
     }
 }
 
-/// Moves the window by one byte.
+/// Updates the fingerprint as one byte leaves the window and another enters.
 fn slide(digest: &mut u64, leaves: u8, enters: u8) {
     *digest ^= OUT[usize::from(leaves)];
     let top = (*digest >> (DEGREE - 8)) as u8;
     *digest = ((*digest << 8) | u64::from(enters)) ^ MOD[usize::from(top)];
 }
 
-/// `hash * x^8 + byte`, reduced.
+/// Returns `hash * x^8 + byte` modulo the polynomial.
 const fn append(hash: u64, byte: u8) -> u64 {
     reduce((hash << 8) | byte as u64)
 }
 
-/// The remainder by the polynomial.
+/// Returns `value` modulo the polynomial.
 const fn reduce(mut value: u64) -> u64 {
     while value >> DEGREE != 0 {
         value ^= POLYNOMIAL << (63 - value.leading_zeros() - DEGREE);
@@ -108,7 +110,7 @@ const fn reduce(mut value: u64) -> u64 {
     value
 }
 
-/// Length of the buzhash chunk at the start of `data`.
+/// Returns the length of the first buzhash chunk in `data`.
 pub(super) fn buzhash_cut(data: &[u8]) -> usize {
     if data.len() < BUZ_MIN {
         return data.len();
@@ -121,13 +123,13 @@ pub(super) fn buzhash_cut(data: &[u8]) -> usize {
         if state & BUZ_MASK == 0 {
             return BUZ_MIN + at;
         }
-        // After 32 turns a byte is back where it started, so it leaves as it came.
+        // The leaving byte's term has been rotated 32 times, a full turn, so XORing its table entry removes it.
         state = roll(state, leaves) ^ BUZ_TABLE[usize::from(enters)];
     }
     data.len()
 }
 
-/// Each bit is set in half of the entries. (Go: `boxo/chunker/buzhash.go`)
+/// The buzhash value of each byte. Each bit is set in half of the entries. Go: `boxo/chunker/buzhash.go`.
 #[rustfmt::skip]
 const BUZ_TABLE: [u32; 256] = [
     0x6236_e7d5, 0x1027_9b0b, 0x7281_8182, 0xdc52_6514, 0x2fd4_1e3d, 0x777e_f8c8, 0x83ee_5285, 0x2c8f_3637,
@@ -175,7 +177,7 @@ mod tests {
         }
     }
 
-    /// Vectors F19 and F20: zeros are cut at the minimum.
+    /// Covers test vectors F19 and F20.
     #[test]
     fn zeros_are_cut_at_the_minimum() {
         let zeros = vec![0; BUZ_MAX];

@@ -1,15 +1,16 @@
-//! Many pins: the blocks of a root are spread over shards, each with peers of its own. (Go: `adder/sharding`)
+//! The sharded sink. It spreads the blocks of each root over shards that are allocated separately. Go:
+//! `adder/sharding`.
 //!
 //! ```text
 //!   meta pin (the root) ──► cluster DAG ──► shard-0, shard-1, … ──► blocks
 //! ```
 //!
-//! - A block is in one shard, however often it comes. The memory for this is 70 bytes for each different block of a
-//!   root, and that of the [`Index`] for those of the shard being written.
-//! - A shard is pinned when it is full, before the rest of the upload has come; all other pins come at the end. An
-//!   import that fails or is dropped takes back the pins it has made, and no pin that was there before.
-//! - The daemon keeps the blocks of a shard until it has its pin.
-//! - Each root has shards of its own, as if it were added alone: unpinning one leaves the others whole.
+//! - Each distinct block of a root goes into exactly one shard. Deduplication takes up to 70 bytes per block, in
+//!   addition to the [`Index`] of the current shard.
+//! - A shard is pinned as soon as it is full, and all other pins are made at the end. An import that fails or is
+//!   cancelled rolls back the pins that it created, but not pins that existed before.
+//! - The IPFS daemon protects the blocks of a shard from garbage collection until it has pinned the shard.
+//! - Each root gets its own shards, as if it had been added alone, so unpinning one root does not affect the others.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
@@ -23,28 +24,28 @@ use super::shard_dag::Index;
 use super::transfer::Transfer;
 use super::{Error, Guard};
 
-/// Most blocks of a shard: its index has two levels.
+/// Maximum number of blocks in a shard, which is the capacity of a two-level index.
 const MAX_BLOCKS: usize = 5984 * 5984;
 
-/// See the module.
+/// A sink that splits each root into separately pinned shards.
 pub(super) struct Sharded {
     args: SinkArgs,
     current: Root,
-    /// Roots that have all their shards.
+    /// Roots whose shards have all been written.
     complete: Vec<Complete>,
 }
 
-/// The root whose blocks are coming.
+/// The root whose blocks are currently being written.
 #[derive(Default)]
 struct Root {
     cid: Option<Cid>,
     seen: Seen,
     shard: Option<Shard>,
-    /// Its shards that have been flushed.
+    /// Index of this root's finished shards.
     shards: Index,
     n_bytes: u64,
     last_shard: Option<Cid>,
-    /// Pins of roots before this one.
+    /// Number of pins recorded for earlier roots, used as the savepoint for rolling back this root.
     n_pins_before: usize,
 }
 
@@ -56,7 +57,7 @@ struct Shard {
     n_bytes: u64,
 }
 
-/// A root with all its shards.
+/// A root whose shards have all been written.
 struct Complete {
     root: Cid,
     shards: Index,
@@ -72,7 +73,7 @@ impl Sharded {
         self.current.shard.as_ref().map(|shard| shard.allocations.clone()).unwrap_or_default()
     }
 
-    /// Puts a block that has not come yet into the shard; flushes the shard first if it has no room.
+    /// Adds a block to the current shard unless it is a duplicate. A shard that cannot fit the block is flushed first.
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
         if !self.current.seen.insert(&block.cid) {
             return Ok(());
@@ -88,7 +89,7 @@ impl Sharded {
             {
                 shard.blocks.push(&block.cid);
                 shard.n_bytes += len;
-                // the index links to it, so the pin needs it whatever it was sent for
+                // The shard's index links to every block, so even a spare block is required by the shard's pin.
                 return shard.transfer.put(Block { is_spare: false, ..block }).await;
             }
             if shard.n_bytes == 0 {
@@ -131,7 +132,7 @@ impl Sharded {
     pub(super) async fn begin_root(&mut self) -> Result<(), Error> {
         let Some(root) = self.current.cid else { return Ok(()) };
         if self.complete.iter().any(|complete| complete.root == root) {
-            // It has its pins already; no unpin would remove a second set.
+            // This root is a duplicate. Its new shard pins are rolled back, because no unpin would ever reach them.
             self.args.unfinished.take_back_from(self.current.n_pins_before).await;
             self.current.shard = None;
         } else {
@@ -147,7 +148,8 @@ impl Sharded {
         self.current.cid = Some(root);
     }
 
-    /// Flushes the last shard, then writes a cluster DAG for each root and pins both.
+    /// Flushes the last shard. Then, for each root, writes the cluster DAG and submits the cluster DAG pin and meta
+    /// pin.
     pub(super) async fn finish(mut self) -> Result<(), Error> {
         self.begin_root().await?;
         for Complete { root, shards, n_bytes } in std::mem::take(&mut self.complete) {
@@ -194,7 +196,7 @@ impl Sharded {
         Ok(())
     }
 
-    /// Sends the last blocks of what `pin` will hold, and waits until all are there.
+    /// Sends the index nodes of `pin`, waits for the transfer to finish, and protects the blocks until they are pinned.
     async fn write(
         &self,
         transfer: &mut Transfer,
@@ -226,7 +228,7 @@ impl Sharded {
         Ok(())
     }
 
-    /// Sends an event. A reader that left drops the import, so no error is handled here.
+    /// Sends an event. A send error is ignored, because dropping the stream also drops the import.
     async fn report(&self, output: AddedOutput) {
         let _ = self.args.outputs.send(output).await;
     }
@@ -241,8 +243,8 @@ impl Shard {
     }
 }
 
-/// Blocks that came, by 128 bits that no client can foresee: 17 to 34 bytes each, half as much again while
-/// the table grows.
+/// The set of blocks seen so far. It stores 128-bit hashes with random keys, so a client cannot force a collision. An
+/// entry takes 17 to 34 bytes, and 50% more while the table is resized.
 #[derive(Default)]
 struct Seen {
     first: RandomState,
@@ -251,7 +253,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// Whether `cid` is new.
+    /// Records `cid` and returns whether it was new.
     fn insert(&mut self, cid: &Cid) -> bool {
         self.marks.insert((self.first.hash_one(cid), self.second.hash_one(cid)))
     }

@@ -1,10 +1,10 @@
-//! Indexes of sharded content: DAG-CBOR nodes that link to the blocks of a shard, or to the shards of an upload.
-//! (Go: `adder/sharding/dag.go`)
+//! Shard indexes: DAG-CBOR nodes that link to the blocks of a shard, or to the shards of a root. Go:
+//! `adder/sharding/dag.go`.
 //!
-//! A node is a map from `"0"`, `"1"`, … to links, in the order they were pushed. What fits no node is spread over
-//! leaves, each counting from `"0"` anew, under a root that links to them.
+//! A node maps the keys `"0"`, `"1"`, … to links in insertion order. If the links do not fit in one node, they are
+//! split into leaves under a root node, and each leaf numbers its links from `"0"`.
 //!
-//! An index is encoded as it grows: 41 to 83 bytes a link, 49 for those of SHA-256 at most.
+//! Links are encoded as they are added. Each takes 41 to 83 bytes, and at most 49 with SHA-256.
 
 use bytes::Bytes;
 use cluster_compat::types::{Block, Cid};
@@ -14,19 +14,19 @@ use super::decode;
 use crate::DAG_CBOR;
 use crate::cbor::{LINK_TAG, put_head};
 
-/// Most links of a node. (Go: `adder/sharding/dag.go`)
+/// Maximum number of links in an index node. Go: `adder/sharding/dag.go`.
 const MAX_LINKS: usize = 5984;
 
-/// Major types of CBOR.
+/// CBOR major types.
 const BYTES: u8 = 2;
 const TEXT: u8 = 3;
 const MAP: u8 = 5;
 const TAG: u8 = 6;
 
-/// An index on its way.
+/// Builds a shard index incrementally.
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    /// Leaves that are full.
+    /// The leaf nodes that are already full.
     leaves: Vec<Block>,
     last: Entries,
 }
@@ -40,12 +40,12 @@ impl Index {
         self.last.push(cid);
     }
 
-    /// How many links it has.
+    /// Returns the number of links added so far.
     pub(super) fn len(&self) -> usize {
         self.leaves.len() * MAX_LINKS + self.last.n
     }
 
-    /// The CID of the root, and all nodes, root first.
+    /// Finishes the index and returns its root CID and all nodes, root first.
     pub(super) fn into_nodes(mut self) -> (Cid, Vec<Block>) {
         if self.leaves.is_empty() {
             let root = self.last.into_node();
@@ -54,7 +54,7 @@ impl Index {
         let is_full = self.last.n == MAX_LINKS;
         self.leaves.push(self.last.into_node());
         if is_full {
-            // the reference ends with an empty leaf here (quirk A7)
+            // The Go implementation appends an empty leaf after a full last leaf, and the root CID must match.
             self.leaves.push(Entries::default().into_node());
         }
         let mut root = Entries::default();
@@ -67,7 +67,7 @@ impl Index {
     }
 }
 
-/// The entries of one node, encoded.
+/// The CBOR-encoded map entries of one index node.
 #[derive(Debug, Default)]
 struct Entries {
     n: usize,
@@ -82,7 +82,7 @@ impl Entries {
         put_head(&mut self.bytes, TAG, LINK_TAG);
         put_head(&mut self.bytes, BYTES, 1 + cid.encoded_len() as u64);
         self.bytes.push(0);
-        // writing to a vector cannot fail
+        // Writing to a vector cannot fail.
         let _ = cid.write_bytes(&mut self.bytes);
         self.n += 1;
     }
@@ -96,7 +96,7 @@ impl Entries {
     }
 }
 
-/// The links of a node, by their numbers.
+/// Decodes a shard index node and returns its links in numeric key order.
 pub fn shard_links(node: &[u8]) -> Result<Vec<Cid>, String> {
     let mut links = decode::numbered_links(node)?;
     links.sort_by_key(|(number, _)| *number);
@@ -112,7 +112,7 @@ mod tests {
     use crate::builder::{LEAF_HEAD, LeafKind, leaf};
     use crate::cids::CidBuilder;
 
-    /// Files `"0\n"`, `"1\n"`, …
+    /// Returns the CIDs of `n` files with the contents `"0\n"`, `"1\n"` and so on.
     fn files(version: i64, n: usize) -> Vec<Cid> {
         let cids = CidBuilder::new(version, "sha2-256").unwrap();
         let kind = if version == 0 { LeafKind::File } else { LeafKind::Raw };
@@ -139,7 +139,7 @@ mod tests {
         nodes.iter().map(|node| (node.cid.to_string(), node.data.len())).collect()
     }
 
-    /// Vectors E01, E02, F23 and F24.
+    /// Covers test vectors E01, E02, F23 and F24.
     #[test]
     fn small_indexes_are_one_node() {
         let hex = "a16130d82a58230012209273fd63ec94bed5abb219b2d9cb010cabe4af7b0177292d4335eff50464060a";
@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(sizes(&nodes(&files(1, 3))), [raw]);
     }
 
-    /// Vectors F25 and F26, and quirk A7.
+    /// Covers test vectors F25 and F26, and the empty leaf that Go appends after a full last leaf.
     #[test]
     fn large_indexes_have_leaves_under_a_root() {
         let links = files(0, 2 * MAX_LINKS);

@@ -1,4 +1,4 @@
-//! One pin for each root: all blocks go to the same peers, in one stream.
+//! The unsharded sink. It streams all blocks to one set of peers and creates one pin per root.
 
 use std::sync::Arc;
 
@@ -11,15 +11,15 @@ use super::placement::{Allocated, SinkArgs};
 use super::transfer::Transfer;
 use super::{Error, Host};
 
-/// Pins of one import that wait for the consensus at the same time: it makes one transaction of those that wait.
+/// Maximum number of pins that one import submits concurrently. The consensus layer commits waiting pins in one batch.
 const MAX_PINNING: usize = 512;
 
-/// See the module.
+/// A sink that sends all blocks to the same peers.
 pub(super) struct Single {
     args: SinkArgs,
-    /// What the first block requested.
+    /// The allocations and the transfer, which are created when the first block arrives.
     started: Option<(Vec<PeerId>, Transfer)>,
-    /// The last two blocks, which are not sent again. (Go: `adder/single/dag_service.go`)
+    /// CIDs of the last two blocks. A block that repeats one of them is skipped. Go: `adder/single/dag_service.go`.
     recent: [Option<Cid>; 2],
 }
 
@@ -47,7 +47,7 @@ impl Single {
         transfer.put(block).await
     }
 
-    /// Waits for the destinations, then pins the roots where their blocks are.
+    /// Waits for the transfer to finish, then pins the roots on the allocated peers.
     pub(super) async fn finish(self, roots: &[Cid]) -> Result<(), Error> {
         let SinkArgs { host, options, no_pin, may_lack, .. } = self.args;
         let (mut allocations, mut transfer) = self.started.unzip();
@@ -88,7 +88,8 @@ impl Single {
     }
 }
 
-/// Roots that the daemon holds ahead of their pins. Those whose pins were refused, or never submitted, it forgets.
+/// Roots that the local IPFS daemon has pinned ahead of their cluster pins. Dropping this guard releases the roots that
+/// are still listed.
 struct Kept {
     host: Arc<dyn Host>,
     roots: Vec<Cid>,

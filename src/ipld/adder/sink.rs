@@ -1,4 +1,4 @@
-//! Where blocks go: to one set of peers under one pin, or to a set for each shard.
+//! Routes the blocks of an import to the unsharded or the sharded sink.
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use super::single::Single;
 use super::transfer::Starts;
 use crate::cids::is_named;
 
-/// What an import writes to.
+/// The consumer of an import's blocks.
 pub(super) enum Sink {
     Single(Box<Single>),
     Sharded(Box<Sharded>),
 }
 
 impl Sink {
-    /// The sink for these parameters.
+    /// Creates the sink that `params` selects.
     pub(super) fn new(
         params: &AddParams,
         unfinished: &Arc<Unfinished>,
@@ -28,7 +28,7 @@ impl Sink {
     ) -> Self {
         let args = SinkArgs {
             host: unfinished.host.clone(),
-            // What is added is held whole, whatever was requested, and copies no other pin.
+            // Added content is always pinned recursively and never as an update of another pin.
             options: PinOptions { mode: PinMode::Recursive, pin_update: None, ..params.options.clone() },
             is_local: params.local,
             no_pin: params.no_pin,
@@ -44,7 +44,7 @@ impl Sink {
         }
     }
 
-    /// Peers the content, or the shard being written, is allocated to; none before the first block.
+    /// Returns the allocations of the content or of the current shard. The list is empty before the first block.
     pub(super) fn allocations(&self) -> Vec<PeerId> {
         match self {
             Self::Single(sink) => sink.allocations(),
@@ -52,7 +52,7 @@ impl Sink {
         }
     }
 
-    /// Sends a block; waits for room.
+    /// Sends a block, waiting if the queue to the destinations is full.
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
         if !is_named(&block.cid, &block.data) {
             return Err(Error::NotSupported("hash identity for blocks of more than 64 bytes".into()));
@@ -63,12 +63,12 @@ impl Sink {
         }
     }
 
-    /// Whether all blocks of a root have to come between its beginning and its end.
+    /// Whether the blocks of each root must arrive contiguously, as sharding requires.
     pub(super) fn wants_roots_apart(&self) -> bool {
         matches!(self, Self::Sharded(_))
     }
 
-    /// What follows belongs to another root than what came before.
+    /// Marks the start of a new root's blocks.
     pub(super) async fn begin_root(&mut self) -> Result<(), Error> {
         match self {
             Self::Single(_) => Ok(()),
@@ -76,14 +76,14 @@ impl Sink {
         }
     }
 
-    /// What came since the last beginning, and what comes until the next, is the DAG of `root`.
+    /// Sets the CID of the current root, which owns all blocks between two calls to `begin_root`.
     pub(super) fn name_root(&mut self, root: Cid) {
         if let Self::Sharded(sink) = self {
             sink.name_root(root);
         }
     }
 
-    /// Waits until all blocks are with their destinations, and pins the roots.
+    /// Waits until the destinations have stored all blocks, then pins the roots.
     pub(super) async fn finish(self, roots: &[Cid]) -> Result<(), Error> {
         match self {
             Self::Single(sink) => sink.finish(roots).await,

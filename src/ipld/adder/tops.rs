@@ -1,4 +1,4 @@
-//! The roots of blocks that pass by: those that no other block links to.
+//! Finds the roots in a stream of blocks, which are the blocks that no other block links to.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,24 +7,24 @@ use cluster_compat::types::{Block, Cid};
 use super::{decode, shard_links};
 use crate::DAG_CBOR;
 
-/// Most blocks without a parent that are remembered; an import sends children first, so few are.
+/// Maximum number of root candidates that are tracked. Imports send children first, so there are usually few.
 const MAX_TOPS: usize = 1 << 16;
 
-/// See the module.
+/// Tracks which blocks of a stream have no parent so far.
 #[derive(Debug, Default)]
 pub struct Tops {
-    /// Blocks that nothing links to, by their place.
+    /// Blocks that nothing links to so far, with their positions in the stream.
     tops: HashMap<Cid, u64>,
-    /// Blocks that were linked to before they came.
+    /// Blocks that were linked to but have not arrived yet.
     awaited: HashSet<Cid>,
     n_seen: u64,
     last: Option<Cid>,
-    /// Whether there were more than can be listed. Then the root is the index of a shard, or what came last.
+    /// Whether the tracking limit was exceeded. The root is then assumed to be a shard index or the last block.
     has_lost_count: bool,
 }
 
 impl Tops {
-    /// Looks at the next block.
+    /// Records the next block of the stream.
     pub fn see(&mut self, block: &Block) {
         self.n_seen += 1;
         self.last = Some(block.cid);
@@ -33,7 +33,7 @@ impl Tops {
             return;
         }
         for link in index.unwrap_or_else(|| decode::dag_pb_links(block)) {
-            // the nodes of an index follow its root, and all else comes before
+            // A shard index comes after its content, so only its links to other index nodes can arrive later.
             let may_come = block.cid.codec() != DAG_CBOR || link.codec() == DAG_CBOR;
             if self.tops.remove(&link).is_none() && may_come {
                 self.awaited.insert(link);
@@ -48,7 +48,7 @@ impl Tops {
         }
     }
 
-    /// The roots in the order they came.
+    /// Returns the roots in arrival order.
     pub fn into_roots(self) -> Vec<Cid> {
         if self.has_lost_count && self.tops.is_empty() {
             return self.last.into_iter().collect();

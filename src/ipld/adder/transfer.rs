@@ -1,4 +1,4 @@
-//! Blocks on their way to their destinations: the importer has one end, the host the other.
+//! Batches blocks and passes them from the importer to the host through a bounded channel.
 //!
 //! ```text
 //!   Transfer::put ──► channel of batches ──► Host::put_blocks      (polled by `run`, beside the import)
@@ -13,10 +13,10 @@ use tracing::debug;
 
 use super::{BATCH_BLOCKS, BATCH_BYTES, Batch, Error, Hold, Host, MAX_QUEUED_BATCHES};
 
-/// Where new transfers are announced. One is under way at a time.
+/// The channel on which new transfers are requested. Only one transfer runs at a time.
 pub(super) type Starts = mpsc::Sender<Start>;
 
-/// A transfer that begins.
+/// A request to start a transfer.
 pub(super) struct Start {
     destinations: Vec<PeerId>,
     hold: Option<Arc<dyn Hold>>,
@@ -24,36 +24,36 @@ pub(super) struct Start {
     ended: oneshot::Sender<Result<(), Error>>,
 }
 
-/// Where transfers are announced, and for [`run`].
+/// Creates the channel of transfer requests. The receiver is passed to [`run`].
 pub(super) fn starts() -> (Starts, mpsc::Receiver<Start>) {
     mpsc::channel(1)
 }
 
-/// Does all transfers of an import, one after the other. Dropping it ends the one under way.
+/// Runs the transfers of an import sequentially. Dropping the future cancels the current transfer.
 pub(super) async fn run(host: Arc<dyn Host>, mut starts: mpsc::Receiver<Start>) {
     while let Some(Start { destinations, hold, blocks, ended }) = starts.recv().await {
         let result = host.put_blocks(&destinations, hold, blocks).await;
-        // The receiver is gone only if the import is being dropped.
+        // The receiver is closed only if the import is being cancelled.
         let _ = ended.send(result);
     }
 }
 
-/// The importer's end.
+/// The importer's side of a block transfer to one set of destinations.
 pub(super) struct Transfer {
     starts: Starts,
     destinations: Vec<PeerId>,
-    /// What keeps the blocks until they are pinned.
+    /// Protects the blocks from garbage collection until they are pinned.
     hold: Option<Arc<dyn Hold>>,
     stream: Option<Stream>,
 }
 
-/// Blocks of one hash function: the hash function of all blocks of a stream is sent at its start.
+/// A run of blocks with the same hash function. A block stream declares its hash function once, at its start.
 struct Stream {
-    /// Code of the hash function and length of its digests.
+    /// The multihash code and digest length of the stream's blocks.
     function: (u64, u8),
-    /// `None` after all destinations failed.
+    /// The channel to the host. It is `None` after all destinations have failed.
     blocks: Option<mpsc::Sender<Batch>>,
-    /// Blocks that wait for company, and their bytes.
+    /// The batch that is being filled, and its size in bytes.
     batch: Batch,
     n_batch_bytes: usize,
     ended: oneshot::Receiver<Result<(), Error>>,
@@ -64,13 +64,13 @@ impl Transfer {
         Self { starts, destinations, hold, stream: None }
     }
 
-    /// What keeps the blocks, once all are there.
+    /// Returns the garbage collection protection of the transferred blocks, if any.
     pub(super) fn hold(&self) -> Option<&dyn Hold> {
         self.hold.as_deref()
     }
 
-    /// Sends a block; waits for room. If all destinations have failed, the block is thrown away: the error
-    /// comes at the end, when the client has sent everything and listens.
+    /// Queues a block, waiting if the channel is full. If all destinations have failed, the block is discarded. The
+    /// error is reported by `end`, because a client may not read the response until it has sent its whole request.
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
         let function = (block.cid.hash().code(), block.cid.hash().size());
         if self.stream.as_ref().is_none_or(|stream| stream.function != function) {
@@ -92,12 +92,12 @@ impl Transfer {
         let (result, ended) = oneshot::channel();
         let (destinations, hold) = (self.destinations.clone(), self.hold.clone());
         let start = Start { destinations, hold, blocks: received, ended: result };
-        // It is full or closed only while the import is being dropped.
+        // The request channel is closed only if the import is being cancelled.
         self.starts.send(start).await.map_err(|_| Error::Interrupted)?;
         Ok(Stream { function, blocks: Some(blocks), batch: Batch::new(), n_batch_bytes: 0, ended })
     }
 
-    /// Sends no more, and waits for the destinations.
+    /// Sends the last batch, closes the stream and waits for the destinations' result.
     pub(super) async fn end(&mut self) -> Result<(), Error> {
         match self.stream.take() {
             Some(mut stream) => {
@@ -111,7 +111,7 @@ impl Transfer {
 }
 
 impl Stream {
-    /// Sends what waits for company.
+    /// Sends the current batch unless it is empty.
     async fn flush(&mut self) {
         let batch = std::mem::take(&mut self.batch);
         self.n_batch_bytes = 0;

@@ -1,8 +1,7 @@
-//! The names of an upload, as directories will list them.
+//! A compact in-memory tree of an upload's entries, from which its directory nodes are built.
 //!
-//! A million entries shall fit: an entry is one record in a few large segments, an offset, and a place in a table of
-//! names; some 90 bytes and its name, whether it is a file or a directory. Records are never changed, so a name that is
-//! given twice leaves its first record behind.
+//! The tree is designed for a million entries. Each entry is a record in an arena, an offset and a hash table slot,
+//! which take about 90 bytes plus the name. Records are immutable, so replacing an entry leaves its old record unused.
 
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -11,30 +10,30 @@ use hashbrown::HashTable;
 
 use super::{Error, files};
 
-/// Bytes of the first segment; each further one is twice as large, up to [`MAX_SEGMENT_BYTES`].
+/// Size of the first arena segment in bytes. Each further segment doubles in size, up to [`MAX_SEGMENT_BYTES`].
 const MIN_SEGMENT_BYTES: usize = 1024;
 const MAX_SEGMENT_BYTES: usize = 1024 * 1024;
 
-/// What stands before the name: parent, whether it is a leaf, length of the name.
+/// Size of a record's header: the parent ID (4 bytes), the length of the leaf data (1) and the name length (4).
 const HEAD_BYTES: usize = 9;
 
-/// Most entries of an upload; the bytes of their records would be hundreds of gigabytes.
+/// Maximum number of entries in an upload. Reaching it would take hundreds of gigabytes of memory.
 const MAX_ENTRIES: usize = u32::MAX as usize - 1;
 
-/// A directory of a [`Tree`].
+/// The ID of a directory in a [`Tree`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Dir(u32);
 
 impl Dir {
-    /// What holds the top-level entries.
+    /// The virtual directory that contains the top-level entries.
     pub(super) const ROOT: Self = Self(u32::MAX);
 }
 
-/// What a name stands for.
+/// The type of a directory entry.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
     Directory(Dir),
-    /// A file or link: CID and cumulative size.
+    /// A file or symlink, with its CID and cumulative size.
     Leaf(Cid, u64),
 }
 
@@ -46,19 +45,20 @@ pub(super) struct Entry<'a> {
     pub(super) kind: Kind,
 }
 
-/// See the module.
+/// The entries of an upload, indexed by parent directory and name.
 #[derive(Debug, Default)]
 pub(super) struct Tree {
     segments: Vec<Vec<u8>>,
-    /// Where the record of each entry stands: segment and place.
+    /// The segment number and byte offset of each entry's record, indexed by entry ID.
     places: Vec<(u32, u32)>,
-    /// Entries by parent and name.
+    /// Entry IDs, hashed by parent directory and name.
     table: HashTable<u32>,
     hasher: RandomState,
 }
 
 impl Tree {
-    /// The directory called `name` in `dir`, made if it is missing, and whether it was. Without a name it is `dir` itself.
+    /// Finds or creates the subdirectory `name` of `dir`, and returns it with whether it was created. An empty name
+    /// refers to `dir` itself.
     pub(super) fn child(&mut self, dir: Dir, name: &[u8]) -> Result<(Dir, bool), Error> {
         if name.is_empty() {
             return Ok((dir, false));
@@ -72,7 +72,7 @@ impl Tree {
         }
     }
 
-    /// Puts a file or link there; it replaces another file of that name, as in the reference.
+    /// Adds a file or symlink to `dir`. It replaces an existing file of the same name, as in the Go implementation.
     pub(super) fn insert(&mut self, dir: Dir, name: &[u8], cid: Cid, tsize: u64) -> Result<(), Error> {
         match self.find(dir, name) {
             None => self.add(dir, name, Some((cid, tsize))).map(|_| ()),
@@ -86,11 +86,10 @@ impl Tree {
         }
     }
 
-    /// The entries below `dir` at any depth, those of one directory together and by name; directories are in the order
-    /// in which they were made.
+    /// Returns the IDs of all descendants of `dir`, sorted by their parent's creation order and then by name.
     pub(super) fn below(&self, dir: Dir) -> Vec<u32> {
         let first = if dir == Dir::ROOT { 0 } else { dir.0 as usize + 1 };
-        // A directory is made before what it holds.
+        // A directory has a lower ID than its entries, so one forward pass finds all descendants.
         let mut is_below = vec![false; self.places.len() - first];
         let mut found = Vec::new();
         for id in first..self.places.len() {
@@ -108,12 +107,12 @@ impl Tree {
         found
     }
 
-    /// An entry by its number.
+    /// Returns the entry with the given ID.
     pub(super) fn entry(&self, id: u32) -> Entry<'_> {
         let (name, rest) = self.name_and_rest(id);
         let kind = match rest.split_first_chunk::<8>() {
             None => Kind::Directory(Dir(id)),
-            // what `record` wrote can be read
+            // Decoding cannot fail, because `record` wrote this CID.
             Some((tsize, cid)) => {
                 Kind::Leaf(Cid::read_bytes(cid).unwrap_or_default(), u64::from_le_bytes(*tsize))
             }
@@ -121,12 +120,11 @@ impl Tree {
         Entry { parent: self.parent(id), name, kind }
     }
 
-    /// The name of an entry.
     pub(super) fn name(&self, id: u32) -> &[u8] {
         self.name_and_rest(id).0
     }
 
-    /// The directory that holds an entry.
+    /// Returns the directory that contains an entry.
     pub(super) fn parent(&self, id: u32) -> Dir {
         let bytes = self.bytes(id);
         Dir(u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
@@ -145,18 +143,18 @@ impl Tree {
         let id = self.places.len() as u32;
         self.places.push(place);
         let hash = self.hasher.hash_one((dir, name));
-        // the table asks for hashes of others while it grows
+        // The table is moved out of `self` because resizing it rehashes the other entries, which borrows `self`.
         let mut table = std::mem::take(&mut self.table);
         table.insert_unique(hash, id, |id| self.hasher.hash_one((self.parent(*id), self.name(*id))));
         self.table = table;
         Ok(id)
     }
 
-    /// Writes a record; returns its place.
+    /// Appends a record to the arena and returns its segment number and offset.
     fn record(&mut self, dir: Dir, name: &[u8], leaf: Option<(Cid, u64)>) -> Result<(u32, u32), Error> {
         let name_len = u32::try_from(name.len()).map_err(|_| Error::TooManyEntries)?;
         let mut cid = [0; 96];
-        // a CID has at most 1 + 10 + 10 + 1 + 64 bytes
+        // An encoded CID has at most 1 + 10 + 10 + 1 + 64 bytes.
         let cid_len = leaf.map_or(0, |(leaf, _)| leaf.write_bytes(&mut cid[..]).unwrap_or(0));
         let len = HEAD_BYTES + name.len() + if leaf.is_some() { 8 + cid_len } else { 0 };
         let has_room = self.segments.last().is_some_and(|last| last.capacity() - last.len() >= len);
@@ -168,7 +166,7 @@ impl Tree {
         let bytes = &mut self.segments[segment];
         let place = (segment as u32, bytes.len() as u32);
         bytes.extend_from_slice(&dir.0.to_le_bytes());
-        // 0 is a directory; else the length of what follows the name
+        // This byte is the length of the leaf data after the name, or 0 for a directory.
         bytes.push(if leaf.is_some() { (8 + cid_len) as u8 } else { 0 });
         bytes.extend_from_slice(&name_len.to_le_bytes());
         bytes.extend_from_slice(name);
@@ -184,7 +182,7 @@ impl Tree {
         &self.segments[segment as usize][place as usize..]
     }
 
-    /// The name, and what a leaf has behind it.
+    /// Returns an entry's name and its leaf data (cumulative size and CID), which is empty for a directory.
     fn name_and_rest(&self, id: u32) -> (&[u8], &[u8]) {
         let bytes = self.bytes(id);
         let name_len = u32::from_le_bytes([bytes[5], bytes[6], bytes[7], bytes[8]]) as usize;
@@ -192,7 +190,7 @@ impl Tree {
         bytes[HEAD_BYTES..HEAD_BYTES + name_len + rest_len].split_at(name_len)
     }
 
-    /// Bytes of memory in use.
+    /// Returns the number of bytes that the tree has allocated.
     #[cfg(test)]
     pub(super) fn n_bytes(&self) -> usize {
         self.segments.iter().map(Vec::capacity).sum::<usize>()
@@ -226,7 +224,7 @@ mod tests {
         let (a, _) = make(&mut tree, "a").unwrap();
         tree.insert(a, b"z", leaf("3"), 3).unwrap();
         tree.insert(b, b"x", leaf("4"), 4).unwrap();
-        // the later one counts
+        // A second file with the same name replaces the first.
         tree.insert(b, b"y", leaf("5"), 5).unwrap();
         let names = |dir| {
             let of = |id| String::from_utf8(tree.name(id).to_vec()).unwrap();
@@ -261,7 +259,7 @@ mod tests {
         assert_eq!(found, [1, 5, 1000, 70_000, 3_000_000]);
     }
 
-    /// What the documentation of the module promises, with names of 12 bytes.
+    /// Checks the memory bound in the module documentation, using names of 12 bytes.
     #[test]
     fn an_entry_takes_little_memory() {
         const N: usize = 100_000;

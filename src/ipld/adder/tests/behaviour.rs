@@ -1,4 +1,4 @@
-//! Events, roots, destinations and failures.
+//! Tests of an import's events, roots, destinations and failure handling.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +53,7 @@ async fn wrapping_adds_one_directory_without_a_name() {
     assert_eq!(pinned(&host), [wrapper.cid.unwrap()]);
 }
 
-/// Recorded from 1.1.6, `progress.json`.
+/// The expected byte counts were recorded from ipfs-cluster 1.1.6 (`progress.json`).
 #[tokio::test]
 async fn progress_counts_bytes_as_the_reference_does() {
     let lens = [
@@ -94,7 +94,7 @@ async fn progress_names_leave_out_the_top_entry_unless_it_is_wrapped() {
     }
 }
 
-/// The reference mixes the entries and pins the last root.
+/// The Go implementation instead merges top-level entries and pins only the last root.
 #[tokio::test]
 async fn unwrapped_entries_are_independent_roots_and_all_are_pinned() {
     let items = [Item::Dir("x"), file("x/1", "one"), file("f", "file"), Item::Dir("y"), file("y/2", "two")];
@@ -111,11 +111,11 @@ async fn unwrapped_entries_are_independent_roots_and_all_are_pinned() {
     );
     let roots: Vec<_> = [1, 2, 4].iter().map(|&i: &usize| events[i].cid.unwrap()).collect();
     assert_eq!(pinned(&host), roots);
-    // The empty directory came once; nothing was wrapped around the file.
+    // The only extra block is the empty directory. No directory was wrapped around the top-level file.
     assert_eq!(host.kept().puts.len(), events.len() + 1);
 }
 
-/// Recorded from 1.1.6, `several-and-odd-entries.json`.
+/// The expected events were recorded from ipfs-cluster 1.1.6 (`several-and-odd-entries.json`).
 #[tokio::test]
 async fn odd_entries_become_what_the_reference_makes_of_them() {
     let check = async |items: &[Item], wrap: bool, expected: &str| {
@@ -235,7 +235,7 @@ async fn local_sends_blocks_to_this_peer_and_makes_it_an_allocation() {
     let (events, _) = add(params.clone(), Memory::of(&[file("a", "a")]), &host).await;
     assert_eq!(events[0].allocations, [peer(1), peer(9)]);
     assert_eq!(host.kept().destinations, [peer(9)]);
-    // Chosen peers stay as they are.
+    // Allocations that the user chose are not changed.
     params.options.user_allocations = Some(vec![peer(1)]);
     let (events, _) = add(params, Memory::of(&[file("a", "a")]), &host).await;
     assert_eq!(events[0].allocations, [peer(1), peer(2)]);
@@ -293,7 +293,7 @@ async fn parameter_errors_come_when_the_reference_sees_them() {
     assert_eq!(error.unwrap().to_string(), "block doesn't fit in empty shard: shard size too small?");
 }
 
-/// Content without end, and a count of what was requested.
+/// An upload of one infinite file. It counts the entries and the bytes that were read.
 struct Endless(usize, Arc<std::sync::atomic::AtomicUsize>);
 
 #[async_trait::async_trait]
@@ -311,7 +311,7 @@ impl api::Upload for Endless {
 
 #[tokio::test]
 async fn a_stalled_destination_stops_the_reading_and_a_dropped_stream_ends_all() {
-    // Chunks that differ, so that none is left out as a repetition.
+    // Every chunk has different content, so that the sink skips none as a duplicate.
     let host = Arc::new(Collector::with(Destination::Stalls, vec![peer(1)]));
     let n_bytes = Arc::new(std::sync::atomic::AtomicUsize::new(0));
     struct Differing(Endless);
@@ -328,7 +328,7 @@ async fn a_stalled_destination_stops_the_reading_and_a_dropped_stream_ends_all()
     }
     let upload = Box::new(Differing(Endless(0, n_bytes.clone())));
     let mut stream = import(params(), upload, host.clone());
-    // Polls until nothing moves: the import waits for room, not for the clock.
+    // Poll until backpressure stops the import from reading the upload.
     let mut seen = usize::MAX;
     let started = std::time::Instant::now();
     while seen != n_bytes.load(std::sync::atomic::Ordering::Relaxed) {

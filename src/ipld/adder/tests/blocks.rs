@@ -1,4 +1,4 @@
-//! Which blocks are sent, and in which order: `fixtures/add/blocks.jsonl`.
+//! Compares the blocks that an import sends, and their order, with `fixtures/add/blocks.jsonl`.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::vectors::case;
 use super::{Collector, Item, Memory, add, file, params, pinned};
 use crate::adder::Error;
 
-/// CIDs sent in one import, a line each.
+/// Returns the CIDs of the blocks that an import sent, in order.
 fn sent(host: &Collector) -> Vec<String> {
     host.kept().puts.iter().map(ToString::to_string).collect()
 }
@@ -37,7 +37,7 @@ async fn blocks_come_in_the_order_of_the_reference_with_its_extra_ones() {
     }
 }
 
-/// The reference sends them several times, in random order.
+/// The Go implementation sends sibling directories several times and in random order.
 #[tokio::test]
 async fn sibling_directories_are_sent_once_and_by_name() {
     let items = [Item::Dir("d"), file("d/y/1", "1"), file("d/x/2", "2"), file("d/z", "z")];

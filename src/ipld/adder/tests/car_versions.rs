@@ -1,4 +1,4 @@
-//! CAR files the reference refuses: several roots, version 2.
+//! Tests of CAR files that the Go implementation rejects: files with several roots, and CARv2.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ const BLOCKS: &str = "hgEBcBIgXOYTv5vEnKb2j1s7Vg69bHz8KretN6RfOF1WorHyvBASKgokAV
 const FILE: &str = "bafybeic44yj37g6etstpnd23hnla5plmpt6cvn5ng6sf6oc5k2rld4v4ca";
 const LEAF: &str = "bafkreic6gi22qndoljcyl6gfqvrpkbjlr7rguo5relq6s3dwpbewjx6eme";
 
-/// A file of version 1 with these roots.
+/// Builds a CARv1 file with the given roots.
 fn car(roots: &[&str]) -> Vec<u8> {
     let mut header = vec![0xa2, 0x65];
     header.extend(b"roots");
@@ -44,7 +44,7 @@ fn car(roots: &[&str]) -> Vec<u8> {
     car
 }
 
-/// The reference takes files of one root.
+/// The Go implementation accepts only CAR files with one root.
 #[tokio::test]
 async fn every_root_of_a_car_is_reported_and_pinned() {
     let host = Arc::new(Collector::new());
@@ -54,7 +54,7 @@ async fn every_root_of_a_car_is_reported_and_pinned() {
     assert!(events.iter().all(|event| event.bytes == 113));
     let pinned: Vec<String> = pinned(&host).iter().map(ToString::to_string).collect();
     assert_eq!(pinned, [FILE, LEAF]);
-    // The blocks of one root are not distinguished from those of another.
+    // Sharding is rejected, because a CAR file does not say which blocks belong to which root.
     let mut params = AddParams { shard: true, ..car_params() };
     params.options.shard_size = 1000;
     let (_, error) = add(params.clone(), upload("x.car", car(&[FILE, LEAF]).into()), &host).await;
@@ -67,7 +67,7 @@ async fn every_root_of_a_car_is_reported_and_pinned() {
     assert_eq!((events.len(), error), (3, None));
 }
 
-/// A file of version 2: pragma, header, what stands before the data, data, index.
+/// Builds a CARv2 file from the pragma, a header with the given fields, `gap` bytes of padding and `data`.
 fn version_2(offset: u64, size: u64, index: u64, gap: usize, data: &[u8]) -> Bytes {
     let mut car = b"\x0a\xa1gversion\x02".to_vec();
     car.extend([0; 16]);
@@ -79,7 +79,7 @@ fn version_2(offset: u64, size: u64, index: u64, gap: usize, data: &[u8]) -> Byt
     car.into()
 }
 
-/// The reference refuses version 2.
+/// The Go implementation rejects CARv2 files.
 #[tokio::test]
 async fn the_data_of_a_car_of_version_2_is_read_and_bad_offsets_are_named() {
     let data = car(&[FILE]);

@@ -1,4 +1,4 @@
-//! CAR files and what 1.1.6 made of them: `fixtures/add/cars.jsonl`.
+//! Compares CAR imports with the results of ipfs-cluster 1.1.6 in `fixtures/add/cars.jsonl`.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ async fn cars_are_checked_written_and_pinned_as_the_reference_does() {
         let case: Value = serde_json::from_str(line).unwrap();
         let car: Bytes = BASE64_STANDARD.decode(case["car"].as_str().unwrap()).unwrap().into();
         let host = Arc::new(Collector::new());
-        // What shapes a DAG does not count.
+        // A CAR import ignores the chunker, hash and CID version, even if they are invalid.
         let params = AddParams { chunker: "foo".into(), hash: "nope".into(), cid_version: 9, ..car_params() };
         let (events, error) = add(params, upload("x.car", car), &host).await;
         assert_eq!(error.map(|error| error.to_string()).as_deref(), case["error"].as_str(), "{line}");
@@ -46,7 +46,7 @@ async fn cars_are_checked_written_and_pinned_as_the_reference_does() {
     }
 }
 
-/// Vector E03.
+/// Covers test vector E03.
 #[tokio::test]
 async fn a_single_raw_block_is_a_car() {
     let hex = "3aa265726f6f747381d82a58250001551220b94d27b9934d3e08a52e52d7da7dabfac484efe37a5380ee9088f7ace2efcde9\
@@ -60,7 +60,7 @@ async fn a_single_raw_block_is_a_car() {
     assert_eq!(cid.to_string(), "bafkreifzjut3te2nhyekklss27nh3k72ysco7y32koao5eei66wof36n5e");
     assert_eq!((events[0].bytes, events[0].size), (11, 0));
     host.assert_complete(cid);
-    // The header alone is the caller's fault.
+    // A CAR file with only a header is a bad request.
     let (_, error) = add(car_params(), upload("x", car[..59].to_vec().into()), &host).await;
     assert_eq!(api::Error::from(error.unwrap()).kind, ErrorKind::BadRequest);
 }
@@ -77,7 +77,7 @@ async fn only_a_file_at_the_top_is_a_car() {
     assert_eq!(add(car_params(), Memory::of(&[]), &host).await.1, Some(Error::NoParts));
 }
 
-/// A CAR of one root and some blocks.
+/// Builds a CARv1 file with one root and the given blocks.
 fn car(root: Cid, blocks: &[(Cid, Bytes)]) -> Bytes {
     let link = root.to_bytes();
     let mut header = b"\xa2\x65roots\x81\xd8\x2a\x58".to_vec();
@@ -93,7 +93,7 @@ fn car(root: Cid, blocks: &[(Cid, Bytes)]) -> Bytes {
     car.into()
 }
 
-/// Vector D04.
+/// Covers test vector D04.
 #[tokio::test]
 async fn a_tree_added_again_as_a_car_has_its_root_and_its_blocks() {
     let vectors = include_str!("../../../../fixtures/add/vectors.jsonl").lines();

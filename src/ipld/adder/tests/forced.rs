@@ -1,4 +1,4 @@
-//! Sharded directories below the size at which one is sharded: what Kubo's and boxo's own tests of them assert.
+//! Builds HAMTs for directories below the HAMT threshold and compares their CIDs with those in Kubo's and boxo's tests.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::builder::Link;
 use crate::cids::CidBuilder;
 use crate::hamt;
 
-/// The link to a file of one short chunk.
+/// Returns a link to a file that consists of one short chunk.
 fn link(cids: CidBuilder, is_raw: bool, name: String, content: &[u8]) -> Link {
     let n = content.len() as u8;
     let message = [&[8, 2, 0x12, n][..], content, &[0x18, n]].concat();
@@ -28,7 +28,7 @@ fn check(cids: CidBuilder, links: Vec<Link>, expected: &str) {
     assert_eq!(nodes.last().unwrap().block.cid.to_string(), expected);
 }
 
-/// Vectors B19 and B20.
+/// Covers test vectors B19 and B20.
 #[test]
 fn two_thousand_numbered_files_make_their_known_trie() {
     for (version, expected) in [
@@ -42,7 +42,7 @@ fn two_thousand_numbered_files_make_their_known_trie() {
     }
 }
 
-/// Vector B21.
+/// Covers test vector B21.
 #[test]
 fn two_hundred_empty_directories_make_their_known_trie() {
     let cids = CidBuilder::new(0, "sha2-256").unwrap();
@@ -51,7 +51,8 @@ fn two_hundred_empty_directories_make_their_known_trie() {
     check(cids, links.collect(), "QmY89TkSEVHykWMHDmyejSWFj9CYNtvzw4UwnT9xbc4Zjc");
 }
 
-/// Vector B27: sharded by Kubo's profile of 2025, which counts otherwise; by the size rule it stays one node.
+/// Covers test vector B27. Kubo's `unixfs-v1-2025` profile measures directories differently and makes this one a HAMT,
+/// whereas the importer keeps it in one node.
 #[tokio::test]
 async fn names_of_the_profile_of_2025_make_their_known_trie() {
     let names = names(4766, 11, 22, "hamt-unixfs-v1-2025");

@@ -1,8 +1,8 @@
-//! Random uploads, compared with a real Kubo (`KUBO_BIN`); without one these tests are skipped.
+//! Differential tests against a real Kubo. They are skipped unless `KUBO_BIN` is set.
 //!
-//! A daemon without a network takes the same bodies as the importer, by `add?only-hash=true`: every event must be the
-//! same, in the same order. `ADD_CASES=10000` makes it as many instead of a few hundred, `ADD_FROM=n` begins at another
-//! seed; `ADD_SEED=n` runs the one that a failure names.
+//! An offline daemon receives the same request bodies as the importer through `add?only-hash=true`, and both must
+//! report the same events in the same order. `ADD_CASES=10000` sets the number of random uploads, `ADD_FROM=n` sets the
+//! first seed, and `ADD_SEED=n` reruns the single upload that a failure names.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -35,13 +35,13 @@ use tokio::process::{Child, Command};
 use super::uploads::{self, BOUNDARY, Case};
 use super::{Collector, Memory, add, entry, import, params};
 
-/// Uploads in an ordinary run.
+/// Default number of random uploads. The environment variable `ADD_CASES` overrides it.
 const N_CASES: u64 = 300;
 
-/// Uploads that are added at a time: the daemon hashes one while the importer hashes another.
+/// Number of concurrent uploads, so that the daemon and the importer can hash at the same time.
 const N_AT_ONCE: usize = 3;
 
-/// How long a daemon may take until it answers.
+/// Maximum time to wait for the daemon to start.
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn program() -> Option<OsString> {
@@ -52,7 +52,7 @@ fn setting(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap_or_else(|_| panic!("{name}={value}")))
 }
 
-/// A daemon without a network, on a port of its own choice.
+/// An offline Kubo daemon that listens on an ephemeral port.
 struct Kubo {
     _child: Child,
     api: String,
@@ -76,13 +76,13 @@ impl Kubo {
             while !lines.next_line().await.unwrap().expect("the daemon runs").contains("Daemon is ready") {}
         };
         tokio::time::timeout(LIMIT, ready).await.expect("a daemon that is ready");
-        // `/ip4/127.0.0.1/tcp/<port>`
+        // The `api` file contains `/ip4/127.0.0.1/tcp/<port>`.
         let addr = fs::read_to_string(repo.path().join("api")).unwrap();
         let api = format!("http://127.0.0.1:{}", addr.trim().rsplit('/').next().unwrap());
         Self { _child: child, api, client: reqwest::Client::new(), _repo: repo }
     }
 
-    /// A line for each event of an add, as [`ours`] gives them.
+    /// Uploads a case to Kubo and returns one line per event, in the format of [`ours`].
     async fn add(&self, case: &Case) -> Vec<String> {
         let mut url = format!("{}/api/v0/add?only-hash=true&pin=false&progress=false", self.api);
         for (name, value) in &case.query {
@@ -107,7 +107,7 @@ impl Kubo {
     }
 }
 
-/// The importer's events as Kubo shows them.
+/// Imports a case and returns one line per event, with names as Kubo reports them.
 async fn ours(case: &Case) -> Vec<String> {
     let mut raw = String::new();
     for (name, value) in &case.query {
@@ -142,7 +142,7 @@ async fn ours(case: &Case) -> Vec<String> {
     lines
 }
 
-/// The first event that differs, and how it came.
+/// Describes the first event that differs from Kubo's and how to reproduce it. Returns `None` if all events match.
 fn difference(seed: u64, case: &Case, ours: &[String], kubo: &[String]) -> Option<String> {
     if ours == kubo {
         return None;
@@ -196,7 +196,7 @@ async fn uploads_by_chance_have_the_events_of_kubo() {
     );
 }
 
-/// Vectors D10.
+/// Covers test vector D10.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_the_originals_tests_compare_with_kubo_is_equal() {
     let Some(program) = program() else { return };
@@ -207,7 +207,7 @@ async fn what_the_originals_tests_compare_with_kubo_is_equal() {
     }
 }
 
-/// Fills a folder: files of lengths around the borders, links, empty and wide directories.
+/// Fills a directory with random symlinks, subdirectories and files whose lengths are near chunk boundaries.
 fn plant(folder: &Path, depth: usize, random: &mut StdRng) {
     let lens = [0usize, 1, 255, 256, 999, 1000, 1001, 65_536, 262_143, 262_144, 262_145, 800_000];
     for n in 0..random.random_range(0..6) {
@@ -228,7 +228,7 @@ fn plant(folder: &Path, depth: usize, random: &mut StdRng) {
     }
 }
 
-/// The entries of a folder as a client sends them: parents first, in name order.
+/// Lists a directory tree in the order in which a client uploads it: parents first, and siblings by name.
 fn gather(root: &Path, below: &Path, hidden: bool, out: &mut Vec<(Entry, Bytes)>) {
     let path = below.as_os_str().as_bytes();
     let full = root.join(below);

@@ -1,4 +1,4 @@
-//! Tests of whole imports.
+//! End-to-end tests of the importer, and their shared helpers.
 
 mod behaviour;
 mod blocks;
@@ -25,12 +25,12 @@ use test_support::recipes::entry;
 use super::collector::Collector;
 use super::{Error, import};
 
-/// The parameters of a request without a query.
+/// Returns the add parameters of a request without a query string.
 fn params() -> AddParams {
     AddParams { options: PinOptions::default(), ..AddParams::default() }
 }
 
-/// What an upload of the tests holds.
+/// An entry of a test upload.
 #[derive(Debug, Clone)]
 enum Item {
     File(&'static str, Bytes),
@@ -41,12 +41,12 @@ fn file(path: &'static str, content: impl Into<Bytes>) -> Item {
     Item::File(path, content.into())
 }
 
-/// Entries in memory; content comes in pieces of several lengths.
+/// An in-memory upload that returns file content in pieces of varying length.
 struct Memory {
     entries: VecDeque<(Entry, Bytes)>,
     current: Bytes,
     n_reads: usize,
-    /// What stands instead of the end.
+    /// An error to return after the last entry, instead of ending normally.
     end: Option<api::Error>,
 }
 
@@ -85,7 +85,7 @@ impl Upload for Memory {
     }
 }
 
-/// Imports into a collector; gives the events and the error at the end.
+/// Runs an import and returns its events and its final error, if any.
 async fn add(params: AddParams, upload: Memory, host: &Arc<Collector>) -> (Vec<AddedOutput>, Option<Error>) {
     let mut events = Vec::new();
     let mut stream = import(params, Box::new(upload), host.clone());
@@ -98,7 +98,7 @@ async fn add(params: AddParams, upload: Memory, host: &Arc<Collector>) -> (Vec<A
     (events, None)
 }
 
-/// Name, CID and size of events, a line each; byte counts as `name … bytes`.
+/// Formats each event as a line with its name, CID and size. Progress events are formatted as `name … bytes`.
 fn lines(events: &[AddedOutput]) -> String {
     events
         .iter()
@@ -109,7 +109,7 @@ fn lines(events: &[AddedOutput]) -> String {
         .collect()
 }
 
-/// CIDs that were pinned, in order.
+/// Returns the pinned CIDs in the order in which they were pinned.
 fn pinned(host: &Collector) -> Vec<Cid> {
     host.kept().pins.iter().map(|pin| pin.cid).collect()
 }

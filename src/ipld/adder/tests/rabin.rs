@@ -1,5 +1,5 @@
-//! Rabin chunks by a second, slow implementation: it makes what the test of the original's library asserts for
-//! another polynomial, and with ours what the importer makes.
+//! Checks the Rabin chunker against a simple, slow implementation. The slow implementation is in turn checked against a
+//! test vector of the Go chunker library, which uses another polynomial.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use test_support::recipes::{ChaCha, GoRand, entry};
 use super::{Collector, Memory, add, params};
 
 const WINDOW: usize = 16;
-/// Of both polynomials.
+/// Degree of both Kubo's polynomial and the test vector's polynomial.
 const DEGREE: u32 = 53;
 
 struct Slow {
@@ -29,7 +29,7 @@ impl Slow {
         value
     }
 
-    /// Lengths of the chunks of `data`.
+    /// Returns the lengths of the chunks that `data` is split into.
     fn chunks(&self, mut data: &[u8]) -> Vec<usize> {
         let append = |hash: u64, byte: u8| self.reduce(hash << 8 | u64::from(byte));
         let leaving: Vec<u64> =
@@ -61,7 +61,7 @@ impl Slow {
     }
 }
 
-/// Vector C20.
+/// Covers test vector C20.
 #[test]
 fn the_slow_rabin_makes_the_chunks_of_the_originals_library() {
     let slow = Slow { polynomial: 0x3d_a335_8b4d_c173, min: 524_288, average: 1_048_576, max: 8_388_608 };
@@ -87,7 +87,7 @@ async fn the_importer_cuts_where_the_slow_rabin_does() {
         (16, 4096, 2_000_000),
     ] {
         let slow = Slow { polynomial: 0x3d_f305_dfb2_a805, min, average, max };
-        // zeros have one fingerprint only, and end by the longest chunk or at once
+        // All windows of zeros have the same fingerprint, so their chunks have the minimum or the maximum length.
         for data in [&data[..], &data[..max.min(200_000) + 1], &vec![0; 5 * max.min(20_000) + 3]] {
             let params =
                 AddParams { chunker: format!("rabin-{min}-{average}-{max}"), raw_leaves: true, ..params() };

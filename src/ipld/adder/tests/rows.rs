@@ -1,11 +1,12 @@
-//! Which row of the tables of known answers is checked where; none may be missing.
+//! Maps each test vector and checklist item of the add path to the test that covers it, and checks that none is
+//! missing.
 //!
-//! Tables A to F are those of golden vectors, T is the list of things a tester ticks off.
+//! IDs that start with A to F are golden vectors. IDs that start with T are items of a behaviour checklist.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Rows, and where they are checked: ids of lines in `fixtures/add/vectors.jsonl`, or a test in a file.
+/// Each line lists IDs and what covers them: `vectors` for `fixtures/add/vectors.jsonl`, or a file and a test name.
 const ROWS: &str = "
 A01 A02 A03 A04 A05 A06 A07 A08 A09 A10 A11 A12 A13 A14 A15 A16 A17 A18 A19 A20 A21 A22: vectors
 B01 B02 B03 B04 B05 B06 B07 B08 B09 B10 B11 B12 B13 B14 B15 B16 B17 B18: vectors
@@ -56,10 +57,10 @@ T45: tests/it/add_faults.rs client_disconnect_leaks_no_pins_or_descriptors
 T46: src/adder/tests/behaviour.rs an_upload_without_parts_is_the_callers_fault
 ";
 
-/// Rows that only scenarios beside the original, and measurements, check.
+/// IDs that are covered only by benchmarks and by scenarios that run against the Go implementation.
 const ELSEWHERE: [&str; 5] = ["T26", "T37", "T39", "T41", "T44"];
 
-/// How many rows each table has.
+/// Number of IDs for each initial letter.
 const N_ROWS: [(char, usize); 7] =
     [('A', 22), ('B', 29), ('C', 20), ('D', 10), ('E', 3), ('F', 26), ('T', 46)];
 

@@ -1,4 +1,4 @@
-//! Uploads that are spread over shards.
+//! Tests of sharded uploads.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ fn sharded(shard_size: u64) -> AddParams {
     params
 }
 
-/// SHA-256 of `seed:0`, `seed:1`, …: the content of recorded uploads.
+/// Generates the content of a recorded upload by concatenating the SHA-256 hashes of `seed:0`, `seed:1` and so on.
 fn recorded(seed: &str, len: usize) -> Vec<u8> {
     (0..len.div_ceil(32)).flat_map(|n| Sha256::digest(format!("{seed}:{n}"))).take(len).collect()
 }
@@ -29,13 +29,13 @@ fn pins(host: &Collector, pin_type: PinType) -> Vec<Pin> {
     host.kept().pins.iter().filter(|pin| pin.pin_type == pin_type).cloned().collect()
 }
 
-/// The links of an index that is here.
+/// Returns the links of a shard index that the host has received.
 #[track_caller]
 fn links(host: &Collector, index: Cid) -> Vec<Cid> {
     shard_links(&host.kept().blocks[&index]).unwrap()
 }
 
-/// Whether meta pin, cluster DAG and shards of `root` belong together; gives the blocks of each shard.
+/// Asserts that the meta pin, cluster DAG and shards of `root` are consistent, and returns the blocks of each shard.
 #[track_caller]
 fn shards_of(host: &Collector, root: Cid) -> Vec<Vec<Cid>> {
     let metas = pins(host, PinType::Meta);
@@ -67,7 +67,7 @@ fn shards_of(host: &Collector, root: Cid) -> Vec<Vec<Cid>> {
     blocks
 }
 
-/// Recorded from 1.1.6, `sharded.json`.
+/// The expected events were recorded from ipfs-cluster 1.1.6 (`sharded.json`).
 #[tokio::test]
 async fn events_and_pins_of_a_sharded_file_are_as_recorded() {
     let host = Arc::new(Collector::new());
@@ -92,11 +92,11 @@ async fn events_and_pins_of_a_sharded_file_are_as_recorded() {
     let root = events[3].cid.unwrap();
     assert_eq!(shards_of(&host, root).len(), 5);
     host.assert_complete(root);
-    // The cluster DAG goes to this peer.
+    // The cluster DAG is sent only to the local peer.
     assert_eq!(host.kept().destinations, [peer(9)]);
 }
 
-/// Vector D05: the tree of the reference's own test.
+/// Covers test vector D05, the directory tree from the Go implementation's sharding test.
 #[tokio::test]
 async fn every_block_of_a_tree_is_in_one_shard() {
     let vectors = include_str!("../../../../fixtures/add/vectors.jsonl").lines();
@@ -118,7 +118,7 @@ async fn every_block_of_a_tree_is_in_one_shard() {
     host.assert_complete(root);
 }
 
-/// Vector D06.
+/// Covers test vector D06.
 #[tokio::test]
 async fn a_large_file_fills_its_shards() {
     let mut content = vec![0; 50 << 20];
@@ -137,7 +137,7 @@ async fn no_pin_writes_shards_and_pins_nothing() {
     let params = AddParams { no_pin: true, ..sharded(100_000) };
     let (events, error) = add(params, Memory::of(&[file("np", "not to be pinned")]), &host).await;
     assert_eq!(error, None);
-    // Recorded from 1.1.6, which pins all the same.
+    // These events were recorded from ipfs-cluster 1.1.6, which pins the shards despite `no-pin`.
     assert_eq!(
         lines(&events),
         r#""np" QmdfjTLenNWJMfrLXeRyTafA9odybeJtqfnQ5hxNwiR5dt 24
@@ -170,7 +170,7 @@ async fn a_block_that_fits_no_shard_is_an_error() {
     }
 }
 
-/// Recorded from 1.1.6, which leaves the shard pinned for ever: `sharded.json`, step 13.
+/// In this scenario, ipfs-cluster 1.1.6 leaves the shard pinned permanently (`sharded.json`, step 13).
 #[tokio::test]
 async fn a_sharded_add_that_fails_takes_its_shards_back() {
     let items = [
@@ -187,7 +187,7 @@ async fn a_sharded_add_that_fails_takes_its_shards_back() {
     assert_eq!(shard.name, "shard-0");
     assert_eq!(host.kept().taken_back, [shard.cid.unwrap()]);
     assert_eq!(pinned(&host), []);
-    // What was pinned before stays.
+    // A shard that was pinned before the import is not rolled back.
     let earlier = Pin { pin_type: PinType::Shard, ..Pin::new(shard.cid.unwrap()) };
     host.kept().pins.push(earlier);
     host.kept().taken_back.clear();
@@ -239,14 +239,14 @@ async fn sharded_roots_are_independent() {
         event.and_then(|event| event.cid).unwrap()
     };
     let metas: Vec<Cid> = pins(&host, PinType::Meta).iter().map(|pin| pin.cid).collect();
-    // `e` is `a` again, and has its pin.
+    // The file `e` has the same content as `a`, so it gets no second meta pin.
     assert_eq!(metas, [cid("a"), cid("d")]);
     for root in metas {
         let linked: Vec<Cid> = shards_of(&host, root).concat();
         assert!(linked.contains(&root));
     }
     assert!(shards_of(&host, cid("d")).concat().contains(&cid("a")), "each root has all its blocks");
-    // No shard is left that nothing leads to.
+    // Every pinned shard is reachable from a cluster DAG.
     let dags = pins(&host, PinType::ClusterDag);
     let reached: HashSet<Cid> = dags.iter().flat_map(|dag| links(&host, dag.cid)).collect();
     assert_eq!(pins(&host, PinType::Shard).iter().map(|pin| pin.cid).collect::<HashSet<_>>(), reached);

@@ -1,4 +1,4 @@
-//! Uploads by chance: a seed makes parameters and a multipart body, near the places where something changes.
+//! Generates random add parameters and multipart bodies from a seed, with sizes biased towards boundary values.
 
 use std::collections::BTreeSet;
 
@@ -7,30 +7,30 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 
-/// Between the parts.
+/// The multipart boundary of the generated bodies.
 pub(super) const BOUNDARY: &str = "a-boundary-by-chance";
 
-/// Children of a node of a file.
+/// Maximum number of children of a file node.
 const WIDTH: usize = 174;
 
-/// Bytes of names and CIDs above which a directory is sharded.
+/// A directory becomes a HAMT if its names and CIDs total more bytes than this.
 const SHARDED_ABOVE: usize = 262_144;
 
-/// Most bytes of files in one upload.
+/// Budget for the file content of one upload, in bytes.
 const MAX_BYTES: usize = 2 << 20;
 
-/// One upload.
+/// A generated add request.
 pub(super) struct Case {
-    /// Of its URL; what Kubo and the cluster call differently is left out.
+    /// The query parameters of the request, under the names that Kubo uses.
     pub(super) query: Vec<(&'static str, String)>,
     pub(super) body: Vec<u8>,
-    /// Whether a directory may be sharded: Kubo lists those in no order of its own.
+    /// Whether the upload may contain a HAMT directory, whose entries Kubo reports in no defined order.
     pub(super) has_wide: bool,
-    /// What a failure shows: kind, length and path of the parts.
+    /// The type, length and path of the first parts, for failure messages.
     pub(super) parts: Vec<String>,
 }
 
-/// A node of the tree that is sent.
+/// A file, symlink or directory in a generated upload.
 enum Node {
     File(Vec<u8>),
     Link(Vec<u8>),
@@ -41,13 +41,14 @@ struct Maker {
     random: StdRng,
     lengths: Vec<usize>,
     n_left: usize,
-    /// Length of the CID of a file of one chunk, and of any other node; for directories of an exact size.
+    /// CID lengths of a single-chunk file and of any other node, used to build directories of an exact size.
     leaf_cid: usize,
     node_cid: usize,
     has_wide: bool,
 }
 
-/// What the original's own tests compare with Kubo: files of two sizes and a folder, in several ways.
+/// Returns the cases that the Go implementation's tests compare with Kubo: two files and a directory, each with several
+/// sets of parameters.
 pub(super) fn fixed() -> Vec<Case> {
     let set =
         |pairs: &[(&'static str, &str)]| pairs.iter().map(|(name, value)| (*name, (*value).into())).collect();
@@ -87,7 +88,7 @@ pub(super) fn fixed() -> Vec<Case> {
     cases
 }
 
-/// After the last part.
+/// Appends the closing multipart boundary.
 fn end(case: &mut Case) {
     case.body.extend_from_slice(format!("--{BOUNDARY}--\r\n").as_bytes());
 }
@@ -113,7 +114,7 @@ pub(super) fn case(seed: u64) -> Case {
     case
 }
 
-/// Chooses a chunker; gives lengths of files where it does something else than one byte earlier.
+/// Chooses a chunker and returns file lengths around its chunk and node boundaries.
 fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<usize> {
     let mut lengths = vec![0, 1, 2, 255, 256, 65_535, 65_536];
     let mut borders = |size: usize, counts: &[usize]| {
@@ -128,7 +129,7 @@ fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<
             borders(262_144, &[1, 2]);
             ["default", "size-262144"].choose(random).unwrap().to_string()
         }
-        // few bytes a chunk: nodes of several levels
+        // Tiny chunks produce DAGs with several levels.
         3 | 4 => {
             let size = random.random_range(1..=40);
             borders(size, &[1, 2, WIDTH, WIDTH + 1, 2 * WIDTH, WIDTH * WIDTH / 10]);
@@ -173,7 +174,7 @@ fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<
     lengths
 }
 
-/// Chooses CID version, hash and kind of leaves; gives the lengths of CIDs.
+/// Chooses the CID version, hash function and leaf format. Returns the CID lengths of a leaf and of an inner node.
 fn format(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> (usize, usize) {
     let hashes = [
         ("sha2-512", 64),
@@ -196,7 +197,7 @@ fn format(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> (usiz
         ("SHA2-512", 64),
     ];
     let mut version = 0;
-    // version, codec, code and length before the digest of SHA-256
+    // A CIDv1 with SHA-256 has four prefix bytes and a 32-byte digest.
     let mut cid = 36;
     if random.random_bool(0.25) {
         let (hash, digest) = *hashes.choose(random).unwrap();
@@ -221,7 +222,7 @@ fn format(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> (usiz
 }
 
 impl Maker {
-    /// The entries of the upload itself.
+    /// Generates the top-level entries of the upload.
     fn tops(&mut self) -> Vec<(Vec<u8>, Node)> {
         let n = *[1, 1, 1, 1, 2, 3].choose(&mut self.random).unwrap();
         let names = self.names(n);
@@ -254,14 +255,14 @@ impl Maker {
             5..=7 => self.random.random_range(0..64),
             _ => self.random.random_range(0..20_000),
         };
-        // small files are free, so that trees do not run dry
+        // Small files are allowed even after the size budget is used up, so that later files are not all empty.
         let length = if length <= 64 { length } else { length.min(self.n_left) };
         self.n_left -= length.min(self.n_left);
         let mut content = vec![0; length];
         match self.random.random_range(0..5) {
             0 => content.fill(self.random.random()),
             1 => {
-                // repeats after an odd number of bytes
+                // This content repeats with a random period.
                 let mut piece = vec![0; self.random.random_range(1..300)];
                 self.random.fill(&mut piece[..]);
                 content.iter_mut().zip(piece.iter().cycle()).for_each(|(byte, piece)| *byte = *piece);
@@ -271,7 +272,7 @@ impl Maker {
         content
     }
 
-    /// Names that differ, of letters or of any bytes.
+    /// Generates `n` distinct names, including special characters and arbitrary bytes.
     fn names(&mut self, n: usize) -> Vec<Vec<u8>> {
         let mut names = BTreeSet::new();
         while names.len() < n {
@@ -323,11 +324,12 @@ impl Maker {
         names
     }
 
-    /// A directory about as large as one is before it is sharded, often to the byte.
+    /// Generates a directory whose size is near the HAMT threshold, often within one byte.
     ///
-    /// One with directories in it is not just above the border: there Kubo takes back the shards or not, by chance. It
-    /// puts each directory below once more when all are complete, takes that for a change by the length of its name
-    /// (`needsToSwitchToBasicDir`), and comes upon them in random order.
+    /// A directory with subdirectories is never just above the threshold, because Kubo's result is then
+    /// nondeterministic. Kubo adds each subdirectory again at the end, in random order, and counts that as a size
+    /// change by the length of its name (`needsToSwitchToBasicDir`), which may turn the HAMT back into a basic
+    /// directory.
     fn wide(&mut self) -> Vec<(Vec<u8>, Node)> {
         self.has_wide = true;
         let kind = self.random.random_range(0..4);
@@ -355,7 +357,7 @@ impl Maker {
             while name.len() < length {
                 name.push(if is_text { self.random.random_range(b'a'..=b'z') } else { self.random.random() });
             }
-            // no slash; the start keeps names apart
+            // Names must not contain slashes. The numeric prefix keeps the names distinct.
             name.iter_mut().filter(|byte| **byte == b'/').for_each(|byte| *byte = b'_');
             let node = match kind {
                 0 if i % 2 == 0 => Node::Link(b"target".to_vec()),
@@ -364,7 +366,7 @@ impl Maker {
             };
             entries.push((name, node));
         }
-        // one of them a directory that is itself at the border
+        // Optionally add a subdirectory that is also near the HAMT threshold.
         if holds_directory && n < 700 {
             let inner = self.wide();
             entries.push((b"inner".to_vec(), Node::Dir(inner)));
@@ -376,7 +378,7 @@ impl Maker {
     }
 }
 
-/// Appends the parts of a node; directories that are not empty may go without a part of their own.
+/// Appends the multipart parts for a node. The part of a non-empty directory is sometimes omitted.
 fn write(case: &mut Case, random: &mut StdRng, path: &[u8], node: &Node) {
     match node {
         Node::File(content) => {

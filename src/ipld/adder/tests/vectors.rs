@@ -1,4 +1,4 @@
-//! Known inputs and their CIDs: `fixtures/add/vectors.jsonl`.
+//! Checks the importer against the known inputs and CIDs in `fixtures/add/vectors.jsonl`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use crate::adder::layout::{Balanced, Layout};
 use crate::builder::{LEAF_HEAD, LeafKind, leaf};
 use crate::cids::CidBuilder;
 
-/// Parameters and upload of a line of a fixture; `None` if it needs a file that is not here.
+/// Builds the parameters and upload for a fixture line. Returns `None` if the line needs an unavailable input file.
 pub(super) fn case(line: &Value, data: &mut Data) -> Option<(AddParams, Memory)> {
     let recipe = recipes::read(line, data)?;
     Some((recipe.params, Memory::new(recipe.entries)))
 }
 
-/// Lengths of the leaves of a file, in order.
+/// Returns the lengths of a file's leaves, in order.
 pub(super) fn leaf_lengths(kept: &Kept, root: Cid) -> Vec<u64> {
     let mut lengths = Vec::new();
     let mut todo = vec![root];
@@ -41,7 +41,7 @@ pub(super) fn leaf_lengths(kept: &Kept, root: Cid) -> Vec<u64> {
     lengths
 }
 
-/// One line: the root, its other fields, and that everything beneath the root was sent.
+/// Imports one vector and checks its root CID, its optional expectations, and that the entire DAG was sent.
 async fn check(vector: &Value, data: &mut Data) {
     let id = vector["id"].as_str().unwrap();
     let Some((params, upload)) = case(vector, data) else { return };
@@ -72,7 +72,7 @@ async fn check(vector: &Value, data: &mut Data) {
     }
 }
 
-/// The lines whose ids start with one of some letters.
+/// Checks every vector whose ID starts with one of `letters`.
 async fn check_all(letters: &str) {
     let mut data = Data::default();
     let mut n_checked = 0;
@@ -101,7 +101,8 @@ async fn chunkers_and_layouts_have_their_known_cids() {
     check_all("F").await;
 }
 
-/// Vector C19: what an importer with wider nodes makes of 256 MiB; our parameters have no width.
+/// Covers test vector C19: a 256 MiB file with 1024 links per node. The add parameters cannot set that width, so the
+/// test uses the layout directly.
 #[test]
 fn a_file_of_wide_nodes_has_its_known_cid() {
     let cids = CidBuilder::new(0, "sha2-256").unwrap();
@@ -119,7 +120,7 @@ fn a_file_of_wide_nodes_has_its_known_cid() {
     assert_eq!(root.cid.to_string(), "QmbBftNHWmjSWKLC49dMVrfnY8pjrJYntiAXirFJ7oJrNk");
 }
 
-/// The check values of the generator that several lines use.
+/// Checks the port of Go's random number generator, which produces the input of several vectors.
 #[test]
 fn random_bytes_are_those_of_go() {
     assert_eq!(recipes::GoRand::new(1).int63(), 5_577_006_791_947_779_410);
@@ -128,7 +129,7 @@ fn random_bytes_are_those_of_go() {
     assert_eq!(hex::encode(digest), "5b8c4bc8f87ea2fcfc3d55708b8cac2aadf12862");
 }
 
-/// Vector D07: sharding a directory needs no block that was sent before.
+/// Covers test vector D07. Building the directory must not need to read back a block that was already sent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_files_fit_one_directory() {
     let files = (0..10_000).map(|n| {
@@ -142,7 +143,7 @@ async fn ten_thousand_files_fit_one_directory() {
     host.assert_complete(events.last().unwrap().cid.unwrap());
 }
 
-/// Vector D09, and D08 beside it.
+/// Covers test vectors D08 and D09.
 #[test]
 fn blocks_of_the_originals_tests_have_their_cids() {
     let v0 = CidBuilder::new(0, "sha2-256").unwrap();
