@@ -59,13 +59,13 @@ pub fn leaf(kind: LeafKind, cids: CidBuilder, mut owner: impl AsMut<Vec<u8>> + I
         }
         LeafKind::File | LeafKind::Data => {
             let kind = if kind == LeafKind::File { Kind::File } else { Kind::Raw };
-            let (before, behind) = unixfs::around_content(kind, len);
+            let (before, after) = unixfs::around_content(kind, len);
             let mut head = Vec::with_capacity(LEAF_HEAD);
-            put_bytes_head(&mut head, 1, before.len() + len + behind.len());
+            put_bytes_head(&mut head, 1, before.len() + len + after.len());
             head.extend(before);
             let start = LEAF_HEAD - head.len();
             buffer[start..LEAF_HEAD].copy_from_slice(&head);
-            buffer.extend(behind);
+            buffer.extend(after);
             let data = owner.into().slice(start..);
             let cid = cids.dag_pb(&data);
             (data, cid)
@@ -88,7 +88,7 @@ pub fn symlink(cids: CidBuilder, target: &[u8]) -> Node {
 
 /// Encodes a single-node directory. `links` must be sorted by name.
 pub fn directory(cids: CidBuilder, links: &[Link]) -> Node {
-    with_links(cids, links, &unixfs::begin(Kind::Directory))
+    with_links(cids, links, &unixfs::with_type(Kind::Directory))
 }
 
 /// Encodes a dag-pb node with named links and a UnixFS message.
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_file_is_six_bytes() {
+    fn empty_file_is_six_bytes() {
         let node = leaf(LeafKind::File, v0(), buffer(b""));
         assert_eq!(&node.block.data[..], &[0x0a, 4, 8, 2, 0x18, 0]);
         assert_eq!(node.block.cid.to_string(), "QmbFMke1KXqnYyBBWxB74N4c5SBnJMVAiMNRcGu6x1AwQH");
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_directory_has_its_well_known_cid() {
+    fn empty_directory_has_its_well_known_cid() {
         assert_eq!(
             directory(v0(), &[]).block.cid.to_string(),
             "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn"

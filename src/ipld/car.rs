@@ -199,16 +199,16 @@ impl<'a> Sections<'a> {
         if self.rest.len() >= len {
             return Ok(self.rest.split_to(len));
         }
-        let mut taken = BytesMut::with_capacity(len.min(MAX_RESERVED_BYTES));
-        while taken.len() < len {
+        let mut bytes = BytesMut::with_capacity(len.min(MAX_RESERVED_BYTES));
+        while bytes.len() < len {
             if self.rest.is_empty() && !self.fill().await? {
                 return Err(invalid("unexpected EOF"));
             }
-            let n = self.rest.len().min(len - taken.len());
-            taken.extend_from_slice(&self.rest[..n]);
+            let n = self.rest.len().min(len - bytes.len());
+            bytes.extend_from_slice(&self.rest[..n]);
             self.rest.advance(n);
         }
-        Ok(taken.freeze())
+        Ok(bytes.freeze())
     }
 
     /// Skips exactly `len` bytes.
@@ -287,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_is_cut_or_made_up_makes_it_panic() {
+    fn truncated_or_invalid_input_does_not_panic() {
         let header = hex::decode("a265726f6f747381d82a58250001551220b94d27b9934d3e08a52e52d7da7dabfac484efe37a5380ee9088f7ace2efcde96776657273696f6e01").unwrap();
         assert_eq!(read_header(&header).unwrap().roots.len(), 1);
         for len in 0..header.len() {

@@ -21,17 +21,17 @@ pub fn decode(bytes: &[u8], links: bool) -> Result<Value, String> {
 /// Decodes a CBOR block into a sink.
 pub(super) fn read(mut bytes: &[u8], links: bool, mut sink: Sink<'_>) -> Result<Value, String> {
     let value = item(&mut bytes, links, &mut sink, 0)?;
-    ended(bytes).map(|()| value)
+    expect_end(bytes).map(|()| value)
 }
 
-fn ended(rest: &[u8]) -> Result<(), String> {
+fn expect_end(rest: &[u8]) -> Result<(), String> {
     if rest.is_empty() { Ok(()) } else { Err("unexpected content after end of cbor object".into()) }
 }
 
 /// Validates a DAG-CBOR block without copying it. This check is stricter than [`decode`].
 pub fn check(mut block: &[u8]) -> Result<(), String> {
     skip(&mut block, 0)?;
-    ended(block)
+    expect_end(block)
 }
 
 /// Visits each key of a CBOR map with its encoded value. Duplicate keys and trailing bytes are allowed.
@@ -39,9 +39,9 @@ pub(crate) fn each_entry(
     mut bytes: &[u8],
     mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
 ) -> Result<(), String> {
-    let (whole, bytes) = (bytes, &mut bytes);
+    let (full, bytes) = (bytes, &mut bytes);
     let (5, short, n_entries) = head(bytes)? else {
-        skip(&mut &*whole, 0)?;
+        skip(&mut &*full, 0)?;
         return Err("it is no map".into());
     };
     if short == 31 {
@@ -85,9 +85,9 @@ fn skip(bytes: &mut &[u8], depth: usize) -> Result<(), String> {
 
 fn take<'a>(bytes: &mut &'a [u8], len: u64) -> Result<&'a [u8], String> {
     let len = usize::try_from(len).map_err(|_| EOF)?;
-    let (taken, rest) = bytes.split_at_checked(len).ok_or(EOF)?;
+    let (prefix, rest) = bytes.split_at_checked(len).ok_or(EOF)?;
     *bytes = rest;
-    Ok(taken)
+    Ok(prefix)
 }
 
 /// The CBOR break code, which ends an item of indefinite length.
@@ -126,16 +126,14 @@ fn string(bytes: &mut &[u8], major: u8, len: u64) -> Result<Vec<u8>, String> {
     if len != u64::MAX {
         return Ok(take(bytes, len)?.to_vec());
     }
-    let mut whole = Vec::new();
+    let mut full = Vec::new();
     while has_next(bytes, 0, len)? {
         match head(bytes)? {
-            (found, short, len) if found == major && short != 31 => {
-                whole.extend_from_slice(take(bytes, len)?)
-            }
+            (found, short, len) if found == major && short != 31 => full.extend_from_slice(take(bytes, len)?),
             _ => return Err("a string in pieces has pieces of another kind".into()),
         }
     }
-    Ok(whole)
+    Ok(full)
 }
 
 fn item(bytes: &mut &[u8], links: bool, sink: &mut Sink<'_>, depth: usize) -> Result<Value, String> {
@@ -286,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_that_is_not_utf8_is_kept_and_printed_as_by_kubo() {
+    fn invalid_utf8_is_preserved_and_printed_as_in_kubo() {
         // Both keys and one value of this map are invalid UTF-8.
         let block = [0xa2, 0x61, 0xff, 0x01, 0x61, 0x80, 0x62, 0xc3, 0x28];
         let value = decode(&block, true).unwrap();
@@ -308,17 +306,17 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_block_is_refused_by_name() {
-        let refused = |block: &[u8]| decode(block, true).unwrap_err();
-        assert_eq!(refused(&[]), EOF);
-        assert_eq!(refused(&[0x01, 0x02]), "unexpected content after end of cbor object");
-        assert_eq!(refused(&[0xa2, 0x61, b'a', 0x01, 0x61, b'a', 0x02]), "duplicate map key \"a\"");
-        assert_eq!(refused(&[0x9f, 0x01]), EOF);
-        assert_eq!(refused(&[0x1f]), "Invalid majorByte: 0x1f");
+    fn invalid_blocks_fail_with_specific_errors() {
+        let error = |block: &[u8]| decode(block, true).unwrap_err();
+        assert_eq!(error(&[]), EOF);
+        assert_eq!(error(&[0x01, 0x02]), "unexpected content after end of cbor object");
+        assert_eq!(error(&[0xa2, 0x61, b'a', 0x01, 0x61, b'a', 0x02]), "duplicate map key \"a\"");
+        assert_eq!(error(&[0x9f, 0x01]), EOF);
+        assert_eq!(error(&[0x1f]), "Invalid majorByte: 0x1f");
         assert_eq!(decode(&[0xd8, 0x2a, 0x41, 0x00], false).unwrap_err(), "unhandled cbor tag 42");
-        assert_eq!(refused(&[0x7b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]), EOF);
-        assert_eq!(refused(&vec![0x81; 1 << 20]), "CBOR is nested more than 256 levels deep");
-        assert_eq!(refused(&[0xd8, 0x2a, 0x41, 0x01]), "invalid multibase on IPLD link");
+        assert_eq!(error(&[0x7b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]), EOF);
+        assert_eq!(error(&vec![0x81; 1 << 20]), "CBOR is nested more than 256 levels deep");
+        assert_eq!(error(&[0xd8, 0x2a, 0x41, 0x01]), "invalid multibase on IPLD link");
         assert_eq!(check(&[0x81; 4096]).unwrap_err(), "CBOR is nested more than 128 levels deep");
         assert_eq!(check(&[0x9a, 255, 255, 255, 255]).unwrap_err(), EOF);
     }

@@ -23,7 +23,7 @@ pub enum Error {
 }
 
 /// Whether a CID from [`CidBuilder`] identifies `block`. It does not if the block is too long for an identity hash.
-pub(crate) fn is_named(cid: &Cid, block: &[u8]) -> bool {
+pub(crate) fn identifies_block(cid: &Cid, block: &[u8]) -> bool {
     cid.hash().code() != IDENTITY || cid.hash().digest() == block
 }
 
@@ -95,7 +95,7 @@ mod tests {
     use crate::hash::digest;
 
     #[test]
-    fn version_zero_is_raised_for_other_hashes() {
+    fn cid_v0_is_upgraded_for_hashes_other_than_sha256() {
         assert_eq!(CidBuilder::new(0, "sha2-256").unwrap().version(), 0);
         assert_eq!(CidBuilder::new(0, "SHA2-512").unwrap().version(), 1);
     }
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_versions_and_hashes_are_named_in_this_order() {
+    fn unknown_version_is_reported_before_unknown_hash() {
         let text = |version, hash| CidBuilder::new(version, hash).unwrap_err().to_string();
         assert_eq!(text(7, "nope"), "bad CID Version: unknown CID version: 7");
         assert_eq!(text(-1, "sha2-256"), "bad CID Version: unknown CID version: -1");

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_have_the_links_that_git_gives_them() {
+    fn git_objects_decode_with_their_links() {
         let cid = Cid::new_v1(GIT_RAW, Multihash::wrap(SHA1, &hex::decode(HEX).unwrap()).unwrap());
         let entry = [b"100644 a\0".as_slice(), &hex::decode(HEX).unwrap()].concat();
         let expected = format!(r#"{{"a":{{"hash":{{"/":"{cid}"}},"mode":"100644"}}}}"#);

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_with_one_hash_are_an_error_not_a_loop() {
+    fn name_hash_collision_is_an_error() {
         let cids = CidBuilder::new(0, "sha2-256").unwrap();
         let link = Link { name: b"a".to_vec(), cid: cids.dag_pb(b""), tsize: 0 };
         assert_eq!(Trie::new(cids).push(7, Some(7), link, |_| ()), Err(TooDeep));
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn the_trie_equals_its_recursive_definition() {
+    fn trie_matches_its_recursive_definition() {
         let cids = CidBuilder::new(0, "sha2-256").unwrap();
         let deep: &[u64] = &[0, 1, 255, 256, 65_535, 1 << 40, (1 << 40) + 1, u64::MAX - 1, u64::MAX];
         let wide: Vec<u64> = (0..5000_u32).map(|i| hash(&i.to_be_bytes())).collect();

@@ -111,12 +111,12 @@ impl Function {
 /// Computes the multihash of `data` with the function `code`, truncated to `len` bytes. Returns `None` if the function
 /// or the length is not supported.
 pub fn digest(code: u64, len: u8, data: &[u8]) -> Option<Multihash<64>> {
-    let whole = Function::from_code(code)?.digest(data);
+    let full = Function::from_code(code)?.digest(data);
     if code == IDENTITY {
-        return Some(whole);
+        return Some(full);
     }
     // A multihash may use a truncated digest.
-    Multihash::wrap(code, whole.digest().get(..usize::from(len))?).ok()
+    Multihash::wrap(code, full.digest().get(..usize::from(len))?).ok()
 }
 
 /// Verifies that a block matches its CID. The error is the block's actual CID, or `None` if the hash is not supported.

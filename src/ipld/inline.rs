@@ -26,7 +26,9 @@ pub(crate) fn read(bytes: &[u8]) -> Result<(Cid, Option<LongCid>), String> {
         Err(cause) => cause,
     };
     match Long::try_from(bytes) {
-        Ok(long) if long.hash().code() == IDENTITY => Ok((stand_in(&long), Some(long.to_bytes().into()))),
+        Ok(long) if long.hash().code() == IDENTITY => {
+            Ok((substitute_cid(&long), Some(long.to_bytes().into())))
+        }
         _ => Err(format!("invalid cid: {cause}")),
     }
 }
@@ -54,12 +56,12 @@ pub fn take(bytes: &mut &[u8]) -> Result<Option<Cid>, String> {
     }
 }
 
-fn stand_in(long: &Long) -> Cid {
+fn substitute_cid(long: &Long) -> Cid {
     Cid::new_v1(long.codec(), Code::Sha2_256.digest(long.hash().digest()))
 }
 
 fn inlined(long: &Long) -> Block {
-    Block { cid: stand_in(long), data: Bytes::copy_from_slice(long.hash().digest()), is_spare: false }
+    Block { cid: substitute_cid(long), data: Bytes::copy_from_slice(long.hash().digest()), is_spare: false }
 }
 
 /// Returns the blocks that are inlined in the long identity CIDs of `block`. They must be stored along with `block`.
@@ -96,15 +98,15 @@ mod tests {
     use super::*;
 
     /// Returns an identity CID with `len` bytes of inline data.
-    fn holding(len: u8) -> Vec<u8> {
+    fn identity_cid(len: u8) -> Vec<u8> {
         let mut length = unsigned_varint::encode::u8_buffer();
         [&[1, 0x55, 0], unsigned_varint::encode::u8(len, &mut length), &vec![7; usize::from(len)]].concat()
     }
 
     #[test]
-    fn a_folder_may_hold_files_in_its_links() {
+    fn directory_links_may_inline_up_to_128_bytes() {
         for len in [0, 64, 65, 127, 128] {
-            let cid = holding(len);
+            let cid = identity_cid(len);
             let link = [&[0x0a, cid.len() as u8][..], &cid, &[0x12, 1, b'a']].concat();
             // Lengths above 127 take two bytes as varints.
             let (mut hash_len, mut link_len) =
@@ -124,22 +126,22 @@ mod tests {
             if let Some(inlined) = apart.first() {
                 assert_eq!((inlined.cid, inlined.data.len()), (found[0].cid, usize::from(len)));
             }
-            assert_eq!(pb::Node::decode(&node).unwrap().encode(), node, "it is written as it was");
+            assert_eq!(pb::Node::decode(&node).unwrap().encode(), node, "the node must round-trip");
         }
-        assert!(read(&holding(129)).is_err());
+        assert!(read(&identity_cid(129)).is_err());
     }
 
     /// The length of a CID must be bounded, because base58 encoding and decoding take quadratic time.
     #[test]
-    fn a_long_cid_has_no_trailing_bytes() {
-        let padded = [holding(100), vec![7; 10_000]].concat();
-        assert_eq!(read(&padded).unwrap().1.unwrap().len(), holding(100).len());
+    fn long_cid_never_includes_trailing_bytes() {
+        let padded = [identity_cid(100), vec![7; 10_000]].concat();
+        assert_eq!(read(&padded).unwrap().1.unwrap().len(), identity_cid(100).len());
         assert!(parse(&multibase::encode(multibase::Base::Base32Lower, padded)).is_none());
     }
 
     #[test]
-    fn a_file_that_has_such_bytes_by_chance_has_nothing_apart() {
-        let node = [b"\x0a\x80\x02".as_slice(), &holding(100), &[9; 152]].concat();
+    fn file_content_resembling_a_long_cid_is_ignored() {
+        let node = [b"\x0a\x80\x02".as_slice(), &identity_cid(100), &[9; 152]].concat();
         assert!(may_have_long_cid(&node));
         let cid = Cid::new_v1(DAG_PB, Code::Sha2_256.digest(&node));
         assert!(pb::Node::decode(&node).is_ok());

@@ -13,7 +13,7 @@ enum Field {
     /// An optional field that is bytes in the block and unpadded base64url in the decoded value.
     Base64Url,
     /// A base64url field that must be present.
-    Needed,
+    Required,
     /// A field of any type, which is passed through unchanged.
     Any,
     /// A list of maps with the given fields.
@@ -23,7 +23,7 @@ enum Field {
 const RECIPIENT: &[(&str, Field)] = &[("header", Field::Any), ("encrypted_key", Field::Base64Url)];
 const JWE: &[(&str, Field)] = &[
     ("aad", Field::Base64Url),
-    ("ciphertext", Field::Needed),
+    ("ciphertext", Field::Required),
     ("iv", Field::Base64Url),
     ("protected", Field::Base64Url),
     ("recipients", Field::List(RECIPIENT)),
@@ -31,8 +31,8 @@ const JWE: &[(&str, Field)] = &[
     ("unprotected", Field::Any),
 ];
 const SIGNATURE: &[(&str, Field)] =
-    &[("header", Field::Any), ("protected", Field::Base64Url), ("signature", Field::Needed)];
-const JWS: &[(&str, Field)] = &[("payload", Field::Needed), ("signatures", Field::List(SIGNATURE))];
+    &[("header", Field::Any), ("protected", Field::Base64Url), ("signature", Field::Required)];
+const JWS: &[(&str, Field)] = &[("payload", Field::Required), ("signatures", Field::List(SIGNATURE))];
 
 const INVALID: &str = "invalid JOSE object";
 
@@ -94,26 +94,26 @@ fn to_bytes(value: &Value) -> Result<Value, String> {
     }
 }
 
-/// Applies `turn` to the base64url fields of a message. Unknown fields and missing required fields are errors.
+/// Applies `transcode` to the base64url fields of a message. Unknown fields and missing required fields are errors.
 fn convert(
     value: &Value,
     fields: &[(&str, Field)],
-    turn: &dyn Fn(&Value) -> Result<Value, String>,
+    transcode: &dyn Fn(&Value) -> Result<Value, String>,
 ) -> Result<Value, String> {
     let Value::Map(entries) = value else { return Err(INVALID.into()) };
     let is_missing = |name: &str| !entries.iter().any(|(key, _)| name.as_bytes() == key);
-    let missing = fields.iter().find(|(name, field)| *field == Field::Needed && is_missing(name));
+    let missing = fields.iter().find(|(name, field)| *field == Field::Required && is_missing(name));
     if let Some((name, _)) = missing {
         return Err(format!("{INVALID}: missing required fields: {name}"));
     }
-    let turned = entries.iter().map(|(key, value)| {
+    let converted = entries.iter().map(|(key, value)| {
         let field = fields.iter().find(|(name, _)| name.as_bytes() == key).map(|(_, field)| *field);
         let value = match field {
-            Some(Field::Base64Url | Field::Needed) => turn(value)?,
+            Some(Field::Base64Url | Field::Required) => transcode(value)?,
             Some(Field::Any) => value.clone(),
             Some(Field::List(inner)) => match value {
                 Value::List(items) => Value::List(
-                    items.iter().map(|item| convert(item, inner, turn)).collect::<Result<_, _>>()?,
+                    items.iter().map(|item| convert(item, inner, transcode)).collect::<Result<_, _>>()?,
                 ),
                 other => return Err(format!("{INVALID}: a list is expected, not a {}", other.kind())),
             },
@@ -121,7 +121,7 @@ fn convert(
         };
         Ok((key.clone(), value))
     });
-    turned.collect::<Result<_, String>>().map(Value::Map)
+    converted.collect::<Result<_, String>>().map(Value::Map)
 }
 
 /// Converts a flattened message to general serialization by moving its single recipient or signature into `list`.
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signed_message_is_the_same_flattened_or_not_and_gets_its_link() {
+    fn flattened_and_general_jws_encode_alike_and_decode_with_a_link() {
         let payload = "AXESIA6-N2LRzk6hu8wIeI8lqKYBVXvG4-rL0uuwvP8AwPkD";
         let flat =
             read(&format!(r#"{{"payload":"{payload}","protected":"AQI","signature":"AwQ"}}"#)).unwrap();
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn an_encrypted_message_is_the_same_flattened_or_not() {
+    fn flattened_and_general_jwe_encode_alike() {
         let flat =
             read(r#"{"ciphertext":"AQI","encrypted_key":"AwQ","iv":"BQY","unprotected":{"a":1}}"#).unwrap();
         let shown =
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_refused() {
+    fn invalid_jose_messages_are_rejected() {
         for bad in [
             "{}",
             "[]",

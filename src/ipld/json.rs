@@ -18,7 +18,7 @@ pub fn decode(text: &[u8], links: bool) -> Result<Value, String> {
 pub(super) fn read(text: &[u8], links: bool, sink: Sink<'_>) -> Result<Value, String> {
     let mut reader = Reader { bytes: text, at: 0, links, sink };
     let value = reader.value(0)?;
-    reader.blank();
+    reader.skip_whitespace();
     match reader.peek() {
         None => Ok(value),
         Some(_) => Err("unexpected content after end of json object".into()),
@@ -37,7 +37,7 @@ impl Reader<'_, '_> {
         self.bytes.get(self.at).copied()
     }
 
-    fn blank(&mut self) {
+    fn skip_whitespace(&mut self) {
         while matches!(self.peek(), Some(b' ' | b'\t' | b'\r' | b'\n')) {
             self.at += 1;
         }
@@ -47,26 +47,26 @@ impl Reader<'_, '_> {
         if depth == MAX_DEPTH {
             return Err(format!("JSON is nested more than {MAX_DEPTH} levels deep"));
         }
-        self.blank();
+        self.skip_whitespace();
         match self.peek() {
             None => Err("unexpected EOF".into()),
             Some(b'{') => self.map(depth),
             Some(b'[') => self.list(depth),
             Some(b'"') => self.text().map(|text| Value::Text(text.into_bytes())),
-            Some(b'n') => self.word("null", Value::Null),
-            Some(b't') => self.word("true", Value::Bool(true)),
-            Some(b'f') => self.word("false", Value::Bool(false)),
+            Some(b'n') => self.literal("null", Value::Null),
+            Some(b't') => self.literal("true", Value::Bool(true)),
+            Some(b'f') => self.literal("false", Value::Bool(false)),
             Some(b'-' | b'0'..=b'9') => self.number(),
             Some(other) => Err(format!("invalid char while expecting start of value: {other:#x}")),
         }
     }
 
-    fn word(&mut self, word: &str, value: Value) -> Result<Value, String> {
-        if self.bytes[self.at..].starts_with(word.as_bytes()) {
-            self.at += word.len();
+    fn literal(&mut self, literal: &str, value: Value) -> Result<Value, String> {
+        if self.bytes[self.at..].starts_with(literal.as_bytes()) {
+            self.at += literal.len();
             return Ok(value);
         }
-        Err(format!("unexpected content where {word} was expected at byte {}", self.at))
+        Err(format!("unexpected content where {literal} was expected at byte {}", self.at))
     }
 
     fn number(&mut self) -> Result<Value, String> {
@@ -105,7 +105,7 @@ impl Reader<'_, '_> {
     fn list(&mut self, depth: usize) -> Result<Value, String> {
         self.at += 1;
         let mut items = Vec::new();
-        self.blank();
+        self.skip_whitespace();
         if self.peek() == Some(b']') {
             self.at += 1;
             return Ok(Value::List(items));
@@ -113,7 +113,7 @@ impl Reader<'_, '_> {
         loop {
             let item = self.value(depth + 1)?;
             self.sink.push(&mut items, item)?;
-            self.blank();
+            self.skip_whitespace();
             match self.peek() {
                 Some(b',') => self.at += 1,
                 Some(b']') => break,
@@ -129,20 +129,20 @@ impl Reader<'_, '_> {
     fn map(&mut self, depth: usize) -> Result<Value, String> {
         self.at += 1;
         let mut map = MapBuilder::default();
-        self.blank();
+        self.skip_whitespace();
         if self.peek() == Some(b'}') {
             self.at += 1;
             return Ok(Value::Map(Vec::new()));
         }
         loop {
-            self.blank();
+            self.skip_whitespace();
             match self.peek() {
                 Some(b'"') => {}
                 None => return Err("unexpected EOF".into()),
                 Some(other) => return Err(format!("expect map key, got {:?}", char::from(other))),
             }
             let key = self.text()?;
-            self.blank();
+            self.skip_whitespace();
             match self.peek() {
                 Some(b':') => self.at += 1,
                 None => return Err("unexpected EOF".into()),
@@ -150,7 +150,7 @@ impl Reader<'_, '_> {
             }
             let value = self.value(depth + 1)?;
             self.sink.insert(&mut map, key.into_bytes(), value)?;
-            self.blank();
+            self.skip_whitespace();
             match self.peek() {
                 Some(b',') => self.at += 1,
                 Some(b'}') => break,
@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strings_are_escaped_as_the_codec_of_go_does() {
+    fn strings_are_escaped_as_in_go() {
         let text = Value::Text("\"\\\n\r\t\u{8}\u{c}\u{7f}/<\u{2028}\u{e9}".into());
         let written = String::from_utf8(encode(&text, true)).unwrap();
         assert_eq!(written, r#""\"\\\n\r\t\u0008\u000c"#.to_owned() + "\u{7f}/<\\u2028\u{e9}\"");
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn links_and_bytes_are_marked_by_the_key_of_one_slash() {
+    fn slash_key_marks_links_and_bytes() {
         let value = decode(br#"{"a":{"/":{"bytes":"AQI="}},"b":[{"/":"bafkqaaa"}]}"#, true).unwrap();
         assert_eq!(encode(&value, true), br#"{"a":{"/":{"bytes":"AQI"}},"b":[{"/":"bafkqaaa"}]}"#);
         for bad in [

@@ -161,12 +161,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_of_codecs_is_in_order() {
+    fn codec_table_is_sorted() {
         assert!(CODECS.is_sorted_by_key(|(code, _)| *code));
     }
 
     #[test]
-    fn names_lead_to_codes_and_back() {
+    fn hash_names_and_codes_round_trip() {
         for (name, code, _) in HASHES.iter().filter(|(name, ..)| *name != "sha3") {
             assert_eq!((hash_code(name), hash_name(*code).as_deref()), (Some(*code), Some(*name)));
         }

@@ -117,13 +117,13 @@ mod tests {
     }
 
     #[test]
-    fn a_block_with_too_many_values_is_refused_but_keeps_its_links() {
+    fn links_are_readable_in_a_block_over_the_value_limit() {
         let mut block = Vec::new();
         cbor::put_head(&mut block, 4, MAX_VALUES as u64 + 1);
         block.resize(block.len() + MAX_VALUES, 0);
         block.extend([0xd8, 0x2a, 0x45, 0, 1, 0x55, 0, 0]);
-        let refused = value(&Cid::new_v1(DAG_CBOR, Default::default()), &block).unwrap_err();
-        assert!(refused.contains("limit of 1048576 values"), "{refused}");
+        let error = value(&Cid::new_v1(DAG_CBOR, Default::default()), &block).unwrap_err();
+        assert!(error.contains("limit of 1048576 values"), "{error}");
         assert_eq!(links(DAG_CBOR, &block).unwrap(), ["bafkqaaa"]);
         assert_eq!(size_of::<Value>(), 32);
     }

@@ -92,10 +92,10 @@ impl UnixFs {
         let mut out = Vec::with_capacity(bytes.len() + 24);
         let mut fields = Fields::new(bytes);
         loop {
-            let whole = fields.rest();
+            let full = fields.rest();
             let Some((number, _)) = fields.next()? else { break };
             if number != 7 && number != 8 {
-                out.extend_from_slice(&whole[..whole.len() - fields.rest().len()]);
+                out.extend_from_slice(&full[..full.len() - fields.rest().len()]);
             }
         }
         if let Some(mode) = mode {
@@ -115,8 +115,8 @@ impl UnixFs {
 
     /// Encodes the message of a file whose content is stored in the node itself. Go: boxo `FilePBData`.
     pub fn file(data: &[u8]) -> Vec<u8> {
-        let (before, behind) = around_content(Kind::File, data.len());
-        [&before, data, &behind].concat()
+        let (before, after) = around_content(Kind::File, data.len());
+        [&before, data, &after].concat()
     }
 
     /// Returns the number of content bytes under this node, which is 0 for directories.
@@ -130,7 +130,7 @@ impl UnixFs {
 }
 
 /// Encodes a message with only the type field. That is the complete message of a basic directory.
-pub(super) fn begin(kind: Kind) -> Vec<u8> {
+pub(super) fn with_type(kind: Kind) -> Vec<u8> {
     let mut message = Vec::with_capacity(16);
     put_number(&mut message, 1, kind as u64);
     message
@@ -138,17 +138,17 @@ pub(super) fn begin(kind: Kind) -> Vec<u8> {
 
 /// Returns the bytes that precede and follow `len` bytes of content in a leaf's UnixFS message.
 pub(super) fn around_content(kind: Kind, len: usize) -> (Vec<u8>, Vec<u8>) {
-    let (mut before, mut behind) = (begin(kind), Vec::new());
+    let (mut before, mut after) = (with_type(kind), Vec::new());
     if len > 0 {
         put_bytes_head(&mut before, 2, len);
     }
-    put_number(&mut behind, 3, len as u64);
-    (before, behind)
+    put_number(&mut after, 3, len as u64);
+    (before, after)
 }
 
 /// Encodes the message of an inner file node whose children have the given content sizes.
 pub(super) fn file_of_parts(sizes: impl Iterator<Item = u64> + Clone) -> Vec<u8> {
-    let mut message = begin(Kind::File);
+    let mut message = with_type(Kind::File);
     put_number(&mut message, 3, sizes.clone().sum());
     sizes.for_each(|size| put_number(&mut message, 4, size));
     message
@@ -156,14 +156,14 @@ pub(super) fn file_of_parts(sizes: impl Iterator<Item = u64> + Clone) -> Vec<u8>
 
 /// Encodes the message of a symbolic link.
 pub(super) fn symlink(target: &[u8]) -> Vec<u8> {
-    let mut message = begin(Kind::Symlink);
+    let mut message = with_type(Kind::Symlink);
     put_bytes(&mut message, 2, target);
     message
 }
 
 /// Encodes the message of a HAMT node. `bitfield` is big-endian without leading zeros.
 pub(super) fn hamt(fanout: u64, bitfield: &[u8]) -> Vec<u8> {
-    let mut message = begin(Kind::Hamt);
+    let mut message = with_type(Kind::Hamt);
     put_bytes(&mut message, 2, bitfield);
     put_number(&mut message, 5, HAMT_HASH);
     put_number(&mut message, 6, fanout);

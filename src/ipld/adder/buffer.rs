@@ -8,20 +8,20 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 /// Minimum capacity of a pooled buffer. The allocator handles smaller buffers cheaply.
-const KEPT_FROM_BYTES: usize = 64 * 1024;
+const MIN_POOLED_BYTES: usize = 64 * 1024;
 
 /// Maximum total capacity of the idle buffers of one import. It covers the blocks in flight at the default chunk size.
-const MAX_KEPT_BYTES: usize = 4 * 1024 * 1024;
+const MAX_IDLE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The idle buffers of one import. Clones share the buffers.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Pool {
     /// The lock is held only to push or pop one buffer.
-    free: Arc<Mutex<Free>>,
+    free: Arc<Mutex<FreeList>>,
 }
 
 #[derive(Debug, Default)]
-struct Free {
+struct FreeList {
     buffers: Vec<Vec<u8>>,
     n_bytes: usize,
 }
@@ -37,26 +37,26 @@ pub(super) struct Buffer {
 impl Pool {
     /// Returns an empty buffer with a capacity of at least `capacity` bytes.
     pub(super) fn take(&self, capacity: usize) -> Buffer {
-        if capacity < KEPT_FROM_BYTES {
+        if capacity < MIN_POOLED_BYTES {
             return Buffer { bytes: Vec::with_capacity(capacity), pool: None };
         }
-        let kept = {
+        let pooled = {
             let mut free = self.free.lock();
-            let kept = free.buffers.pop();
-            free.n_bytes -= kept.as_ref().map_or(0, Vec::capacity);
-            kept
+            let pooled = free.buffers.pop();
+            free.n_bytes -= pooled.as_ref().map_or(0, Vec::capacity);
+            pooled
         };
-        let bytes = match kept {
+        let bytes = match pooled {
             Some(bytes) if bytes.capacity() >= capacity => bytes,
             _ => Vec::with_capacity(capacity),
         };
         Buffer { bytes, pool: Some(self.clone()) }
     }
 
-    fn give_back(&self, mut bytes: Vec<u8>) {
+    fn recycle(&self, mut bytes: Vec<u8>) {
         bytes.clear();
         let mut free = self.free.lock();
-        if free.n_bytes + bytes.capacity() <= MAX_KEPT_BYTES {
+        if free.n_bytes + bytes.capacity() <= MAX_IDLE_BYTES {
             free.n_bytes += bytes.capacity();
             free.buffers.push(bytes);
         }
@@ -76,7 +76,7 @@ impl From<Buffer> for Bytes {
 impl Drop for Buffer {
     fn drop(&mut self) {
         if let Some(pool) = self.pool.take() {
-            pool.give_back(std::mem::take(&mut self.bytes));
+            pool.recycle(std::mem::take(&mut self.bytes));
         }
     }
 }
@@ -112,28 +112,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_buffer_is_used_again_when_its_last_part_is_dropped() {
+    fn large_buffer_is_reused_after_its_last_slice_is_dropped() {
         let pool = Pool::default();
-        let mut buffer = pool.take(KEPT_FROM_BYTES);
-        buffer.resize(KEPT_FROM_BYTES, 7);
-        let place = buffer.as_ptr();
+        let mut buffer = pool.take(MIN_POOLED_BYTES);
+        buffer.resize(MIN_POOLED_BYTES, 7);
+        let address = buffer.as_ptr();
         let bytes = Bytes::from(buffer);
         let part = bytes.slice(10..20);
         drop(bytes);
-        assert_ne!(pool.take(KEPT_FROM_BYTES).as_ptr(), place, "a part of it is still in use");
+        assert_ne!(pool.take(MIN_POOLED_BYTES).as_ptr(), address, "a slice of the buffer is still in use");
         assert_eq!(&part[..], &[7; 10]);
         drop(part);
-        let again = pool.take(KEPT_FROM_BYTES);
-        assert_eq!(again.as_ptr(), place);
+        let again = pool.take(MIN_POOLED_BYTES);
+        assert_eq!(again.as_ptr(), address);
         assert!(again.is_empty());
     }
 
     #[test]
-    fn what_is_kept_is_bounded() {
+    fn idle_buffer_memory_is_bounded() {
         let pool = Pool::default();
-        let many: Vec<_> = (0..100).map(|_| pool.take(KEPT_FROM_BYTES)).collect();
+        let many: Vec<_> = (0..100).map(|_| pool.take(MIN_POOLED_BYTES)).collect();
         drop(many);
         let free = pool.free.lock();
-        assert!(free.n_bytes <= MAX_KEPT_BYTES && free.n_bytes > MAX_KEPT_BYTES - 2 * KEPT_FROM_BYTES);
+        assert!(free.n_bytes <= MAX_IDLE_BYTES && free.n_bytes > MAX_IDLE_BYTES - 2 * MIN_POOLED_BYTES);
     }
 }

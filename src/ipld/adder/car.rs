@@ -12,13 +12,13 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::sink::Sink;
-use super::{Error, decode, files};
+use super::{Error, decode, paths};
 use crate::car;
 use crate::car::{Sections, check};
 
 /// Sizes of the sections that are verified on a blocking thread. Smaller sections are not worth the handoff, and larger
 /// ones would queue too much memory.
-const CHECK_ELSEWHERE: std::ops::Range<usize> = 128 * 1024..4 * 1024 * 1024;
+const OFFLOADED_SIZES: std::ops::Range<usize> = 128 * 1024..4 * 1024 * 1024;
 
 /// Maximum number of sections that are being verified while the next section is read.
 const MAX_CHECKING: usize = 4;
@@ -33,27 +33,27 @@ pub(super) async fn read(
     let name = name(&entry)?;
     let mut sections = Sections::new(upload);
     let roots = sections.roots().await?;
-    if sink.wants_roots_apart() && roots.len() > 1 {
+    if sink.needs_contiguous_roots() && roots.len() > 1 {
         return Err(Error::NotSupported(format!("sharding a CAR file of {} roots", roots.len())));
     }
     let sizes = roots.iter().map(|root| (*root, 0)).collect();
-    let mut blocks = Blocks { sink, sizes, n_bytes: 0, n: 0 };
+    let mut blocks = BlockWriter { sink, sizes, n_bytes: 0, n: 0 };
     let mut checking = VecDeque::with_capacity(MAX_CHECKING);
     while let Some(section) = sections.next().await? {
         if checking.len() == MAX_CHECKING {
             blocks.put_oldest(&mut checking).await?;
         }
-        checking.push_back(Checking::start(section));
+        checking.push_back(PendingCheck::start(section));
     }
     while !checking.is_empty() {
         blocks.put_oldest(&mut checking).await?;
     }
-    let Blocks { sizes, n_bytes, n, .. } = blocks;
+    let BlockWriter { sizes, n_bytes, n, .. } = blocks;
     if n == 0 {
         return Err(Error::NoBlocks);
     }
     for root in &roots {
-        sink.name_root(*root);
+        sink.set_root(*root);
         let output = AddedOutput {
             name: name.clone(),
             cid: Some(*root),
@@ -68,7 +68,7 @@ pub(super) async fn read(
 }
 
 /// Forwards the verified blocks of a CAR file to the sink and counts them.
-struct Blocks<'a> {
+struct BlockWriter<'a> {
     sink: &'a mut Sink,
     /// The UnixFS file size of each root. It is 0 if the root is not a file or its block has not arrived.
     sizes: HashMap<Cid, u64>,
@@ -76,8 +76,8 @@ struct Blocks<'a> {
     n: u64,
 }
 
-impl Blocks<'_> {
-    async fn put_oldest(&mut self, checking: &mut VecDeque<Checking>) -> Result<(), Error> {
+impl BlockWriter<'_> {
+    async fn put_oldest(&mut self, checking: &mut VecDeque<PendingCheck>) -> Result<(), Error> {
         let Some(oldest) = checking.pop_front() else { return Ok(()) };
         let block = oldest.finish().await?;
         if let Some(size) = self.sizes.get_mut(&block.cid) {
@@ -90,15 +90,15 @@ impl Blocks<'_> {
 }
 
 /// A CAR section whose verification has started.
-enum Checking {
+enum PendingCheck {
     Done(Result<Block, car::Error>),
-    Elsewhere(JoinHandle<Result<Block, car::Error>>),
+    Offloaded(JoinHandle<Result<Block, car::Error>>),
 }
 
-impl Checking {
+impl PendingCheck {
     fn start(section: Bytes) -> Self {
-        if CHECK_ELSEWHERE.contains(&section.len()) {
-            Self::Elsewhere(tokio::task::spawn_blocking(move || check(section)))
+        if OFFLOADED_SIZES.contains(&section.len()) {
+            Self::Offloaded(tokio::task::spawn_blocking(move || check(section)))
         } else {
             Self::Done(check(section))
         }
@@ -107,19 +107,19 @@ impl Checking {
     async fn finish(self) -> Result<Block, Error> {
         match self {
             Self::Done(block) => Ok(block?),
-            Self::Elsewhere(task) => Ok(task.await.map_err(|_| Error::Interrupted)??),
+            Self::Offloaded(task) => Ok(task.await.map_err(|_| Error::Interrupted)??),
         }
     }
 }
 
 /// Returns the name of the CAR part, which must be a top-level file. A symlink is treated like an empty file.
 fn name(entry: &Entry) -> Result<String, Error> {
-    let path = files::clean(&entry.path)?;
+    let path = paths::clean(&entry.path)?;
     match (&path[..], &entry.kind) {
         ([_, _, ..], _) | (_, EntryKind::Directory) => {
             Err(Error::car("expected CAR file is not of type file"))
         }
         (_, EntryKind::Symlink(_)) => Err(Error::car("EOF")),
-        (path, EntryKind::File) => Ok(files::text(&files::join(path.iter().map(Vec::as_slice)))),
+        (path, EntryKind::File) => Ok(paths::text(&paths::join(path.iter().map(Vec::as_slice)))),
     }
 }

@@ -27,7 +27,7 @@ pub(super) enum Chunker {
     /// Content-defined chunks, split by buzhash.
     Buzhash,
     /// One chunk for the entire file, which must fit in a block.
-    Whole,
+    Unsplit,
 }
 
 impl Chunker {
@@ -51,7 +51,7 @@ impl Chunker {
             Self::Size(size) => size,
             Self::Rabin(rabin) => rabin.max(),
             Self::Buzhash => BUZ_MAX,
-            Self::Whole => MAX_BLOCK_BYTES,
+            Self::Unsplit => MAX_BLOCK_BYTES,
         }
     }
 
@@ -59,7 +59,7 @@ impl Chunker {
     /// file.
     fn cut(self, data: &[u8]) -> usize {
         match self {
-            Self::Size(_) | Self::Whole => data.len(),
+            Self::Size(_) | Self::Unsplit => data.len(),
             Self::Rabin(rabin) => rabin.cut(data),
             Self::Buzhash => buzhash_cut(data),
         }
@@ -88,22 +88,22 @@ fn parse_size(parts: &[&str]) -> Result<Chunker, Error> {
 /// Parses `rabin`, `rabin-AVG` or `rabin-MIN-AVG-MAX`.
 fn parse_rabin(parts: &[&str]) -> Result<Chunker, Error> {
     let (min, average, max) = match *parts {
-        [_] => around(DEFAULT_SIZE as i64),
+        [_] => rabin_sizes(DEFAULT_SIZE as i64),
         [_, average] => {
             let average = atoi(average)?;
             // The Go implementation multiplies in 32-bit floating point, so this check rounds the same way.
             if (average as f32 * 1.5) as i64 > MAX_SIZE {
                 return too_large();
             }
-            around(average)
+            rabin_sizes(average)
         }
         [_, min, average, max] => {
-            let min = labelled(min, "min", "first label must be min")?;
+            let min = parse_labelled(min, "min", "first label must be min")?;
             if min < 16 {
                 return chunker_error("rabin min must be greater than 16");
             }
-            let average = labelled(average, "avg", "second label must be avg")?;
-            let max = labelled(max, "max", "final label must be max")?;
+            let average = parse_labelled(average, "avg", "second label must be avg")?;
+            let max = parse_labelled(max, "max", "final label must be max")?;
             if min >= average {
                 return chunker_error("incorrect format: rabin-min must be smaller than rabin-avg");
             } else if average >= max {
@@ -120,16 +120,16 @@ fn parse_rabin(parts: &[&str]) -> Result<Chunker, Error> {
         }
     };
     let size = |number: i64| usize::try_from(number).unwrap_or(0);
-    Ok(Rabin::new(size(min), size(average), size(max)).map_or(Chunker::Whole, Chunker::Rabin))
+    Ok(Rabin::new(size(min), size(average), size(max)).map_or(Chunker::Unsplit, Chunker::Rabin))
 }
 
 /// Returns the minimum, average and maximum chunk sizes that the Go implementation derives from an average size.
-fn around(average: i64) -> (i64, i64, i64) {
+fn rabin_sizes(average: i64) -> (i64, i64, i64) {
     (average / 3, average, average + average / 2)
 }
 
 /// Parses a number written as `N` or `label:N`.
-fn labelled(text: &str, label: &str, error: &str) -> Result<i64, Error> {
+fn parse_labelled(text: &str, label: &str, error: &str) -> Result<i64, Error> {
     match text.split_once(':') {
         Some((found, _)) if found != label => chunker_error(error),
         Some((_, rest)) => atoi(rest.rsplit(':').next().unwrap_or(rest)),
@@ -194,7 +194,7 @@ impl<'a> Chunks<'a> {
 
     /// Splits the next chunk off a buffer that is full or contains the end of the file.
     async fn chunk(&mut self, buffer: &mut Buffer) -> Result<Buffer, Error> {
-        if self.chunker == Chunker::Whole && buffer.len() == LEAF_HEAD + MAX_BLOCK_BYTES {
+        if self.chunker == Chunker::Unsplit && buffer.len() == LEAF_HEAD + MAX_BLOCK_BYTES {
             let is_more = !self.rest.is_empty() || self.upload.read().await?.is_some();
             if is_more {
                 // The error message comes from Go's `boxo/ipld/unixfs/importer/helpers`.
@@ -214,10 +214,10 @@ impl<'a> Chunks<'a> {
     }
 
     /// Whether the file ended exactly on a fixed-size chunk boundary, so that detecting its end took an extra read.
-    pub(super) fn ended_on_a_border(&self) -> bool {
+    pub(super) fn ended_on_chunk_boundary(&self) -> bool {
         match self.chunker {
             Chunker::Size(size) => self.n_bytes > 0 && self.n_bytes.is_multiple_of(size as u64),
-            Chunker::Rabin(_) | Chunker::Buzhash | Chunker::Whole => false,
+            Chunker::Rabin(_) | Chunker::Buzhash | Chunker::Unsplit => false,
         }
     }
 
@@ -282,12 +282,12 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn refused(text: &str, expected: &str) {
+    fn assert_rejected(text: &str, expected: &str) {
         assert_eq!(Chunker::parse(text).unwrap_err().to_string(), expected, "{text}");
     }
 
     #[test]
-    fn sizes_are_read() {
+    fn fixed_size_chunkers_are_parsed() {
         for (text, size) in [("", 262_144), ("default", 262_144), ("size-1", 1), ("size-2096896", 2_096_896)]
         {
             assert_eq!(Chunker::parse(text).unwrap(), Chunker::Size(size), "{text}");
@@ -295,27 +295,36 @@ mod tests {
     }
 
     #[test]
-    fn bad_chunkers_get_the_text_of_the_reference() {
-        refused("size-0", "chunker size must be greater than 0");
-        refused("size-2096897", "chunker parameters may not exceed the maximum chunk size of 2096896");
-        refused("size-x", "strconv.Atoi: parsing \"x\": invalid syntax");
-        refused("size-", "strconv.Atoi: parsing \"\": invalid syntax");
-        refused(
+    fn invalid_chunkers_fail_with_go_error_messages() {
+        assert_rejected("size-0", "chunker size must be greater than 0");
+        assert_rejected(
+            "size-2096897",
+            "chunker parameters may not exceed the maximum chunk size of 2096896",
+        );
+        assert_rejected("size-x", "strconv.Atoi: parsing \"x\": invalid syntax");
+        assert_rejected("size-", "strconv.Atoi: parsing \"\": invalid syntax");
+        assert_rejected(
             "size-99999999999999999999",
             "strconv.Atoi: parsing \"99999999999999999999\": value out of range",
         );
-        refused("size", "incorrect chunker string format (expected size-{size})");
-        refused("size--1", "incorrect chunker string format (expected size-{size})");
-        assert_eq!(Chunker::parse("rabin-0").unwrap(), Chunker::Whole);
+        assert_rejected("size", "incorrect chunker string format (expected size-{size})");
+        assert_rejected("size--1", "incorrect chunker string format (expected size-{size})");
+        assert_eq!(Chunker::parse("rabin-0").unwrap(), Chunker::Unsplit);
         assert!(matches!(Chunker::parse("rabin-1397931").unwrap(), Chunker::Rabin(_)));
         assert_eq!(Chunker::parse("buzhash-whatever").unwrap(), Chunker::Buzhash);
-        refused("rabin-12-512-1024", "rabin min must be greater than 16");
-        refused("rabin-512-100-1024", "incorrect format: rabin-min must be smaller than rabin-avg");
-        refused("rabin-100-1024-512", "incorrect format: rabin-avg must be smaller than rabin-max");
-        refused("rabin-1-2", "incorrect format (expected 'rabin' 'rabin-[avg]' or 'rabin-[min]-[avg]-[max]'");
-        refused("rabin-x", "strconv.Atoi: parsing \"x\": invalid syntax");
-        refused("rabin-max:1-avg:2-min:3", "first label must be min");
-        refused("rabin-1397932", "chunker parameters may not exceed the maximum chunk size of 2096896");
-        refused("foo", "unrecognized chunker option: foo");
+        assert_rejected("rabin-12-512-1024", "rabin min must be greater than 16");
+        assert_rejected("rabin-512-100-1024", "incorrect format: rabin-min must be smaller than rabin-avg");
+        assert_rejected("rabin-100-1024-512", "incorrect format: rabin-avg must be smaller than rabin-max");
+        assert_rejected(
+            "rabin-1-2",
+            "incorrect format (expected 'rabin' 'rabin-[avg]' or 'rabin-[min]-[avg]-[max]'",
+        );
+        assert_rejected("rabin-x", "strconv.Atoi: parsing \"x\": invalid syntax");
+        assert_rejected("rabin-max:1-avg:2-min:3", "first label must be min");
+        assert_rejected(
+            "rabin-1397932",
+            "chunker parameters may not exceed the maximum chunk size of 2096896",
+        );
+        assert_rejected("foo", "unrecognized chunker option: foo");
     }
 }

@@ -12,7 +12,7 @@ use crate::cids::CidBuilder;
 use crate::hamt;
 
 /// A directory becomes a HAMT if its names and CIDs total more bytes than this. Go: `boxo/ipld/unixfs/io`.
-const HAMT_ABOVE: usize = 262_144;
+const HAMT_THRESHOLD_BYTES: usize = 262_144;
 
 /// An entry of a directory that is built by [`directory_of`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,20 +40,21 @@ pub fn directory_of(
     entries.sort_by(|one, other| one.name.cmp(&other.name));
     let links: Vec<Link> =
         entries.into_iter().map(|DirectoryEntry { name, cid, tsize }| Link { name, cid, tsize }).collect();
-    let nodes = if size > HAMT_ABOVE { hamt::build(links, cids)? } else { vec![directory(cids, &links)] };
+    let nodes =
+        if size > HAMT_THRESHOLD_BYTES { hamt::build(links, cids)? } else { vec![directory(cids, &links)] };
     Ok(nodes.into_iter().map(|node| (node.block, node.tsize)).collect())
 }
 
 /// Yields the nodes of a directory tree in post-order. It is incremental so that the caller can wait for backpressure
 /// between nodes. It holds the unfinished nodes, 4 bytes per entry, and 16 more bytes per entry of an open HAMT.
-pub(super) struct Nodes<'a> {
+pub(super) struct DirectoryNodes<'a> {
     tree: &'a Tree,
     /// IDs of all entries, grouped by parent directory.
     entries: Vec<u32>,
     cids: CidBuilder,
     /// Length of a directory's CID, used to decide whether its parent becomes a HAMT.
     cid_len: usize,
-    open: Vec<Open>,
+    open: Vec<OpenDirectory>,
     /// Path of the innermost open directory. The paths of the other open directories are prefixes of it.
     path: Vec<u8>,
     /// Finished nodes that have not been returned yet.
@@ -61,23 +62,23 @@ pub(super) struct Nodes<'a> {
 }
 
 /// A directory whose entries are being visited.
-struct Open {
+struct OpenDirectory {
     /// Length of the directory's path in bytes.
     path_len: usize,
     /// The directory's entry ID in its parent, and the hash of its name if the parent is a HAMT.
     id: Option<(u32, u64)>,
-    todo: Todo,
+    remaining: Remaining,
 }
 
 /// The unvisited entries of an open directory and the links built so far.
-enum Todo {
+enum Remaining {
     /// A single-node directory, whose entries are visited in name order.
     Basic { rest: Range<usize>, links: Vec<Link> },
     /// A HAMT directory. `rest` is sorted by descending name hash, so that entries are popped in ascending order.
     Sharded { rest: Vec<(u64, u32)>, trie: hamt::Trie },
 }
 
-/// The result of [`Nodes::next`].
+/// The result of [`DirectoryNodes::next`].
 pub(super) enum Step {
     /// A non-root node of a HAMT directory.
     Node(Node),
@@ -92,11 +93,11 @@ pub(super) enum Step {
     },
 }
 
-impl<'a> Nodes<'a> {
+impl<'a> DirectoryNodes<'a> {
     /// Starts a traversal of the directory `dir`, whose path is `path`.
     pub(super) fn new(tree: &'a Tree, dir: Dir, path: Vec<u8>, cids: CidBuilder) -> Self {
         let cid_len = cids.with_inline(None).dag_pb(b"").encoded_len();
-        let entries = tree.below(dir);
+        let entries = tree.descendants(dir);
         let (open, complete) = (Vec::new(), VecDeque::new());
         let mut nodes = Self { tree, entries, cids, cid_len, open, path, complete };
         nodes.enter(dir, None);
@@ -120,15 +121,15 @@ impl<'a> Nodes<'a> {
         let len = self.entries[start..].partition_point(|id| self.tree.parent(*id) == dir);
         let entries = &self.entries[start..start + len];
         let size: usize = entries.iter().map(|id| self.size(*id)).sum();
-        let todo = if size > HAMT_ABOVE {
+        let remaining = if size > HAMT_THRESHOLD_BYTES {
             let mut rest: Vec<_> = entries.iter().map(|id| (hamt::hash(self.tree.name(*id)), *id)).collect();
             rest.sort_unstable();
             rest.reverse();
-            Todo::Sharded { rest, trie: hamt::Trie::new(self.cids) }
+            Remaining::Sharded { rest, trie: hamt::Trie::new(self.cids) }
         } else {
-            Todo::Basic { rest: start..start + len, links: Vec::with_capacity(len) }
+            Remaining::Basic { rest: start..start + len, links: Vec::with_capacity(len) }
         };
-        self.open.push(Open { path_len: self.path.len(), id, todo });
+        self.open.push(OpenDirectory { path_len: self.path.len(), id, remaining });
     }
 
     /// Returns the number of bytes that an entry counts towards the HAMT threshold.
@@ -148,9 +149,9 @@ impl<'a> Nodes<'a> {
                 return Ok(Some(step));
             }
             let Some(open) = self.open.last_mut() else { return Ok(None) };
-            let next = match &mut open.todo {
-                Todo::Basic { rest, .. } => rest.next().map(|at| (self.entries[at], 0)),
-                Todo::Sharded { rest, .. } => rest.pop().map(|(hash, id)| (id, hash)),
+            let next = match &mut open.remaining {
+                Remaining::Basic { rest, .. } => rest.next().map(|at| (self.entries[at], 0)),
+                Remaining::Sharded { rest, .. } => rest.pop().map(|(hash, id)| (id, hash)),
             };
             let Some((id, hash)) = next else {
                 self.leave()?;
@@ -172,9 +173,9 @@ impl<'a> Nodes<'a> {
     /// Adds a finished entry to the innermost directory.
     fn link(&mut self, id: u32, hash: u64, cid: Cid, tsize: u64) -> Result<(), Error> {
         let link = Link { name: self.tree.name(id).to_vec(), cid, tsize };
-        match self.open.last_mut().map(|open| &mut open.todo) {
-            Some(Todo::Basic { links, .. }) => links.push(link),
-            Some(Todo::Sharded { rest, trie }) => {
+        match self.open.last_mut().map(|open| &mut open.remaining) {
+            Some(Remaining::Basic { links, .. }) => links.push(link),
+            Some(Remaining::Sharded { rest, trie }) => {
                 let next = rest.last().map(|(hash, _)| *hash);
                 trie.push(hash, next, link, |node| self.complete.push_back(Step::Node(node)))?;
             }
@@ -186,9 +187,9 @@ impl<'a> Nodes<'a> {
     /// Finishes the innermost open directory and links it into its parent.
     fn leave(&mut self) -> Result<(), Error> {
         let Some(open) = self.open.pop() else { return Ok(()) };
-        let (root, is_sharded) = match open.todo {
-            Todo::Basic { links, .. } => (directory(self.cids, &links), false),
-            Todo::Sharded { trie, .. } => (trie.finish(), true),
+        let (root, is_sharded) = match open.remaining {
+            Remaining::Basic { links, .. } => (directory(self.cids, &links), false),
+            Remaining::Sharded { trie, .. } => (trie.finish(), true),
         };
         let (cid, tsize) = (root.block.cid, root.tsize);
         let path = self.path[..open.path_len].to_vec();

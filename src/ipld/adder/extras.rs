@@ -13,7 +13,7 @@ use cluster_compat::types::Block;
 use super::Error;
 use super::sink::Sink;
 use crate::builder::{Link, directory};
-use crate::cids::{CidBuilder, is_named};
+use crate::cids::{CidBuilder, identifies_block};
 
 /// Number of times that the Go implementation writes each directory.
 const N_PASSES: usize = 3;
@@ -64,10 +64,15 @@ impl Extras {
 
     /// Called after a top-level file or symlink. Sends a directory that contains the entry under its CID as the name,
     /// and then the entry's root again.
-    pub(super) async fn lone(&mut self, root: Block, tsize: u64, sink: &mut Sink) -> Result<(), Error> {
+    pub(super) async fn after_single_file(
+        &mut self,
+        root: Block,
+        tsize: u64,
+        sink: &mut Sink,
+    ) -> Result<(), Error> {
         let link = Link { name: root.cid.to_string().into_bytes(), cid: root.cid, tsize };
         let around = spare(directory(self.cids, &[link]).block);
-        if is_named(&around.cid, &around.data) {
+        if identifies_block(&around.cid, &around.data) {
             sink.put(around).await?;
         }
         sink.put(spare(root)).await
@@ -75,7 +80,7 @@ impl Extras {
 }
 
 /// Sends a chain of nested directories again, innermost first, as often as the Go implementation does.
-pub(super) async fn chain(directories: &[Block], sink: &mut Sink) -> Result<(), Error> {
+pub(super) async fn resend_chain(directories: &[Block], sink: &mut Sink) -> Result<(), Error> {
     for _ in 1..N_PASSES {
         for block in directories {
             sink.put(spare(block.clone())).await?;

@@ -14,11 +14,11 @@ use tokio::task::JoinHandle;
 
 use super::buffer::{Buffer, Pool};
 use super::chunker::{Chunker, Chunks, Next};
-use super::directory::{Nodes, Step as DirectoryStep};
+use super::directory::{DirectoryNodes, Step as DirectoryStep};
 use super::extras::{self, Extras};
-use super::files::{self, Step, Walk};
 use super::layout::{Balanced, Finished, Layout, MAX_LINKS, Trickle};
-use super::placement::Unfinished;
+use super::paths::{self, Step, Walk};
+use super::placement::PinRollback;
 use super::sink::Sink;
 use super::tree::{Dir, Tree};
 use super::{BATCH_BYTES, Error, Host, MAX_QUEUED_BATCHES, MAX_QUEUED_OUTPUTS, car, transfer};
@@ -26,7 +26,7 @@ use crate::builder::{LEAF_HEAD, LeafKind, Node, leaf, symlink};
 use crate::cids::CidBuilder;
 
 /// Minimum size of a chunk that is hashed on a blocking thread. Smaller chunks are not worth the handoff.
-const HASH_ELSEWHERE_FROM: usize = 128 * 1024;
+const MIN_OFFLOADED_BYTES: usize = 128 * 1024;
 
 /// Maximum number of chunks that are hashed concurrently. Below this limit, there is one chunk per core.
 const MAX_HASHING: usize = 16;
@@ -130,25 +130,25 @@ async fn run(
     outputs: mpsc::Sender<AddedOutput>,
 ) -> Result<(), Error> {
     let (starts, started) = transfer::starts();
-    let unfinished = Arc::new(Unfinished::new(host.clone()));
-    let sink = Sink::new(&params, &unfinished, starts, outputs.clone());
-    let mut import = pin!(whole(params, shape, upload, sink, outputs));
+    let rollback = Arc::new(PinRollback::new(host.clone()));
+    let sink = Sink::new(&params, &rollback, starts, outputs.clone());
+    let mut import = pin!(import_and_pin(params, shape, upload, sink, outputs));
     let mut transfers = pin!(transfer::run(host, started));
-    let mut is_over = false;
+    let mut transfers_ended = false;
     let result = loop {
         tokio::select! {
             result = &mut import => break result,
-            () = &mut transfers, if !is_over => is_over = true,
+            () = &mut transfers, if !transfers_ended => transfers_ended = true,
         }
     };
     if result.is_err() {
-        unfinished.take_back_from(0).await;
+        rollback.roll_back_from(0).await;
     }
     result
 }
 
 /// Reads the upload into the sink and pins the roots. The caller must poll the block transfers concurrently.
-async fn whole(
+async fn import_and_pin(
     params: AddParams,
     shape: Shape,
     mut upload: Box<dyn Upload>,
@@ -232,7 +232,7 @@ impl Importer {
     /// Imports all entries of the upload.
     async fn read(&mut self, upload: &mut dyn Upload) -> Result<(), Error> {
         while let Some(entry) = upload.next_entry().await? {
-            let path = files::clean(&entry.path)?;
+            let path = paths::clean(&entry.path)?;
             loop {
                 match self.walk.step(&path) {
                     Step::Leave => self.leave().await?,
@@ -244,8 +244,8 @@ impl Importer {
                         }
                         self.extras.directory(is_new, self.walk.depth(), self.wrap, &mut self.sink).await?;
                     }
-                    Step::Take(name) => {
-                        self.take(name, &path, entry, upload).await?;
+                    Step::Entry(name) => {
+                        self.import_entry(name, &path, entry, upload).await?;
                         break;
                     }
                     Step::Skip => break,
@@ -258,7 +258,7 @@ impl Importer {
         if self.wrap {
             self.finish_directory(Dir::ROOT, Vec::new()).await?;
         } else if self.roots.is_empty() {
-            return Err(if self.sink.wants_roots_apart() { Error::NoShard } else { Error::NoParts });
+            return Err(if self.sink.needs_contiguous_roots() { Error::NoShard } else { Error::NoParts });
         }
         Ok(())
     }
@@ -279,7 +279,7 @@ impl Importer {
     }
 
     /// Imports the entry called `name` in the innermost directory.
-    async fn take(
+    async fn import_entry(
         &mut self,
         name: Vec<u8>,
         path: &[Vec<u8>],
@@ -308,7 +308,7 @@ impl Importer {
             }
             EntryKind::File => self.import_file(&name, &entry, upload).await?,
         };
-        let is_lone = !self.wrap && self.walk.depth() == 0 && self.extras.is_unused();
+        let is_single_file = !self.wrap && self.walk.depth() == 0 && self.extras.is_unused();
         self.extras.entry(&mut self.sink).await?;
         if self.wrap || self.walk.depth() > 0 {
             // An unnamed directory entry gets its CID as its name, as in Kubo.
@@ -317,21 +317,21 @@ impl Importer {
         } else {
             self.add_root(root.cid);
         }
-        let path = files::join(self.walk.names().chain([&name[..]]));
+        let path = paths::join(self.walk.names().chain([&name[..]]));
         self.report(&path, &root).await;
-        if is_lone && let Some(block) = self.last.take() {
-            self.extras.lone(block, root.tsize, &mut self.sink).await?;
+        if is_single_file && let Some(block) = self.last.take() {
+            self.extras.after_single_file(block, root.tsize, &mut self.sink).await?;
         }
         Ok(())
     }
 
     /// Starts a new root in a sharded sink. Called before the first block of each top-level entry.
     async fn begin_root(&mut self, path: &[Vec<u8>], is_new: bool) -> Result<(), Error> {
-        if self.wrap || !self.sink.wants_roots_apart() {
+        if self.wrap || !self.sink.needs_contiguous_roots() {
             return Ok(());
         }
         if !is_new {
-            let name = path.first().map(|name| files::text(name)).unwrap_or_default();
+            let name = path.first().map(|name| paths::text(name)).unwrap_or_default();
             return Err(Error::PartedDirectory(name));
         }
         self.sink.begin_root().await
@@ -350,7 +350,7 @@ impl Importer {
         }
         // Names in progress events omit the top-level entry. Go: `adder/ipfsadd`.
         let skipped = usize::from(!self.wrap);
-        let progress_name = files::text(&files::join(
+        let progress_name = paths::text(&paths::join(
             self.walk.names().chain([name]).skip(skipped).collect::<Vec<_>>().into_iter(),
         ));
         let mut layout = match self.layout {
@@ -367,7 +367,7 @@ impl Importer {
                     if hashing.len() == self.max_hashing {
                         self.push_oldest(&mut layout, &mut hashing).await?;
                     }
-                    hashing.push_back(Hashing::start(kind, self.cids, chunk));
+                    hashing.push_back(PendingLeaf::start(kind, self.cids, chunk));
                 }
                 Next::Progress(bytes) => self.report_progress(&progress_name, bytes).await,
                 Next::End => break,
@@ -387,7 +387,7 @@ impl Importer {
             self.put(node.block).await?;
             return Ok(root);
         };
-        if self.progress && chunks.ended_on_a_border() {
+        if self.progress && chunks.ended_on_chunk_boundary() {
             for _ in 0..reads_at_end {
                 self.report_progress(&progress_name, chunks.n_bytes()).await;
             }
@@ -400,7 +400,7 @@ impl Importer {
     async fn push_oldest(
         &mut self,
         layout: &mut Layout,
-        hashing: &mut VecDeque<Hashing>,
+        hashing: &mut VecDeque<PendingLeaf>,
     ) -> Result<(), Error> {
         let Some(oldest) = hashing.pop_front() else { return Ok(()) };
         let leaf = oldest.finish().await?;
@@ -427,17 +427,17 @@ impl Importer {
         self.extras.entry(&mut self.sink).await?;
         // The tree is put back afterwards, because a later part may add to the same directory.
         let tree = std::mem::take(&mut self.tree);
-        let mut nodes = Nodes::new(&tree, dir, path, self.cids);
-        let mut again = nodes.is_chain().then(Vec::new);
+        let mut nodes = DirectoryNodes::new(&tree, dir, path, self.cids);
+        let mut to_resend = nodes.is_chain().then(Vec::new);
         let mut root = None;
         while let Some(step) = nodes.next()? {
             match step {
                 DirectoryStep::Node(node) => self.put(node.block).await?,
                 DirectoryStep::Directory { path, root: node, is_sharded } => {
                     let top = Root { cid: node.block.cid, tsize: node.tsize };
-                    again = again.filter(|_| !is_sharded);
-                    if let Some(again) = &mut again {
-                        again.push(node.block.clone());
+                    to_resend = to_resend.filter(|_| !is_sharded);
+                    if let Some(to_resend) = &mut to_resend {
+                        to_resend.push(node.block.clone());
                     }
                     self.put(node.block).await?;
                     self.report(&path, &top).await;
@@ -447,7 +447,7 @@ impl Importer {
         }
         drop(nodes);
         self.tree = tree;
-        extras::chain(&again.unwrap_or_default(), &mut self.sink).await?;
+        extras::resend_chain(&to_resend.unwrap_or_default(), &mut self.sink).await?;
         if let Some(cid) = root {
             self.add_root(cid);
         }
@@ -455,7 +455,7 @@ impl Importer {
     }
 
     fn add_root(&mut self, cid: Cid) {
-        self.sink.name_root(cid);
+        self.sink.set_root(cid);
         if self.roots.last() != Some(&cid) {
             self.roots.push(cid);
         }
@@ -465,7 +465,7 @@ impl Importer {
     /// import.
     async fn report(&self, path: &[u8], root: &Root) {
         let output = AddedOutput {
-            name: files::text(path),
+            name: paths::text(path),
             cid: Some(root.cid),
             bytes: 0,
             size: root.tsize,
@@ -481,24 +481,24 @@ impl Importer {
 }
 
 /// A leaf that is being hashed.
-enum Hashing {
+enum PendingLeaf {
     Done(Node),
-    Elsewhere(JoinHandle<Node>),
+    Offloaded(JoinHandle<Node>),
 }
 
-impl Hashing {
+impl PendingLeaf {
     fn start(kind: LeafKind, cids: CidBuilder, chunk: Buffer) -> Self {
-        if chunk.len() < HASH_ELSEWHERE_FROM {
+        if chunk.len() < MIN_OFFLOADED_BYTES {
             Self::Done(leaf(kind, cids, chunk))
         } else {
-            Self::Elsewhere(tokio::task::spawn_blocking(move || leaf(kind, cids, chunk)))
+            Self::Offloaded(tokio::task::spawn_blocking(move || leaf(kind, cids, chunk)))
         }
     }
 
     async fn finish(self) -> Result<Node, Error> {
         match self {
             Self::Done(node) => Ok(node),
-            Self::Elsewhere(task) => task.await.map_err(|_| Error::Interrupted),
+            Self::Offloaded(task) => task.await.map_err(|_| Error::Interrupted),
         }
     }
 }

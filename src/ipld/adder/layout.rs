@@ -147,7 +147,7 @@ impl Subtree {
     }
 
     /// Whether this node may get another subtree.
-    fn has_room(&self) -> bool {
+    fn can_add_subtree(&self) -> bool {
         self.max_depth.is_none_or(|max| self.depth < max)
     }
 
@@ -181,7 +181,7 @@ impl Trickle {
                 subtree.children.push(child(leaf));
                 return;
             }
-            if subtree.has_room() {
+            if subtree.can_add_subtree() {
                 let depth = subtree.depth;
                 self.open.push(Subtree::new(Some(depth)));
             } else {
@@ -204,8 +204,9 @@ impl Trickle {
 
     fn finish(mut self, out: &mut Vec<Node>) -> Finished {
         let innermost = self.open.last();
-        let mut reads_at_end = innermost
-            .map_or(0, |node| usize::from(node.n_leaves < self.max_links) + usize::from(node.has_room()));
+        let mut reads_at_end = innermost.map_or(0, |node| {
+            usize::from(node.n_leaves < self.max_links) + usize::from(node.can_add_subtree())
+        });
         let mut root = None;
         while let Some(closed) = self.close(out) {
             root = Some(closed);
@@ -300,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn both_shapes_equal_their_recursive_definition() {
+    fn both_layouts_match_their_recursive_definition() {
         let mut buffer = Buffer::default();
         buffer.resize(LEAF_HEAD, 0);
         buffer.extend_from_slice(b"x");
@@ -321,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_file_has_a_node_only_in_a_trickle() {
+    fn only_trickle_layout_emits_a_node_for_an_empty_file() {
         let mut out = Vec::new();
         assert!(Layout::Balanced(Balanced::new(cids())).finish(&mut out).is_none());
         let root = Layout::Trickle(Trickle::new(cids())).finish(&mut out).unwrap();

@@ -2,8 +2,8 @@
 //! is described in `docs/design/add.md`.
 //!
 //! ```text
-//! Upload ─┬─► multipart_walk ──► chunker ──► leaves ──► layout ──┐
-//!         │         └──► tree ──► directory (basic or HAMT) ─────┼─► sink ─┬─► Host::put_blocks
+//! Upload ─┬─► paths ───────────► chunker ──► leaves ──► layout ──┐
+//!         │     └──► tree ──► directory (basic or HAMT) ─────────┼─► sink ─┬─► Host::put_blocks
 //!         └─► car (verifies finished blocks) ────────────────────┘         └─► Host::pin
 //! ```
 //!
@@ -22,25 +22,25 @@
 mod buffer;
 mod car;
 mod chunker;
-#[cfg(test)]
-mod collector;
 mod decode;
 mod directory;
 mod extras;
-mod files;
+#[cfg(test)]
+mod fake_host;
 mod host;
 mod import;
-mod keeper;
 mod layout;
+mod paths;
 mod placement;
 mod rolling;
+mod root_finder;
 mod shard;
 mod shard_dag;
 mod single;
 mod sink;
+mod temp_pin;
 #[cfg(test)]
 mod tests;
-mod tops;
 mod transfer;
 mod tree;
 
@@ -49,9 +49,9 @@ use cluster_compat::api::{self, NO_DESTINATION};
 pub use self::directory::{DirectoryEntry, directory_of};
 pub use self::host::{Batch, Guard, Hold, Host};
 pub use self::import::{Shape, import, import_shaped, memory_of};
-pub use self::keeper::Keeper;
+pub use self::root_finder::RootFinder;
 pub use self::shard_dag::shard_links;
-pub use self::tops::Tops;
+pub use self::temp_pin::TempPinBuilder;
 pub use crate::hash::digest;
 use crate::{cids, hamt};
 

@@ -6,7 +6,7 @@ use cluster_compat::types::{AddedOutput, Cid, PeerId, PinOptions};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::transfer::{Starts, Transfer};
+use super::transfer::{RequestSender, Transfer};
 use super::{Error, Host};
 
 /// Arguments common to the single-pin and sharded sinks.
@@ -19,9 +19,9 @@ pub(super) struct SinkArgs {
     pub(super) no_pin: bool,
     /// Whether the upload may contain only part of the DAGs under its roots, as a CAR file can.
     pub(super) may_lack: bool,
-    pub(super) starts: Starts,
+    pub(super) starts: RequestSender,
     pub(super) outputs: mpsc::Sender<AddedOutput>,
-    pub(super) unfinished: Arc<Unfinished>,
+    pub(super) rollback: Arc<PinRollback>,
 }
 
 impl SinkArgs {
@@ -57,13 +57,13 @@ impl Allocated {
 }
 
 /// The pins that an unfinished import has created. Dropping this value without committing rolls them back.
-pub(super) struct Unfinished {
+pub(super) struct PinRollback {
     pub(super) host: Arc<dyn Host>,
     /// The lock is never held across an await.
     cids: Mutex<Vec<Cid>>,
 }
 
-impl Unfinished {
+impl PinRollback {
     pub(super) fn new(host: Arc<dyn Host>) -> Self {
         Self { host, cids: Mutex::default() }
     }
@@ -72,18 +72,18 @@ impl Unfinished {
         self.cids.lock().push(cid);
     }
 
-    /// Returns the number of recorded pins, for use as a savepoint in [`Unfinished::take_back_from`].
+    /// Returns the number of recorded pins, for use as a savepoint in [`PinRollback::roll_back_from`].
     pub(super) fn len(&self) -> usize {
         self.cids.lock().len()
     }
 
     /// Commits the recorded pins after a successful import, so that they are not rolled back.
-    pub(super) fn keep(&self) {
+    pub(super) fn commit(&self) {
         self.cids.lock().clear();
     }
 
     /// Rolls back all recorded pins except the first `n`.
-    pub(super) async fn take_back_from(&self, n: usize) {
+    pub(super) async fn roll_back_from(&self, n: usize) {
         let cids = self.cids.lock().split_off(n);
         if !cids.is_empty() {
             // The host drops the sender if it cannot confirm the rollback, for example during shutdown.
@@ -92,7 +92,7 @@ impl Unfinished {
     }
 }
 
-impl Drop for Unfinished {
+impl Drop for PinRollback {
     fn drop(&mut self) {
         let cids = std::mem::take(&mut *self.cids.lock());
         if !cids.is_empty() {

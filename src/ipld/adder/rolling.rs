@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn short_rests_are_one_chunk() {
+    fn short_input_is_one_chunk() {
         assert_eq!(buzhash_cut(&[1; 17]), 17);
         assert_eq!(Rabin::new(16, 32, 64).unwrap().cut(&[1; 16]), 16);
         assert_eq!(Rabin::new(15, 32, 64), None);

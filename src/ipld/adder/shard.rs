@@ -30,16 +30,16 @@ const MAX_BLOCKS: usize = 5984 * 5984;
 /// A sink that splits each root into separately pinned shards.
 pub(super) struct Sharded {
     args: SinkArgs,
-    current: Root,
+    current: CurrentRoot,
     /// Roots whose shards have all been written.
-    complete: Vec<Complete>,
+    complete: Vec<ShardedRoot>,
 }
 
 /// The root whose blocks are currently being written.
 #[derive(Default)]
-struct Root {
+struct CurrentRoot {
     cid: Option<Cid>,
-    seen: Seen,
+    seen: SeenBlocks,
     shard: Option<Shard>,
     /// Index of this root's finished shards.
     shards: Index,
@@ -58,7 +58,7 @@ struct Shard {
 }
 
 /// A root whose shards have all been written.
-struct Complete {
+struct ShardedRoot {
     root: Cid,
     shards: Index,
     n_bytes: u64,
@@ -66,7 +66,7 @@ struct Complete {
 
 impl Sharded {
     pub(super) fn new(args: SinkArgs) -> Self {
-        Self { args, current: Root::default(), complete: Vec::new() }
+        Self { args, current: CurrentRoot::default(), complete: Vec::new() }
     }
 
     pub(super) fn allocations(&self) -> Vec<PeerId> {
@@ -133,18 +133,18 @@ impl Sharded {
         let Some(root) = self.current.cid else { return Ok(()) };
         if self.complete.iter().any(|complete| complete.root == root) {
             // This root is a duplicate. Its new shard pins are rolled back, because no unpin would ever reach them.
-            self.args.unfinished.take_back_from(self.current.n_pins_before).await;
+            self.args.rollback.roll_back_from(self.current.n_pins_before).await;
             self.current.shard = None;
         } else {
             self.flush().await?;
-            let Root { shards, n_bytes, .. } = std::mem::take(&mut self.current);
-            self.complete.push(Complete { root, shards, n_bytes });
+            let CurrentRoot { shards, n_bytes, .. } = std::mem::take(&mut self.current);
+            self.complete.push(ShardedRoot { root, shards, n_bytes });
         }
-        self.current = Root { n_pins_before: self.args.unfinished.len(), ..Root::default() };
+        self.current = CurrentRoot { n_pins_before: self.args.rollback.len(), ..CurrentRoot::default() };
         Ok(())
     }
 
-    pub(super) fn name_root(&mut self, root: Cid) {
+    pub(super) fn set_root(&mut self, root: Cid) {
         self.current.cid = Some(root);
     }
 
@@ -152,7 +152,7 @@ impl Sharded {
     /// pin.
     pub(super) async fn finish(mut self) -> Result<(), Error> {
         self.begin_root().await?;
-        for Complete { root, shards, n_bytes } in std::mem::take(&mut self.complete) {
+        for ShardedRoot { root, shards, n_bytes } in std::mem::take(&mut self.complete) {
             let n_shards = shards.len();
             let (cluster_dag, nodes) = shards.into_nodes();
             let mut transfer = self.args.transfer(vec![self.args.host.local_peer()]);
@@ -192,7 +192,7 @@ impl Sharded {
                 "{root} successfully added to cluster: {n_shards} shards, {n_bytes} bytes, cluster DAG {cluster_dag}"
             );
         }
-        self.args.unfinished.keep();
+        self.args.rollback.commit();
         Ok(())
     }
 
@@ -214,12 +214,12 @@ impl Sharded {
     }
 
     async fn pin(&self, pin: Pin, guard: Option<Box<dyn Guard>>) -> Result<(), Error> {
-        let SinkArgs { host, no_pin, unfinished, .. } = &self.args;
+        let SinkArgs { host, no_pin, rollback, .. } = &self.args;
         if *no_pin {
             return Ok(());
         }
         if !host.is_pinned(&pin.cid).await? {
-            unfinished.add(pin.cid);
+            rollback.add(pin.cid);
         }
         host.pin(pin).await?;
         if let Some(guard) = guard {
@@ -246,15 +246,15 @@ impl Shard {
 /// The set of blocks seen so far. It stores 128-bit hashes with random keys, so a client cannot force a collision. An
 /// entry takes 17 to 34 bytes, and 50% more while the table is resized.
 #[derive(Default)]
-struct Seen {
+struct SeenBlocks {
     first: RandomState,
     second: RandomState,
-    marks: HashSet<(u64, u64)>,
+    fingerprints: HashSet<(u64, u64)>,
 }
 
-impl Seen {
+impl SeenBlocks {
     /// Records `cid` and returns whether it was new.
     fn insert(&mut self, cid: &Cid) -> bool {
-        self.marks.insert((self.first.hash_one(cid), self.second.hash_one(cid)))
+        self.fingerprints.insert((self.first.hash_one(cid), self.second.hash_one(cid)))
     }
 }

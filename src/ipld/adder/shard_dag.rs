@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn links_come_in_numeric_order_and_broken_indexes_are_errors() {
+    fn links_are_sorted_numerically_and_corrupt_indexes_are_rejected() {
         let cid = parse_cid("bafybeichkobqq3enzvdvmf33zehps5gxgvij3nwzhhmpsgsiq7qfdf7uxi").unwrap();
         let other = files(1, 1)[0];
         let mut node = vec![0xa2];

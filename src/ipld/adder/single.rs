@@ -51,13 +51,13 @@ impl Single {
     pub(super) async fn finish(self, roots: &[Cid]) -> Result<(), Error> {
         let SinkArgs { host, options, no_pin, may_lack, .. } = self.args;
         let (mut allocations, mut transfer) = self.started.unzip();
-        let mut kept = Kept { host: host.clone(), roots: Vec::new() };
+        let mut pre_pinned = PrePinnedRoots { host: host.clone(), roots: Vec::new() };
         if let Some(transfer) = &mut transfer {
             transfer.end().await?;
             if let Some(hold) = transfer.hold()
                 && !roots.is_empty()
             {
-                kept.roots = hold.keep(roots, may_lack).await?;
+                pre_pinned.roots = hold.keep(roots, may_lack).await?;
             }
         }
         if options.replication_factor_min < 0 {
@@ -80,7 +80,7 @@ impl Single {
                 result?;
             }
         }
-        kept.roots.clear();
+        pre_pinned.roots.clear();
         for root in roots {
             info!(target: "adder", "{root} successfully added to cluster");
         }
@@ -90,12 +90,12 @@ impl Single {
 
 /// Roots that the local IPFS daemon has pinned ahead of their cluster pins. Dropping this guard releases the roots that
 /// are still listed.
-struct Kept {
+struct PrePinnedRoots {
     host: Arc<dyn Host>,
     roots: Vec<Cid>,
 }
 
-impl Drop for Kept {
+impl Drop for PrePinnedRoots {
     fn drop(&mut self) {
         if !self.roots.is_empty() {
             self.host.let_go(std::mem::take(&mut self.roots));

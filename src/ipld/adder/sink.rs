@@ -6,11 +6,11 @@ use cluster_compat::types::{AddParams, AddedOutput, Block, Cid, Format, PeerId, 
 use tokio::sync::mpsc;
 
 use super::Error;
-use super::placement::{SinkArgs, Unfinished};
+use super::placement::{PinRollback, SinkArgs};
 use super::shard::Sharded;
 use super::single::Single;
-use super::transfer::Starts;
-use crate::cids::is_named;
+use super::transfer::RequestSender;
+use crate::cids::identifies_block;
 
 /// The consumer of an import's blocks.
 pub(super) enum Sink {
@@ -22,12 +22,12 @@ impl Sink {
     /// Creates the sink that `params` selects.
     pub(super) fn new(
         params: &AddParams,
-        unfinished: &Arc<Unfinished>,
-        starts: Starts,
+        rollback: &Arc<PinRollback>,
+        starts: RequestSender,
         outputs: mpsc::Sender<AddedOutput>,
     ) -> Self {
         let args = SinkArgs {
-            host: unfinished.host.clone(),
+            host: rollback.host.clone(),
             // Added content is always pinned recursively and never as an update of another pin.
             options: PinOptions { mode: PinMode::Recursive, pin_update: None, ..params.options.clone() },
             is_local: params.local,
@@ -35,7 +35,7 @@ impl Sink {
             may_lack: params.format == Format::Car,
             starts,
             outputs,
-            unfinished: unfinished.clone(),
+            rollback: rollback.clone(),
         };
         if params.shard {
             Self::Sharded(Box::new(Sharded::new(args)))
@@ -54,7 +54,7 @@ impl Sink {
 
     /// Sends a block, waiting if the queue to the destinations is full.
     pub(super) async fn put(&mut self, block: Block) -> Result<(), Error> {
-        if !is_named(&block.cid, &block.data) {
+        if !identifies_block(&block.cid, &block.data) {
             return Err(Error::NotSupported("hash identity for blocks of more than 64 bytes".into()));
         }
         match self {
@@ -64,7 +64,7 @@ impl Sink {
     }
 
     /// Whether the blocks of each root must arrive contiguously, as sharding requires.
-    pub(super) fn wants_roots_apart(&self) -> bool {
+    pub(super) fn needs_contiguous_roots(&self) -> bool {
         matches!(self, Self::Sharded(_))
     }
 
@@ -77,9 +77,9 @@ impl Sink {
     }
 
     /// Sets the CID of the current root, which owns all blocks between two calls to `begin_root`.
-    pub(super) fn name_root(&mut self, root: Cid) {
+    pub(super) fn set_root(&mut self, root: Cid) {
         if let Self::Sharded(sink) = self {
-            sink.name_root(root);
+            sink.set_root(root);
         }
     }
 

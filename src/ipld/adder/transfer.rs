@@ -14,10 +14,10 @@ use tracing::debug;
 use super::{BATCH_BLOCKS, BATCH_BYTES, Batch, Error, Hold, Host, MAX_QUEUED_BATCHES};
 
 /// The channel on which new transfers are requested. Only one transfer runs at a time.
-pub(super) type Starts = mpsc::Sender<Start>;
+pub(super) type RequestSender = mpsc::Sender<TransferRequest>;
 
 /// A request to start a transfer.
-pub(super) struct Start {
+pub(super) struct TransferRequest {
     destinations: Vec<PeerId>,
     hold: Option<Arc<dyn Hold>>,
     blocks: mpsc::Receiver<Batch>,
@@ -25,13 +25,13 @@ pub(super) struct Start {
 }
 
 /// Creates the channel of transfer requests. The receiver is passed to [`run`].
-pub(super) fn starts() -> (Starts, mpsc::Receiver<Start>) {
+pub(super) fn starts() -> (RequestSender, mpsc::Receiver<TransferRequest>) {
     mpsc::channel(1)
 }
 
 /// Runs the transfers of an import sequentially. Dropping the future cancels the current transfer.
-pub(super) async fn run(host: Arc<dyn Host>, mut starts: mpsc::Receiver<Start>) {
-    while let Some(Start { destinations, hold, blocks, ended }) = starts.recv().await {
+pub(super) async fn run(host: Arc<dyn Host>, mut starts: mpsc::Receiver<TransferRequest>) {
+    while let Some(TransferRequest { destinations, hold, blocks, ended }) = starts.recv().await {
         let result = host.put_blocks(&destinations, hold, blocks).await;
         // The receiver is closed only if the import is being cancelled.
         let _ = ended.send(result);
@@ -40,7 +40,7 @@ pub(super) async fn run(host: Arc<dyn Host>, mut starts: mpsc::Receiver<Start>) 
 
 /// The importer's side of a block transfer to one set of destinations.
 pub(super) struct Transfer {
-    starts: Starts,
+    starts: RequestSender,
     destinations: Vec<PeerId>,
     /// Protects the blocks from garbage collection until they are pinned.
     hold: Option<Arc<dyn Hold>>,
@@ -60,7 +60,7 @@ struct Stream {
 }
 
 impl Transfer {
-    pub(super) fn new(starts: Starts, destinations: Vec<PeerId>, hold: Option<Arc<dyn Hold>>) -> Self {
+    pub(super) fn new(starts: RequestSender, destinations: Vec<PeerId>, hold: Option<Arc<dyn Hold>>) -> Self {
         Self { starts, destinations, hold, stream: None }
     }
 
@@ -91,7 +91,7 @@ impl Transfer {
         let (blocks, received) = mpsc::channel(MAX_QUEUED_BATCHES);
         let (result, ended) = oneshot::channel();
         let (destinations, hold) = (self.destinations.clone(), self.hold.clone());
-        let start = Start { destinations, hold, blocks: received, ended: result };
+        let start = TransferRequest { destinations, hold, blocks: received, ended: result };
         // The request channel is closed only if the import is being cancelled.
         self.starts.send(start).await.map_err(|_| Error::Interrupted)?;
         Ok(Stream { function, blocks: Some(blocks), batch: Batch::new(), n_batch_bytes: 0, ended })

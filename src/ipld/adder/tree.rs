@@ -8,7 +8,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use cluster_compat::types::Cid;
 use hashbrown::HashTable;
 
-use super::{Error, files};
+use super::{Error, paths};
 
 /// Size of the first arena segment in bytes. Each further segment doubles in size, up to [`MAX_SEGMENT_BYTES`].
 const MIN_SEGMENT_BYTES: usize = 1024;
@@ -50,7 +50,7 @@ pub(super) struct Entry<'a> {
 pub(super) struct Tree {
     segments: Vec<Vec<u8>>,
     /// The segment number and byte offset of each entry's record, indexed by entry ID.
-    places: Vec<(u32, u32)>,
+    offsets: Vec<(u32, u32)>,
     /// Entry IDs, hashed by parent directory and name.
     table: HashTable<u32>,
     hasher: RandomState,
@@ -67,7 +67,7 @@ impl Tree {
             None => Ok((Dir(self.add(dir, name, None)?), true)),
             Some(id) => match self.entry(id).kind {
                 Kind::Directory(found) => Ok((found, false)),
-                Kind::Leaf(..) => Err(Error::NotADirectory(files::text(name))),
+                Kind::Leaf(..) => Err(Error::NotADirectory(paths::text(name))),
             },
         }
     }
@@ -79,7 +79,7 @@ impl Tree {
             Some(id) => match self.entry(id).kind {
                 Kind::Directory(_) => Err(Error::EntryExists),
                 Kind::Leaf(..) => {
-                    self.places[id as usize] = self.record(dir, name, Some((cid, tsize)))?;
+                    self.offsets[id as usize] = self.record(dir, name, Some((cid, tsize)))?;
                     Ok(())
                 }
             },
@@ -87,21 +87,23 @@ impl Tree {
     }
 
     /// Returns the IDs of all descendants of `dir`, sorted by their parent's creation order and then by name.
-    pub(super) fn below(&self, dir: Dir) -> Vec<u32> {
+    pub(super) fn descendants(&self, dir: Dir) -> Vec<u32> {
         let first = if dir == Dir::ROOT { 0 } else { dir.0 as usize + 1 };
         // A directory has a lower ID than its entries, so one forward pass finds all descendants.
-        let mut is_below = vec![false; self.places.len() - first];
+        let mut is_descendant = vec![false; self.offsets.len() - first];
         let mut found = Vec::new();
-        for id in first..self.places.len() {
+        for id in first..self.offsets.len() {
             let parent = self.parent(id as u32);
             let is_here = parent == dir
-                || (parent != Dir::ROOT && parent.0 as usize >= first && is_below[parent.0 as usize - first]);
+                || (parent != Dir::ROOT
+                    && parent.0 as usize >= first
+                    && is_descendant[parent.0 as usize - first]);
             if is_here {
-                is_below[id - first] = true;
+                is_descendant[id - first] = true;
                 found.push(id as u32);
             }
         }
-        drop(is_below);
+        drop(is_descendant);
         found
             .sort_unstable_by(|a, b| (self.parent(*a), self.name(*a)).cmp(&(self.parent(*b), self.name(*b))));
         found
@@ -136,12 +138,12 @@ impl Tree {
     }
 
     fn add(&mut self, dir: Dir, name: &[u8], leaf: Option<(Cid, u64)>) -> Result<u32, Error> {
-        if self.places.len() == MAX_ENTRIES {
+        if self.offsets.len() == MAX_ENTRIES {
             return Err(Error::TooManyEntries);
         }
-        let place = self.record(dir, name, leaf)?;
-        let id = self.places.len() as u32;
-        self.places.push(place);
+        let offset = self.record(dir, name, leaf)?;
+        let id = self.offsets.len() as u32;
+        self.offsets.push(offset);
         let hash = self.hasher.hash_one((dir, name));
         // The table is moved out of `self` because resizing it rehashes the other entries, which borrows `self`.
         let mut table = std::mem::take(&mut self.table);
@@ -157,14 +159,14 @@ impl Tree {
         // An encoded CID has at most 1 + 10 + 10 + 1 + 64 bytes.
         let cid_len = leaf.map_or(0, |(leaf, _)| leaf.write_bytes(&mut cid[..]).unwrap_or(0));
         let len = HEAD_BYTES + name.len() + if leaf.is_some() { 8 + cid_len } else { 0 };
-        let has_room = self.segments.last().is_some_and(|last| last.capacity() - last.len() >= len);
-        if !has_room {
+        let fits = self.segments.last().is_some_and(|last| last.capacity() - last.len() >= len);
+        if !fits {
             let size = MIN_SEGMENT_BYTES << self.segments.len().min(20);
             self.segments.push(Vec::with_capacity(size.min(MAX_SEGMENT_BYTES).max(len)));
         }
         let segment = self.segments.len() - 1;
         let bytes = &mut self.segments[segment];
-        let place = (segment as u32, bytes.len() as u32);
+        let offset = (segment as u32, bytes.len() as u32);
         bytes.extend_from_slice(&dir.0.to_le_bytes());
         // This byte is the length of the leaf data after the name, or 0 for a directory.
         bytes.push(if leaf.is_some() { (8 + cid_len) as u8 } else { 0 });
@@ -174,12 +176,12 @@ impl Tree {
             bytes.extend_from_slice(&tsize.to_le_bytes());
             bytes.extend_from_slice(&cid[..cid_len]);
         }
-        Ok(place)
+        Ok(offset)
     }
 
     fn bytes(&self, id: u32) -> &[u8] {
-        let (segment, place) = self.places[id as usize];
-        &self.segments[segment as usize][place as usize..]
+        let (segment, offset) = self.offsets[id as usize];
+        &self.segments[segment as usize][offset as usize..]
     }
 
     /// Returns an entry's name and its leaf data (cumulative size and CID), which is empty for a directory.
@@ -194,7 +196,7 @@ impl Tree {
     #[cfg(test)]
     pub(super) fn n_bytes(&self) -> usize {
         self.segments.iter().map(Vec::capacity).sum::<usize>()
-            + self.places.capacity() * size_of::<(u32, u32)>()
+            + self.offsets.capacity() * size_of::<(u32, u32)>()
             + self.table.allocation_size()
     }
 }
@@ -213,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_stand_by_directory_and_name() {
+    fn entries_are_sorted_by_directory_and_name() {
         let mut tree = Tree::default();
         let (b, is_new) = make(&mut tree, "b").unwrap();
         assert!(is_new);
@@ -228,17 +230,17 @@ mod tests {
         tree.insert(b, b"y", leaf("5"), 5).unwrap();
         let names = |dir| {
             let of = |id| String::from_utf8(tree.name(id).to_vec()).unwrap();
-            tree.below(dir).into_iter().map(of).collect::<String>()
+            tree.descendants(dir).into_iter().map(of).collect::<String>()
         };
         assert_eq!(names(b), "cxydf");
         assert_eq!(names(a), "z");
         assert_eq!(names(Dir::ROOT), "cxydfzab", "the top level comes last");
-        let y = tree.below(b)[2];
+        let y = tree.descendants(b)[2];
         assert!(matches!(tree.entry(y).kind, Kind::Leaf(cid, 5) if cid == leaf("5")));
     }
 
     #[test]
-    fn a_name_is_a_file_or_a_directory() {
+    fn name_cannot_be_both_file_and_directory() {
         let mut tree = Tree::default();
         let (dir, _) = make(&mut tree, "d").unwrap();
         tree.insert(Dir::ROOT, b"f", leaf(""), 0).unwrap();
@@ -255,13 +257,13 @@ mod tests {
         for name in &names {
             tree.insert(Dir::ROOT, name, leaf("x"), 1).unwrap();
         }
-        let found: Vec<_> = tree.below(Dir::ROOT).into_iter().map(|id| tree.name(id).len()).collect();
+        let found: Vec<_> = tree.descendants(Dir::ROOT).into_iter().map(|id| tree.name(id).len()).collect();
         assert_eq!(found, [1, 5, 1000, 70_000, 3_000_000]);
     }
 
     /// Checks the memory bound in the module documentation, using names of 12 bytes.
     #[test]
-    fn an_entry_takes_little_memory() {
+    fn memory_per_entry_is_bounded() {
         const N: usize = 100_000;
         let mut tree = Tree::default();
         let cid = leaf("x");

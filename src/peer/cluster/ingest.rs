@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use base::task::Tasks;
 use cluster_compat::types::Cid;
-use ipld::adder::{Batch, Keeper};
+use ipld::adder::{Batch, TempPinBuilder};
 use kubo::{AwaitedPins, Error, Hold, Kept};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -48,7 +48,7 @@ struct Segments {
 /// A run of an upload's blocks that is protected by the daemon's GC lock.
 struct Segment {
     lock: Hold,
-    blocks: Keeper,
+    blocks: TempPinBuilder,
     n_bytes: u64,
     deadline: Instant,
 }
@@ -70,7 +70,7 @@ impl Ingest {
         while let Some(first) = next {
             let lock = self.ipfs.hold(LOCK_TIMEOUT).await;
             let deadline = Instant::now() + SEGMENT_DURATION;
-            let mut segment = Segment { lock, blocks: Keeper::default(), n_bytes: 0, deadline };
+            let mut segment = Segment { lock, blocks: TempPinBuilder::default(), n_bytes: 0, deadline };
             let (tx, rx) = mpsc::channel(1);
             let mut stored = std::pin::pin!(self.ipfs.block_stream(rx));
             tokio::select! {

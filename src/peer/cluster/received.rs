@@ -5,7 +5,7 @@
 
 use base::task::Tasks;
 use futures::StreamExt as _;
-use ipld::adder::Tops;
+use ipld::adder::RootFinder;
 use kubo::AwaitedPins;
 use net::rpc::{Arguments, Failure};
 use tokio::sync::mpsc;
@@ -23,7 +23,7 @@ pub(super) async fn store_blocks(
 ) -> Result<(), Failure> {
     let ingest = Ingest::new(ipfs.clone(), tasks.clone());
     let (tx, rx) = mpsc::channel(QUEUE_BLOCKS);
-    let mut root_finder = Tops::default();
+    let mut root_finder = RootFinder::default();
     let feed = async {
         while let Some(argument) = arguments.next().await {
             let block = wire::add::decode(&argument?)?;

@@ -9,11 +9,11 @@ use cluster_compat::types::{PinMode, PinOptions};
 use futures::StreamExt;
 
 use super::super::MAX_QUEUED_BATCHES;
-use super::super::collector::{Destination, peer};
-use super::{Collector, Item, Memory, add, file, import, lines, params, pinned};
+use super::super::fake_host::{Destination, peer};
+use super::{FakeHost, Item, MemoryUpload, add, file, import, lines, params, pinned};
 use crate::adder::Error;
 
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn moons() -> Vec<Item> {
     vec![
@@ -34,19 +34,19 @@ const MOONS: &str = r#""moons/jupiter/europa.txt" Qmbjg7zWdqdMaK2BucPncJQDxiALEx
 "#;
 
 #[tokio::test]
-async fn events_name_files_as_they_come_and_directories_at_the_end() {
-    let host = Arc::new(Collector::new());
-    let (events, error) = add(params(), Memory::of(&moons()), &host).await;
+async fn files_are_reported_in_order_and_directories_last() {
+    let host = Arc::new(FakeHost::new());
+    let (events, error) = add(params(), MemoryUpload::of(&moons()), &host).await;
     assert_eq!((lines(&events).as_str(), error), (MOONS, None));
     assert!(events.iter().all(|event| event.allocations == [peer(1)]));
 }
 
 #[tokio::test]
 async fn wrapping_adds_one_directory_without_a_name() {
-    let host = Arc::new(Collector::new());
+    let host = Arc::new(FakeHost::new());
     let mut params = params();
     params.wrap_with_directory = true;
-    let (events, _) = add(params, Memory::of(&moons()), &host).await;
+    let (events, _) = add(params, MemoryUpload::of(&moons()), &host).await;
     let (wrapper, rest) = events.split_last().unwrap();
     assert_eq!(lines(rest), MOONS);
     assert_eq!(wrapper.name, "");
@@ -55,7 +55,7 @@ async fn wrapping_adds_one_directory_without_a_name() {
 
 /// The expected byte counts were recorded from ipfs-cluster 1.1.6 (`progress.json`).
 #[tokio::test]
-async fn progress_counts_bytes_as_the_reference_does() {
+async fn progress_events_match_go() {
     let lens = [
         (0, "size-262144", vec![0]),
         (1, "size-262144", vec![1]),
@@ -71,8 +71,8 @@ async fn progress_counts_bytes_as_the_reference_does() {
         let mut params = params();
         params.progress = true;
         params.chunker = chunker.into();
-        let host = Arc::new(Collector::new());
-        let (events, _) = add(params, Memory::of(&[file("f", vec![7; len])]), &host).await;
+        let host = Arc::new(FakeHost::new());
+        let (events, _) = add(params, MemoryUpload::of(&[file("f", vec![7; len])]), &host).await;
         let (last, counts) = events.split_last().unwrap();
         assert!(last.cid.is_some(), "{len}");
         assert!(counts.iter().all(|event| event.name.is_empty() && event.cid.is_none()), "{len}");
@@ -87,8 +87,8 @@ async fn progress_names_leave_out_the_top_entry_unless_it_is_wrapped() {
         let mut params = params();
         params.progress = true;
         params.wrap_with_directory = wrap;
-        let host = Arc::new(Collector::new());
-        let (events, _) = add(params, Memory::of(&items), &host).await;
+        let host = Arc::new(FakeHost::new());
+        let (events, _) = add(params, MemoryUpload::of(&items), &host).await;
         let names: Vec<_> = events.iter().filter(|e| e.cid.is_none()).map(|e| e.name.as_str()).collect();
         assert_eq!(names, expected);
     }
@@ -98,8 +98,8 @@ async fn progress_names_leave_out_the_top_entry_unless_it_is_wrapped() {
 #[tokio::test]
 async fn unwrapped_entries_are_independent_roots_and_all_are_pinned() {
     let items = [Item::Dir("x"), file("x/1", "one"), file("f", "file"), Item::Dir("y"), file("y/2", "two")];
-    let host = Arc::new(Collector::new());
-    let (events, _) = add(params(), Memory::of(&items), &host).await;
+    let host = Arc::new(FakeHost::new());
+    let (events, _) = add(params(), MemoryUpload::of(&items), &host).await;
     assert_eq!(
         lines(&events),
         r#""x/1" Qmci4MUoKezwuEyoLbn7LbD8Z3mcyN6q2AHiT4Yp8srdKy 11
@@ -112,17 +112,17 @@ async fn unwrapped_entries_are_independent_roots_and_all_are_pinned() {
     let roots: Vec<_> = [1, 2, 4].iter().map(|&i: &usize| events[i].cid.unwrap()).collect();
     assert_eq!(pinned(&host), roots);
     // The only extra block is the empty directory. No directory was wrapped around the top-level file.
-    assert_eq!(host.kept().puts.len(), events.len() + 1);
+    assert_eq!(host.recorded().puts.len(), events.len() + 1);
 }
 
 /// The expected events were recorded from ipfs-cluster 1.1.6 (`several-and-odd-entries.json`).
 #[tokio::test]
-async fn odd_entries_become_what_the_reference_makes_of_them() {
+async fn unusual_entries_are_imported_as_in_go() {
     let check = async |items: &[Item], wrap: bool, expected: &str| {
         let mut params = params();
         params.wrap_with_directory = wrap;
-        let host = Arc::new(Collector::new());
-        let (events, error) = add(params, Memory::of(items), &host).await;
+        let host = Arc::new(FakeHost::new());
+        let (events, error) = add(params, MemoryUpload::of(items), &host).await;
         assert_eq!(error, None, "{items:?}");
         assert_eq!(lines(&events), expected, "{items:?}");
         host.assert_complete(events.last().unwrap().cid.unwrap());
@@ -167,36 +167,36 @@ async fn odd_entries_become_what_the_reference_makes_of_them() {
 }
 
 #[tokio::test]
-async fn a_file_and_a_directory_of_one_name_are_an_error() {
+async fn file_and_directory_with_the_same_name_are_rejected() {
     let mut wrapped = params();
     wrapped.wrap_with_directory = true;
-    let host = Arc::new(Collector::new());
-    let (_, error) = add(wrapped.clone(), Memory::of(&[file("d/a", "a"), file("d", "d")]), &host).await;
+    let host = Arc::new(FakeHost::new());
+    let (_, error) = add(wrapped.clone(), MemoryUpload::of(&[file("d/a", "a"), file("d", "d")]), &host).await;
     assert_eq!(error, Some(Error::EntryExists));
     let (_, error) =
-        add(wrapped, Memory::of(&[file("p", "a"), file("x", "x"), file("p/q", "q")]), &host).await;
+        add(wrapped, MemoryUpload::of(&[file("p", "a"), file("x", "x"), file("p/q", "q")]), &host).await;
     assert_eq!(error, Some(Error::NotADirectory("p".into())));
     assert_eq!(pinned(&host), []);
 }
 
 #[tokio::test]
 async fn deep_paths_are_refused() {
-    let host = Arc::new(Collector::new());
+    let host = Arc::new(FakeHost::new());
     let deep: &'static str = "d/".repeat(1025).leak();
-    let (_, error) = add(params(), Memory::of(&[file(deep, "x")]), &host).await;
+    let (_, error) = add(params(), MemoryUpload::of(&[file(deep, "x")]), &host).await;
     assert_eq!(error, Some(Error::TooDeep("d/d/d/d".into())));
     let most: &'static str = "d/".repeat(1024).leak();
-    let (events, error) = add(params(), Memory::of(&[file(most, "x")]), &host).await;
+    let (events, error) = add(params(), MemoryUpload::of(&[file(most, "x")]), &host).await;
     assert_eq!((events.len(), error), (1024, None));
 }
 
 #[tokio::test]
-async fn an_upload_without_parts_is_the_callers_fault() {
-    let host = Arc::new(Collector::new());
-    let (events, error) = add(params(), Memory::of(&[]), &host).await;
+async fn upload_without_parts_is_a_bad_request() {
+    let host = Arc::new(FakeHost::new());
+    let (events, error) = add(params(), MemoryUpload::of(&[]), &host).await;
     assert_eq!(events, []);
     assert_eq!(api::Error::from(error.unwrap()).kind, ErrorKind::BadRequest);
-    assert_eq!(host.kept().puts, []);
+    assert_eq!(host.recorded().puts, []);
 }
 
 #[tokio::test]
@@ -209,21 +209,21 @@ async fn pins_are_recursive_and_carry_options_and_allocations() {
         mode: PinMode::Direct,
         ..PinOptions::default()
     };
-    let host = Arc::new(Collector::with(Destination::Takes, vec![peer(1), peer(2)]));
-    add(params.clone(), Memory::of(&[file("a", "a")]), &host).await;
+    let host = Arc::new(FakeHost::with(Destination::Accepts, vec![peer(1), peer(2)]));
+    add(params.clone(), MemoryUpload::of(&[file("a", "a")]), &host).await;
     {
-        let kept = host.kept();
-        let pin = &kept.pins[0];
+        let recorded = host.recorded();
+        let pin = &recorded.pins[0];
         assert_eq!(
             (pin.options.mode, pin.max_depth, pin.options.name.as_str()),
             (PinMode::Recursive, -1, "n")
         );
         assert_eq!(pin.allocations.as_deref(), Some(&[peer(1), peer(2)][..]));
-        assert_eq!(kept.destinations, [peer(1), peer(2)]);
+        assert_eq!(recorded.destinations, [peer(1), peer(2)]);
     }
     params.options.replication_factor_min = -1;
-    add(params, Memory::of(&[file("a", "a")]), &host).await;
-    assert_eq!(host.kept().pins[1].allocations.as_deref(), Some(&[][..]));
+    add(params, MemoryUpload::of(&[file("a", "a")]), &host).await;
+    assert_eq!(host.recorded().pins[1].allocations.as_deref(), Some(&[][..]));
 }
 
 #[tokio::test]
@@ -231,23 +231,23 @@ async fn local_sends_blocks_to_this_peer_and_makes_it_an_allocation() {
     let mut params = params();
     params.local = true;
     params.options.replication_factor_min = 1;
-    let host = Arc::new(Collector::with(Destination::Takes, vec![peer(1), peer(2)]));
-    let (events, _) = add(params.clone(), Memory::of(&[file("a", "a")]), &host).await;
+    let host = Arc::new(FakeHost::with(Destination::Accepts, vec![peer(1), peer(2)]));
+    let (events, _) = add(params.clone(), MemoryUpload::of(&[file("a", "a")]), &host).await;
     assert_eq!(events[0].allocations, [peer(1), peer(9)]);
-    assert_eq!(host.kept().destinations, [peer(9)]);
+    assert_eq!(host.recorded().destinations, [peer(9)]);
     // Allocations that the user chose are not changed.
     params.options.user_allocations = Some(vec![peer(1)]);
-    let (events, _) = add(params, Memory::of(&[file("a", "a")]), &host).await;
+    let (events, _) = add(params, MemoryUpload::of(&[file("a", "a")]), &host).await;
     assert_eq!(events[0].allocations, [peer(1), peer(2)]);
-    assert_eq!(host.kept().destinations, [peer(9)]);
+    assert_eq!(host.recorded().destinations, [peer(9)]);
 }
 
 #[tokio::test]
-async fn no_pin_writes_blocks_alone() {
+async fn no_pin_writes_blocks_without_pinning() {
     let mut params = params();
     params.no_pin = true;
-    let host = Arc::new(Collector::new());
-    let (events, error) = add(params, Memory::of(&[file("a", "a")]), &host).await;
+    let host = Arc::new(FakeHost::new());
+    let (events, error) = add(params, MemoryUpload::of(&[file("a", "a")]), &host).await;
     assert_eq!((events.len(), error), (1, None));
     host.assert_complete(events[0].cid.unwrap());
     assert_eq!(pinned(&host), []);
@@ -255,18 +255,18 @@ async fn no_pin_writes_blocks_alone() {
 
 #[tokio::test]
 async fn when_all_destinations_fail_the_error_comes_after_the_events() {
-    let host = Arc::new(Collector::with(Destination::Refuses, vec![peer(1)]));
+    let host = Arc::new(FakeHost::with(Destination::Fails, vec![peer(1)]));
     let items = [file("big", vec![1; 40 * 262_144]), file("small", "x")];
-    let (events, error) = add(params(), Memory::of(&items), &host).await;
+    let (events, error) = add(params(), MemoryUpload::of(&items), &host).await;
     assert_eq!(events.len(), 2);
     assert_eq!(error, Some(Error::AllDestinationsFailed(String::new())));
     assert_eq!(pinned(&host), []);
 }
 
 #[tokio::test]
-async fn an_upload_that_breaks_off_pins_nothing() {
-    let host = Arc::new(Collector::new());
-    let mut upload = Memory::of(&[file("a", "hello")]);
+async fn truncated_upload_pins_nothing() {
+    let host = Arc::new(FakeHost::new());
+    let mut upload = MemoryUpload::of(&[file("a", "hello")]);
     upload.end = Some(api::Error::internal("multipart: NextPart: EOF"));
     let (events, error) = add(params(), upload, &host).await;
     assert_eq!(events.len(), 1);
@@ -275,21 +275,21 @@ async fn an_upload_that_breaks_off_pins_nothing() {
 }
 
 #[tokio::test]
-async fn parameter_errors_come_when_the_reference_sees_them() {
-    let host = Arc::new(Collector::new());
+async fn parameter_errors_are_reported_at_the_same_point_as_in_go() {
+    let host = Arc::new(FakeHost::new());
     let mut bad = params();
     bad.chunker = "foo".into();
-    let (events, error) = add(bad.clone(), Memory::of(&[Item::Dir("d")]), &host).await;
+    let (events, error) = add(bad.clone(), MemoryUpload::of(&[Item::Dir("d")]), &host).await;
     assert_eq!((events.len(), error), (1, None), "a directory needs no chunker");
-    let (_, error) = add(bad, Memory::of(&[file("f", "x")]), &host).await;
+    let (_, error) = add(bad, MemoryUpload::of(&[file("f", "x")]), &host).await;
     assert_eq!(error.unwrap().to_string(), "unrecognized chunker option: foo");
     let mut bad = params();
     bad.no_copy = true;
-    let (_, error) = add(bad, Memory::of(&[file("f", "x")]), &host).await;
+    let (_, error) = add(bad, MemoryUpload::of(&[file("f", "x")]), &host).await;
     assert_eq!(error, Some(Error::MissingPath));
     let mut bad = params();
     bad.shard = true;
-    let (_, error) = add(bad, Memory::of(&[file("f", "x")]), &host).await;
+    let (_, error) = add(bad, MemoryUpload::of(&[file("f", "x")]), &host).await;
     assert_eq!(error.unwrap().to_string(), "block doesn't fit in empty shard: shard size too small?");
 }
 
@@ -310,9 +310,9 @@ impl api::Upload for Endless {
 }
 
 #[tokio::test]
-async fn a_stalled_destination_stops_the_reading_and_a_dropped_stream_ends_all() {
+async fn stalled_destination_applies_backpressure_until_the_import_is_dropped() {
     // Every chunk has different content, so that the sink skips none as a duplicate.
-    let host = Arc::new(Collector::with(Destination::Stalls, vec![peer(1)]));
+    let host = Arc::new(FakeHost::with(Destination::Stalls, vec![peer(1)]));
     let n_bytes = Arc::new(std::sync::atomic::AtomicUsize::new(0));
     struct Differing(Endless);
     #[async_trait::async_trait]
@@ -333,13 +333,13 @@ async fn a_stalled_destination_stops_the_reading_and_a_dropped_stream_ends_all()
     let started = std::time::Instant::now();
     while seen != n_bytes.load(std::sync::atomic::Ordering::Relaxed) {
         seen = n_bytes.load(std::sync::atomic::Ordering::Relaxed);
-        assert!(started.elapsed() < LIMIT, "reading does not stop: {seen} bytes");
+        assert!(started.elapsed() < TIMEOUT, "reading does not stop: {seen} bytes");
         let polled = tokio::time::timeout(Duration::from_millis(200), stream.next()).await;
         assert!(polled.is_err(), "no event is due");
     }
     assert!(seen <= (MAX_QUEUED_BATCHES + 6) * 262_144, "{seen} bytes were read ahead");
-    assert!(!host.kept().is_put_dropped);
+    assert!(!host.recorded().is_put_dropped);
     drop(stream);
-    assert!(host.kept().is_put_dropped);
+    assert!(host.recorded().is_put_dropped);
     assert_eq!(pinned(&host), []);
 }

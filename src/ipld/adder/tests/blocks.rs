@@ -8,21 +8,21 @@ use sha2::{Digest, Sha256};
 use test_support::recipes::Data;
 
 use super::vectors::case;
-use super::{Collector, Item, Memory, add, file, params, pinned};
+use super::{FakeHost, Item, MemoryUpload, add, file, params, pinned};
 use crate::adder::Error;
 
 /// Returns the CIDs of the blocks that an import sent, in order.
-fn sent(host: &Collector) -> Vec<String> {
-    host.kept().puts.iter().map(ToString::to_string).collect()
+fn sent(host: &FakeHost) -> Vec<String> {
+    host.recorded().puts.iter().map(ToString::to_string).collect()
 }
 
 #[tokio::test]
-async fn blocks_come_in_the_order_of_the_reference_with_its_extra_ones() {
+async fn block_order_and_extra_blocks_match_go() {
     let mut data = Data::default();
     for line in include_str!("../../../../fixtures/add/blocks.jsonl").lines() {
         let recorded: Value = serde_json::from_str(line).unwrap();
         let (params, upload) = case(&recorded, &mut data).unwrap();
-        let host = Arc::new(Collector::new());
+        let host = Arc::new(FakeHost::new());
         let (_, error) = add(params, upload, &host).await;
         assert_eq!(error, None, "{line}");
         let sent = sent(&host);
@@ -41,21 +41,21 @@ async fn blocks_come_in_the_order_of_the_reference_with_its_extra_ones() {
 #[tokio::test]
 async fn sibling_directories_are_sent_once_and_by_name() {
     let items = [Item::Dir("d"), file("d/y/1", "1"), file("d/x/2", "2"), file("d/z", "z")];
-    let host = Arc::new(Collector::new());
-    let (events, _) = add(params(), Memory::of(&items), &host).await;
+    let host = Arc::new(FakeHost::new());
+    let (events, _) = add(params(), MemoryUpload::of(&items), &host).await;
     let directories: Vec<_> = events[3..].iter().map(|event| event.cid.unwrap().to_string()).collect();
     assert_eq!(directories.len(), 3);
     assert_eq!(sent(&host)[sent(&host).len() - 3..], directories);
 }
 
 #[tokio::test]
-async fn an_identity_too_long_for_a_cid_is_refused_and_never_cut() {
+async fn oversized_identity_hash_is_rejected() {
     let identity = || AddParams { hash: "identity".into(), cid_version: 1, raw_leaves: true, ..params() };
-    let host = Arc::new(Collector::new());
-    let (_, error) = add(identity(), Memory::of(&[file("f", vec![1; 64])]), &host).await;
+    let host = Arc::new(FakeHost::new());
+    let (_, error) = add(identity(), MemoryUpload::of(&[file("f", vec![1; 64])]), &host).await;
     assert_eq!(error, None);
     assert_eq!(pinned(&host).len(), 1);
-    let (events, error) = add(identity(), Memory::of(&[file("f", vec![1; 65])]), &host).await;
+    let (events, error) = add(identity(), MemoryUpload::of(&[file("f", vec![1; 65])]), &host).await;
     assert_eq!(events, []);
     assert!(matches!(error, Some(Error::NotSupported(_))), "{error:?}");
     assert_eq!(pinned(&host).len(), 1);

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use cluster_compat::api::{self, EntryKind, ErrorKind};
 use cluster_compat::types::{AddParams, Format};
 
-use super::{Collector, Memory, add, entry, lines, params, pinned};
+use super::{FakeHost, MemoryUpload, add, entry, lines, params, pinned};
 
 fn car_params() -> AddParams {
     AddParams { format: Format::Car, ..params() }
 }
 
-fn upload(name: &str, car: Bytes) -> Memory {
-    Memory::new([(entry(name.as_bytes(), EntryKind::File), car)])
+fn upload(name: &str, car: Bytes) -> MemoryUpload {
+    MemoryUpload::new([(entry(name.as_bytes(), EntryKind::File), car)])
 }
 
 /// A dag-pb file of two raw blocks, as recorded in `car.json`.
@@ -47,7 +47,7 @@ fn car(roots: &[&str]) -> Vec<u8> {
 /// The Go implementation accepts only CAR files with one root.
 #[tokio::test]
 async fn every_root_of_a_car_is_reported_and_pinned() {
-    let host = Arc::new(Collector::new());
+    let host = Arc::new(FakeHost::new());
     let (events, error) = add(car_params(), upload("x.car", car(&[FILE, LEAF, FILE]).into()), &host).await;
     assert_eq!(error, None);
     assert_eq!(lines(&events), format!("\"x.car\" {FILE} 15\n\"x.car\" {LEAF} 0\n"));
@@ -81,7 +81,7 @@ fn version_2(offset: u64, size: u64, index: u64, gap: usize, data: &[u8]) -> Byt
 
 /// The Go implementation rejects CARv2 files.
 #[tokio::test]
-async fn the_data_of_a_car_of_version_2_is_read_and_bad_offsets_are_named() {
+async fn car_v2_payload_is_imported_and_invalid_offsets_are_rejected() {
     let data = car(&[FILE]);
     let size = data.len() as u64;
     let with_index = [&data[..], &[0x80, 0x08, 1, 2, 3]].concat();
@@ -91,7 +91,7 @@ async fn the_data_of_a_car_of_version_2_is_read_and_bad_offsets_are_named() {
         (version_2(51 + 4096, size, 0, 4096, &data), "padding"),
         (version_2(56, size, 51, 5, &data), "an index before it"),
     ] {
-        let host = Arc::new(Collector::new());
+        let host = Arc::new(FakeHost::new());
         let (events, error) = add(car_params(), upload("x.car", car), &host).await;
         assert_eq!(error, None, "{what}");
         assert_eq!(lines(&events), format!("\"x.car\" {FILE} 15\n"), "{what}");
@@ -122,7 +122,7 @@ async fn the_data_of_a_car_of_version_2_is_read_and_bad_offsets_are_named() {
         (version_2(51, size, 0, 0, &data).slice(..30), "unexpected EOF".into()),
         (version_2(51, 11, 0, 0, b"\x0a\xa1gversion\x02"), "invalid car version: 2".into()),
     ] {
-        let host = Arc::new(Collector::new());
+        let host = Arc::new(FakeHost::new());
         let (events, error) = add(car_params(), upload("x.car", car), &host).await;
         assert_eq!((events.len(), error.unwrap().to_string()), (0, text));
         assert_eq!(pinned(&host), []);

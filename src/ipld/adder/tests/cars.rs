@@ -10,23 +10,23 @@ use cluster_compat::types::{AddParams, Cid, Format};
 use serde_json::Value;
 use test_support::recipes::Data;
 
-use super::{Collector, Item, Memory, add, entry, params, pinned};
+use super::{FakeHost, Item, MemoryUpload, add, entry, params, pinned};
 use crate::adder::Error;
 
 fn car_params() -> AddParams {
     AddParams { format: Format::Car, ..params() }
 }
 
-fn upload(name: &str, car: Bytes) -> Memory {
-    Memory::new([(entry(name.as_bytes(), EntryKind::File), car)])
+fn upload(name: &str, car: Bytes) -> MemoryUpload {
+    MemoryUpload::new([(entry(name.as_bytes(), EntryKind::File), car)])
 }
 
 #[tokio::test]
-async fn cars_are_checked_written_and_pinned_as_the_reference_does() {
+async fn car_imports_match_go() {
     for line in include_str!("../../../../fixtures/add/cars.jsonl").lines() {
         let case: Value = serde_json::from_str(line).unwrap();
         let car: Bytes = BASE64_STANDARD.decode(case["car"].as_str().unwrap()).unwrap().into();
-        let host = Arc::new(Collector::new());
+        let host = Arc::new(FakeHost::new());
         // A CAR import ignores the chunker, hash and CID version, even if they are invalid.
         let params = AddParams { chunker: "foo".into(), hash: "nope".into(), cid_version: 9, ..car_params() };
         let (events, error) = add(params, upload("x.car", car), &host).await;
@@ -48,11 +48,11 @@ async fn cars_are_checked_written_and_pinned_as_the_reference_does() {
 
 /// Covers test vector E03.
 #[tokio::test]
-async fn a_single_raw_block_is_a_car() {
+async fn car_with_one_raw_block_is_imported() {
     let hex = "3aa265726f6f747381d82a58250001551220b94d27b9934d3e08a52e52d7da7dabfac484efe37a5380ee9088f7ace2efcde9\
                6776657273696f6e012f01551220b94d27b9934d3e08a52e52d7da7dabfac484efe37a5380ee9088f7ace2efcde9\
                68656c6c6f20776f726c64";
-    let host = Arc::new(Collector::new());
+    let host = Arc::new(FakeHost::new());
     let car = hex::decode(hex).unwrap();
     let (events, error) = add(car_params(), upload("x", car.clone().into()), &host).await;
     assert_eq!(error, None);
@@ -66,15 +66,15 @@ async fn a_single_raw_block_is_a_car() {
 }
 
 #[tokio::test]
-async fn only_a_file_at_the_top_is_a_car() {
-    let host = Arc::new(Collector::new());
-    let refused = Some(Error::car("expected CAR file is not of type file"));
-    assert_eq!(add(car_params(), upload("folder/a.car", Bytes::new()), &host).await.1, refused);
-    assert_eq!(add(car_params(), Memory::of(&[Item::Dir("d")]), &host).await.1, refused);
+async fn car_must_be_an_unwrapped_top_level_file() {
+    let host = Arc::new(FakeHost::new());
+    let error = Some(Error::car("expected CAR file is not of type file"));
+    assert_eq!(add(car_params(), upload("folder/a.car", Bytes::new()), &host).await.1, error);
+    assert_eq!(add(car_params(), MemoryUpload::of(&[Item::Dir("d")]), &host).await.1, error);
     let wrapped = AddParams { wrap_with_directory: true, ..car_params() };
-    let refused = Some(Error::car("cannot wrap a CAR file upload"));
-    assert_eq!(add(wrapped, upload("a", Bytes::new()), &host).await.1, refused);
-    assert_eq!(add(car_params(), Memory::of(&[]), &host).await.1, Some(Error::NoParts));
+    let error = Some(Error::car("cannot wrap a CAR file upload"));
+    assert_eq!(add(wrapped, upload("a", Bytes::new()), &host).await.1, error);
+    assert_eq!(add(car_params(), MemoryUpload::of(&[]), &host).await.1, Some(Error::NoParts));
 }
 
 /// Builds a CARv1 file with one root and the given blocks.
@@ -95,19 +95,19 @@ fn car(root: Cid, blocks: &[(Cid, Bytes)]) -> Bytes {
 
 /// Covers test vector D04.
 #[tokio::test]
-async fn a_tree_added_again_as_a_car_has_its_root_and_its_blocks() {
+async fn tree_reimported_as_car_keeps_its_root_and_blocks() {
     let vectors = include_str!("../../../../fixtures/add/vectors.jsonl").lines();
     let mut vectors = vectors.map(|line| serde_json::from_str::<Value>(line).unwrap());
     let tree = vectors.find(|vector| vector["id"] == "D01").unwrap();
     let (params, tree) = super::vectors::case(&tree, &mut Data::default()).unwrap();
-    let files = Arc::new(Collector::new());
+    let files = Arc::new(FakeHost::new());
     let (events, _) = add(params, tree, &files).await;
     let root = events.last().unwrap().cid.unwrap();
-    let blocks: Vec<_> = files.kept().blocks.iter().map(|(cid, data)| (*cid, data.clone())).collect();
+    let blocks: Vec<_> = files.recorded().blocks.iter().map(|(cid, data)| (*cid, data.clone())).collect();
     assert_eq!(blocks.len(), 28);
-    let again = Arc::new(Collector::new());
+    let again = Arc::new(FakeHost::new());
     let (events, error) = add(car_params(), upload("x.car", car(root, &blocks)), &again).await;
     assert_eq!(error, None);
     assert_eq!((events.len(), pinned(&again)), (1, vec![root]));
-    assert_eq!(again.kept().blocks, files.kept().blocks);
+    assert_eq!(again.recorded().blocks, files.recorded().blocks);
 }

@@ -32,17 +32,17 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
-use super::uploads::{self, BOUNDARY, Case};
-use super::{Collector, Memory, add, entry, import, params};
+use super::random_uploads::{self, BOUNDARY, Case};
+use super::{FakeHost, MemoryUpload, add, entry, import, params};
 
 /// Default number of random uploads. The environment variable `ADD_CASES` overrides it.
 const N_CASES: u64 = 300;
 
 /// Number of concurrent uploads, so that the daemon and the importer can hash at the same time.
-const N_AT_ONCE: usize = 3;
+const N_CONCURRENT: usize = 3;
 
 /// Maximum time to wait for the daemon to start.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn program() -> Option<OsString> {
     program_of("KUBO_BIN")
@@ -75,14 +75,14 @@ impl Kubo {
         let ready = async {
             while !lines.next_line().await.unwrap().expect("the daemon runs").contains("Daemon is ready") {}
         };
-        tokio::time::timeout(LIMIT, ready).await.expect("a daemon that is ready");
+        tokio::time::timeout(TIMEOUT, ready).await.expect("a daemon that is ready");
         // The `api` file contains `/ip4/127.0.0.1/tcp/<port>`.
         let addr = fs::read_to_string(repo.path().join("api")).unwrap();
         let api = format!("http://127.0.0.1:{}", addr.trim().rsplit('/').next().unwrap());
         Self { _child: child, api, client: reqwest::Client::new(), _repo: repo }
     }
 
-    /// Uploads a case to Kubo and returns one line per event, in the format of [`ours`].
+    /// Uploads a case to Kubo and returns one line per event, in the format of [`importer_events`].
     async fn add(&self, case: &Case) -> Vec<String> {
         let mut url = format!("{}/api/v0/add?only-hash=true&pin=false&progress=false", self.api);
         for (name, value) in &case.query {
@@ -90,9 +90,9 @@ impl Kubo {
         }
         let kind = format!("multipart/form-data; boundary={BOUNDARY}");
         let request = self.client.post(url).header("Content-Type", kind).body(case.body.clone());
-        let answer = request.send().await.unwrap();
-        let status = answer.status();
-        let text = answer.text().await.unwrap();
+        let response = request.send().await.unwrap();
+        let status = response.status();
+        let text = response.text().await.unwrap();
         if !status.is_success() {
             return vec![format!("{status} {text}")];
         }
@@ -108,7 +108,7 @@ impl Kubo {
 }
 
 /// Imports a case and returns one line per event, with names as Kubo reports them.
-async fn ours(case: &Case) -> Vec<String> {
+async fn importer_events(case: &Case) -> Vec<String> {
     let mut raw = String::new();
     for (name, value) in &case.query {
         raw.push_str(&format!("&{name}={value}"));
@@ -122,7 +122,7 @@ async fn ours(case: &Case) -> Vec<String> {
     headers.insert(CONTENT_TYPE, format!("multipart/form-data; boundary={BOUNDARY}").parse().unwrap());
     let body = Full::<Bytes>::from(case.body.clone());
     let (upload, _) = Multipart::new(&headers, body).unwrap();
-    let host = Arc::new(Collector::new());
+    let host = Arc::new(FakeHost::new());
     let wraps = params.wrap_with_directory;
     let events = import(params, Box::new(upload), host.clone());
     let show = |event: AddedOutput| {
@@ -137,37 +137,37 @@ async fn ours(case: &Case) -> Vec<String> {
         })
         .collect()
         .await;
-    let pins: Vec<_> = host.kept().pins.iter().map(|pin| pin.cid).collect();
+    let pins: Vec<_> = host.recorded().pins.iter().map(|pin| pin.cid).collect();
     pins.into_iter().for_each(|root| host.assert_complete(root));
     lines
 }
 
 /// Describes the first event that differs from Kubo's and how to reproduce it. Returns `None` if all events match.
-fn difference(seed: u64, case: &Case, ours: &[String], kubo: &[String]) -> Option<String> {
-    if ours == kubo {
+fn difference(seed: u64, case: &Case, importer_events: &[String], kubo: &[String]) -> Option<String> {
+    if importer_events == kubo {
         return None;
     }
-    let (mut ours, mut kubo) = (ours.to_vec(), kubo.to_vec());
+    let (mut importer_events, mut kubo) = (importer_events.to_vec(), kubo.to_vec());
     if case.has_wide {
-        ours.sort();
+        importer_events.sort();
         kubo.sort();
-        if ours == kubo {
+        if importer_events == kubo {
             return None;
         }
     }
-    let at = ours.iter().zip(&kubo).take_while(|(a, b)| a == b).count();
+    let at = importer_events.iter().zip(&kubo).take_while(|(a, b)| a == b).count();
     let missing = "nothing".to_owned();
-    let (a, b) = (ours.get(at).unwrap_or(&missing), kubo.get(at).unwrap_or(&missing));
+    let (a, b) = (importer_events.get(at).unwrap_or(&missing), kubo.get(at).unwrap_or(&missing));
     Some(format!(
         "ADD_SEED={seed} {:?}\n  event {at} of {} is {a}\n  Kubo has {b}\n  {}",
         case.query,
-        ours.len(),
+        importer_events.len(),
         case.parts.join("\n  ")
     ))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn uploads_by_chance_have_the_events_of_kubo() {
+async fn random_uploads_produce_the_same_events_as_kubo() {
     let Some(program) = program() else { return };
     let kubo = Kubo::start(program).await;
     let from = setting("ADD_SEED").or(setting("ADD_FROM")).unwrap_or(1);
@@ -177,11 +177,11 @@ async fn uploads_by_chance_have_the_events_of_kubo() {
     let kubo = &kubo;
     let mut compared = stream::iter(from..from + n_cases)
         .map(|seed| async move {
-            let case = uploads::case(seed);
-            let (ours, kubo) = tokio::join!(ours(&case), kubo.add(&case));
-            (difference(seed, &case, &ours, &kubo), ours.len(), case.body.len())
+            let case = random_uploads::case(seed);
+            let (importer_events, kubo) = tokio::join!(importer_events(&case), kubo.add(&case));
+            (difference(seed, &case, &importer_events, &kubo), importer_events.len(), case.body.len())
         })
-        .buffer_unordered(N_AT_ONCE);
+        .buffer_unordered(N_CONCURRENT);
     while let Some((difference, n, bytes)) = compared.next().await {
         n_events += n;
         n_bytes += bytes;
@@ -198,26 +198,26 @@ async fn uploads_by_chance_have_the_events_of_kubo() {
 
 /// Covers test vector D10.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_originals_tests_compare_with_kubo_is_equal() {
+async fn go_test_cases_produce_the_same_events_as_kubo() {
     let Some(program) = program() else { return };
     let kubo = Kubo::start(program).await;
-    for case in uploads::fixed() {
-        let (ours, kubo) = tokio::join!(ours(&case), kubo.add(&case));
-        assert_eq!(difference(0, &case, &ours, &kubo), None);
+    for case in random_uploads::fixed() {
+        let (importer_events, kubo) = tokio::join!(importer_events(&case), kubo.add(&case));
+        assert_eq!(difference(0, &case, &importer_events, &kubo), None);
     }
 }
 
 /// Fills a directory with random symlinks, subdirectories and files whose lengths are near chunk boundaries.
-fn plant(folder: &Path, depth: usize, random: &mut StdRng) {
+fn fill_directory(directory: &Path, depth: usize, random: &mut StdRng) {
     let lens = [0usize, 1, 255, 256, 999, 1000, 1001, 65_536, 262_143, 262_144, 262_145, 800_000];
     for n in 0..random.random_range(0..6) {
         let stem = ["a", "été", "a b", "%2F", "<&>", ".hidden", "Z", "\"", "日本"].choose(random).unwrap();
-        let path = folder.join(format!("{stem}{n}"));
+        let path = directory.join(format!("{stem}{n}"));
         match random.random_range(0..10) {
             0 => symlink(format!("../target-{n}"), path).unwrap(),
             1..=3 if depth < 4 => {
                 fs::create_dir(&path).unwrap();
-                plant(&path, depth + 1, random);
+                fill_directory(&path, depth + 1, random);
             }
             _ => {
                 let mut content = vec![0; *lens.choose(random).unwrap()];
@@ -229,7 +229,7 @@ fn plant(folder: &Path, depth: usize, random: &mut StdRng) {
 }
 
 /// Lists a directory tree in the order in which a client uploads it: parents first, and siblings by name.
-fn gather(root: &Path, below: &Path, hidden: bool, out: &mut Vec<(Entry, Bytes)>) {
+fn list_entries(root: &Path, below: &Path, hidden: bool, out: &mut Vec<(Entry, Bytes)>) {
     let path = below.as_os_str().as_bytes();
     let full = root.join(below);
     let kind = fs::symlink_metadata(&full).unwrap().file_type();
@@ -241,7 +241,7 @@ fn gather(root: &Path, below: &Path, hidden: bool, out: &mut Vec<(Entry, Bytes)>
         let names: BTreeMap<_, _> =
             fs::read_dir(&full).unwrap().map(|item| (item.unwrap().file_name(), ())).collect();
         for name in names.keys().filter(|name| hidden || !name.as_bytes().starts_with(b".")) {
-            gather(root, &below.join(name), hidden, out);
+            list_entries(root, &below.join(name), hidden, out);
         }
     } else {
         out.push((entry(path, EntryKind::File), fs::read(&full).unwrap().into()));
@@ -249,7 +249,7 @@ fn gather(root: &Path, below: &Path, hidden: bool, out: &mut Vec<(Entry, Bytes)>
 }
 
 #[tokio::test]
-async fn folders_on_disk_have_the_roots_of_kubos_command() {
+async fn directories_on_disk_have_the_same_root_as_in_kubo() {
     let Some(kubo) = program() else { return };
     let repo = tempfile::tempdir().unwrap();
     let run = |arguments: &[String]| {
@@ -261,10 +261,10 @@ async fn folders_on_disk_have_the_roots_of_kubos_command() {
     run(&["init".into()]);
     for seed in 0..12 {
         let mut random = StdRng::seed_from_u64(seed);
-        let folder = tempfile::tempdir().unwrap();
-        let top = folder.path().join("top");
+        let directory = tempfile::tempdir().unwrap();
+        let top = directory.path().join("top");
         fs::create_dir(&top).unwrap();
-        plant(&top, 0, &mut random);
+        fill_directory(&top, 0, &mut random);
         let params = AddParams {
             cid_version: random.random_range(0..2),
             raw_leaves: random.random_bool(0.5),
@@ -279,9 +279,9 @@ async fn folders_on_disk_have_the_roots_of_kubos_command() {
         arguments.push(format!("--wrap-with-directory={}", params.wrap_with_directory));
         arguments.push(top.to_string_lossy().into_owned());
         let mut entries = Vec::new();
-        gather(folder.path(), Path::new("top"), hidden, &mut entries);
-        let host = Arc::new(Collector::new());
-        let (events, error) = add(params, Memory::new(entries), &host).await;
+        list_entries(directory.path(), Path::new("top"), hidden, &mut entries);
+        let host = Arc::new(FakeHost::new());
+        let (events, error) = add(params, MemoryUpload::new(entries), &host).await;
         assert_eq!(error, None, "seed {seed}");
         let root = events.last().unwrap().cid.unwrap();
         assert_eq!(root.to_string(), run(&arguments).trim(), "seed {seed}, {arguments:?}");

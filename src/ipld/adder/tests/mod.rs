@@ -4,12 +4,12 @@ mod behaviour;
 mod blocks;
 mod car_versions;
 mod cars;
-mod forced;
 mod kubo;
 mod rabin;
+mod random_uploads;
 mod rows;
 mod shards;
-mod uploads;
+mod small_hamts;
 mod vectors;
 
 use std::collections::VecDeque;
@@ -22,7 +22,7 @@ use cluster_compat::types::{AddParams, AddedOutput, Cid, PinOptions};
 use futures::StreamExt;
 use test_support::recipes::entry;
 
-use super::collector::Collector;
+use super::fake_host::FakeHost;
 use super::{Error, import};
 
 /// Returns the add parameters of a request without a query string.
@@ -42,7 +42,7 @@ fn file(path: &'static str, content: impl Into<Bytes>) -> Item {
 }
 
 /// An in-memory upload that returns file content in pieces of varying length.
-struct Memory {
+struct MemoryUpload {
     entries: VecDeque<(Entry, Bytes)>,
     current: Bytes,
     n_reads: usize,
@@ -50,7 +50,7 @@ struct Memory {
     end: Option<api::Error>,
 }
 
-impl Memory {
+impl MemoryUpload {
     fn new(entries: impl IntoIterator<Item = (Entry, Bytes)>) -> Self {
         Self { entries: entries.into_iter().collect(), current: Bytes::new(), n_reads: 0, end: None }
     }
@@ -64,7 +64,7 @@ impl Memory {
 }
 
 #[async_trait]
-impl Upload for Memory {
+impl Upload for MemoryUpload {
     async fn next_entry(&mut self) -> api::Result<Option<Entry>> {
         match self.entries.pop_front() {
             Some((entry, content)) => {
@@ -86,7 +86,11 @@ impl Upload for Memory {
 }
 
 /// Runs an import and returns its events and its final error, if any.
-async fn add(params: AddParams, upload: Memory, host: &Arc<Collector>) -> (Vec<AddedOutput>, Option<Error>) {
+async fn add(
+    params: AddParams,
+    upload: MemoryUpload,
+    host: &Arc<FakeHost>,
+) -> (Vec<AddedOutput>, Option<Error>) {
     let mut events = Vec::new();
     let mut stream = import(params, Box::new(upload), host.clone());
     while let Some(item) = stream.next().await {
@@ -110,6 +114,6 @@ fn lines(events: &[AddedOutput]) -> String {
 }
 
 /// Returns the pinned CIDs in the order in which they were pinned.
-fn pinned(host: &Collector) -> Vec<Cid> {
-    host.kept().pins.iter().map(|pin| pin.cid).collect()
+fn pinned(host: &FakeHost) -> Vec<Cid> {
+    host.recorded().pins.iter().map(|pin| pin.cid).collect()
 }

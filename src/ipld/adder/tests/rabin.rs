@@ -8,20 +8,20 @@ use cluster_compat::api::EntryKind;
 use cluster_compat::types::AddParams;
 use test_support::recipes::{ChaCha, GoRand, entry};
 
-use super::{Collector, Memory, add, params};
+use super::{FakeHost, MemoryUpload, add, params};
 
 const WINDOW: usize = 16;
 /// Degree of both Kubo's polynomial and the test vector's polynomial.
 const DEGREE: u32 = 53;
 
-struct Slow {
+struct SlowRabin {
     polynomial: u64,
     min: usize,
     average: usize,
     max: usize,
 }
 
-impl Slow {
+impl SlowRabin {
     fn reduce(&self, mut value: u64) -> u64 {
         while value >> DEGREE != 0 {
             value ^= self.polynomial << (63 - value.leading_zeros() - DEGREE);
@@ -41,8 +41,8 @@ impl Slow {
             let mut hash = 0;
             let mut slide = |byte: u8| {
                 window.push_back(byte);
-                let gone = window.pop_front().unwrap_or_default();
-                hash = append(hash ^ leaving[usize::from(gone)], byte);
+                let oldest = window.pop_front().unwrap_or_default();
+                hash = append(hash ^ leaving[usize::from(oldest)], byte);
                 hash
             };
             slide(1);
@@ -63,8 +63,9 @@ impl Slow {
 
 /// Covers test vector C20.
 #[test]
-fn the_slow_rabin_makes_the_chunks_of_the_originals_library() {
-    let slow = Slow { polynomial: 0x3d_a335_8b4d_c173, min: 524_288, average: 1_048_576, max: 8_388_608 };
+fn slow_rabin_matches_the_go_library_vector() {
+    let slow =
+        SlowRabin { polynomial: 0x3d_a335_8b4d_c173, min: 524_288, average: 1_048_576, max: 8_388_608 };
     let mut random = GoRand::new(23);
     let data: Vec<u8> = (0..8 << 20).flat_map(|_| ((random.int63() >> 31) as u32).to_le_bytes()).collect();
     let expected = [
@@ -76,7 +77,7 @@ fn the_slow_rabin_makes_the_chunks_of_the_originals_library() {
 }
 
 #[tokio::test]
-async fn the_importer_cuts_where_the_slow_rabin_does() {
+async fn importer_chunks_match_slow_rabin() {
     let data = ChaCha::new("rabin").take(300_000);
     for (min, average, max) in [
         (16, 17, 18),
@@ -86,16 +87,16 @@ async fn the_importer_cuts_where_the_slow_rabin_does() {
         (50_000, 60_000, 70_000),
         (16, 4096, 2_000_000),
     ] {
-        let slow = Slow { polynomial: 0x3d_f305_dfb2_a805, min, average, max };
+        let slow = SlowRabin { polynomial: 0x3d_f305_dfb2_a805, min, average, max };
         // All windows of zeros have the same fingerprint, so their chunks have the minimum or the maximum length.
         for data in [&data[..], &data[..max.min(200_000) + 1], &vec![0; 5 * max.min(20_000) + 3]] {
             let params =
                 AddParams { chunker: format!("rabin-{min}-{average}-{max}"), raw_leaves: true, ..params() };
-            let host = Arc::new(Collector::new());
-            let upload = Memory::new([(entry(b"f", EntryKind::File), Bytes::copy_from_slice(data))]);
+            let host = Arc::new(FakeHost::new());
+            let upload = MemoryUpload::new([(entry(b"f", EntryKind::File), Bytes::copy_from_slice(data))]);
             let (events, error) = add(params, upload, &host).await;
             assert_eq!(error, None);
-            let found = super::vectors::leaf_lengths(&host.kept(), events[0].cid.unwrap());
+            let found = super::vectors::leaf_lengths(&host.recorded(), events[0].cid.unwrap());
             let expected: Vec<_> = slow.chunks(data).into_iter().map(|length| length as u64).collect();
             assert_eq!(found, expected, "rabin-{min}-{average}-{max} of {} bytes", data.len());
         }

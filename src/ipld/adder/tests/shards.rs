@@ -9,8 +9,8 @@ use cluster_compat::types::{AddParams, AddedOutput, Cid, Pin, PinType};
 use futures::StreamExt;
 use sha2::{Digest, Sha256};
 
-use super::{Collector, Item, Memory, add, file, lines, params, pinned};
-use crate::adder::collector::{Destination, peer};
+use super::{FakeHost, Item, MemoryUpload, add, file, lines, params, pinned};
+use crate::adder::fake_host::{Destination, peer};
 use crate::adder::{Error, import, shard_links};
 
 fn sharded(shard_size: u64) -> AddParams {
@@ -21,23 +21,23 @@ fn sharded(shard_size: u64) -> AddParams {
 }
 
 /// Generates the content of a recorded upload by concatenating the SHA-256 hashes of `seed:0`, `seed:1` and so on.
-fn recorded(seed: &str, len: usize) -> Vec<u8> {
+fn recorded_content(seed: &str, len: usize) -> Vec<u8> {
     (0..len.div_ceil(32)).flat_map(|n| Sha256::digest(format!("{seed}:{n}"))).take(len).collect()
 }
 
-fn pins(host: &Collector, pin_type: PinType) -> Vec<Pin> {
-    host.kept().pins.iter().filter(|pin| pin.pin_type == pin_type).cloned().collect()
+fn pins(host: &FakeHost, pin_type: PinType) -> Vec<Pin> {
+    host.recorded().pins.iter().filter(|pin| pin.pin_type == pin_type).cloned().collect()
 }
 
 /// Returns the links of a shard index that the host has received.
 #[track_caller]
-fn links(host: &Collector, index: Cid) -> Vec<Cid> {
-    shard_links(&host.kept().blocks[&index]).unwrap()
+fn links(host: &FakeHost, index: Cid) -> Vec<Cid> {
+    shard_links(&host.recorded().blocks[&index]).unwrap()
 }
 
 /// Asserts that the meta pin, cluster DAG and shards of `root` are consistent, and returns the blocks of each shard.
 #[track_caller]
-fn shards_of(host: &Collector, root: Cid) -> Vec<Vec<Cid>> {
+fn shards_of(host: &FakeHost, root: Cid) -> Vec<Vec<Cid>> {
     let metas = pins(host, PinType::Meta);
     let meta = metas.iter().find(|pin| pin.cid == root).expect("a meta pin");
     assert_eq!((meta.max_depth, &meta.allocations), (0, &None));
@@ -55,12 +55,12 @@ fn shards_of(host: &Collector, root: Cid) -> Vec<Vec<Cid>> {
         assert_eq!(shard.options.name, format!("{}-shard-{n}", meta.options.name));
         before = Some(cid);
         let linked = links(host, cid);
-        let size: usize = linked.iter().map(|cid| host.kept().blocks[cid].len()).sum();
+        let size: usize = linked.iter().map(|cid| host.recorded().blocks[cid].len()).sum();
         assert_eq!(shard.options.shard_size, size as u64);
         assert!((size as u64) < meta.options.shard_size);
         assert!(
-            host.kept().spare.is_disjoint(&linked.iter().copied().collect()),
-            "its pin needs all of them"
+            host.recorded().spare.is_disjoint(&linked.iter().copied().collect()),
+            "no block of a shard may be spare"
         );
         blocks.push(linked);
     }
@@ -70,10 +70,10 @@ fn shards_of(host: &Collector, root: Cid) -> Vec<Vec<Cid>> {
 /// The expected events were recorded from ipfs-cluster 1.1.6 (`sharded.json`).
 #[tokio::test]
 async fn events_and_pins_of_a_sharded_file_are_as_recorded() {
-    let host = Arc::new(Collector::new());
+    let host = Arc::new(FakeHost::new());
     let params = AddParams { chunker: "size-1000".into(), ..sharded(6000) };
-    let item = [file("big", recorded("big", 20_000))];
-    let (events, error) = add(params, Memory::of(&item), &host).await;
+    let item = [file("big", recorded_content("big", 20_000))];
+    let (events, error) = add(params, MemoryUpload::of(&item), &host).await;
     assert_eq!(error, None);
     assert_eq!(
         lines(&events),
@@ -93,7 +93,7 @@ async fn events_and_pins_of_a_sharded_file_are_as_recorded() {
     assert_eq!(shards_of(&host, root).len(), 5);
     host.assert_complete(root);
     // The cluster DAG is sent only to the local peer.
-    assert_eq!(host.kept().destinations, [peer(9)]);
+    assert_eq!(host.recorded().destinations, [peer(9)]);
 }
 
 /// Covers test vector D05, the directory tree from the Go implementation's sharding test.
@@ -105,7 +105,7 @@ async fn every_block_of_a_tree_is_in_one_shard() {
     let (params, tree) = super::vectors::case(&tree, &mut test_support::recipes::Data::default()).unwrap();
     let mut params = AddParams { shard: true, ..params };
     params.options.shard_size = 300 * 1024;
-    let host = Arc::new(Collector::new());
+    let host = Arc::new(FakeHost::new());
     let (_, error) = add(params, tree, &host).await;
     assert_eq!(error, None);
     let root = pins(&host, PinType::Meta)[0].cid;
@@ -120,22 +120,22 @@ async fn every_block_of_a_tree_is_in_one_shard() {
 
 /// Covers test vector D06.
 #[tokio::test]
-async fn a_large_file_fills_its_shards() {
+async fn large_file_fills_its_shards() {
     let mut content = vec![0; 50 << 20];
     for (n, chunk) in content.chunks_mut(262_144).enumerate() {
         chunk[..8].copy_from_slice(&n.to_be_bytes());
     }
-    let host = Arc::new(Collector::new());
-    let (events, error) = add(sharded(2 << 20), Memory::of(&[file("f", content)]), &host).await;
+    let host = Arc::new(FakeHost::new());
+    let (events, error) = add(sharded(2 << 20), MemoryUpload::of(&[file("f", content)]), &host).await;
     assert_eq!(error, None);
     assert_eq!(shards_of(&host, events.iter().find(|e| e.name == "f").unwrap().cid.unwrap()).len(), 29);
 }
 
 #[tokio::test]
 async fn no_pin_writes_shards_and_pins_nothing() {
-    let host = Arc::new(Collector::new());
+    let host = Arc::new(FakeHost::new());
     let params = AddParams { no_pin: true, ..sharded(100_000) };
-    let (events, error) = add(params, Memory::of(&[file("np", "not to be pinned")]), &host).await;
+    let (events, error) = add(params, MemoryUpload::of(&[file("np", "not to be pinned")]), &host).await;
     assert_eq!(error, None);
     // These events were recorded from ipfs-cluster 1.1.6, which pins the shards despite `no-pin`.
     assert_eq!(
@@ -151,28 +151,28 @@ async fn no_pin_writes_shards_and_pins_nothing() {
 
 #[tokio::test]
 async fn local_shards_are_allocated_to_this_peer() {
-    let host = Arc::new(Collector::with(Destination::Takes, vec![peer(1), peer(2)]));
+    let host = Arc::new(FakeHost::with(Destination::Accepts, vec![peer(1), peer(2)]));
     let mut params = AddParams { local: true, ..sharded(100_000) };
     params.options.replication_factor_min = 2;
-    let (events, _) = add(params, Memory::of(&[file("f", "here")]), &host).await;
+    let (events, _) = add(params, MemoryUpload::of(&[file("f", "here")]), &host).await;
     assert_eq!(events[1].allocations, [peer(1), peer(9)]);
     assert_eq!(pins(&host, PinType::Shard)[0].allocations, Some(vec![peer(1), peer(9)]));
-    assert_eq!(host.kept().all_destinations, [vec![peer(9)], vec![peer(9)]]);
+    assert_eq!(host.recorded().all_destinations, [vec![peer(9)], vec![peer(9)]]);
 }
 
 #[tokio::test]
-async fn a_block_that_fits_no_shard_is_an_error() {
+async fn block_larger_than_a_shard_is_rejected() {
     let text = "block doesn't fit in empty shard: shard size too small?";
     for size in [0, 10, 20] {
-        let host = Arc::new(Collector::new());
-        let (events, error) = add(sharded(size), Memory::of(&[file("f", "hello shards")]), &host).await;
+        let host = Arc::new(FakeHost::new());
+        let (events, error) = add(sharded(size), MemoryUpload::of(&[file("f", "hello shards")]), &host).await;
         assert_eq!((events, error.unwrap().to_string().as_str()), (vec![], text));
     }
 }
 
 /// In this scenario, ipfs-cluster 1.1.6 leaves the shard pinned permanently (`sharded.json`, step 13).
 #[tokio::test]
-async fn a_sharded_add_that_fails_takes_its_shards_back() {
+async fn failed_sharded_add_rolls_back_its_shard_pins() {
     let items = [
         Item::Dir("top"),
         Item::Dir("top/sub"),
@@ -180,50 +180,50 @@ async fn a_sharded_add_that_fails_takes_its_shards_back() {
         file("top/mercury.txt", "hey you are no moon!\n"),
         file("top/zz.txt", "Hello Titan!\n"),
     ];
-    let host = Arc::new(Collector::new());
-    let (events, error) = add(sharded(150), Memory::of(&items), &host).await;
+    let host = Arc::new(FakeHost::new());
+    let (events, error) = add(sharded(150), MemoryUpload::of(&items), &host).await;
     assert_eq!(error, Some(Error::BlockTooLarge));
     let shard = events.last().unwrap();
     assert_eq!(shard.name, "shard-0");
-    assert_eq!(host.kept().taken_back, [shard.cid.unwrap()]);
+    assert_eq!(host.recorded().rolled_back, [shard.cid.unwrap()]);
     assert_eq!(pinned(&host), []);
     // A shard that was pinned before the import is not rolled back.
     let earlier = Pin { pin_type: PinType::Shard, ..Pin::new(shard.cid.unwrap()) };
-    host.kept().pins.push(earlier);
-    host.kept().taken_back.clear();
-    let (_, error) = add(sharded(150), Memory::of(&items), &host).await;
+    host.recorded().pins.push(earlier);
+    host.recorded().rolled_back.clear();
+    let (_, error) = add(sharded(150), MemoryUpload::of(&items), &host).await;
     assert_eq!(error, Some(Error::BlockTooLarge));
-    assert_eq!(host.kept().taken_back, []);
+    assert_eq!(host.recorded().rolled_back, []);
     assert_eq!(pinned(&host).len(), 2);
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_takes_its_shards_with_it() {
-    let host = Arc::new(Collector::new());
+async fn cancelled_sharded_add_rolls_back_its_shard_pins() {
+    let host = Arc::new(FakeHost::new());
     let params = AddParams { chunker: "size-1000".into(), ..sharded(6000) };
-    let mut upload = Memory::of(&[file("big", recorded("big", 20_000))]);
+    let mut upload = MemoryUpload::of(&[file("big", recorded_content("big", 20_000))]);
     upload.end = Some(api::Error::internal("not reached"));
     let mut stream = import(params, Box::new(upload), host.clone());
     let first = tokio::time::timeout(Duration::from_secs(20), stream.next()).await.unwrap();
     let shard = first.unwrap().unwrap().cid.unwrap();
     drop(stream);
-    assert!(host.kept().taken_back.contains(&shard));
+    assert!(host.recorded().rolled_back.contains(&shard));
     assert_eq!(pinned(&host), []);
 }
 
 #[tokio::test]
-async fn a_shard_whose_destinations_fail_ends_the_add() {
-    let host = Arc::new(Collector::with(Destination::Refuses, vec![peer(1)]));
+async fn add_fails_if_all_destinations_of_a_shard_fail() {
+    let host = Arc::new(FakeHost::with(Destination::Fails, vec![peer(1)]));
     let params = AddParams { chunker: "size-1000".into(), ..sharded(6000) };
-    let items = [file("big", recorded("big", 20_000))];
-    let (events, error) = add(params, Memory::of(&items), &host).await;
+    let items = [file("big", recorded_content("big", 20_000))];
+    let (events, error) = add(params, MemoryUpload::of(&items), &host).await;
     assert_eq!((events, error), (vec![], Some(Error::AllDestinationsFailed(String::new()))));
 }
 
 #[tokio::test]
 async fn sharded_roots_are_independent() {
-    let host = Arc::new(Collector::new());
-    let shared = recorded("shared", 2000);
+    let host = Arc::new(FakeHost::new());
+    let shared = recorded_content("shared", 2000);
     let items = [
         file("a", shared.clone()),
         Item::Dir("d"),
@@ -232,7 +232,7 @@ async fn sharded_roots_are_independent() {
         file("e", shared),
     ];
     let params = AddParams { chunker: "size-1000".into(), ..sharded(1500) };
-    let (events, error) = add(params, Memory::of(&items), &host).await;
+    let (events, error) = add(params, MemoryUpload::of(&items), &host).await;
     assert_eq!(error, None);
     let cid = |name: &str| {
         let event = events.iter().find(|event: &&AddedOutput| event.name == name);
@@ -253,26 +253,26 @@ async fn sharded_roots_are_independent() {
 }
 
 #[tokio::test]
-async fn a_sharded_directory_comes_in_one_part() {
-    let host = Arc::new(Collector::new());
+async fn sharded_directory_must_be_contiguous_in_the_upload() {
+    let host = Arc::new(FakeHost::new());
     let items = [file("d/a", "a"), file("f", "f"), file("d/b", "b")];
-    let (_, error) = add(sharded(1000), Memory::of(&items), &host).await;
+    let (_, error) = add(sharded(1000), MemoryUpload::of(&items), &host).await;
     let error = api::Error::from(error.unwrap());
     assert_eq!(error.kind, ErrorKind::BadRequest);
     assert_eq!(error.message, "the parts of d must follow each other in an upload with shard=true");
     assert_eq!(pinned(&host), []);
     let wrapped = AddParams { wrap_with_directory: true, ..sharded(1000) };
-    assert_eq!(add(wrapped, Memory::of(&items), &host).await.1, None);
+    assert_eq!(add(wrapped, MemoryUpload::of(&items), &host).await.1, None);
 }
 
 #[tokio::test]
-async fn indexes_of_other_hashes_travel_apart() {
-    let host = Arc::new(Collector::new());
+async fn index_with_another_hash_function_uses_a_separate_stream() {
+    let host = Arc::new(FakeHost::new());
     let params = AddParams { hash: "blake2b-256".into(), cid_version: 1, ..sharded(100_000) };
-    let (events, error) = add(params, Memory::of(&[file("f", "x")]), &host).await;
+    let (events, error) = add(params, MemoryUpload::of(&[file("f", "x")]), &host).await;
     assert_eq!(error, None);
-    let kept = host.kept();
-    assert_eq!(kept.all_destinations, [vec![peer(1)], vec![peer(1)], vec![peer(9)]]);
+    let recorded = host.recorded();
+    assert_eq!(recorded.all_destinations, [vec![peer(1)], vec![peer(1)], vec![peer(9)]]);
     let shard = events[1].cid.unwrap();
-    assert_eq!(kept.puts.iter().position(|cid| *cid == shard), Some(kept.starts[1]));
+    assert_eq!(recorded.puts.iter().position(|cid| *cid == shard), Some(recorded.starts[1]));
 }

@@ -7,32 +7,32 @@ use cluster_compat::types::{AddParams, Block, Cid};
 use serde_json::Value;
 use test_support::recipes::{self, ChaCha, Data};
 
-use super::{Collector, Memory, add, entry, pinned};
+use super::{FakeHost, MemoryUpload, add, entry, pinned};
 use crate::DAG_PB;
 use crate::adder::buffer::Pool;
-use crate::adder::collector::{self, Kept};
 use crate::adder::decode;
+use crate::adder::fake_host::{self, Recorded};
 use crate::adder::layout::{Balanced, Layout};
 use crate::builder::{LEAF_HEAD, LeafKind, leaf};
 use crate::cids::CidBuilder;
 
 /// Builds the parameters and upload for a fixture line. Returns `None` if the line needs an unavailable input file.
-pub(super) fn case(line: &Value, data: &mut Data) -> Option<(AddParams, Memory)> {
+pub(super) fn case(line: &Value, data: &mut Data) -> Option<(AddParams, MemoryUpload)> {
     let recipe = recipes::read(line, data)?;
-    Some((recipe.params, Memory::new(recipe.entries)))
+    Some((recipe.params, MemoryUpload::new(recipe.entries)))
 }
 
 /// Returns the lengths of a file's leaves, in order.
-pub(super) fn leaf_lengths(kept: &Kept, root: Cid) -> Vec<u64> {
+pub(super) fn leaf_lengths(recorded: &Recorded, root: Cid) -> Vec<u64> {
     let mut lengths = Vec::new();
     let mut todo = vec![root];
     while let Some(cid) = todo.pop() {
-        let data = kept.blocks[&cid].clone();
+        let data = recorded.blocks[&cid].clone();
         if cid.codec() != DAG_PB {
             lengths.push(data.len() as u64);
             continue;
         }
-        let links = collector::links(&data);
+        let links = fake_host::links(&data);
         if links.is_empty() {
             lengths.push(decode::file_size(&Block { cid, data, is_spare: false }));
         }
@@ -45,7 +45,7 @@ pub(super) fn leaf_lengths(kept: &Kept, root: Cid) -> Vec<u64> {
 async fn check(vector: &Value, data: &mut Data) {
     let id = vector["id"].as_str().unwrap();
     let Some((params, upload)) = case(vector, data) else { return };
-    let host = Arc::new(Collector::new());
+    let host = Arc::new(FakeHost::new());
     let (events, error) = add(params, upload, &host).await;
     assert_eq!(error, None, "{id}");
     let root = events.last().unwrap().cid.unwrap();
@@ -58,11 +58,11 @@ async fn check(vector: &Value, data: &mut Data) {
     }
     if let Some(blocks) = vector["blocks"].as_array() {
         let expected: BTreeSet<_> = blocks.iter().map(|cid| cid.as_str().unwrap().to_owned()).collect();
-        let sent: BTreeSet<_> = host.kept().blocks.keys().map(ToString::to_string).collect();
+        let sent: BTreeSet<_> = host.recorded().blocks.keys().map(ToString::to_string).collect();
         assert_eq!(sent, expected, "{id}");
     }
     if let Some(chunks) = vector["chunks"].as_object() {
-        let lengths = leaf_lengths(&host.kept(), root);
+        let lengths = leaf_lengths(&host.recorded(), root);
         assert_eq!(lengths.len() as u64, chunks["n"].as_u64().unwrap(), "{id}");
         let first: Vec<u64> = serde_json::from_value(chunks["first"].clone()).unwrap();
         assert_eq!(lengths[..first.len()], first, "{id}");
@@ -104,7 +104,7 @@ async fn chunkers_and_layouts_have_their_known_cids() {
 /// Covers test vector C19: a 256 MiB file with 1024 links per node. The add parameters cannot set that width, so the
 /// test uses the layout directly.
 #[test]
-fn a_file_of_wide_nodes_has_its_known_cid() {
+fn file_with_wide_nodes_has_its_known_cid() {
     let cids = CidBuilder::new(0, "sha2-256").unwrap();
     let mut layout = Layout::Balanced(Balanced::with_width(cids, 1024));
     let mut data = ChaCha::new("hello world");
@@ -115,14 +115,14 @@ fn a_file_of_wide_nodes_has_its_known_cid() {
         buffer.extend_from_slice(&data.take(262_144));
         layout.push(&leaf(LeafKind::File, cids, buffer), &mut nodes);
     }
-    assert_eq!(nodes.len(), 0, "one node holds them all");
+    assert_eq!(nodes.len(), 0, "all leaves fit in one node");
     let root = layout.finish(&mut nodes).unwrap();
     assert_eq!(root.cid.to_string(), "QmbBftNHWmjSWKLC49dMVrfnY8pjrJYntiAXirFJ7oJrNk");
 }
 
 /// Checks the port of Go's random number generator, which produces the input of several vectors.
 #[test]
-fn random_bytes_are_those_of_go() {
+fn random_generator_matches_go() {
     assert_eq!(recipes::GoRand::new(1).int63(), 5_577_006_791_947_779_410);
     let bytes = recipes::GoRand::new(41).take(5_242_880);
     let digest = <sha1::Sha1 as sha1::Digest>::digest(&bytes);
@@ -136,16 +136,16 @@ async fn ten_thousand_files_fit_one_directory() {
         let name = format!("file{n}");
         (entry(name.as_bytes(), cluster_compat::api::EntryKind::File), name.clone().into())
     });
-    let host = Arc::new(Collector::new());
+    let host = Arc::new(FakeHost::new());
     let params = AddParams { wrap_with_directory: true, ..super::params() };
-    let (events, error) = add(params, Memory::new(files), &host).await;
+    let (events, error) = add(params, MemoryUpload::new(files), &host).await;
     assert_eq!((events.len(), error), (10_001, None));
     host.assert_complete(events.last().unwrap().cid.unwrap());
 }
 
 /// Covers test vectors D08 and D09.
 #[test]
-fn blocks_of_the_originals_tests_have_their_cids() {
+fn go_test_blocks_have_their_known_cids() {
     let v0 = CidBuilder::new(0, "sha2-256").unwrap();
     assert_eq!(v0.dag_pb(b"Cid5Data").to_string(), "QmbgmXgsFjxAJ7cEaziL2NDSptHAkPwkEGMmKMpfyYeFXL");
     let blake = CidBuilder::new(1, "blake2b-256").unwrap();

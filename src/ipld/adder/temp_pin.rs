@@ -14,11 +14,11 @@ const SALT_BYTES: usize = 16;
 
 /// Collects the blocks that one temporary pin will protect.
 #[derive(Debug, Default)]
-pub struct Keeper {
+pub struct TempPinBuilder {
     index: Index,
 }
 
-impl Keeper {
+impl TempPinBuilder {
     /// Adds a block without its descendants. The link uses the raw codec, so the daemon does not traverse the block.
     pub fn push(&mut self, cid: &Cid) {
         self.index.push(&Cid::new_v1(RAW, *cid.hash()));
@@ -57,19 +57,19 @@ mod tests {
     use crate::adder::shard_links;
 
     #[test]
-    fn a_keeper_names_blocks_raw_and_keepers_as_they_are() {
+    fn temp_pin_links_blocks_as_raw_and_is_salted() {
         let hash = Code::Sha2_256.digest(b"x");
         let (v0, cbor) = (Cid::new_v0(hash).unwrap(), Cid::new_v1(0x71, hash));
         let nodes = || {
-            let mut keeper = Keeper::default();
-            keeper.push(&v0);
-            keeper.push_keeper(&cbor);
-            assert_eq!(keeper.len(), 2);
-            keeper.into_nodes()
+            let mut builder = TempPinBuilder::default();
+            builder.push(&v0);
+            builder.push_keeper(&cbor);
+            assert_eq!(builder.len(), 2);
+            builder.into_nodes()
         };
         let (one, other) = (nodes(), nodes());
         let links = shard_links(&one[0].data).unwrap();
         assert_eq!((links.len(), links[0], links[1]), (3, Cid::new_v1(RAW, hash), cbor));
-        assert_ne!(one[0].cid, other[0].cid, "two uploads have two keepers");
+        assert_ne!(one[0].cid, other[0].cid, "two uploads must get different temporary pins");
     }
 }

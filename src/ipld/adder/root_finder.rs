@@ -8,54 +8,54 @@ use super::{decode, shard_links};
 use crate::DAG_CBOR;
 
 /// Maximum number of root candidates that are tracked. Imports send children first, so there are usually few.
-const MAX_TOPS: usize = 1 << 16;
+const MAX_CANDIDATES: usize = 1 << 16;
 
 /// Tracks which blocks of a stream have no parent so far.
 #[derive(Debug, Default)]
-pub struct Tops {
+pub struct RootFinder {
     /// Blocks that nothing links to so far, with their positions in the stream.
-    tops: HashMap<Cid, u64>,
+    candidates: HashMap<Cid, u64>,
     /// Blocks that were linked to but have not arrived yet.
     awaited: HashSet<Cid>,
     n_seen: u64,
     last: Option<Cid>,
     /// Whether the tracking limit was exceeded. The root is then assumed to be a shard index or the last block.
-    has_lost_count: bool,
+    has_overflowed: bool,
 }
 
-impl Tops {
+impl RootFinder {
     /// Records the next block of the stream.
     pub fn see(&mut self, block: &Block) {
         self.n_seen += 1;
         self.last = Some(block.cid);
         let index = if block.cid.codec() == DAG_CBOR { shard_links(&block.data).ok() } else { None };
-        if self.has_lost_count && index.is_none() {
+        if self.has_overflowed && index.is_none() {
             return;
         }
         for link in index.unwrap_or_else(|| decode::dag_pb_links(block)) {
             // A shard index comes after its content, so only its links to other index nodes can arrive later.
-            let may_come = block.cid.codec() != DAG_CBOR || link.codec() == DAG_CBOR;
-            if self.tops.remove(&link).is_none() && may_come {
+            let may_arrive_later = block.cid.codec() != DAG_CBOR || link.codec() == DAG_CBOR;
+            if self.candidates.remove(&link).is_none() && may_arrive_later {
                 self.awaited.insert(link);
             }
         }
         if !block.is_spare && !self.awaited.remove(&block.cid) {
-            self.tops.insert(block.cid, self.n_seen);
+            self.candidates.insert(block.cid, self.n_seen);
         }
-        if self.tops.len().max(self.awaited.len()) > MAX_TOPS {
-            (self.tops, self.awaited) = Default::default();
-            self.has_lost_count = true;
+        if self.candidates.len().max(self.awaited.len()) > MAX_CANDIDATES {
+            (self.candidates, self.awaited) = Default::default();
+            self.has_overflowed = true;
         }
     }
 
     /// Returns the roots in arrival order.
     pub fn into_roots(self) -> Vec<Cid> {
-        if self.has_lost_count && self.tops.is_empty() {
+        if self.has_overflowed && self.candidates.is_empty() {
             return self.last.into_iter().collect();
         }
-        let mut tops: Vec<(u64, Cid)> = self.tops.into_iter().map(|(cid, n)| (n, cid)).collect();
-        tops.sort_unstable_by_key(|(n, _)| *n);
-        tops.into_iter().map(|(_, cid)| cid).collect()
+        let mut candidates: Vec<(u64, Cid)> = self.candidates.into_iter().map(|(cid, n)| (n, cid)).collect();
+        candidates.sort_unstable_by_key(|(n, _)| *n);
+        candidates.into_iter().map(|(_, cid)| cid).collect()
     }
 }
 
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn roots_are_found_whichever_way_the_blocks_come() {
+    fn roots_are_found_in_any_block_order() {
         let (a, b) = (block(0x55, b"a"), block(0x55, b"b"));
         let file = node(&[&a, &b, &a]);
         let root = node(&[&file]);
@@ -90,25 +90,25 @@ mod tests {
         for order in
             [[&a, &b, &file, &root, &lone], [&root, &file, &a, &b, &lone], [&b, &root, &a, &file, &lone]]
         {
-            let mut tops = Tops::default();
-            order.into_iter().for_each(|block| tops.see(block));
-            assert_eq!(tops.into_roots(), [root.cid, lone.cid]);
+            let mut finder = RootFinder::default();
+            order.into_iter().for_each(|block| finder.see(block));
+            assert_eq!(finder.into_roots(), [root.cid, lone.cid]);
         }
     }
 
     #[test]
-    fn the_root_of_a_shard_is_its_index_however_many_blocks_it_has() {
-        for n in [3, MAX_TOPS + 2] {
-            let mut tops = Tops::default();
+    fn shard_index_is_the_root_for_any_number_of_blocks() {
+        for n in [3, MAX_CANDIDATES + 2] {
+            let mut finder = RootFinder::default();
             let mut index = Index::default();
             for i in 0..n {
                 let block = block(0x55, &i.to_be_bytes());
                 index.push(&block.cid);
-                tops.see(&block);
+                finder.see(&block);
             }
             let (root, nodes) = index.into_nodes();
-            nodes.iter().for_each(|node| tops.see(node));
-            assert_eq!(tops.into_roots(), [root], "{n}");
+            nodes.iter().for_each(|node| finder.see(node));
+            assert_eq!(finder.into_roots(), [root], "{n}");
         }
     }
 }

@@ -7,7 +7,7 @@ use cluster_compat::api::EntryKind;
 use cluster_compat::types::AddParams;
 use test_support::recipes::{entry, names};
 
-use super::{Collector, Memory, add, params};
+use super::{FakeHost, MemoryUpload, add, params};
 use crate::builder::Link;
 use crate::cids::CidBuilder;
 use crate::hamt;
@@ -30,7 +30,7 @@ fn check(cids: CidBuilder, links: Vec<Link>, expected: &str) {
 
 /// Covers test vectors B19 and B20.
 #[test]
-fn two_thousand_numbered_files_make_their_known_trie() {
+fn hamt_of_2000_files_has_its_known_cid() {
     for (version, expected) in [
         (0, "QmSCJD1KYLhVVHqBK3YyXuoEqHt7vggyJhzoFYbT8v1XYL"),
         (1, "bafybeibiemewfzzdyhq2l74wrd6qj2oz42usjlktgnlqv4yfawgouaqn4u"),
@@ -44,7 +44,7 @@ fn two_thousand_numbered_files_make_their_known_trie() {
 
 /// Covers test vector B21.
 #[test]
-fn two_hundred_empty_directories_make_their_known_trie() {
+fn hamt_of_200_empty_directories_has_its_known_cid() {
     let cids = CidBuilder::new(0, "sha2-256").unwrap();
     let empty = cids.dag_pb(&[0x0a, 2, 8, 1]);
     let links = (0..200).map(|n| Link { name: format!("DIRNAME{n}").into(), cid: empty, tsize: 4 });
@@ -54,7 +54,7 @@ fn two_hundred_empty_directories_make_their_known_trie() {
 /// Covers test vector B27. Kubo's `unixfs-v1-2025` profile measures directories differently and makes this one a HAMT,
 /// whereas the importer keeps it in one node.
 #[tokio::test]
-async fn names_of_the_profile_of_2025_make_their_known_trie() {
+async fn hamt_of_the_2025_profile_has_its_known_cid() {
     let names = names(4766, 11, 22, "hamt-unixfs-v1-2025");
     let cids = CidBuilder::new(1, "sha2-256").unwrap();
     check(
@@ -62,13 +62,13 @@ async fn names_of_the_profile_of_2025_make_their_known_trie() {
         names.iter().map(|name| link(cids, true, name.clone(), b"x")).collect(),
         "bafybeiegvuterwurhdtkikfhbxcldohmxp566vpjdofhzmnhv6o4freidu",
     );
-    let host = Arc::new(Collector::new());
+    let host = Arc::new(FakeHost::new());
     let params = AddParams { cid_version: 1, raw_leaves: true, ..params() };
     let files = names
         .iter()
         .map(|name| (entry(format!("d/{name}").as_bytes(), EntryKind::File), Bytes::from_static(b"x")));
-    let (events, error) = add(params, Memory::new(files), &host).await;
+    let (events, error) = add(params, MemoryUpload::new(files), &host).await;
     assert_eq!(error, None);
-    let root = &host.kept().blocks[&events.last().unwrap().cid.unwrap()];
+    let root = &host.recorded().blocks[&events.last().unwrap().cid.unwrap()];
     assert!(root.ends_with(&[0x0a, 2, 8, 1]), "a directory of one node");
 }

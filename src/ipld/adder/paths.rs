@@ -35,7 +35,7 @@ pub(super) enum Step {
     /// An implied directory was opened. Its name is the last of [`Walk::names`].
     Enter,
     /// The part is an entry with this name in the innermost open directory.
-    Take(Vec<u8>),
+    Entry(Vec<u8>),
     /// The part is ignored because its path is below a file.
     Skip,
 }
@@ -71,14 +71,14 @@ impl Walk {
         let [name, below @ ..] = rest else {
             // The root path denotes an entry without a name.
             *last = Some(Vec::new());
-            return Step::Take(Vec::new());
+            return Step::Entry(Vec::new());
         };
         if !below.is_empty() && last.as_ref().is_some_and(|last| !last.is_empty() && last == name) {
             return Step::Skip;
         }
         *last = Some(name.clone());
         if below.is_empty() {
-            return Step::Take(name.clone());
+            return Step::Entry(name.clone());
         }
         self.path.push(name.clone());
         self.open.push(Frame { name: name.clone(), depth: depth + 1, last: None });
@@ -169,7 +169,7 @@ mod tests {
                         seen.push(format!("-{part}"));
                         break;
                     }
-                    Step::Take(name) => {
+                    Step::Entry(name) => {
                         let mut names: Vec<_> = walk.names().map(<[u8]>::to_vec).collect();
                         names.push(name.clone());
                         seen.push(text(&join(names.iter().map(Vec::as_slice))));
@@ -185,13 +185,13 @@ mod tests {
     }
 
     #[test]
-    fn directories_may_be_announced_or_implied() {
+    fn directories_may_be_explicit_or_implied() {
         check(&["d/", "d/a", "d/e/f"], "d d/a +d/e d/e/f");
         check(&["d/e/f", "d/a", "x"], "+d +d/e d/e/f ^ d/a ^ x");
     }
 
     #[test]
-    fn a_late_announcement_is_an_entry_of_its_own() {
+    fn directory_declared_after_its_content_is_a_separate_entry() {
         check(&["d/a", "d/"], "+d d/a ^ d");
     }
 
@@ -207,12 +207,12 @@ mod tests {
     }
 
     #[test]
-    fn paths_cannot_climb() {
+    fn paths_cannot_escape_the_root() {
         check(&["../x", "/y/./z", "a//b/../c", ".."], "x +y y/z ^ +a a/c ^ ");
     }
 
     #[test]
-    fn an_unnamed_directory_holds_the_rest() {
+    fn unnamed_directory_contains_all_later_parts() {
         check(&["/", "a", "b/c"], " a +b b/c");
     }
 

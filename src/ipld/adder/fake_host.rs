@@ -14,23 +14,23 @@ use super::{Batch, Error, Hold, Host};
 /// How the fake destination handles blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Destination {
-    Takes,
+    Accepts,
     /// The destination fails after the first batch.
-    Refuses,
+    Fails,
     /// The destination never reads a block and never finishes.
     Stalls,
 }
 
 /// A [`Host`] that records what an import sends and pins.
-pub(super) struct Collector {
+pub(super) struct FakeHost {
     local: PeerId,
     allocations: Vec<PeerId>,
     destination: Destination,
-    kept: Mutex<Kept>,
+    recorded: Mutex<Recorded>,
 }
 
 #[derive(Default)]
-pub(super) struct Kept {
+pub(super) struct Recorded {
     pub(super) blocks: HashMap<Cid, Bytes>,
     /// CIDs of all blocks in arrival order.
     pub(super) puts: Vec<Cid>,
@@ -42,7 +42,7 @@ pub(super) struct Kept {
     /// Number of blocks that had arrived when each transfer began.
     pub(super) starts: Vec<usize>,
     pub(super) pins: Vec<Pin>,
-    pub(super) taken_back: Vec<Cid>,
+    pub(super) rolled_back: Vec<Cid>,
     pub(super) is_put_dropped: bool,
 }
 
@@ -52,26 +52,26 @@ pub(super) fn peer(n: u8) -> PeerId {
     PeerId::from_multihash(digest).unwrap()
 }
 
-impl Collector {
+impl FakeHost {
     pub(super) fn new() -> Self {
-        Self::with(Destination::Takes, vec![peer(1)])
+        Self::with(Destination::Accepts, vec![peer(1)])
     }
 
     pub(super) fn with(destination: Destination, allocations: Vec<PeerId>) -> Self {
-        Self { local: peer(9), allocations, destination, kept: Mutex::default() }
+        Self { local: peer(9), allocations, destination, recorded: Mutex::default() }
     }
 
-    pub(super) fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock()
+    pub(super) fn recorded(&self) -> MutexGuard<'_, Recorded> {
+        self.recorded.lock()
     }
 
     /// Asserts that every block of the DAG under `root` was received.
     #[track_caller]
     pub(super) fn assert_complete(&self, root: Cid) {
-        let kept = self.kept();
+        let recorded = self.recorded();
         let mut todo = vec![root];
         while let Some(cid) = todo.pop() {
-            let data = kept.blocks.get(&cid).unwrap_or_else(|| panic!("{cid} was not put"));
+            let data = recorded.blocks.get(&cid).unwrap_or_else(|| panic!("{cid} was not put"));
             if cid.codec() == 0x70 {
                 todo.extend(links(data));
             }
@@ -100,16 +100,16 @@ pub(super) fn links(mut node: &[u8]) -> Vec<Cid> {
     cids
 }
 
-struct OnDrop<'a>(&'a Collector);
+struct OnDrop<'a>(&'a FakeHost);
 
 impl Drop for OnDrop<'_> {
     fn drop(&mut self) {
-        self.0.kept().is_put_dropped = true;
+        self.0.recorded().is_put_dropped = true;
     }
 }
 
 #[async_trait]
-impl Host for Collector {
+impl Host for FakeHost {
     fn local_peer(&self) -> PeerId {
         self.local
     }
@@ -126,27 +126,27 @@ impl Host for Collector {
     ) -> Result<(), Error> {
         let _guard = OnDrop(self);
         {
-            let mut kept = self.kept();
-            let n_puts = kept.puts.len();
-            kept.starts.push(n_puts);
-            kept.destinations = destinations.to_vec();
-            kept.all_destinations.push(destinations.to_vec());
+            let mut recorded = self.recorded();
+            let n_puts = recorded.puts.len();
+            recorded.starts.push(n_puts);
+            recorded.destinations = destinations.to_vec();
+            recorded.all_destinations.push(destinations.to_vec());
         }
         match self.destination {
-            Destination::Takes => {
+            Destination::Accepts => {
                 while let Some(batch) = blocks.recv().await {
-                    let mut kept = self.kept();
+                    let mut recorded = self.recorded();
                     for block in batch {
-                        kept.puts.push(block.cid);
+                        recorded.puts.push(block.cid);
                         if block.is_spare {
-                            kept.spare.insert(block.cid);
+                            recorded.spare.insert(block.cid);
                         }
-                        kept.blocks.insert(block.cid, block.data);
+                        recorded.blocks.insert(block.cid, block.data);
                     }
                 }
                 Ok(())
             }
-            Destination::Refuses => {
+            Destination::Fails => {
                 blocks.recv().await;
                 Err(Error::AllDestinationsFailed(String::new()))
             }
@@ -155,19 +155,19 @@ impl Host for Collector {
     }
 
     async fn pin(&self, pin: Pin) -> Result<Pin, Error> {
-        self.kept().pins.push(pin.clone());
+        self.recorded().pins.push(pin.clone());
         Ok(pin)
     }
 
     async fn is_pinned(&self, cid: &Cid) -> Result<bool, Error> {
-        Ok(self.kept().pins.iter().any(|pin| pin.cid == *cid))
+        Ok(self.recorded().pins.iter().any(|pin| pin.cid == *cid))
     }
 
     fn take_back(&self, cids: Vec<Cid>) -> oneshot::Receiver<()> {
         let (done, end) = oneshot::channel();
-        let mut kept = self.kept();
-        kept.pins.retain(|pin| !cids.contains(&pin.cid));
-        kept.taken_back.extend(cids);
+        let mut recorded = self.recorded();
+        recorded.pins.retain(|pin| !cids.contains(&pin.cid));
+        recorded.rolled_back.extend(cids);
         let _ = done.send(());
         end
     }

@@ -14,7 +14,7 @@ pub(super) const BOUNDARY: &str = "a-boundary-by-chance";
 const WIDTH: usize = 174;
 
 /// A directory becomes a HAMT if its names and CIDs total more bytes than this.
-const SHARDED_ABOVE: usize = 262_144;
+const HAMT_THRESHOLD_BYTES: usize = 262_144;
 
 /// Budget for the file content of one upload, in bytes.
 const MAX_BYTES: usize = 2 << 20;
@@ -37,7 +37,7 @@ enum Node {
     Dir(Vec<(Vec<u8>, Node)>),
 }
 
-struct Maker {
+struct Generator {
     random: StdRng,
     lengths: Vec<usize>,
     n_left: usize,
@@ -60,13 +60,13 @@ pub(super) fn fixed() -> Vec<Case> {
         bytes
     };
     let files = [Node::File(bytes(500)), Node::File(bytes(20 << 20))];
-    let folder = Node::Dir(vec![
+    let directory = Node::Dir(vec![
         (b"a".to_vec(), Node::File(bytes(300_000))),
         (b"empty".to_vec(), Node::Dir(Vec::new())),
         (b"sub".to_vec(), Node::Dir(vec![(b"b c".to_vec(), Node::File(bytes(5)))])),
     ]);
     let mut cases = Vec::new();
-    for (file, n_ways) in [(&files[0], 5), (&files[1], 5), (&folder, 8)] {
+    for (file, n_ways) in [(&files[0], 5), (&files[1], 5), (&directory, 8)] {
         let ways: [&[(&str, &str)]; 8] = [
             &[],
             &[wrap],
@@ -104,11 +104,11 @@ pub(super) fn case(seed: u64) -> Case {
     if random.random_bool(0.4) {
         query.push(("wrap-with-directory", random.random_bool(0.8).to_string()));
     }
-    let mut maker = Maker { random, lengths, n_left: MAX_BYTES, leaf_cid, node_cid, has_wide: false };
-    let tops = maker.tops();
-    let mut case = Case { query, body: Vec::new(), has_wide: maker.has_wide, parts: Vec::new() };
-    for (name, node) in &tops {
-        write(&mut case, &mut maker.random, name, node);
+    let mut generator = Generator { random, lengths, n_left: MAX_BYTES, leaf_cid, node_cid, has_wide: false };
+    let top_entries = generator.top_entries();
+    let mut case = Case { query, body: Vec::new(), has_wide: generator.has_wide, parts: Vec::new() };
+    for (name, node) in &top_entries {
+        write(&mut case, &mut generator.random, name, node);
     }
     end(&mut case);
     case
@@ -117,35 +117,35 @@ pub(super) fn case(seed: u64) -> Case {
 /// Chooses a chunker and returns file lengths around its chunk and node boundaries.
 fn chunker(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> Vec<usize> {
     let mut lengths = vec![0, 1, 2, 255, 256, 65_535, 65_536];
-    let mut borders = |size: usize, counts: &[usize]| {
+    let mut boundaries = |size: usize, counts: &[usize]| {
         lengths.extend(counts.iter().flat_map(|n| [n * size - 1, n * size, n * size + 1]));
     };
     let name = match random.random_range(0..12) {
         0 | 1 => {
-            borders(262_144, &[1, 2, 5]);
+            boundaries(262_144, &[1, 2, 5]);
             return lengths;
         }
         2 => {
-            borders(262_144, &[1, 2]);
+            boundaries(262_144, &[1, 2]);
             ["default", "size-262144"].choose(random).unwrap().to_string()
         }
         // Tiny chunks produce DAGs with several levels.
         3 | 4 => {
             let size = random.random_range(1..=40);
-            borders(size, &[1, 2, WIDTH, WIDTH + 1, 2 * WIDTH, WIDTH * WIDTH / 10]);
+            boundaries(size, &[1, 2, WIDTH, WIDTH + 1, 2 * WIDTH, WIDTH * WIDTH / 10]);
             if size <= 6 && random.random_bool(0.3) {
-                borders(size, &[WIDTH * WIDTH]);
+                boundaries(size, &[WIDTH * WIDTH]);
             }
             format!("size-{size}")
         }
         5 | 6 => {
             let size = random.random_range(41..5000);
-            borders(size, &[1, 2, WIDTH, WIDTH + 1]);
+            boundaries(size, &[1, 2, WIDTH, WIDTH + 1]);
             format!("size-{size}")
         }
         7 => {
             let size = *[1_048_576, 2_096_896, 1_000_003, 262_145, 131_072].choose(random).unwrap();
-            borders(size, &[1]);
+            boundaries(size, &[1]);
             format!("size-{size}")
         }
         8 => {
@@ -221,9 +221,9 @@ fn format(random: &mut StdRng, query: &mut Vec<(&'static str, String)>) -> (usiz
     (if is_raw { cid } else { node }, node)
 }
 
-impl Maker {
+impl Generator {
     /// Generates the top-level entries of the upload.
-    fn tops(&mut self) -> Vec<(Vec<u8>, Node)> {
+    fn top_entries(&mut self) -> Vec<(Vec<u8>, Node)> {
         let n = *[1, 1, 1, 1, 2, 3].choose(&mut self.random).unwrap();
         let names = self.names(n);
         names.into_iter().map(|name| (name, self.node(0))).collect()
@@ -336,11 +336,11 @@ impl Maker {
         let holds_directory = self.random.random_bool(0.15);
         let below = self.random.random_range(0..2);
         let total = match self.random.random_range(0..8) {
-            0 | 1 if !holds_directory => SHARDED_ABOVE - below,
-            2..5 if !holds_directory && kind != 0 => SHARDED_ABOVE + 1 + below,
-            0..5 => SHARDED_ABOVE - 5000,
-            5 | 6 => SHARDED_ABOVE + 50_000,
-            _ => SHARDED_ABOVE + 700_000,
+            0 | 1 if !holds_directory => HAMT_THRESHOLD_BYTES - below,
+            2..5 if !holds_directory && kind != 0 => HAMT_THRESHOLD_BYTES + 1 + below,
+            0..5 => HAMT_THRESHOLD_BYTES - 5000,
+            5 | 6 => HAMT_THRESHOLD_BYTES + 50_000,
+            _ => HAMT_THRESHOLD_BYTES + 700_000,
         };
         let n = match self.random.random_range(0..12) {
             0 => 4000,
