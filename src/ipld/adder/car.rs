@@ -43,6 +43,7 @@ pub(super) async fn read(
         if checking.len() == MAX_CHECKING {
             blocks.put_oldest(&mut checking).await?;
         }
+        debug_assert!(checking.len() < MAX_CHECKING, "too many sections are being verified");
         checking.push_back(PendingCheck::start(section));
     }
     while !checking.is_empty() {

@@ -225,6 +225,7 @@ impl<'a> Chunks<'a> {
     pub(super) async fn next(&mut self, buffer: &mut Buffer) -> Result<Next, Error> {
         let full = LEAF_HEAD + self.chunker.max();
         loop {
+            debug_assert!(buffer.len() <= full, "the buffer must not exceed the maximum chunk size");
             if buffer.len() == full {
                 return self.chunk(buffer).await.map(Next::Chunk);
             }

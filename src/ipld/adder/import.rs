@@ -232,6 +232,7 @@ impl Importer {
     /// Imports all entries of the upload.
     async fn read(&mut self, upload: &mut dyn Upload) -> Result<(), Error> {
         while let Some(entry) = upload.next_entry().await? {
+            debug_assert_eq!(self.dirs.len(), self.walk.depth(), "each open directory must have a tree ID");
             let path = paths::clean(&entry.path)?;
             loop {
                 match self.walk.step(&path) {
@@ -367,6 +368,7 @@ impl Importer {
                     if hashing.len() == self.max_hashing {
                         self.push_oldest(&mut layout, &mut hashing).await?;
                     }
+                    debug_assert!(hashing.len() < self.max_hashing, "too many chunks are being hashed");
                     hashing.push_back(PendingLeaf::start(kind, self.cids, chunk));
                 }
                 Next::Progress(bytes) => self.report_progress(&progress_name, bytes).await,

@@ -93,6 +93,10 @@ impl Balanced {
     }
 
     fn add(&mut self, level: usize, child: Child) {
+        debug_assert!(
+            self.levels.get(level).is_none_or(|open| open.len() < self.max_links),
+            "a full node must be closed before it gets another child"
+        );
         match self.levels.get_mut(level) {
             Some(open) => open.push(child),
             None => self.levels.push(vec![child]),

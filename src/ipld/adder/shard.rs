@@ -104,6 +104,8 @@ impl Sharded {
         let Some(Shard { allocations, mut transfer, blocks, n_bytes }) = self.current.shard.take() else {
             return Ok(());
         };
+        debug_assert!(n_bytes < self.args.options.shard_size, "a shard must be smaller than the shard size");
+        debug_assert!(blocks.len() <= MAX_BLOCKS, "a shard must fit in a two-level index");
         let (cid, nodes) = blocks.into_nodes();
         let guard = self.write(&mut transfer, cid, nodes).await?;
         let n = self.current.shards.len();

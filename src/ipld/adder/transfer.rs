@@ -78,6 +78,10 @@ impl Transfer {
             self.stream = Some(self.start(function).await?);
         }
         if let Some(stream) = &mut self.stream {
+            debug_assert!(
+                stream.batch.len() < BATCH_BLOCKS && stream.n_batch_bytes < BATCH_BYTES,
+                "a full batch must be sent before another block is queued"
+            );
             stream.n_batch_bytes += block.data.len();
             stream.batch.push(block);
             if stream.n_batch_bytes >= BATCH_BYTES || stream.batch.len() >= BATCH_BLOCKS {
