@@ -251,15 +251,15 @@ mod tests {
     }
 
     /// Builds a balanced DAG with the recursive algorithm, as an oracle for the incremental builder.
-    fn balanced_by_recursion(leaves: &[Child]) -> Child {
-        fn fill(node: &mut Vec<Child>, depth: usize, leaves: &mut &[Child]) {
-            while node.len() < MAX_LINKS && !leaves.is_empty() {
+    fn balanced_by_recursion(width: usize, leaves: &[Child]) -> Child {
+        fn fill(width: usize, node: &mut Vec<Child>, depth: usize, leaves: &mut &[Child]) {
+            while node.len() < width && !leaves.is_empty() {
                 if depth == 1 {
                     node.push(leaves[0]);
                     *leaves = &leaves[1..];
                 } else {
                     let mut sub = Vec::new();
-                    fill(&mut sub, depth - 1, leaves);
+                    fill(width, &mut sub, depth - 1, leaves);
                     node.push(child(&file_node(cids(), &sub)));
                 }
             }
@@ -269,30 +269,30 @@ mod tests {
         let mut depth = 1;
         while !rest.is_empty() {
             let mut node = vec![root];
-            fill(&mut node, depth, &mut rest);
+            fill(width, &mut node, depth, &mut rest);
             root = child(&file_node(cids(), &node));
             depth += 1;
         }
         root
     }
 
-    fn trickle_by_recursion(mut leaves: &[Child]) -> Child {
-        fn fill(max_depth: Option<usize>, leaves: &mut &[Child]) -> Child {
-            let n = leaves.len().min(MAX_LINKS);
+    fn trickle_by_recursion(width: usize, mut leaves: &[Child]) -> Child {
+        fn fill(width: usize, max_depth: Option<usize>, leaves: &mut &[Child]) -> Child {
+            let n = leaves.len().min(width);
             let mut children = leaves[..n].to_vec();
             *leaves = &leaves[n..];
             let mut depth = 1;
             while max_depth.is_none_or(|max| depth < max) && !leaves.is_empty() {
                 for _ in 0..DEPTH_REPEAT {
                     if !leaves.is_empty() {
-                        children.push(fill(Some(depth), leaves));
+                        children.push(fill(width, Some(depth), leaves));
                     }
                 }
                 depth += 1;
             }
             child(&file_node(cids(), &children))
         }
-        fill(None, &mut leaves)
+        fill(width, None, &mut leaves)
     }
 
     fn build(mut layout: Layout, leaves: &[Node]) -> (Cid, Vec<Node>) {
@@ -310,17 +310,21 @@ mod tests {
         buffer.resize(LEAF_HEAD, 0);
         buffer.extend_from_slice(b"x");
         let leaf = leaf(LeafKind::File, cids(), buffer);
-        let square = MAX_LINKS * MAX_LINKS;
-        for n in
-            [1, 2, 173, 174, 175, 348, 349, 696, 697, 871, 5000, square - 1, square, square + 1, square + 175]
-        {
+        // Narrow nodes reach the boundaries of deep trees with few leaves.
+        let narrow = (1..=70).chain([255, 256, 257, 261]).map(|n| (4, n));
+        let default = [1, 2, 173, 174, 175, 348, 349, 696, 697, 871, 5000].map(|n| (MAX_LINKS, n));
+        for (width, n) in narrow.chain(default) {
             let leaves = vec![leaf.clone(); n];
             let children = vec![child(&leaf); n];
-            let (root, nodes) = build(Layout::Balanced(Balanced::new(cids())), &leaves);
-            assert_eq!(root, balanced_by_recursion(&children).0, "balanced, {n} leaves");
+            let (root, nodes) = build(Layout::Balanced(Balanced::with_width(cids(), width)), &leaves);
+            assert_eq!(
+                root,
+                balanced_by_recursion(width, &children).0,
+                "balanced, {n} leaves, width {width}"
+            );
             assert!(n == 1 || nodes.last().unwrap().block.cid == root, "the root comes last");
-            let (root, nodes) = build(Layout::Trickle(Trickle::new(cids())), &leaves);
-            assert_eq!(root, trickle_by_recursion(&children).0, "trickle, {n} leaves");
+            let (root, nodes) = build(Layout::Trickle(Trickle::with_width(cids(), width)), &leaves);
+            assert_eq!(root, trickle_by_recursion(width, &children).0, "trickle, {n} leaves, width {width}");
             assert_eq!(nodes.last().unwrap().block.cid, root);
         }
     }

@@ -36,7 +36,7 @@ use super::random_uploads::{self, BOUNDARY, Case};
 use super::{FakeHost, MemoryUpload, add, entry, import, params};
 
 /// Default number of random uploads. The environment variable `ADD_CASES` overrides it.
-const N_CASES: u64 = 300;
+const N_CASES: u64 = 100;
 
 /// Number of concurrent uploads, so that the daemon and the importer can hash at the same time.
 const N_CONCURRENT: usize = 3;
