@@ -34,9 +34,9 @@ T02 T20: tests/it/add.rs known_inputs_yield_known_cids_through_both_apis
 T03: src/ipld/adder/tests/kubo.rs go_test_cases_produce_the_same_events_as_kubo
 T07 T08 T09 T11: tests/it/add.rs add_fails_if_its_only_destination_fails
 T10: tests/it/add.rs add_survives_one_failed_destination_which_pins_later
-T12: compat/src/types/add.rs the_first_bad_parameter_is_named_with_the_references_message
+T12: compat/src/types/add.rs first_invalid_parameter_gets_go_message
 T13: src/ipld/adder/chunker.rs invalid_chunkers_fail_with_go_error_messages
-T14 T43: compat/src/types/add.rs parameters_are_read_with_the_references_defaults
+T14 T43: compat/src/types/add.rs parameter_defaults_match_go
 T15: src/ipld/cids.rs unknown_version_is_reported_before_unknown_hash
 T16: src/ipld/cids.rs cid_v0_is_upgraded_for_hashes_other_than_sha256
 T17 T18: src/ipld/adder/tests/behaviour.rs files_are_reported_in_order_and_directories_last
