@@ -1,8 +1,8 @@
-//! A fake Kubo daemon on a port of its own.
+//! A fake Kubo daemon that serves the RPC API on a real socket.
 //!
-//! Without rules it answers as Kubo 0.42.0 does, from a small state: which CIDs are pinned, which blocks it holds,
-//! what paths lead to. [`Rule`]s come first and answer with any bytes: recorded replies, late trailers, silence, a
-//! reply cut in the middle. Every request is kept, as it came, for [`FakeKubo::saw`].
+//! By default the fake responds like Kubo 0.42.0, using an in-memory table of pins, blocks and paths. A matching
+//! [`Rule`] overrides the default and can send any bytes, such as a recorded response, an error trailer or a truncated
+//! response. Every request is logged; see [`FakeKubo::saw`].
 
 mod state;
 
@@ -23,57 +23,58 @@ use self::state::State;
 use crate::http::listen::Listener;
 use crate::types::parse_multiaddr;
 
-/// Peer id of the fake.
+/// Peer id that the fake daemon reports.
 pub const PEER_ID: &str = "12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3";
 
-/// Head of every reply that Kubo streams, recorded from Kubo 0.42.0 (its `Date` left out).
+/// Headers of a chunked response, as recorded from Kubo 0.42.0, without `Date`.
 const HEAD: &str = "Access-Control-Allow-Headers: X-Stream-Output, X-Chunked-Output, X-Content-Length\r\n\
                     Access-Control-Expose-Headers: X-Stream-Output, X-Chunked-Output, X-Content-Length\r\n\
                     Content-Type: application/json\r\nServer: kubo/0.42.0\r\nTrailer: X-Stream-Error\r\n\
                     Vary: Origin\r\n";
 
-/// How long [`FakeKubo::wait_for`] waits.
+/// Timeout of [`FakeKubo::wait_for`].
 const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
-/// Most bytes of one request that are kept.
+/// Maximum number of request bytes that are buffered. The connection is closed if the limit is exceeded.
 const MAX_REQUEST_BYTES: usize = 64 << 20;
 
-/// A piece of a scripted reply.
+/// One step of a scripted response.
 #[derive(Debug, Clone)]
 pub enum Part {
-    /// Raw bytes of the HTTP reply.
+    /// Sends these raw HTTP bytes.
     Bytes(Vec<u8>),
-    /// Silence, then the next piece.
+    /// Sends nothing for this duration.
     Pause(Duration),
-    /// Silence until the caller goes away.
+    /// Sends nothing until the client disconnects.
     Hang,
 }
 
-/// A scripted answer. The connection is closed after its last piece.
+/// A scripted response to matching requests. The connection is closed after the last part of the response.
 #[derive(Debug, Clone)]
 pub struct Rule {
-    /// Texts that occur in this order in `METHOD TARGET`.
+    /// Substrings that must occur, in this order, in the request line `METHOD TARGET`.
     matches: Vec<String>,
-    /// How often it applies; `None` is always.
+    /// Number of requests that the rule may still match; `None` means unlimited.
     times: Option<usize>,
     send: Vec<Part>,
 }
 
 impl Rule {
-    /// Answers requests whose `METHOD TARGET` contains `pattern`; `.*` stands for anything between.
+    /// Creates a rule for requests whose `METHOD TARGET` contains `pattern`. In the pattern, `.*` matches any text.
     pub fn new(pattern: &str, send: Vec<Part>) -> Self {
         let matches = pattern.split(".*").map(str::to_owned).collect();
         Self { matches, times: None, send }
     }
 
-    /// Answers with a status and a body of known length.
+    /// Creates a rule that responds with `status` and a JSON body that has a `Content-Length`.
     pub fn reply(pattern: &str, status: &str, body: &str) -> Self {
         let head = format!("HTTP/1.1 {status}\r\nContent-Type: application/json\r\nConnection: close\r\n");
         let reply = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
         Self::new(pattern, vec![Part::Bytes(reply.into_bytes())])
     }
 
-    /// Answers 200 with chunks, and a trailer `X-Stream-Error` if there is a late failure.
+    /// Creates a rule that responds with status 200 and a chunked body. If `late` is set, its text is sent in the
+    /// `X-Stream-Error` trailer.
     pub fn stream(pattern: &str, chunks: &[&str], late: Option<&str>) -> Self {
         let mut reply =
             format!("HTTP/1.1 200 OK\r\n{HEAD}X-Chunked-Output: 1\r\nTransfer-Encoding: chunked\r\n\r\n");
@@ -88,8 +89,8 @@ impl Rule {
         Self::new(pattern, vec![Part::Bytes(reply.into_bytes())])
     }
 
-    /// Answers one recorded request as it was answered: `{"request", "status", "headers", "chunks" | "body"}`, as the
-    /// files of `fixtures/kubo` hold them.
+    /// Creates a rule that replays one recorded exchange from `fixtures/kubo`. The format is `{"request", "status",
+    /// "headers", "chunks" | "body"}`.
     pub fn recorded(exchange: &Value) -> Option<Self> {
         let headers: Option<Vec<&str>> = exchange["headers"].as_array()?.iter().map(Value::as_str).collect();
         let mut reply =
@@ -106,7 +107,7 @@ impl Rule {
         Some(Self::new(exchange["request"].as_str()?, vec![Part::Bytes(reply.into_bytes())]))
     }
 
-    /// The bytes it sends, pauses left out.
+    /// Returns all bytes that the rule sends, ignoring pauses.
     pub fn bytes(&self) -> Vec<u8> {
         let bytes = self.send.iter().filter_map(|part| match part {
             Part::Bytes(bytes) => Some(bytes.as_slice()),
@@ -115,13 +116,13 @@ impl Rule {
         bytes.flatten().copied().collect()
     }
 
-    /// The same rule, good for this many requests.
+    /// Limits the rule to the first `times` matching requests.
     pub fn times(mut self, times: usize) -> Self {
         self.times = Some(times);
         self
     }
 
-    /// Reads a rule of a recorded scenario: `{"match", "times", "send": [{"text"} | {"pause"} | {"hang"}]}`.
+    /// Parses a rule of a recorded scenario: `{"match", "times", "send": [{"text"} | {"pause"} | {"hang"}]}`.
     pub fn from_json(rule: &Value) -> Option<Self> {
         let mut send = Vec::new();
         for part in rule["send"].as_array()? {
@@ -152,7 +153,7 @@ impl Rule {
     }
 }
 
-/// Kubo's answers to requests that ask for headers alone: preflights, and `version`.
+/// Returns rules for the requests that the proxy sends only to copy Kubo's headers: CORS preflights and `version`.
 pub fn header_rules() -> Vec<Rule> {
     let vary = "Origin, Access-Control-Request-Method, Access-Control-Request-Headers";
     let preflight = format!("HTTP/1.1 204 No Content\r\nVary: {vary}\r\nConnection: close\r\n\r\n");
@@ -164,18 +165,18 @@ pub fn header_rules() -> Vec<Rule> {
     ]
 }
 
-/// A request as it came.
+/// An HTTP request that the fake daemon received.
 #[derive(Debug, Clone)]
 pub struct Seen {
-    /// `POST /api/v0/…`.
+    /// Method and target, such as `POST /api/v0/id`.
     pub line: String,
-    /// The head, byte for byte, without the empty line.
+    /// The request line and headers as received, without the terminating empty line.
     pub head: String,
-    /// The body, without its chunks.
+    /// The request body, with chunked encoding removed.
     pub body: Vec<u8>,
 }
 
-/// The fake daemon. It stops when it is dropped.
+/// A fake Kubo daemon. Dropping the value stops the server.
 #[derive(Debug)]
 pub struct FakeKubo {
     multiaddr: String,
@@ -186,18 +187,18 @@ pub struct FakeKubo {
 #[derive(Debug)]
 struct Shared {
     stop: CancellationToken,
-    /// Never held over an await.
+    /// This lock is never held across an await.
     state: Mutex<State>,
     n_seen: watch::Sender<usize>,
 }
 
 impl FakeKubo {
-    /// Listens on a port given by the system.
+    /// Starts the daemon on an ephemeral loopback port.
     pub async fn start() -> io::Result<Self> {
         Self::listen("/ip4/127.0.0.1/tcp/0").await
     }
 
-    /// Listens on a Unix socket.
+    /// Starts the daemon on a Unix socket.
     pub async fn start_unix(path: &Path) -> io::Result<Self> {
         Self::listen(&format!("/unix{}", path.display())).await
     }
@@ -214,18 +215,18 @@ impl FakeKubo {
         Ok(Self { multiaddr, shared, tasks })
     }
 
-    /// Stops it; when this returns, its port is closed and its connections are gone.
+    /// Stops the daemon and waits until its listener and all connections are closed.
     pub async fn stop(mut self) {
         self.shared.stop.cancel();
         while self.tasks.join_next().await.is_some() {}
     }
 
-    /// Where it listens, as a configuration names it.
+    /// Returns the listen address as a multiaddress, for use in a configuration.
     pub fn multiaddr(&self) -> &str {
         &self.multiaddr
     }
 
-    /// `127.0.0.1:<port>`, as URLs name it; empty for a Unix socket.
+    /// Returns `127.0.0.1:<port>` for use in URLs, or an empty string if the daemon listens on a Unix socket.
     pub fn authority(&self) -> String {
         match self.multiaddr.rsplit_once("/tcp/") {
             Some((_, port)) => format!("127.0.0.1:{port}"),
@@ -233,63 +234,63 @@ impl FakeKubo {
         }
     }
 
-    /// Replaces the rules. The first that applies answers.
+    /// Replaces all rules. The first rule that matches a request provides the response.
     pub fn set_rules(&self, rules: Vec<Rule>) {
         self.state().rules = rules;
     }
 
-    /// Puts what was recorded before all other rules; an empty list takes it away again.
+    /// Replaces the rules taken from a recording, which have priority over those of [`Self::set_rules`].
     pub fn set_recorded_rules(&self, rules: Vec<Rule>) {
         self.state().recorded = rules;
     }
 
-    /// Declares a CID pinned as `recursive` or `direct`.
+    /// Marks a CID as pinned with the given pin type, usually `recursive` or `direct`.
     pub fn set_pinned(&self, cid: &str, kind: &'static str) {
         self.state().pins.insert(cid.to_owned(), kind);
     }
 
-    /// Declares a CID not pinned.
+    /// Removes the pin of a CID.
     pub fn set_unpinned(&self, cid: &str) {
         self.state().pins.remove(cid);
     }
 
-    /// Every pinned CID with `recursive` or `direct`.
+    /// Returns every pinned CID with its pin type.
     pub fn pins(&self) -> BTreeMap<String, &'static str> {
         self.state().pins.clone()
     }
 
-    /// The blocks it was given, by CID.
+    /// Returns the stored blocks, keyed by CID.
     pub fn blocks(&self) -> BTreeMap<String, Vec<u8>> {
         self.state().blocks.clone()
     }
 
-    /// Declares what `resolve` answers for a path.
+    /// Sets the path that the `resolve` command returns for `path`.
     pub fn set_path(&self, path: &str, resolved: &str) {
         self.state().paths.insert(path.to_owned(), resolved.to_owned());
     }
 
-    /// Declares what `repo/stat` answers.
+    /// Sets the sizes that the `repo/stat` command reports.
     pub fn set_repo(&self, repo_size: u64, storage_max: u64) {
         let mut state = self.state();
         (state.repo_size, state.storage_max) = (repo_size, storage_max);
     }
 
-    /// Every request so far.
+    /// Returns all requests received so far, in order.
     pub fn requests(&self) -> Vec<Seen> {
         self.state().seen.clone()
     }
 
-    /// `METHOD TARGET` of the requests so far that contain `text`, in order.
+    /// Returns the request lines (`METHOD TARGET`) that contain `text`, in order of arrival.
     pub fn saw(&self, text: &str) -> Vec<String> {
         self.state().seen.iter().map(|seen| &seen.line).filter(|line| line.contains(text)).cloned().collect()
     }
 
-    /// How many requests there were whose line contains a text.
+    /// Counts the requests whose request line contains `text`.
     pub fn n_requests(&self, text: &str) -> usize {
         self.state().seen.iter().filter(|seen| seen.line.contains(text)).count()
     }
 
-    /// Waits until `n` requests contain `text`; the panic lists what came instead.
+    /// Waits until `n` request lines contain `text` and returns them. On timeout, panics with a list of all requests.
     pub async fn wait_for(&self, text: &str, n: usize) -> Vec<String> {
         let mut watch = self.shared.n_seen.subscribe();
         let wait = async {
@@ -325,7 +326,7 @@ async fn accept(listener: Listener, shared: Arc<Shared>) {
                 while connections.try_join_next().is_some() {}
                 let shared = Arc::clone(&shared);
                 connections.spawn(async move {
-                    // A caller that goes away in the middle is part of many tests.
+                    // I/O errors are ignored, because many tests disconnect in the middle of a request.
                     let _ = serve_connection(socket, &shared).await;
                 });
             }
@@ -375,7 +376,7 @@ where
     Ok(())
 }
 
-/// Reads one request; `None` when the caller closed the connection between two.
+/// Reads one HTTP request. Returns `None` if the client closes the connection before the headers are complete.
 async fn read_request<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
     buffer: &mut Vec<u8>,
@@ -463,7 +464,7 @@ mod tests {
 
     use super::*;
 
-    /// What the fake cannot know: the inside of a DAG.
+    /// Patterns of recorded requests that cannot be compared, because the fake does not know the links in a DAG.
     const NEEDS_A_DAG: &[&str] =
         &["type=indirect", "arg=QmbSb6EFBiVTGUppGuvZhxSfTSuAcXGMZhWaMmv1CtU4qE ", "max-depth"];
 
@@ -471,7 +472,7 @@ mod tests {
         serde_json::from_str::<Value>(text).unwrap().as_array().unwrap().clone()
     }
 
-    /// Sends a request and reads as many bytes as are expected.
+    /// Sends a request and reads the response until `n_bytes` have arrived or the daemon stops sending.
     async fn ask(kubo: &FakeKubo, line: &str, n_bytes: usize) -> String {
         let mut socket = TcpStream::connect(kubo.authority()).await.unwrap();
         let request = format!("{line} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
@@ -494,7 +495,7 @@ mod tests {
         for exchange in exchanges(include_str!("../../../fixtures/kubo/pins.json")) {
             let line = exchange["request"].as_str().unwrap();
             let expected = String::from_utf8(Rule::recorded(&exchange).unwrap().bytes()).unwrap();
-            // a listing of all types names what is pinned inside a DAG
+            // Kubo's listing of all pin types includes indirect pins, which the fake does not track.
             let is_whole = line.ends_with("pin/ls") || line.ends_with("pin/ls?stream=true");
             if is_whole || NEEDS_A_DAG.iter().any(|text| format!("{line} ").contains(text)) {
                 ask(&kubo, line, 1).await;

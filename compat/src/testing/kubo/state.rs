@@ -1,4 +1,4 @@
-//! What the fake daemon holds, and Kubo's answers from it.
+//! In-memory state of the fake Kubo daemon, and its implementation of the RPC commands.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,11 @@ use crate::types::{Cid, parse_cid};
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// Before `rules`: what the step of a recording that is under way got.
+    /// Rules for the recorded step that is being replayed. They have priority over `rules`.
     pub(super) recorded: Vec<Rule>,
     pub(super) rules: Vec<Rule>,
     pub(super) seen: Vec<Seen>,
-    /// `recursive` or `direct` by CID.
+    /// Pin type (`recursive` or `direct`) of each pinned CID.
     pub(super) pins: BTreeMap<String, &'static str>,
     pub(super) blocks: BTreeMap<String, Vec<u8>>,
     pub(super) paths: BTreeMap<String, String>,
@@ -22,7 +22,7 @@ pub(super) struct State {
     pub(super) storage_max: u64,
 }
 
-/// A reply as Kubo frames it: each text one chunk.
+/// Builds a chunked HTTP response like Kubo's, with one chunk per non-empty string.
 fn reply(status: &str, is_stream: bool, chunks: &[String]) -> Vec<u8> {
     let stream = if is_stream { "X-Chunked-Output: 1\r\n" } else { "" };
     let mut reply = format!("HTTP/1.1 {status}\r\n{HEAD}{stream}Transfer-Encoding: chunked\r\n\r\n");
@@ -37,7 +37,7 @@ fn one(text: String) -> Vec<u8> {
     reply("200 OK", false, &[text])
 }
 
-/// An error as Kubo sends it.
+/// Builds a status 500 response with Kubo's JSON error body.
 fn failure(message: &str) -> Vec<u8> {
     let message = Value::from(message);
     let text = format!("{{\"Message\":{message},\"Code\":0,\"Type\":\"error\"}}\n");
@@ -52,7 +52,7 @@ fn refusal(text: &str) -> Vec<u8> {
 }
 
 impl State {
-    /// What Kubo would answer.
+    /// Executes an RPC request and returns the HTTP response that Kubo would send.
     pub(super) fn answer(&mut self, seen: &Seen) -> Vec<u8> {
         let target = seen.line.split_once(' ').map_or("", |(_, target)| target);
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
@@ -149,7 +149,7 @@ impl State {
         reply("200 OK", true, &lines)
     }
 
-    /// Pins the roots that the header of a CAR names; a CID of 34 or 36 bytes follows each tag 42.
+    /// Pins the roots listed in a CAR header. Each root is a CBOR tag 42 followed by a CID of 34 or 36 bytes.
     fn import(&mut self, body: &[u8]) -> Vec<u8> {
         let mut lines = Vec::new();
         let mut rest = find(body, b"gversion\x01").map_or(body, |end| &body[..end]);
@@ -172,7 +172,7 @@ impl State {
         let is_chosen = |pin_type: &str| kind == "all" || kind == pin_type;
         let chosen: Vec<_> = match arg {
             "" => self.pins.iter().filter(|(_, pin_type)| is_chosen(pin_type)).collect(),
-            // benchmarks ask for one of many
+            // A single CID is looked up by key, because benchmarks query single pins in a large pin table.
             cid => {
                 self.pins.get_key_value(cid).into_iter().filter(|(_, pin_type)| is_chosen(pin_type)).collect()
             }
@@ -217,7 +217,8 @@ impl State {
         one(format!("{{\"Pins\":[\"{from}\",\"{to}\"]}}\n"))
     }
 
-    /// Stores the parts under the CIDs they are named after; answers as Kubo does, CIDv1 with the codec requested.
+    /// Stores each multipart file as a block under the CID in its file name. Like Kubo, responds with CIDv1 keys that
+    /// use the requested codec.
     fn block_put(&mut self, body: &[u8], codec: &str) -> Vec<u8> {
         let code = match codec {
             "dag-pb" => 0x70,
@@ -239,7 +240,7 @@ impl State {
     }
 }
 
-/// Every value of an option, unescaped.
+/// Returns all percent-decoded values of a query parameter.
 fn values(query: &str, name: &str) -> Vec<String> {
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     let found = pairs.filter(|(key, _)| *key == name);
@@ -248,7 +249,7 @@ fn values(query: &str, name: &str) -> Vec<String> {
         .collect()
 }
 
-/// File name and content of each part of a multipart body.
+/// Returns the file name and content of each part of a multipart body.
 fn parts(body: &[u8]) -> Vec<(String, Vec<u8>)> {
     let Some(end) = find(body, b"\r\n") else { return Vec::new() };
     let delimiter = [b"\r\n", &body[..end]].concat();
