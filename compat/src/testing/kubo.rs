@@ -27,13 +27,13 @@ use crate::types::parse_multiaddr;
 pub const PEER_ID: &str = "12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3";
 
 /// Headers of a chunked response, as recorded from Kubo 0.42.0, without `Date`.
-const HEAD: &str = "Access-Control-Allow-Headers: X-Stream-Output, X-Chunked-Output, X-Content-Length\r\n\
+const CHUNKED_HEADERS: &str = "Access-Control-Allow-Headers: X-Stream-Output, X-Chunked-Output, X-Content-Length\r\n\
                     Access-Control-Expose-Headers: X-Stream-Output, X-Chunked-Output, X-Content-Length\r\n\
                     Content-Type: application/json\r\nServer: kubo/0.42.0\r\nTrailer: X-Stream-Error\r\n\
                     Vary: Origin\r\n";
 
 /// Timeout of [`FakeKubo::wait_for`].
-const WAIT_LIMIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Maximum number of request bytes that are buffered. The connection is closed if the limit is exceeded.
 const MAX_REQUEST_BYTES: usize = 64 << 20;
@@ -76,8 +76,9 @@ impl Rule {
     /// Creates a rule that responds with status 200 and a chunked body. If `late` is set, its text is sent in the
     /// `X-Stream-Error` trailer.
     pub fn stream(pattern: &str, chunks: &[&str], late: Option<&str>) -> Self {
-        let mut reply =
-            format!("HTTP/1.1 200 OK\r\n{HEAD}X-Chunked-Output: 1\r\nTransfer-Encoding: chunked\r\n\r\n");
+        let mut reply = format!(
+            "HTTP/1.1 200 OK\r\n{CHUNKED_HEADERS}X-Chunked-Output: 1\r\nTransfer-Encoding: chunked\r\n\r\n"
+        );
         for chunk in chunks {
             reply.push_str(&format!("{:x}\r\n{chunk}\r\n", chunk.len()));
         }
@@ -140,7 +141,7 @@ impl Rule {
         Some(parsed)
     }
 
-    fn applies(&self, line: &str) -> bool {
+    fn is_match(&self, line: &str) -> bool {
         let mut rest = line;
         self.times != Some(0)
             && self.matches.iter().all(|text| match rest.find(text.as_str()) {
@@ -300,8 +301,8 @@ impl FakeKubo {
                 }
             }
         };
-        if tokio::time::timeout(WAIT_LIMIT, wait).await.is_err() {
-            panic!("fewer than {n} requests with {text:?} came in {WAIT_LIMIT:?}: {:?}", self.saw(""));
+        if tokio::time::timeout(WAIT_TIMEOUT, wait).await.is_err() {
+            panic!("fewer than {n} requests with {text:?} came in {WAIT_TIMEOUT:?}: {:?}", self.saw(""));
         }
         self.saw(text)
     }
@@ -346,7 +347,7 @@ where
             let mut state = shared.state();
             state.seen.push(seen.clone());
             let State { recorded, rules, .. } = &mut *state;
-            let rule = recorded.iter_mut().chain(rules).find(|rule| rule.applies(&seen.line));
+            let rule = recorded.iter_mut().chain(rules).find(|rule| rule.is_match(&seen.line));
             if let Some(times) = rule.as_ref().and_then(|rule| rule.times) {
                 let rule = rule.map(|rule| {
                     rule.times = Some(times - 1);
@@ -356,7 +357,7 @@ where
             } else if let Some(rule) = rule {
                 (Some(rule.send.clone()), None)
             } else {
-                (None, Some(state.answer(&seen)))
+                (None, Some(state.execute(&seen)))
             }
         };
         shared.n_seen.send_modify(|n| *n += 1);
@@ -385,7 +386,7 @@ async fn read_request<S: AsyncRead + AsyncWrite + Unpin>(
         if let Some(at) = find(buffer, b"\r\n\r\n") {
             break at;
         }
-        if more(socket, buffer).await? == 0 {
+        if read_more(socket, buffer).await? == 0 {
             return Ok(None);
         }
     };
@@ -420,7 +421,7 @@ async fn read_request<S: AsyncRead + AsyncWrite + Unpin>(
     Ok(Some(Seen { line, head, body }))
 }
 
-async fn more<S: AsyncRead + Unpin>(socket: &mut S, buffer: &mut Vec<u8>) -> io::Result<usize> {
+async fn read_more<S: AsyncRead + Unpin>(socket: &mut S, buffer: &mut Vec<u8>) -> io::Result<usize> {
     if buffer.len() > MAX_REQUEST_BYTES {
         return Err(io::ErrorKind::InvalidData.into());
     }
@@ -435,7 +436,7 @@ async fn read_line<S: AsyncRead + Unpin>(socket: &mut S, buffer: &mut Vec<u8>) -
             buffer.drain(..at + 2);
             return Ok(line);
         }
-        if more(socket, buffer).await? == 0 {
+        if read_more(socket, buffer).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
@@ -447,7 +448,7 @@ async fn read_exact<S: AsyncRead + Unpin>(
     size: usize,
 ) -> io::Result<Vec<u8>> {
     while buffer.len() < size {
-        if more(socket, buffer).await? == 0 {
+        if read_more(socket, buffer).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
@@ -473,7 +474,7 @@ mod tests {
     }
 
     /// Sends a request and reads the response until `n_bytes` have arrived or the daemon stops sending.
-    async fn ask(kubo: &FakeKubo, line: &str, n_bytes: usize) -> String {
+    async fn send_request(kubo: &FakeKubo, line: &str, n_bytes: usize) -> String {
         let mut socket = TcpStream::connect(kubo.authority()).await.unwrap();
         let request = format!("{line} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
         socket.write_all(request.as_bytes()).await.unwrap();
@@ -488,7 +489,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_fake_answers_pin_requests_as_kubo_was_recorded() {
+    async fn pin_responses_match_the_kubo_recording() {
         let kubo = FakeKubo::start().await.unwrap();
         kubo.set_pinned("QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn", "recursive");
         let mut n_compared = 0;
@@ -496,11 +497,11 @@ mod tests {
             let line = exchange["request"].as_str().unwrap();
             let expected = String::from_utf8(Rule::recorded(&exchange).unwrap().bytes()).unwrap();
             // Kubo's listing of all pin types includes indirect pins, which the fake does not track.
-            let is_whole = line.ends_with("pin/ls") || line.ends_with("pin/ls?stream=true");
-            if is_whole || NEEDS_A_DAG.iter().any(|text| format!("{line} ").contains(text)) {
-                ask(&kubo, line, 1).await;
+            let lists_all_types = line.ends_with("pin/ls") || line.ends_with("pin/ls?stream=true");
+            if lists_all_types || NEEDS_A_DAG.iter().any(|text| format!("{line} ").contains(text)) {
+                send_request(&kubo, line, 1).await;
             } else {
-                assert_eq!(ask(&kubo, line, expected.len()).await, expected, "{line}");
+                assert_eq!(send_request(&kubo, line, expected.len()).await, expected, "{line}");
                 n_compared += 1;
             }
         }
@@ -508,7 +509,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_fake_answers_other_requests_as_kubo_was_recorded() {
+    async fn other_responses_match_the_kubo_recordings() {
         let kubo = FakeKubo::start().await.unwrap();
         kubo.set_repo(20_221, 10_000_000_000);
         let block = "bafkreifwvggzz2nc3ekjfch2hx2c2n34hzbhg6x5zwxxctrtycqqbniqma";
@@ -529,7 +530,7 @@ mod tests {
                 continue;
             }
             let expected = String::from_utf8(Rule::recorded(&exchange).unwrap().bytes()).unwrap();
-            assert_eq!(ask(&kubo, line, expected.len()).await, expected, "{line}");
+            assert_eq!(send_request(&kubo, line, expected.len()).await, expected, "{line}");
         }
     }
 }

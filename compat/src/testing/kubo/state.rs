@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use super::{HEAD, PEER_ID, Rule, Seen, find};
+use super::{CHUNKED_HEADERS, PEER_ID, Rule, Seen, find};
 use crate::types::{Cid, parse_cid};
 
 #[derive(Debug, Default)]
@@ -23,28 +23,29 @@ pub(super) struct State {
 }
 
 /// Builds a chunked HTTP response like Kubo's, with one chunk per non-empty string.
-fn reply(status: &str, is_stream: bool, chunks: &[String]) -> Vec<u8> {
+fn chunked_response(status: &str, is_stream: bool, chunks: &[String]) -> Vec<u8> {
     let stream = if is_stream { "X-Chunked-Output: 1\r\n" } else { "" };
-    let mut reply = format!("HTTP/1.1 {status}\r\n{HEAD}{stream}Transfer-Encoding: chunked\r\n\r\n");
+    let mut response =
+        format!("HTTP/1.1 {status}\r\n{CHUNKED_HEADERS}{stream}Transfer-Encoding: chunked\r\n\r\n");
     for chunk in chunks.iter().filter(|chunk| !chunk.is_empty()) {
-        reply.push_str(&format!("{:x}\r\n{chunk}\r\n", chunk.len()));
+        response.push_str(&format!("{:x}\r\n{chunk}\r\n", chunk.len()));
     }
-    reply.push_str("0\r\n\r\n");
-    reply.into_bytes()
+    response.push_str("0\r\n\r\n");
+    response.into_bytes()
 }
 
-fn one(text: String) -> Vec<u8> {
-    reply("200 OK", false, &[text])
+fn single_chunk_response(text: String) -> Vec<u8> {
+    chunked_response("200 OK", false, &[text])
 }
 
 /// Builds a status 500 response with Kubo's JSON error body.
-fn failure(message: &str) -> Vec<u8> {
+fn error_response(message: &str) -> Vec<u8> {
     let message = Value::from(message);
     let text = format!("{{\"Message\":{message},\"Code\":0,\"Type\":\"error\"}}\n");
-    reply("500 Internal Server Error", false, &[text])
+    chunked_response("500 Internal Server Error", false, &[text])
 }
 
-fn refusal(text: &str) -> Vec<u8> {
+fn bad_request(text: &str) -> Vec<u8> {
     let length = text.len();
     let head =
         "Content-Type: text/plain; charset=utf-8\r\nVary: Origin\r\nX-Content-Type-Options: nosniff\r\n";
@@ -53,12 +54,12 @@ fn refusal(text: &str) -> Vec<u8> {
 
 impl State {
     /// Executes an RPC request and returns the HTTP response that Kubo would send.
-    pub(super) fn answer(&mut self, seen: &Seen) -> Vec<u8> {
+    pub(super) fn execute(&mut self, seen: &Seen) -> Vec<u8> {
         let target = seen.line.split_once(' ').map_or("", |(_, target)| target);
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let option = |name: &str| values(query, name).into_iter().next();
-        let whole_arg = option("arg").unwrap_or_default();
-        let arg = whole_arg.trim_start_matches("/ipfs/").to_owned();
+        let option = |name: &str| query_values(query, name).into_iter().next();
+        let raw_arg = option("arg").unwrap_or_default();
+        let arg = raw_arg.trim_start_matches("/ipfs/").to_owned();
         let not_found =
             || b"HTTP/1.1 404 Not Found\r\nContent-Length: 19\r\n\r\n404 page not found\n".to_vec();
         let Some(command) = path.strip_prefix("/api/v0/") else { return not_found() };
@@ -66,39 +67,43 @@ impl State {
             return b"HTTP/1.1 204 No Content\r\n\r\n".to_vec();
         }
         match command {
-            "id" => one(format!(
+            "id" => single_chunk_response(format!(
                 "{{\"ID\":\"{PEER_ID}\",\"PublicKey\":\"CAESIKKM/Jpp21KSg6FI0MpFsdCXhgHqdakjLxJLPAkNzrKi\",\
                  \"Addresses\":[\"/ip4/127.0.0.1/tcp/4001/p2p/{PEER_ID}\"],\"AgentVersion\":\"kubo/0.42.0\",\
                  \"Protocols\":[\"/ipfs/bitswap/1.2.0\"]}}\n"
             )),
-            "version" => {
-                one("{\"Version\":\"0.42.0\",\"Commit\":\"\",\"Repo\":\"18\",\"System\":\"amd64/linux\",\
+            "version" => single_chunk_response(
+                "{\"Version\":\"0.42.0\",\"Commit\":\"\",\"Repo\":\"18\",\"System\":\"amd64/linux\",\
                               \"Golang\":\"go1.26.8\"}\n"
-                    .into())
-            }
-            "swarm/peers" => one("{\"Peers\":null}\n".into()),
+                    .into(),
+            ),
+            "swarm/peers" => single_chunk_response("{\"Peers\":null}\n".into()),
             "swarm/connect" => {
                 let peer = arg.rsplit_once("/p2p/").map_or(arg.as_str(), |(_, peer)| peer);
-                one(format!("{{\"Strings\":[\"connect {peer} success\"]}}\n"))
+                single_chunk_response(format!("{{\"Strings\":[\"connect {peer} success\"]}}\n"))
             }
-            "config/show" => one("{\"API\":{\"HTTPHeaders\":{}},\"Datastore\":{\"GCPeriod\":\"1h\",\
+            "config/show" => single_chunk_response(
+                "{\"API\":{\"HTTPHeaders\":{}},\"Datastore\":{\"GCPeriod\":\"1h\",\
                                   \"StorageGCWatermark\":90,\"StorageMax\":\"10GB\"}}\n"
-                .into()),
-            "repo/stat" => one(format!(
+                    .into(),
+            ),
+            "repo/stat" => single_chunk_response(format!(
                 "{{\"RepoSize\":{},\"StorageMax\":{},\"NumObjects\":0,\"RepoPath\":\"\",\"Version\":\"\"}}\n",
                 self.repo_size, self.storage_max
             )),
-            "repo/gc" => self.collect(),
+            "repo/gc" => self.collect_garbage(),
             "dag/import" => self.import(&seen.body),
-            "resolve" => match self.paths.get(&whole_arg) {
-                Some(resolved) => one(format!("{{\"Path\":\"{resolved}\"}}\n")),
-                None if parse_cid(&arg).is_ok() => one(format!("{{\"Path\":\"/ipfs/{arg}\"}}\n")),
-                None => failure("could not resolve name"),
+            "resolve" => match self.paths.get(&raw_arg) {
+                Some(resolved) => single_chunk_response(format!("{{\"Path\":\"{resolved}\"}}\n")),
+                None if parse_cid(&arg).is_ok() => {
+                    single_chunk_response(format!("{{\"Path\":\"/ipfs/{arg}\"}}\n"))
+                }
+                None => error_response("could not resolve name"),
             },
-            "pin/add" | "pin/rm" if arg.is_empty() => refusal("argument \"ipfs-path\" is required\n"),
-            "block/get" if arg.is_empty() => refusal("argument \"cid\" is required\n"),
+            "pin/add" | "pin/rm" if arg.is_empty() => bad_request("argument \"ipfs-path\" is required\n"),
+            "block/get" if arg.is_empty() => bad_request("argument \"cid\" is required\n"),
             "pin/ls" | "pin/add" | "pin/rm" if !arg.is_empty() && parse_cid(&arg).is_err() => {
-                failure(&format!("invalid path \"{arg}\": path does not have enough components"))
+                error_response(&format!("invalid path \"{arg}\": path does not have enough components"))
             }
             "pin/ls" => {
                 let is_stream = option("stream").as_deref() == Some("true");
@@ -106,47 +111,47 @@ impl State {
             }
             "pin/add" => match option("recursive").as_deref() {
                 Some("false") => self.pin_directly(&arg),
-                Some(text) if text != "true" => refusal(&format!(
+                Some(text) if text != "true" => bad_request(&format!(
                     "could not convert value \"{text}\" to type \"bool\" (for option \"-recursive\")\n"
                 )),
                 _ => {
                     self.pins.insert(arg.clone(), "recursive");
                     let done = format!("{{\"Pins\":[\"{arg}\"]}}\n");
-                    reply("200 OK", true, &["{\"Progress\":1,\"Bytes\":14}\n".into(), done])
+                    chunked_response("200 OK", true, &["{\"Progress\":1,\"Bytes\":14}\n".into(), done])
                 }
             },
             "pin/rm" => match self.pins.remove(&arg) {
-                Some(_) => one(format!("{{\"Pins\":[\"{arg}\"]}}\n")),
-                None => failure("not pinned or pinned indirectly"),
+                Some(_) => single_chunk_response(format!("{{\"Pins\":[\"{arg}\"]}}\n")),
+                None => error_response("not pinned or pinned indirectly"),
             },
             "pin/update" => self.pin_update(query),
             "block/put" => self.block_put(&seen.body, option("cid-codec").as_deref().unwrap_or("raw")),
             "block/get" => match self.blocks.get(&arg) {
                 Some(block) => {
-                    let head = HEAD.replace("application/json", "application/vnd.ipld.raw");
+                    let head = CHUNKED_HEADERS.replace("application/json", "application/vnd.ipld.raw");
                     let framing = "X-Stream-Output: 1\r\nTransfer-Encoding: chunked\r\n\r\n";
-                    let mut reply =
+                    let mut response =
                         format!("HTTP/1.1 200 OK\r\n{head}{framing}{:x}\r\n", block.len()).into_bytes();
-                    reply.extend_from_slice(block);
-                    reply.extend_from_slice(b"\r\n0\r\n\r\n");
-                    reply
+                    response.extend_from_slice(block);
+                    response.extend_from_slice(b"\r\n0\r\n\r\n");
+                    response
                 }
-                None => {
-                    failure(&format!("block was not found locally (offline): ipld: could not find {arg}"))
-                }
+                None => error_response(&format!(
+                    "block was not found locally (offline): ipld: could not find {arg}"
+                )),
             },
             _ => not_found(),
         }
     }
 
-    fn collect(&mut self) -> Vec<u8> {
+    fn collect_garbage(&mut self) -> Vec<u8> {
         let pins = &self.pins;
         let removed: Vec<String> =
             self.blocks.keys().filter(|cid| !pins.contains_key(*cid)).cloned().collect();
         self.blocks.retain(|cid, _| pins.contains_key(cid));
         let lines: Vec<String> =
             removed.iter().map(|cid| format!("{{\"Key\":{{\"/\":\"{cid}\"}}}}\n")).collect();
-        reply("200 OK", true, &lines)
+        chunked_response("200 OK", true, &lines)
     }
 
     /// Pins the roots listed in a CAR header. Each root is a CBOR tag 42 followed by a CID of 34 or 36 bytes.
@@ -156,65 +161,71 @@ impl State {
         while let Some(at) = find(rest, b"\xd8\x2a\x58") {
             let length = rest.get(at + 3).copied().map_or(0, usize::from);
             let cid = rest.get(at + 5..at + 4 + length).and_then(|bytes| Cid::try_from(bytes).ok());
-            let Some(cid) = cid else { return failure("invalid CAR header") };
+            let Some(cid) = cid else { return error_response("invalid CAR header") };
             self.pins.insert(cid.to_string(), "recursive");
             lines.push(format!("{{\"Root\":{{\"Cid\":{{\"/\":\"{cid}\"}},\"PinErrorMsg\":\"\"}}}}\n"));
             rest = &rest[at + 4 + length..];
         }
-        reply("200 OK", true, &lines)
+        chunked_response("200 OK", true, &lines)
     }
 
     fn pin_ls(&self, arg: &str, kind: &str, is_stream: bool) -> Vec<u8> {
         if !["all", "direct", "indirect", "recursive"].contains(&kind) {
             let known = "must be one of {direct, indirect, recursive, all}";
-            return failure(&format!("invalid type '{kind}', {known}"));
+            return error_response(&format!("invalid type '{kind}', {known}"));
         }
-        let is_chosen = |pin_type: &str| kind == "all" || kind == pin_type;
-        let chosen: Vec<_> = match arg {
-            "" => self.pins.iter().filter(|(_, pin_type)| is_chosen(pin_type)).collect(),
+        let is_selected = |pin_type: &str| kind == "all" || kind == pin_type;
+        let selected: Vec<_> = match arg {
+            "" => self.pins.iter().filter(|(_, pin_type)| is_selected(pin_type)).collect(),
             // A single CID is looked up by key, because benchmarks query single pins in a large pin table.
-            cid => {
-                self.pins.get_key_value(cid).into_iter().filter(|(_, pin_type)| is_chosen(pin_type)).collect()
-            }
+            cid => self
+                .pins
+                .get_key_value(cid)
+                .into_iter()
+                .filter(|(_, pin_type)| is_selected(pin_type))
+                .collect(),
         };
-        if chosen.is_empty() && !arg.is_empty() {
-            return failure(&format!("path '{arg}' is not pinned"));
+        if selected.is_empty() && !arg.is_empty() {
+            return error_response(&format!("path '{arg}' is not pinned"));
         }
         if is_stream {
             let line = |(cid, pin_type): &(&String, &&str)| {
                 format!("{{\"Cid\":\"{cid}\",\"Type\":\"{pin_type}\"}}\n")
             };
-            return reply("200 OK", true, &chosen.iter().map(line).collect::<Vec<_>>());
+            return chunked_response("200 OK", true, &selected.iter().map(line).collect::<Vec<_>>());
         }
         let key = |(cid, pin_type): &(&String, &&str)| {
             format!("\"{cid}\":{{\"Type\":\"{pin_type}\",\"Name\":\"\"}}")
         };
-        one(format!("{{\"Keys\":{{{}}}}}\n", chosen.iter().map(key).collect::<Vec<_>>().join(",")))
+        single_chunk_response(format!(
+            "{{\"Keys\":{{{}}}}}\n",
+            selected.iter().map(key).collect::<Vec<_>>().join(",")
+        ))
     }
 
     fn pin_directly(&mut self, arg: &str) -> Vec<u8> {
         if self.pins.get(arg) == Some(&"recursive") {
-            return failure(&format!("pin: {arg} already pinned recursively"));
+            return error_response(&format!("pin: {arg} already pinned recursively"));
         }
         self.pins.insert(arg.to_owned(), "direct");
-        reply("200 OK", true, &[format!("{{\"Pins\":[\"{arg}\"]}}\n")])
+        chunked_response("200 OK", true, &[format!("{{\"Pins\":[\"{arg}\"]}}\n")])
     }
 
     fn pin_update(&mut self, query: &str) -> Vec<u8> {
-        let mut args = values(query, "arg").into_iter();
-        let Some(from) = args.next() else { return refusal("argument \"from-path\" is required\n") };
-        let Some(to) = args.next() else { return refusal("argument \"to-path\" is required\n") };
+        let mut args = query_values(query, "arg").into_iter();
+        let Some(from) = args.next() else { return bad_request("argument \"from-path\" is required\n") };
+        let Some(to) = args.next() else { return bad_request("argument \"to-path\" is required\n") };
         if self.pins.get(&from) != Some(&"recursive") {
-            return failure("'from' cid was not recursively pinned already");
+            return error_response("'from' cid was not recursively pinned already");
         }
         if from != to && self.pins.get(&to) == Some(&"recursive") {
-            return failure("'to' cid was already recursively pinned");
+            return error_response("'to' cid was already recursively pinned");
         }
         self.pins.insert(to.clone(), "recursive");
         if !query.contains("unpin=false") && from != to {
             self.pins.remove(&from);
         }
-        one(format!("{{\"Pins\":[\"{from}\",\"{to}\"]}}\n"))
+        single_chunk_response(format!("{{\"Pins\":[\"{from}\",\"{to}\"]}}\n"))
     }
 
     /// Stores each multipart file as a block under the CID in its file name. Like Kubo, responds with CIDv1 keys that
@@ -224,24 +235,24 @@ impl State {
             "dag-pb" => 0x70,
             "dag-cbor" => 0x71,
             "raw" => 0x55,
-            _ => return failure(&format!("unknown multicodec: \"{codec}\"")),
+            _ => return error_response(&format!("unknown multicodec: \"{codec}\"")),
         };
         let mut lines = Vec::new();
-        for (name, content) in parts(body) {
-            let Ok(cid) = parse_cid(&name) else { return failure(&format!("invalid cid: {name}")) };
+        for (name, content) in multipart_files(body) {
+            let Ok(cid) = parse_cid(&name) else { return error_response(&format!("invalid cid: {name}")) };
             let key = Cid::new_v1(code, *cid.hash());
             lines.push(format!("{{\"Key\":\"{key}\",\"Size\":{}}}\n", content.len()));
             self.blocks.insert(name, content);
         }
         if lines.is_empty() {
-            return refusal("file argument 'data' is required\n");
+            return bad_request("file argument 'data' is required\n");
         }
-        reply("200 OK", true, &lines)
+        chunked_response("200 OK", true, &lines)
     }
 }
 
 /// Returns all percent-decoded values of a query parameter.
-fn values(query: &str, name: &str) -> Vec<String> {
+fn query_values(query: &str, name: &str) -> Vec<String> {
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     let found = pairs.filter(|(key, _)| *key == name);
     found
@@ -250,18 +261,18 @@ fn values(query: &str, name: &str) -> Vec<String> {
 }
 
 /// Returns the file name and content of each part of a multipart body.
-fn parts(body: &[u8]) -> Vec<(String, Vec<u8>)> {
+fn multipart_files(body: &[u8]) -> Vec<(String, Vec<u8>)> {
     let Some(end) = find(body, b"\r\n") else { return Vec::new() };
     let delimiter = [b"\r\n", &body[..end]].concat();
     let mut rest = &body[end..];
-    let mut parts = Vec::new();
+    let mut files = Vec::new();
     while let Some(head_end) = find(rest, b"\r\n\r\n") {
         let head = String::from_utf8_lossy(&rest[..head_end]).into_owned();
         let content = &rest[head_end + 4..];
         let Some(end) = find(content, &delimiter) else { break };
         let name = head.split_once("filename=\"").and_then(|(_, rest)| rest.split_once('"'));
-        parts.push((name.map_or("", |(name, _)| name).to_owned(), content[..end].to_vec()));
+        files.push((name.map_or("", |(name, _)| name).to_owned(), content[..end].to_vec()));
         rest = &content[end + delimiter.len()..];
     }
-    parts
+    files
 }
