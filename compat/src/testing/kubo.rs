@@ -3,7 +3,10 @@
 //! By default the fake responds like Kubo 0.42.0, using an in-memory table of pins, blocks and paths. A matching
 //! [`Rule`] overrides the default and can send any bytes, such as a recorded response, an error trailer or a truncated
 //! response. Every request is logged; see [`FakeKubo::saw`].
+//!
+//! [`Faults`] make the default responses stall or fail for particular CIDs.
 
+mod faults;
 mod state;
 
 use std::collections::BTreeMap;
@@ -19,7 +22,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use self::state::State;
+pub use self::faults::Faults;
+use self::state::{Action, State};
 use crate::http::listen::Listener;
 use crate::types::parse_multiaddr;
 
@@ -205,8 +209,7 @@ impl FakeKubo {
     }
 
     async fn listen(address: &str) -> io::Result<Self> {
-        let address = parse_multiaddr(address).map_err(io::Error::other)?;
-        let listener = Listener::bind(&address).await.map_err(io::Error::other)?;
+        let listener = bind(address).await?;
         let multiaddr = listener.local_addr().to_string();
         let state = State { repo_size: 20_220, storage_max: 10_000_000_000, ..State::default() };
         let n_seen = watch::Sender::new(0);
@@ -220,6 +223,17 @@ impl FakeKubo {
     pub async fn stop(mut self) {
         self.shared.stop.cancel();
         while self.tasks.join_next().await.is_some() {}
+    }
+
+    /// Simulates an outage: closes the listener and aborts all connections, but keeps the state.
+    pub async fn go_offline(&mut self) {
+        self.tasks.shutdown().await;
+    }
+
+    /// Listens on the same address again after [`Self::go_offline`].
+    pub async fn go_online(&mut self) -> io::Result<()> {
+        self.tasks.spawn(accept(bind(&self.multiaddr).await?, Arc::clone(&self.shared)));
+        Ok(())
     }
 
     /// Returns the listen address as a multiaddress, for use in a configuration.
@@ -253,6 +267,11 @@ impl FakeKubo {
     /// Removes the pin of a CID.
     pub fn set_unpinned(&self, cid: &str) {
         self.state().pins.remove(cid);
+    }
+
+    /// Returns whether a CID is pinned with any pin type.
+    pub fn is_pinned(&self, cid: &str) -> bool {
+        self.state().pins.contains_key(cid)
     }
 
     /// Returns every pinned CID with its pin type.
@@ -318,6 +337,11 @@ impl Shared {
     }
 }
 
+async fn bind(address: &str) -> io::Result<Listener> {
+    let address = parse_multiaddr(address).map_err(io::Error::other)?;
+    Listener::bind(&address).await.map_err(io::Error::other)
+}
+
 async fn accept(listener: Listener, shared: Arc<Shared>) {
     let mut connections = JoinSet::new();
     loop {
@@ -343,29 +367,20 @@ where
 {
     let mut buffer = Vec::new();
     while let Some(seen) = read_request(&mut socket, &mut buffer).await? {
-        let (rule, reply) = {
-            let mut state = shared.state();
-            state.seen.push(seen.clone());
-            let State { recorded, rules, .. } = &mut *state;
-            let rule = recorded.iter_mut().chain(rules).find(|rule| rule.is_match(&seen.line));
-            if let Some(times) = rule.as_ref().and_then(|rule| rule.times) {
-                let rule = rule.map(|rule| {
-                    rule.times = Some(times - 1);
-                    rule.send.clone()
-                });
-                (rule, None)
-            } else if let Some(rule) = rule {
-                (Some(rule.send.clone()), None)
-            } else {
-                (None, Some(state.execute(&seen)))
-            }
-        };
+        let action = shared.state().dispatch(&seen);
         shared.n_seen.send_modify(|n| *n += 1);
-        if let Some(reply) = reply {
-            socket.write_all(&reply).await?;
-            continue;
-        }
-        for part in rule.unwrap_or_default() {
+        let parts = match action {
+            Action::Respond(response) => {
+                socket.write_all(&response).await?;
+                continue;
+            }
+            Action::Stall(stall) => {
+                stall.serve(&mut socket, shared, &seen).await?;
+                continue;
+            }
+            Action::Script(parts) => parts,
+        };
+        for part in parts {
             match part {
                 Part::Bytes(bytes) => socket.write_all(&bytes).await?,
                 Part::Pause(pause) => tokio::time::sleep(pause).await,

@@ -122,13 +122,11 @@ async fn what_failed_is_tried_again_by_itself() {
 async fn what_waits_for_the_daemon_is_done_when_it_is_back() {
     let max_retry_pause = Some(Duration::from_millis(20));
     let mut lab = lab_with(Settings { max_retry_pause, ..Settings::default() }).await;
-    lab.daemon_tasks.stop();
-    lab.daemon_tasks.join(LIMIT).await;
+    lab.daemon.kubo.go_offline().await;
     lab.add(pin(1)).await;
     lab.reaches(1, TrackerStatus::PIN_ERROR).await;
     assert_eq!(lab.tracker.failure_of(&cid(1)).unwrap().n_failures, 0, "it is not due to the pin");
-    lab.daemon_tasks = Tasks::new();
-    lab.daemon.serve_again(&lab.daemon_tasks).await;
+    lab.daemon.kubo.go_online().await.unwrap();
     lab.reaches(1, TrackerStatus::PINNED).await;
 }
 
@@ -165,7 +163,7 @@ async fn many_pins_for_other_peers_cost_one_list() {
     lab.restart().await;
     lab.daemon.release();
     wait_for("the last row to go", async || lab.n_pending() == 0).await;
-    assert_eq!(lab.daemon.lock().held.keys().cloned().collect::<Vec<_>>(), [cid(0).to_string()]);
+    assert_eq!(lab.daemon.kubo.pins().into_keys().collect::<Vec<_>>(), [cid(0).to_string()]);
     assert_eq!(lab.status(n_pins).await, TrackerStatus::REMOTE);
     let (n_lists, n_unpins) = (lab.daemon.n_requests("pin/ls?"), lab.daemon.n_requests("pin/rm"));
     assert!(n_unpins < usize::from(n_pins) * 3 / 4, "{n_unpins} unpins, {n_lists} lists");

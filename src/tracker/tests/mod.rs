@@ -98,15 +98,12 @@ struct Lab {
     tracker: Tracker,
     pinset: TestPinset,
     settings: Settings,
-    /// Those of the tracker, and of the daemon.
     tasks: Tasks,
-    daemon_tasks: Tasks,
 }
 
 impl Drop for Lab {
     fn drop(&mut self) {
         self.tasks.stop();
-        self.daemon_tasks.stop();
     }
 }
 
@@ -122,11 +119,11 @@ struct Settings {
 }
 
 async fn lab_with(settings: Settings) -> Lab {
-    let (tasks, daemon_tasks) = (Tasks::new(), Tasks::new());
-    let daemon = Daemon::start(&daemon_tasks).await;
+    let tasks = Tasks::new();
+    let daemon = Daemon::start().await;
     let pinset = TestPinset(Arc::new(Mem::new()));
     let tracker = track(&daemon, &pinset, &settings, &tasks);
-    Lab { daemon, tracker, pinset, settings, tasks, daemon_tasks }
+    Lab { daemon, tracker, pinset, settings, tasks }
 }
 
 fn track(daemon: &Daemon, pinset: &TestPinset, settings: &Settings, tasks: &Tasks) -> Tracker {
@@ -270,7 +267,7 @@ async fn the_status_of_a_cid_without_an_operation_comes_from_pinset_and_daemon()
     assert_eq!(shown(4).await, (TrackerStatus::PINNED, String::new(), named(4)));
     lab.daemon.hold([cid(4)], "weird");
     assert_eq!(shown(4).await, (TrackerStatus::UNDEFINED, String::new(), named(4)));
-    lab.daemon.lock().no_list = Some("no".into());
+    lab.daemon.lock().list_error = Some("no".into());
     let path = format!("pin/ls?stream=true&arg={}&type=recursive", cid(4));
     let error = format!("IPFS error ({path}). Code: 500. Message: no");
     assert_eq!(shown(4).await, (TrackerStatus::CLUSTER_ERROR, error, named(4)));
@@ -462,7 +459,7 @@ async fn lists_of_operations_ask_the_daemon_nothing() {
 async fn without_the_daemons_list_nothing_is_listed_and_nothing_recovered() {
     let lab = lab().await;
     lab.pinset.put(pin(1));
-    lab.daemon.lock().no_list = Some("no".into());
+    lab.daemon.lock().list_error = Some("no".into());
     let listed = lab.tracker.status_all(TrackerStatus::UNDEFINED).collect::<Vec<_>>().await;
     let error = listed[0].as_ref().unwrap_err().to_string();
     let path = "pin/ls?stream=true&type=recursive";

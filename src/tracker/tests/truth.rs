@@ -14,7 +14,7 @@ async fn lost_blocks_are_found_over_a_restart_too_and_fetched_again() {
     lab.add(pin(2)).await;
     lab.reaches(1, TrackerStatus::PINNED).await;
     lab.reaches(2, TrackerStatus::PINNED).await;
-    lab.daemon.lock().damaged.insert(cid(1).to_string());
+    lab.daemon.lock().damaged = Some([cid(1).to_string()].into());
     lab.reaches(1, TrackerStatus::PIN_ERROR).await;
     let error = lab.tracker.status(&cid(1)).await.short.error;
     assert!(error.starts_with("blocks are missing or damaged in the IPFS daemon: "), "{error}");
@@ -25,7 +25,10 @@ async fn lost_blocks_are_found_over_a_restart_too_and_fetched_again() {
     assert_eq!(lab.tracker.failure_of(&cid(1)).unwrap().cause, Cause::Damaged);
     lab.tracker.recover(&cid(1)).await.unwrap();
     lab.reaches(1, TrackerStatus::PINNED).await;
-    assert!(lab.daemon.lock().damaged.is_empty(), "the daemon believes to hold it: pin/add would not fetch");
+    assert!(
+        lab.daemon.lock().damaged == Some([].into()),
+        "the daemon believes to hold it: pin/add would not fetch"
+    );
     assert_eq!(lab.status(2).await, TrackerStatus::PINNED);
 }
 
@@ -34,7 +37,7 @@ async fn pins_of_a_cluster_below_are_as_far_as_they_are_there() {
     let lab = lab().await;
     let states = [(1, "pinning", ""), (2, "pin_error", "one: no"), (3, "pin_queued", "")];
     let states = states.map(|(n, status, error)| (cid(n).to_string(), (status, error)));
-    lab.daemon.lock().below = Some(states.into());
+    lab.daemon.lock().cluster_statuses = Some(states.into());
     lab.daemon.hold((1..=4).map(cid), "recursive");
     lab.pinset.put_all((1..=4).map(pin));
     let all = [
@@ -73,9 +76,9 @@ async fn a_large_pinset_is_compared_by_parts_and_goes_on_where_it_was() {
     lab.daemon.hold(recursive.into_iter().map(cid), "recursive");
 
     // a daemon that does not answer leaves the place as it was
-    lab.daemon.lock().no_list = Some("busy".into());
+    lab.daemon.lock().list_error = Some("busy".into());
     assert!(audit::round(&lab.tracker.shared).await.is_err());
-    lab.daemon.lock().no_list = None;
+    lab.daemon.lock().list_error = None;
     audit::round(&lab.tracker.shared).await.unwrap();
     for n in (0..200).filter(|n| is_lost(*n)) {
         lab.reaches(n, TrackerStatus::PINNED).await;
@@ -83,13 +86,7 @@ async fn a_large_pinset_is_compared_by_parts_and_goes_on_where_it_was() {
     let place = kv::read(&*lab.pinset.0, |view| view.has(Table::Meta, audit::PLACE));
     assert!(!place.unwrap(), "the round is over");
     // no list of all pins was asked for
-    let requests = lab.daemon.lock().requests.clone();
-    assert!(
-        requests
-            .iter()
-            .filter(|request| request.starts_with("pin/ls"))
-            .all(|request| request.contains("arg="))
-    );
+    assert!(lab.daemon.kubo.saw("pin/ls").iter().all(|request| request.contains("arg=")));
 }
 
 #[tokio::test]
@@ -132,8 +129,7 @@ async fn recovering_failed_pins_of_a_large_pinset_lists_the_daemon_only_on_a_sig
         lab.tracker.recover_all().map(|info| info.unwrap().cid).collect::<Vec<_>>().await
     };
     assert_eq!(recovered().await, [cid(failing)]);
-    let is_list = |request: &String| request.starts_with("pin/ls") && !request.contains("arg=");
-    assert!(!lab.daemon.lock().requests.iter().any(is_list));
+    assert!(lab.daemon.kubo.saw("pin/ls").iter().all(|request| request.contains("arg=")));
 
     assert_eq!(lab.status(lost).await, TrackerStatus::UNEXPECTEDLY_UNPINNED);
     assert_eq!(recovered().await, [cid(failing), cid(lost)]);
@@ -156,7 +152,7 @@ async fn statuses_of_held_pins_take_one_request_and_a_lost_one_is_still_found() 
         lab.tracker.statuses(&cids).await.iter().map(|info| info.short.status.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(statuses(&[1, 3, 2, 4]).await, ["pinned", "remote", "pinned", "unpinned"]);
-    assert_eq!(lab.daemon.lock().requests.iter().filter(|request| request.starts_with("pin/ls")).count(), 1);
+    assert_eq!(lab.daemon.n_requests("pin/ls"), 1);
     for lost in [5, 6] {
         assert_eq!(statuses(&[1, lost, 2]).await, ["pinned", "unexpectedly_unpinned", "pinned"]);
     }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use super::{CHUNKED_HEADERS, PEER_ID, Rule, Seen, find};
+use super::faults::{Faults, Stall};
+use super::{CHUNKED_HEADERS, PEER_ID, Part, Rule, Seen, find};
 use crate::types::{Cid, parse_cid};
 
 #[derive(Debug, Default)]
@@ -13,6 +14,7 @@ pub(super) struct State {
     /// Rules for the recorded step that is being replayed. They have priority over `rules`.
     pub(super) recorded: Vec<Rule>,
     pub(super) rules: Vec<Rule>,
+    pub(super) faults: Faults,
     pub(super) seen: Vec<Seen>,
     /// Pin type (`recursive` or `direct`) of each pinned CID.
     pub(super) pins: BTreeMap<String, &'static str>,
@@ -20,6 +22,16 @@ pub(super) struct State {
     pub(super) paths: BTreeMap<String, String>,
     pub(super) repo_size: u64,
     pub(super) storage_max: u64,
+}
+
+/// How the fake daemon handles a request.
+pub(super) enum Action {
+    /// Send the parts of a matching rule, then close the connection.
+    Script(Vec<Part>),
+    /// Send the default response after an injected stall.
+    Stall(Stall),
+    /// Send the default response at once.
+    Respond(Vec<u8>),
 }
 
 /// Builds a chunked HTTP response like Kubo's, with one chunk per non-empty string.
@@ -34,12 +46,12 @@ fn chunked_response(status: &str, is_stream: bool, chunks: &[String]) -> Vec<u8>
     response.into_bytes()
 }
 
-fn single_chunk_response(text: String) -> Vec<u8> {
+pub(super) fn single_chunk_response(text: String) -> Vec<u8> {
     chunked_response("200 OK", false, &[text])
 }
 
 /// Builds a status 500 response with Kubo's JSON error body.
-fn error_response(message: &str) -> Vec<u8> {
+pub(super) fn error_response(message: &str) -> Vec<u8> {
     let message = Value::from(message);
     let text = format!("{{\"Message\":{message},\"Code\":0,\"Type\":\"error\"}}\n");
     chunked_response("500 Internal Server Error", false, &[text])
@@ -53,6 +65,18 @@ fn bad_request(text: &str) -> Vec<u8> {
 }
 
 impl State {
+    /// Logs a request and decides how to respond to it. Rules have priority over faults.
+    pub(super) fn dispatch(&mut self, seen: &Seen) -> Action {
+        self.seen.push(seen.clone());
+        if let Some(rule) =
+            self.recorded.iter_mut().chain(&mut self.rules).find(|rule| rule.is_match(&seen.line))
+        {
+            rule.times = rule.times.map(|times| times - 1);
+            return Action::Script(rule.send.clone());
+        }
+        Stall::of(&self.faults, seen).map_or_else(|| Action::Respond(self.execute(seen)), Action::Stall)
+    }
+
     /// Executes an RPC request and returns the HTTP response that Kubo would send.
     pub(super) fn execute(&mut self, seen: &Seen) -> Vec<u8> {
         let target = seen.line.split_once(' ').map_or("", |(_, target)| target);
@@ -65,6 +89,9 @@ impl State {
         let Some(command) = path.strip_prefix("/api/v0/") else { return not_found() };
         if seen.line.starts_with("OPTIONS ") {
             return b"HTTP/1.1 204 No Content\r\n\r\n".to_vec();
+        }
+        if let Some(response) = self.faults.response(command, &arg) {
+            return response;
         }
         match command {
             "id" => single_chunk_response(format!(
@@ -106,8 +133,14 @@ impl State {
                 error_response(&format!("invalid path \"{arg}\": path does not have enough components"))
             }
             "pin/ls" => {
-                let is_stream = option("stream").as_deref() == Some("true");
-                self.pin_ls(&arg, option("type").as_deref().unwrap_or("all"), is_stream)
+                let response = self.pin_ls(query);
+                if self.faults.cluster_statuses.is_none() {
+                    return response;
+                }
+                // Clients recognise a cluster's proxy by its `Server` header.
+                String::from_utf8_lossy(&response)
+                    .replacen("kubo/0.42.0", "ipfs-cluster/ipfsproxy/1.1.6", 1)
+                    .into()
             }
             "pin/add" => match option("recursive").as_deref() {
                 Some("false") => self.pin_directly(&arg),
@@ -169,30 +202,45 @@ impl State {
         chunked_response("200 OK", true, &lines)
     }
 
-    fn pin_ls(&self, arg: &str, kind: &str, is_stream: bool) -> Vec<u8> {
-        if !["all", "direct", "indirect", "recursive"].contains(&kind) {
+    fn pin_ls(&self, query: &str) -> Vec<u8> {
+        let is_set = |name: &str| query_values(query, name).first().is_some_and(|value| value == "true");
+        let kind = query_values(query, "type").into_iter().next().unwrap_or_else(|| "all".into());
+        if !["all", "direct", "indirect", "recursive"].contains(&kind.as_str()) {
             let known = "must be one of {direct, indirect, recursive, all}";
             return error_response(&format!("invalid type '{kind}', {known}"));
         }
         let is_selected = |pin_type: &str| kind == "all" || kind == pin_type;
-        let selected: Vec<_> = match arg {
-            "" => self.pins.iter().filter(|(_, pin_type)| is_selected(pin_type)).collect(),
-            // A single CID is looked up by key, because benchmarks query single pins in a large pin table.
-            cid => self
-                .pins
-                .get_key_value(cid)
-                .into_iter()
-                .filter(|(_, pin_type)| is_selected(pin_type))
-                .collect(),
+        let args = query_values(query, "arg");
+        let cids: Vec<_> =
+            args.iter().map(|arg| arg.trim_start_matches("/ipfs/")).filter(|cid| !cid.is_empty()).collect();
+        let selected: Vec<_> = if cids.is_empty() {
+            self.pins.iter().filter(|(_, pin_type)| is_selected(pin_type)).collect()
+        } else {
+            // Indirect and unknown pin types match every filter, so that tests can check how clients treat them.
+            let is_shown =
+                |pin_type: &str| is_selected(pin_type) || !["recursive", "direct"].contains(&pin_type);
+            cids.iter()
+                .map_while(|cid| self.pins.get_key_value(*cid).filter(|(_, kind)| is_shown(kind)))
+                .collect()
         };
-        if selected.is_empty() && !arg.is_empty() {
-            return error_response(&format!("path '{arg}' is not pinned"));
+        // Kubo stops at the first CID that is not pinned, and reports the error in a trailer if it has sent a line.
+        let error = cids.get(selected.len()).map(|cid| format!("path '{cid}' is not pinned"));
+        if let Some(message) = error.as_ref().filter(|_| selected.is_empty() || !is_set("stream")) {
+            return error_response(message);
         }
-        if is_stream {
-            let line = |(cid, pin_type): &(&String, &&str)| {
-                format!("{{\"Cid\":\"{cid}\",\"Type\":\"{pin_type}\"}}\n")
+        if is_set("stream") {
+            let statuses = self.faults.cluster_statuses.as_ref().filter(|_| is_set("cluster-status"));
+            let line = |(cid, pin_type): &(&String, &&str)| match statuses {
+                Some(statuses) => {
+                    let (status, error) = statuses.get(*cid).unwrap_or(&("pinned", ""));
+                    let fields = format!("\"Status\":\"{status}\",\"Error\":\"{error}\"");
+                    format!("{{\"Cid\":\"{cid}\",\"Type\":\"{pin_type}\",{fields}}}\n")
+                }
+                None => format!("{{\"Cid\":\"{cid}\",\"Type\":\"{pin_type}\"}}\n"),
             };
-            return chunked_response("200 OK", true, &selected.iter().map(line).collect::<Vec<_>>());
+            let lines: Vec<_> = selected.iter().map(line).collect();
+            return Rule::stream("", &lines.iter().map(String::as_str).collect::<Vec<_>>(), error.as_deref())
+                .bytes();
         }
         let key = |(cid, pin_type): &(&String, &&str)| {
             format!("\"{cid}\":{{\"Type\":\"{pin_type}\",\"Name\":\"\"}}")
@@ -252,7 +300,7 @@ impl State {
 }
 
 /// Returns all percent-decoded values of a query parameter.
-fn query_values(query: &str, name: &str) -> Vec<String> {
+pub(super) fn query_values(query: &str, name: &str) -> Vec<String> {
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     let found = pairs.filter(|(key, _)| *key == name);
     found
