@@ -1,6 +1,6 @@
-//! `compat/DEVIATIONS.md` against the fixtures: a difference without a row is a bug, and so is a row without one.
+//! Checks that `compat/DEVIATIONS.md` lists exactly the deviations from Go that the fixtures contain.
 //!
-//! That our answers are those of the fixtures is the replays' business; here only the files are read.
+//! These tests only read files. The replay tests check that the servers actually behave as the fixtures say.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,17 +9,17 @@ use std::path::{Path, PathBuf};
 
 use cluster_compat::testing::golden::{Recording, difference};
 
-/// Folders of `fixtures/` that hold recordings of the HTTP APIs.
+/// Subdirectories of `fixtures/` that contain recordings of the HTTP APIs.
 const AREAS: [&str; 5] = ["rest", "proxy", "pinsvc", "security", "connector"];
 
-/// A step of a recording: `rest/redirects`, 3.
+/// Identifies a step by recording name and step number, such as `("rest/redirects", 3)`.
 type Place = (String, usize);
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The rows of all tables, as their cells.
+/// Returns the cells of every table row in `compat/DEVIATIONS.md`.
 fn rows() -> Vec<Vec<String>> {
     let page = fs::read_to_string(root().join("compat/DEVIATIONS.md")).unwrap();
     let is_head = |line: &str| line.starts_with("| where |") || line.starts_with("| --- |");
@@ -31,7 +31,7 @@ fn rows() -> Vec<Vec<String>> {
     cells.collect()
 }
 
-/// The steps that a first cell names: `rest/redirects` 3, 5 to 7.
+/// Parses the step references in the first cell of a row, such as "`rest/redirects` 3, 5 to 7".
 fn places(cell: &str) -> Vec<Place> {
     let mut places = Vec::new();
     for (i, quoted) in cell.split('`').enumerate() {
@@ -48,7 +48,7 @@ fn places(cell: &str) -> Vec<Place> {
     places
 }
 
-/// The numbers of `3, 5 to 7`, up to the first word that is none.
+/// Parses step numbers such as `3, 5 to 7`, and stops at the first word that is not part of the list.
 fn steps(text: &str) -> BTreeSet<usize> {
     let mut numbers = BTreeSet::new();
     let mut last = None;
@@ -71,7 +71,7 @@ fn steps(text: &str) -> BTreeSet<usize> {
     numbers
 }
 
-/// Every recording of the HTTP APIs, by name.
+/// Loads all recordings of the HTTP APIs, keyed by name.
 fn recordings() -> BTreeMap<String, Recording> {
     let mut found = BTreeMap::new();
     for area in AREAS {
@@ -85,7 +85,7 @@ fn recordings() -> BTreeMap<String, Recording> {
     found
 }
 
-/// The steps where a fixture holds another answer of ours than of the original.
+/// Returns the steps whose expected Rust response differs from the recorded Go response.
 fn differing() -> BTreeMap<Place, String> {
     let mut found = BTreeMap::new();
     for (name, recording) in recordings() {
@@ -99,7 +99,7 @@ fn differing() -> BTreeMap<Place, String> {
     found
 }
 
-/// Recordings that `fixtures/README.md` leaves to the conformance runner.
+/// Returns the recordings that, according to `fixtures/README.md`, only the conformance runner replays.
 fn left_to_the_runner() -> BTreeSet<String> {
     let page = fs::read_to_string(root().join("fixtures/README.md")).unwrap();
     let (_, section) = page.split_once("## Left to the conformance runner").expect("the section");

@@ -1,4 +1,4 @@
-//! `GET /events` and the page for browsers, over a fake cluster.
+//! Tests of `GET /events` and of serving the web UI, against a fake cluster.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 
 const CID: &str = "QmXw2sSTXLXyJjrAv6rnWL1oZ1HA8eqvkrngCm7dpxjtFM";
 
-/// Asks, and reads until a text has come.
+/// Sends a GET request and reads the response until it contains the text `until`.
 async fn read(server: &Served, target: &str, headers: &str, until: &str) -> (String, TcpStream) {
     let mut stream = TcpStream::connect(server.addr).await.unwrap();
     let request = format!("GET {target} HTTP/1.1\r\nHost: peer\r\n{headers}\r\n");
@@ -96,7 +96,7 @@ async fn a_reader_goes_on_where_it_was_and_learns_what_is_gone() {
     let (text, _open) = read(&server, "/events", sse, "event: missed").await;
     assert!(text.starts_with("HTTP/1.1 200") && text.contains("id: 7\n"), "{text}");
 
-    // the same through the seam of the clients
+    // A client that uses the `ClusterApi` trait also learns that events were discarded.
     let client = server.client().await;
     let mut feed = ClusterApi::events(&client, Some(5)).await.unwrap();
     assert!(feed.is_gone && feed.after == 7);
@@ -119,7 +119,7 @@ async fn a_reader_that_does_not_read_holds_up_no_other() {
     let client = server.client().await;
     let mut events = client.events(None, &EventFilter::default());
     assert_eq!(events.next().await.unwrap().unwrap().kind, EventKind::Alive);
-    // more than the system holds for a connection
+    // These events exceed the kernel's socket buffers for the idle connection.
     for n in 0..200_u64 {
         log.add((1..=100).map(|i| pinned(n * 100 + i, &"x".repeat(1000))).collect());
     }
@@ -150,7 +150,7 @@ async fn a_browser_is_sent_to_the_page_and_programs_are_answered_as_ever() {
         (404, 404)
     );
 
-    // the page asks who its user is; without that it shows nothing
+    // The UI's static files are public so that it can show a login form, but all data requires credentials.
     let users = BTreeMap::from([("me".to_owned(), "secret".to_owned())]);
     let closed = Served::rest(&HttpApi { basic_auth_credentials: Some(users), ..HttpApi::rest() }).await;
     assert_eq!(ask(&closed, "/ui/app.js", &[]).await.status, 200);

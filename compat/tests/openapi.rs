@@ -1,4 +1,4 @@
-//! The documents at `/openapi.json` against the tables of routes, the parsers and each other.
+//! Checks that the OpenAPI documents at `/openapi.json` are consistent and match the route tables and query parsers.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ fn pinsvc() -> Value {
     serde_json::from_slice(&openapi::PINSVC.json()).unwrap()
 }
 
-/// Method and path of every operation.
+/// Returns the method and path of every operation in an OpenAPI document.
 fn operations(document: &Value) -> BTreeSet<(String, String)> {
     let paths = document["paths"].as_object().unwrap();
     let operations = paths.iter().flat_map(|(path, item)| {
@@ -34,7 +34,7 @@ fn operations(document: &Value) -> BTreeSet<(String, String)> {
     operations.collect()
 }
 
-/// A pattern of a route as OpenAPI writes it: without what its parts may hold.
+/// Converts a route pattern to an OpenAPI path by removing the constraints on its parameters.
 fn as_path(pattern: &str) -> String {
     let segments = pattern.split('/').map(|segment| match segment.split_once(':') {
         Some((name, _)) => format!("{name}}}"),
@@ -47,7 +47,7 @@ fn routes(table: impl Iterator<Item = (&'static str, &'static str)>) -> BTreeSet
     table.map(|(method, pattern)| (method.to_owned(), as_path(pattern))).collect()
 }
 
-/// Follows a `$ref`.
+/// Returns the target of a `$ref`, or the value itself if it is not a reference.
 fn resolved<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     match value["$ref"].as_str() {
         Some(path) => document.pointer(&path[1..]).unwrap_or_else(|| panic!("{path} leads nowhere")),
@@ -55,7 +55,7 @@ fn resolved<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     }
 }
 
-/// Names of the parameters of an operation that stand in a place.
+/// Returns the names of an operation's parameters in one location, such as `path` or `query`.
 fn parameters(document: &Value, method: &str, path: &str, place: &str) -> BTreeSet<String> {
     let item = &document["paths"][path];
     let lists = [&item["parameters"], &item[method]["parameters"]];
@@ -75,7 +75,7 @@ fn check_references(document: &Value, value: &Value) {
     }
 }
 
-/// Names in quotes behind a text in a source of this crate.
+/// Returns the string literals that follow each occurrence of `text` in the non-test code of a source file.
 fn names_behind(file: &str, text: &str) -> BTreeSet<String> {
     let source = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(file)).unwrap();
     let source = source.split("#[cfg(test)]").next().unwrap();
@@ -128,7 +128,7 @@ fn parameters_that_are_read_are_listed() {
     for (method, path) in [("post", "/pins/{hash}"), ("post", "/pins/{keyType}/{path}")] {
         assert_eq!(parameters(&document, method, path, "query"), options, "{method} {path}");
     }
-    // the other way round: what our client writes is there
+    // Every parameter that the REST client sends must be documented too.
     let written = PinOptions::default().to_query().encode();
     let written: BTreeSet<String> =
         written.split('&').filter_map(|pair| pair.split('=').next()).map(str::to_owned).collect();

@@ -1,4 +1,4 @@
-//! The pinning service over a fake cluster, compared with recordings of ipfs-cluster 1.1.6.
+//! Tests of the Pinning Service API against a fake cluster, including recordings of ipfs-cluster 1.1.6.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
@@ -21,7 +21,8 @@ fn text(data: &Data) -> &str {
     data.text()
 }
 
-/// The steps of a recording; those to the other API, which only hold what the cluster knew, apart.
+/// Loads a recording. Returns its Pinning Service steps, each with an "unordered" flag, and the pin statuses found in
+/// its REST API steps.
 fn fixture(name: &str) -> (Vec<(Step, bool)>, Vec<GlobalPinInfo>) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/pinsvc").join(name);
     let recording: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
@@ -37,7 +38,7 @@ fn fixture(name: &str) -> (Vec<(Step, bool)>, Vec<GlobalPinInfo>) {
     (steps, infos)
 }
 
-/// An answer whose results may come in any order.
+/// Sorts the results in a response by request id, so that their order does not affect the comparison.
 fn settled(mut answer: Answer) -> Answer {
     let body: Option<Value> = serde_json::from_str(text(&answer.body)).ok();
     if let Some(results) = body.as_ref().and_then(|body| body["results"].as_array()) {
@@ -50,7 +51,7 @@ fn settled(mut answer: Answer) -> Answer {
     answer
 }
 
-/// Sends the steps of a recording that `wanted` lets through and compares every answer.
+/// Replays the steps of a recording that `wanted` selects, and compares every response.
 async fn replay(server: &Served, name: &str, wanted: impl Fn(&Step) -> bool) {
     let mut differences = Vec::new();
     let mut n_steps = 0;
@@ -76,7 +77,7 @@ async fn replay(server: &Served, name: &str, wanted: impl Fn(&Step) -> bool) {
 
 #[tokio::test]
 async fn the_life_of_a_pin_is_as_recorded() {
-    // what the other API pinned is not in the fake
+    // The fake cluster lacks the pin that the recording created through the REST API.
     let is_ours = |step: &Step| !step.target.contains("QmSXeay8qJE8RCK7uHgBLaH37uNBxfV2TTET5c3LHyopv7");
     replay(&Served::pinsvc(&HttpApi::pinsvc()).await, "add-get-delete.json", |step| {
         is_ours(step) && !text(&step.answer.body).contains("by REST")
@@ -131,7 +132,7 @@ async fn failed_and_pending_pins_are_as_recorded() {
         let info = infos.into_iter().next().unwrap();
         let id = format!("\"requestid\":\"{}\"", info.cid.unwrap());
         server.fake.insert_info(info);
-        // what follows a removal is another story
+        // Steps after the first DELETE are skipped, because the fake keeps reporting the seeded status.
         let n_before = steps.iter().take_while(|(step, _)| step.method != "DELETE").count();
         let targets: BTreeSet<String> =
             steps[..n_before].iter().map(|(step, _)| step.target.clone()).collect();
@@ -154,7 +155,7 @@ fn request(method: &str, target: &str, body: Option<&str>) -> Step {
     Step { body, ..Step::request(method, target) }
 }
 
-/// What a client reads.
+/// Sends a request and returns the response's status and body.
 async fn ask(server: &Served, method: &str, target: &str, body: Option<&str>) -> (u16, String) {
     let answer = server.exchange(&request(method, target, body)).await;
     (answer.status, text(&answer.body).to_owned())
@@ -272,7 +273,7 @@ fn cid_of(n: u32) -> Cid {
     Cid::new_v1(0x55, hash)
 }
 
-/// A page as `(count, [(requestid, created)])`.
+/// Fetches one page of pins and returns `(count, [(requestid, created)])`.
 async fn page(server: &Served, query: &str) -> (u64, Vec<(String, String)>) {
     let (status, body) = ask(server, "GET", &format!("/pins?{query}"), None).await;
     assert_eq!(status, 200, "{query}: {body}");
@@ -283,7 +284,7 @@ async fn page(server: &Served, query: &str) -> (u64, Vec<(String, String)>) {
     (body["count"].as_u64().unwrap(), results)
 }
 
-/// Pages through all pins as clients do, giving the `created` of the oldest pin as `cut` leaves it.
+/// Fetches all pages like a client does, passing the last pin's `created` time, truncated by `cut`, as `before`.
 async fn page_through(server: &Served, query: &str, cut: impl Fn(&str) -> String) -> Vec<String> {
     let (mut seen, mut before) = (Vec::new(), String::new());
     loop {
@@ -302,7 +303,7 @@ async fn page_through(server: &Served, query: &str, cut: impl Fn(&str) -> String
     }
 }
 
-/// A time with so many digits behind the second.
+/// Returns a function that truncates a timestamp to `n_digits` fractional digits.
 fn cut_to(n_digits: usize) -> impl Fn(&str) -> String {
     move |created| {
         let (second, rest) = created.split_once('.').unwrap();
@@ -315,7 +316,7 @@ fn cut_to(n_digits: usize) -> impl Fn(&str) -> String {
 async fn pages_show_each_pin_once_even_of_one_second() {
     let server = Served::pinsvc(&HttpApi::pinsvc()).await;
     for n in 0..1200 {
-        // most were imported within a second, and some by a program that wrote no times
+        // Most pins share the same creation second, as after an import, and some have no timestamp.
         let created = match n % 50 {
             0 => Time::from_unix(1_700_000_000 + i64::from(n), 0),
             1..=5 => Time::ZERO,
@@ -332,7 +333,8 @@ async fn pages_show_each_pin_once_even_of_one_second() {
         assert_eq!(seen.len(), 1200, "{query}, {n_digits} digits");
         assert_eq!(seen.into_iter().collect::<BTreeSet<_>>(), all, "{query}");
         let n_looks = server.fake.calls().iter().filter(|call| *call == "status_all").count() - n_before;
-        // one at first, and then where fewer are left than asking about each is worth
+        // The server scans all pins for the first page, and again only when that is cheaper than querying each
+        // remaining pin.
         assert!(n_looks <= 9, "{query}: {n_looks} looks at all pins");
     }
 }
@@ -348,7 +350,7 @@ async fn given_cids_are_filtered_and_paged_like_all_others() {
         let cids: Vec<String> = range.map(|n| cid_of(n).to_string()).collect();
         format!("cid={}", cids.join(","))
     };
-    // eleven are one more than a page has
+    // Eleven CIDs exceed the default page size by one.
     let seen = page_through(&server, &list(0..11), cut_to(9)).await;
     assert_eq!(seen.len(), 11);
     let seen: BTreeSet<String> =
@@ -399,7 +401,7 @@ async fn pages_are_the_same_when_nothing_is_remembered() {
     }
     let (mut seen, mut before) = (Vec::new(), String::new());
     loop {
-        // another filter that lets all through is another list
+        // Each request has a different filter that matches all pins, so the server cannot reuse a cached listing.
         let query = format!("limit=20&match=partial&before={before}&meta={{\"n{}\":\"\"}}", seen.len());
         let (count, results) = page(&server, &query).await;
         assert_eq!(count, 300 - seen.len() as u64);
@@ -428,14 +430,14 @@ async fn what_left_the_list_since_its_first_page_is_not_shown_on_the_next() {
     let n_looks = || server.fake.calls().iter().filter(|call| *call == "status_all").count();
     let next = |last: &(String, String)| format!("limit=2&before={}", last.1);
     let (count, results) = page(&server, &next(&results[1])).await;
-    // the page is full; that one behind it has gone is found when it is looked at
+    // Removed pins are noticed only when their page is fetched, so the count still includes pin 3.
     assert_eq!((count, results.len(), n_looks()), (26, 2, 1));
     assert_eq!(results[0].0, cid_of(26).to_string());
     assert_eq!(results[1].0, cid_of(24).to_string());
     let again = next(&results[1]);
     let (count, results) = page(&server, &again).await;
     assert_eq!((count, results[0].0.clone(), n_looks()), (24, cid_of(23).to_string(), 1));
-    // the same page again is a list of its own
+    // Requesting the same page again starts a new scan.
     let (count, results) = page(&server, &again).await;
     assert_eq!((count, results[0].0.clone(), n_looks()), (23, cid_of(23).to_string(), 2));
 }
@@ -468,7 +470,7 @@ async fn users_get_tokens_and_others_the_error_document() {
     assert_eq!(ask(&server, "GET", "/pins", None).await, (401, refusal("unauthorized: no auth provided")));
     let answer = server.exchange(&with("GET", "/pins", "Bearer x")).await;
     assert_eq!((answer.status, text(&answer.body)), (401, refusal("unauthorized: invalid token").as_str()));
-    // user:secret
+    // The Basic credentials are `user:secret` in base64.
     let answer = server.exchange(&with("POST", "/token", "Basic dXNlcjpzZWNyZXQ=")).await;
     let token: Value = serde_json::from_str(text(&answer.body)).unwrap();
     let bearer = format!("Bearer {}", token["token"].as_str().unwrap());

@@ -1,6 +1,4 @@
-//! The REST API over a fake cluster. Recordings are replayed by the test `replay`.
-//!
-//! `check` is the only place that talks to the server for requests it must refuse.
+//! Tests of the REST API against a fake cluster. The `replay` test target covers the recordings.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
@@ -26,14 +24,14 @@ fn request(method: &str, target: &str) -> Step {
     Step::request(method, target)
 }
 
-/// The document of an error.
+/// Returns the JSON body of an error response.
 fn document(code: u16, message: &str) -> String {
     let error = BTreeMap::from([("message", message)]);
     let message = cluster_compat::go::json::to_string(&error);
     format!("{{\"code\":{code},{}\n", &message[1..])
 }
 
-/// Sends one request that must be refused before it reaches the cluster.
+/// Sends a request and asserts that the server rejects it without calling the cluster.
 async fn check(server: &Served, step: &Step, (status, message): (u16, &str)) {
     let answer = server.exchange(step).await;
     let what = format!("{} {}", step.method, step.target);
@@ -244,7 +242,7 @@ async fn malformed_requests_are_refused_with_the_references_message() {
     check(&server, &request("POST", "/token"), (401, "unauthorized")).await;
     assert!(n_requests > 300, "{n_requests}");
 
-    // and it still serves
+    // The server still works after all the malformed requests.
     let answer = server.exchange(&request("GET", "/version")).await;
     assert_eq!((answer.status, text(&answer.body)), (200, "{\"version\":\"1.1.6\"}\n"));
 }
@@ -255,14 +253,14 @@ fn with_body(target: &str, content_type: Option<&str>, body: &str) -> Step {
     Step { headers, body: Some(Data::Text(body.into())), ..request("POST", target) }
 }
 
-/// One file named `f`.
+/// Builds a multipart upload of one file named `f`.
 fn upload(target: &str) -> Step {
     let body = "--x\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\
                 Content-Type: application/octet-stream\r\n\r\nhello\r\n--x--\r\n";
     with_body(target, Some("multipart/form-data; boundary=x"), body)
 }
 
-/// What the fake makes of [`upload`].
+/// The fake cluster's output for the file in [`upload`].
 const OUTPUT: &str = "{\"name\":\"f\",\"cid\":\"bafkqablimvwgy3y\",\"size\":5,\
                       \"allocations\":[\"12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt\"]}";
 
@@ -348,7 +346,7 @@ async fn texts_that_are_no_utf8_are_refused_and_not_altered() {
         assert_eq!((answer.status, text(&answer.body)), (500, refusal.as_str()), "{target}");
     }
     assert!(server.fake.pins().is_empty());
-    // everything of an add is done but the pin
+    // An add with an invalid name imports the content and fails only when it pins the root.
     let upload = |target: &str| Step {
         headers: vec![("Content-Type".into(), "multipart/form-data; boundary=b".into())],
         body: Some(Data::Text(

@@ -1,4 +1,4 @@
-//! No parser of the crate's types panics, whatever the network or a file holds, and what one prints it reads again.
+//! Fuzz tests: the parsers of the API types never panic, and printed values parse back to the same value.
 
 #![allow(clippy::unwrap_used, reason = "a failed test may panic")]
 
@@ -10,7 +10,7 @@ use cluster_compat::types::{
     PinTypes, TrackerStatus, multiaddr_text, parse_cid_bytes, parse_multiaddr, parse_peer_id,
 };
 
-/// Texts that are mutated.
+/// Seed inputs for the mutation fuzzer.
 const SEEDS: [&str; 16] = [
     "QmXw2sSTXLXyJjrAv6rnWL1oZ1HA8eqvkrngCm7dpxjtFM",
     "bafkreiardpf2hbld7fyvfdcq2gqfdgg4jffzwwaur5ht3uubb57ueqra4m",
@@ -30,7 +30,7 @@ const SEEDS: [&str; 16] = [
     "pinned,pin_error, unpinned,error,meta-pin,shard-pin,all",
 ];
 
-/// A small generator; the same numbers every time.
+/// A deterministic linear congruential random number generator.
 struct Random(u64);
 
 impl Random {
@@ -39,7 +39,8 @@ impl Random {
         ((self.0 >> 33) as usize) % n
     }
 
-    /// A seed with a few of its bytes changed, removed, doubled or cut off.
+    /// Applies up to three random edits to a seed input: insert, replace or remove a byte, truncate, or repeat the
+    /// tail.
     fn mutate(&mut self, seed: &[u8]) -> Vec<u8> {
         let mut bytes = seed.to_vec();
         for _ in 0..self.below(4) {

@@ -1,16 +1,16 @@
-//! Random numbers that a seed repeats, for simulations.
+//! Seeded, reproducible random numbers for simulation tests.
 
-/// A generator (xorshift64*) of which a seed means the same for ever, as no library promises of its own.
+/// A xorshift64* random number generator. Unlike library generators, its output for a given seed never changes.
 #[derive(Debug, Clone)]
 pub struct Chance(u64);
 
 impl Chance {
-    /// The generator of a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
-    /// A number from 0 to below `n`.
+    /// Returns a random number in `0..n`.
     #[allow(clippy::cast_possible_truncation, reason = "any bits will do")]
     pub fn below(&mut self, n: usize) -> usize {
         self.0 ^= self.0 >> 12;
@@ -19,14 +19,16 @@ impl Chance {
         (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33) as usize % n
     }
 
-    /// True once in `n` times.
+    /// Returns true with probability `1/n`.
     pub fn one_in(&mut self, n: usize) -> bool {
         self.below(n) == 0
     }
 }
 
-/// Runs `n` histories of a simulation on all cores, the seed of each being its number. The variable `NAME_HISTORIES` asks
-/// for another number of them, `NAME_SEED` for one alone.
+/// Runs a simulation once for each seed in `0..n`, in parallel on all cores.
+///
+/// With `name` in place of `NAME`, the environment variable `NAME_HISTORIES` overrides `n`, and `NAME_SEED` runs only
+/// that seed.
 pub fn histories(name: &str, n: u64, run: impl Fn(u64) + Sync) {
     let number = |what: &str| {
         let variable = format!("{name}_{what}");

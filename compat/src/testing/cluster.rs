@@ -1,7 +1,8 @@
-//! A cluster of one peer in memory, for tests of HTTP APIs and clients.
+//! An in-memory fake of a single-peer cluster, for tests of the HTTP APIs and their clients.
 //!
-//! It keeps the reference's rules where clients see them (defaults, range checks, what a stored pin looks like)
-//! and pins at once. Tests seed it, make calls fail, and ask what was called.
+//! The fake follows the client-visible rules of the Go implementation (defaults, range checks, normalisation of stored
+//! pins), and every pin completes immediately. Tests can seed its state, inject failures and inspect the calls it
+//! received.
 
 mod setup;
 
@@ -23,15 +24,15 @@ use crate::types::{
     parse_multiaddr, parse_peer_id,
 };
 
-/// The peer of the recordings.
+/// Id of the cluster peer in the recorded fixtures.
 pub const PEER: &str = "12D3KooWFyjPo1BnEk1AFvPoiD2CF1ruwnmAsjr7itumrmhFJgSt";
-/// The daemon of the recordings.
+/// Id of the IPFS daemon in the recorded fixtures.
 pub const IPFS: &str = "12D3KooWLktuTSPdVMTXRDYxZKMHY3gAcw5ThNBwDu5yis2yZ8j3";
 
-/// Codec of raw blocks.
+/// Multicodec code of raw blocks.
 const RAW: u64 = 0x55;
 
-/// One peer, named `peer0`, and its pinset. Clones are the same cluster.
+/// A fake cluster with one peer, named `peer0`. Clones share the same state.
 #[derive(Clone)]
 pub struct FakeCluster {
     peer: PeerId,
@@ -40,37 +41,37 @@ pub struct FakeCluster {
     events: EventLog,
 }
 
-/// All locks of it end before anything is awaited.
+/// Mutable state of the fake cluster. Its lock is never held across an await.
 #[derive(Default)]
 struct State {
     pins: BTreeMap<Cid, Pin>,
-    /// The status of a CID in place of what follows from the pinset.
+    /// Statuses set by the test, which override those derived from the pinset.
     infos: BTreeMap<Cid, GlobalPinInfo>,
     paths: HashMap<String, Cid>,
     metrics: Vec<Metric>,
     alerts: Vec<Alert>,
     bandwidth: Bandwidths,
     repo_stat: IpfsRepoStat,
-    /// Members beside the peer itself.
+    /// Cluster members other than the local peer.
     members: Vec<Id>,
     summary: Option<Summary>,
     orphans: Vec<Orphan>,
-    /// What is known of a CID in place of what follows from its other answers.
+    /// Results of `why` set by the test, which override those derived from other API calls.
     reasons: BTreeMap<Cid, Why>,
     drains: Vec<Drain>,
-    /// What a rebalance moves.
+    /// Pin moves that `rebalance` returns.
     moves: Vec<PinMove>,
     failures: HashMap<String, Error>,
-    /// Failures that come after the items of a stream.
+    /// Errors that a streaming method returns after its last item, by method name.
     late_failures: HashMap<String, Error>,
     calls: Vec<String>,
 }
 
 impl FakeCluster {
-    /// An empty cluster.
+    /// Creates an empty cluster.
     ///
     /// # Panics
-    /// Never: the ids are constants.
+    /// Never panics in practice, because the peer ids that it parses are valid constants.
     #[allow(clippy::expect_used, reason = "constants that the types' tests read")]
     pub fn new() -> Self {
         Self {
@@ -81,7 +82,7 @@ impl FakeCluster {
         }
     }
 
-    /// What [`ClusterApi::events`] gives.
+    /// Returns the event log that backs [`ClusterApi::events`].
     pub fn event_log(&self) -> &EventLog {
         &self.events
     }
@@ -90,7 +91,7 @@ impl FakeCluster {
         self.state.lock()
     }
 
-    /// Notes a call and lets it fail if a test wants it.
+    /// Records a call to `method` and locks the state, or returns the error that the test injected for that method.
     fn enter(&self, method: &str) -> Result<MutexGuard<'_, State>> {
         let mut state = self.lock();
         state.calls.push(method.to_string());
@@ -100,7 +101,7 @@ impl FakeCluster {
         }
     }
 
-    /// A stream of what is found in the state now.
+    /// Records a call to `method` and streams the items that `find` selects from the current state.
     fn items<T: Send + 'static>(&self, method: &str, find: impl FnOnce(&State) -> Vec<T>) -> Items<T> {
         let items: Vec<Result<T>> = match self.enter(method) {
             Ok(state) => {
@@ -174,7 +175,7 @@ impl FakeCluster {
         info.into_global()
     }
 
-    /// What `pin` does once the call is let in.
+    /// Validates a pin, allocates it and stores it in the pinset.
     fn submit(&self, state: &mut State, mut pin: Pin) -> Result<Pin> {
         let options = &mut pin.options;
         for factor in [&mut options.replication_factor_min, &mut options.replication_factor_max] {
@@ -236,7 +237,7 @@ impl Default for FakeCluster {
     }
 }
 
-/// A pin as it is read back from a pinset.
+/// Normalises a pin in the same way as a round trip through a real pinset.
 fn stored(pin: &Pin) -> Pin {
     let never = pin.options.expire_at.is_zero();
     let options = PinOptions {
@@ -471,7 +472,7 @@ impl ClusterApi for FakeCluster {
         self.enter("events").map(|_| self.events.feed(after))
     }
 
-    /// Reads the whole upload; each file is one raw block whose CID holds its first bytes.
+    /// Turns each uploaded entry into a raw identity CID that contains the entry's first 32 bytes.
     fn add(&self, params: AddParams, upload: Box<dyn Upload>) -> Items<AddedOutput> {
         let failure = self.enter("add").err();
         let late = self.lock().late_failures.get("add").cloned();
@@ -497,7 +498,7 @@ impl ClusterApi for FakeCluster {
 }
 
 impl FakeCluster {
-    /// A peer by its id, or the one of this name.
+    /// Resolves a peer name or a peer id string to a peer id.
     fn named(&self, text: &str) -> Result<PeerId> {
         match text {
             "peer0" => Ok(self.peer),

@@ -1,4 +1,4 @@
-//! A log of events in memory, which tests fill and forget as they like.
+//! An in-memory event log that tests can append to and truncate.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use tokio::sync::watch;
 use crate::api::EventFeed;
 use crate::types::{Event, EventBatch};
 
-/// Events in the order of their ids. Clones are the same log.
+/// A log of cluster events, ordered by id. Clones share the same log.
 #[derive(Debug, Clone, Default)]
 pub struct EventLog(watch::Sender<Kept>);
 
 #[derive(Debug, Default)]
 struct Kept {
-    /// What was there up to this id is forgotten.
+    /// Id of the last event that was discarded.
     gone_through: u64,
     batches: Vec<Arc<EventBatch>>,
 }
@@ -30,22 +30,22 @@ impl Kept {
 }
 
 impl EventLog {
-    /// Adds events; their ids are above those of all before.
+    /// Appends a batch of events. Their ids must be greater than all earlier ids.
     pub fn add(&self, events: Vec<Event>) {
         self.0.send_modify(|kept| kept.batches.push(Arc::new(EventBatch::new(events))));
     }
 
-    /// Forgets all events.
+    /// Discards all events, as if they had expired from the log.
     pub fn forget(&self) {
         self.0.send_modify(|kept| *kept = Kept { gone_through: kept.last_id(), batches: Vec::new() });
     }
 
-    /// How many read it.
+    /// Returns the number of open subscriptions to the log.
     pub fn n_readers(&self) -> usize {
         self.0.receiver_count()
     }
 
-    /// The events after an id, or from now on.
+    /// Subscribes to the events whose id is greater than `after`, or only to future events if `after` is `None`.
     pub fn feed(&self, after: Option<u64>) -> EventFeed {
         let mut news = self.0.subscribe();
         let (last, gone_through) = {

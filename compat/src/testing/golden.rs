@@ -1,15 +1,17 @@
-//! Replay of recorded exchanges against a server, and the comparison of answers.
+//! Golden tests: recorded HTTP exchanges are replayed against a server, and the responses are compared.
 //!
 //! ```text
-//!  fixtures/AREA/NAME.json ─ Recording ─ replay ─┬─ wire ── an API of the server
-//!                                                ├─ FakeKubo: the daemon's answers, and the requests to it
-//!                                                └─ compare ─ Difference
+//!  fixtures/AREA/NAME.json ─ Recording ─ replay ─┬─ wire: sends each request to the server
+//!                                                ├─ FakeKubo: plays the IPFS daemon and logs requests to it
+//!                                                └─ compare: reports a Difference
 //! ```
 //!
-//! A recording is a list of requests, each with the answer of ipfs-cluster 1.1.6 and, where we depart from it,
-//! ours. Requests go out byte by byte, on a connection each; answers are compared with their framing, chunks and
-//! trailers. Steps keep the number they have in the scenario they come from, which `compat/DEVIATIONS.md` names.
-//! `BLESS=1` writes our answer into the steps that have a `ruling`, and nowhere else.
+//! A recording is a list of steps. Each step has a request, the response of ipfs-cluster 1.1.6 (Go) and, if
+//! ipfs-cluster-rs deviates on purpose, the Rust response. Each request is sent verbatim on a new connection. The
+//! comparison of responses includes their framing, chunk boundaries and trailers.
+//!
+//! Steps keep their number from the recorded scenario, and `compat/DEVIATIONS.md` cites these numbers. Running with
+//! `BLESS=1` updates the expected Rust response, but only in steps that have a `ruling`.
 
 pub mod compare;
 mod ports;
@@ -31,28 +33,28 @@ pub use self::compare::{Difference, comparable, difference};
 pub use self::replay::{Apis, Outcome, Replay, exchange};
 pub use self::wire::{parse, send};
 
-/// The former names of [`Api`] and [`Apis`].
+/// Former names of [`Api`] and [`Apis`].
 #[doc(hidden)]
 pub use self::{Api as Face, replay::Faces};
 
-/// A file of `fixtures/`.
+/// A recorded scenario, stored as one JSON file in `fixtures/`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Recording {
-    /// What was recorded, and which scenario or command gave it.
+    /// Provenance of the recording: the server version and the scenario or command that produced it.
     #[serde(default)]
     pub recorded: String,
-    /// What it is about.
+    /// Description of the scenario.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub about: String,
-    /// Keys of `service.json` that are not at their defaults, as paths: `api/restapi/headers`.
+    /// Non-default `service.json` settings, keyed by paths such as `api/restapi/headers`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub configuration: BTreeMap<String, Value>,
-    /// Requests and answers, in order.
+    /// The recorded requests and responses, in order.
     pub steps: Vec<Step>,
 }
 
 impl Recording {
-    /// Reads a file.
+    /// Reads a recording from a JSON file.
     pub fn load(path: &Path) -> io::Result<Self> {
         let mut recording: Self = serde_json::from_slice(&std::fs::read(path)?)?;
         for step in &mut recording.steps {
@@ -62,7 +64,7 @@ impl Recording {
         Ok(recording)
     }
 
-    /// Its text: one step a line.
+    /// Serialises the recording as JSON with one step per line.
     pub fn to_text(&self) -> String {
         let bare = Self { steps: Vec::new(), ..self.clone() };
         let head = serde_json::to_string(&bare).unwrap_or_default();
@@ -75,22 +77,22 @@ impl Recording {
         format!("{head}\n{}\n]}}\n", steps.join(",\n"))
     }
 
-    /// Writes the file.
+    /// Writes the recording to a JSON file.
     pub fn save(&self, path: &Path) -> io::Result<()> {
         std::fs::write(path, self.to_text())
     }
 }
 
-/// Which of a peer's servers a request goes to.
+/// The HTTP API of a peer to which a request is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Api {
-    /// The REST API, 9094.
+    /// The REST API (default port 9094).
     #[default]
     Rest,
-    /// The IPFS proxy, 9095.
+    /// The IPFS proxy (default port 9095).
     Proxy,
-    /// The pinning service, 9097.
+    /// The Pinning Service API (default port 9097).
     Pinsvc,
 }
 
@@ -98,86 +100,88 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// One request and its answer.
+/// One recorded request, its response, and options for comparing responses.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Step {
-    /// Its number in the scenario it comes from.
+    /// Number of the step in the recorded scenario.
     #[serde(default)]
     pub no: usize,
-    /// Where it goes.
+    /// The API to which the request is sent.
     #[serde(default, skip_serializing_if = "is_default")]
     pub to: Api,
-    /// Why a fake cluster cannot answer it: such steps need a whole peer.
+    /// If not empty, the reason why the step needs a real peer and is skipped against a fake cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub whole: String,
-    /// Its method.
+    /// HTTP method of the request.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub method: String,
-    /// Path and query.
+    /// Path and query string of the request.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub target: String,
-    /// Header lines besides those every client sends.
+    /// Request headers other than `Host`, `Connection` and the framing headers, which are added automatically.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<(String, String)>,
-    /// The `Host` line.
+    /// Value of the `Host` header; the default is `127.0.0.1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
-    /// What is sent.
+    /// Request body that is sent with a `Content-Length`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body: Option<Data>,
-    /// What is sent in chunks.
+    /// Request body that is sent with chunked encoding, one item per chunk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chunked_body: Option<Vec<Data>>,
-    /// Bytes that go out as they stand, in place of all above; the answer is [`Answer::bytes`].
+    /// Raw bytes that are sent instead of a generated request. The response is then stored in [`Answer::bytes`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raw: Option<Data>,
-    /// The answer is waited for: what a peer does takes its time.
+    /// Whether the request is retried against a real peer until the response matches, because the peer reaches the
+    /// expected state asynchronously.
     #[serde(default, skip_serializing_if = "is_default")]
     pub until: bool,
-    /// Whether the order of lines is free.
+    /// Whether the order of the body's lines and chunks is ignored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub any_order: bool,
-    /// Whether the order in the innermost lists of a JSON answer is free.
+    /// Whether the order of array elements in a JSON body is ignored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub any_list_order: bool,
-    /// Whether it is free where chunks begin.
+    /// Whether chunk boundaries are ignored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub any_chunks: bool,
-    /// Header lines that are not compared.
+    /// Names of headers and trailers that are not compared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub any_header: Vec<String>,
-    /// Names in JSON whose values are not compared.
+    /// JSON keys whose values are not compared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mask: Vec<String>,
-    /// Whether the body is not compared.
+    /// Whether the response body is excluded from the comparison.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mask_body: bool,
-    /// Why we answer otherwise, in a few words; empty where we answer alike. `compat/DEVIATIONS.md` has the row.
+    /// Short reason why the Rust response deviates from the Go response, or empty if they are the same.
+    /// `compat/DEVIATIONS.md` has the details.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub ruling: String,
-    /// What the original answered.
+    /// The response of the Go implementation.
     #[serde(default)]
     pub answer: Answer,
-    /// What we answer instead.
+    /// The response expected from ipfs-cluster-rs, if it differs from the Go response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ours: Option<Answer>,
-    /// The requests to the daemon meanwhile, and its answers.
+    /// The requests that the peer sent to its IPFS daemon during this step, with the daemon's responses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub daemon: Vec<DaemonRequest>,
 }
 
 impl Step {
-    /// A request without a body.
+    /// Creates a step for a request without a body.
     pub fn request(method: &str, target: &str) -> Self {
         Self { method: method.into(), target: target.into(), ..Self::default() }
     }
 
-    /// The answer that is expected of us.
+    /// Returns the response that is expected from ipfs-cluster-rs.
     pub fn expected(&self) -> &Answer {
         self.ours.as_ref().unwrap_or(&self.answer)
     }
 
-    /// `7: POST /pins/…`, for messages.
+    /// Returns a label for failure messages, such as `7: POST /pins/…`.
     pub fn title(&self) -> String {
         match &self.raw {
             Some(raw) => {
@@ -195,26 +199,26 @@ impl Step {
     }
 }
 
-/// Bytes in a file.
+/// A byte string as it is represented in a recording.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Data {
-    /// That are text.
+    /// UTF-8 text, stored verbatim.
     Text(String),
-    /// That are not.
+    /// Binary data, stored in base64.
     Base64(String),
-    /// That are too many for a file.
+    /// Data that is too large for a fixture, represented by its length and hash.
     Digest {
-        /// How many.
+        /// Length of the data in bytes.
         bytes: usize,
-        /// Their SHA-256 in hex.
+        /// SHA-256 hash of the data, in hexadecimal.
         sha256: String,
     },
-    /// That follow from a seed: SHA-256 of `seed:0`, `seed:1`, …
+    /// Pseudo-random data: the concatenated SHA-256 hashes of `seed:0`, `seed:1` and so on.
     Random {
-        /// What is hashed before the number.
+        /// Prefix of each hashed string.
         seed: String,
-        /// How many.
+        /// Length of the data in bytes.
         size: usize,
     },
 }
@@ -226,10 +230,10 @@ impl Default for Data {
 }
 
 impl Data {
-    /// Most bytes of an answer that are kept in a file.
+    /// Maximum size in bytes of a response body that is stored in full.
     const MAX_KEPT: usize = 8192;
 
-    /// The bytes; none of a digest.
+    /// Returns the decoded bytes. A digest yields an empty vector.
     pub fn bytes(&self) -> Vec<u8> {
         match self {
             Self::Text(text) => text.clone().into_bytes(),
@@ -242,7 +246,7 @@ impl Data {
         }
     }
 
-    /// Text where it is, base64 where it is not.
+    /// Stores bytes as text if they are valid UTF-8, and as base64 otherwise.
     pub fn from_bytes(bytes: Vec<u8>) -> Self {
         match String::from_utf8(bytes) {
             Ok(text) => Self::Text(text),
@@ -250,7 +254,7 @@ impl Data {
         }
     }
 
-    /// The text, or the base64 of what is none; nothing of what is not kept.
+    /// Returns the stored text or base64 string. Digests and pseudo-random data yield an empty string.
     pub fn text(&self) -> &str {
         match self {
             Self::Text(text) | Self::Base64(text) => text,
@@ -258,7 +262,7 @@ impl Data {
         }
     }
 
-    /// The same as a digest.
+    /// Converts the data to a [`Data::Digest`].
     pub fn digest(&self) -> Self {
         if let Self::Digest { .. } = self {
             return self.clone();
@@ -271,7 +275,7 @@ impl Data {
         *self == Self::default()
     }
 
-    /// The same, as a digest where it is long.
+    /// Converts the data to a digest if it is too large to be stored in a fixture.
     pub fn kept(self) -> Self {
         if self.bytes().len() > Self::MAX_KEPT { self.digest() } else { self }
     }
@@ -285,40 +289,40 @@ fn is_http_1_1(version: &String) -> bool {
     version == "HTTP/1.1"
 }
 
-/// A whole answer.
+/// A complete HTTP response.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Answer {
-    /// `HTTP/1.1`.
+    /// Protocol version, such as `HTTP/1.1`.
     #[serde(default = "http_1_1", skip_serializing_if = "is_http_1_1")]
     pub version: String,
-    /// Its code.
+    /// HTTP status code.
     #[serde(default, skip_serializing_if = "is_default")]
     pub status: u16,
-    /// The reason phrase.
+    /// Reason phrase of the status line.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// Header lines in order.
+    /// Response headers, in the order received.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<(String, String)>,
-    /// `none`, `content-length`, `chunked` or `until-close`.
+    /// How the body is delimited: `none`, `content-length`, `chunked` or `until-close`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub framing: String,
-    /// Chunks as they were cut.
+    /// The chunks of a chunked body, with their boundaries as received.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chunks: Vec<Data>,
-    /// All of the body; in files left out where chunks are there.
+    /// The complete body. Fixture files omit this field if they contain `chunks`.
     #[serde(default, skip_serializing_if = "Data::is_empty")]
     pub body: Data,
-    /// Header lines after the body.
+    /// HTTP trailers of a chunked response.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trailers: Vec<(String, String)>,
-    /// All that came back to a raw request.
+    /// All bytes received in response to a raw request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<Data>,
     /// Whether the server closed the connection after a raw request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closed: Option<bool>,
-    /// Why there is no answer: the connection was `refused` or `closed`.
+    /// If there was no response, the reason: for example, the connection was `refused` or `closed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_reply: Option<String>,
 }
@@ -330,7 +334,8 @@ impl Answer {
         }
     }
 
-    /// Leaves out what a file does without.
+    /// Prepares the response for storage by removing redundant data and uncompared headers, and by hashing a large
+    /// body.
     fn drop_body(&mut self) {
         self.body = std::mem::take(&mut self.body).kept();
         if let Data::Digest { .. } = self.body {
@@ -343,34 +348,34 @@ impl Answer {
     }
 }
 
-/// A request to the daemon, and its answer, as [`super::kubo::Rule::recorded`] reads it.
+/// A recorded request from a peer to its IPFS daemon, with the daemon's response.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct DaemonRequest {
-    /// `POST /api/v0/…`
+    /// Method and target of the request, such as `POST /api/v0/id`.
     pub request: String,
-    /// Its header lines, `Host` and length left out.
+    /// Request headers other than `Host` and `Content-Length`.
     #[serde(default)]
     pub sent: Vec<String>,
-    /// Its body.
+    /// Request body.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body_sent: Option<Data>,
-    /// `200 OK`
+    /// Status code and reason phrase of the response, such as `200 OK`.
     pub status: String,
-    /// Header lines of the answer.
+    /// Response headers.
     pub headers: Vec<String>,
-    /// The answer's chunks.
+    /// Chunks of the response body, if the response is chunked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chunks: Vec<Data>,
-    /// The answer's body where it has a length.
+    /// Response body, if the response is not chunked.
     #[serde(default, skip_serializing_if = "Data::is_empty")]
     pub body: Data,
-    /// Header lines after the body.
+    /// HTTP trailers of the response.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trailers: Vec<String>,
 }
 
 impl DaemonRequest {
-    /// The bytes of the answer.
+    /// Encodes the daemon's response as raw HTTP.
     pub fn reply(&self) -> Vec<u8> {
         let mut reply =
             format!("HTTP/1.1 {}\r\n{}\r\n\r\n", self.status, self.headers.join("\r\n")).into_bytes();

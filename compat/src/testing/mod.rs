@@ -1,4 +1,4 @@
-//! What tests of this and other packages run against instead of real peers and daemons.
+//! Test support for this and other crates: fake clusters and daemons, golden replay and small helpers.
 
 pub mod chance;
 pub mod cluster;

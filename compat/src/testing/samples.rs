@@ -1,15 +1,15 @@
-//! Peers and pins of which only what a test sets matters.
+//! Sample peer ids and pins for tests.
 #![allow(clippy::unwrap_used, reason = "any 32 bytes are a digest, and any digest is a peer")]
 
 use crate::types::{Cid, PeerId, Pin};
 
-/// Peer ids in ascending order of their bytes: `peer(1) < peer(2)`.
+/// Returns a deterministic peer id. The ids are ordered by `n`, so `peer(1) < peer(2)`.
 pub fn peer(n: u8) -> PeerId {
     let digest = multihash::Multihash::<64>::wrap(0x12, &[n; 32]).unwrap();
     PeerId::from_multihash(digest).unwrap()
 }
 
-/// A pin with these replication factors on these peers.
+/// Returns a pin with the given replication factors that is allocated to `peers`.
 pub fn pin(min: i64, max: i64, peers: &[PeerId]) -> Pin {
     let mut pin = Pin::new(Cid::default());
     pin.options.replication_factor_min = min;

@@ -1,4 +1,4 @@
-//! One HTTP API over a fake cluster, and requests to it.
+//! Serves one HTTP API on top of a fake cluster and sends test requests to it.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests call this, and a failed test may panic")]
 
 use std::net::SocketAddr;
@@ -20,20 +20,20 @@ use crate::proxy::Proxy;
 use crate::rest::Rest;
 use crate::types::parse_multiaddr;
 
-/// How long one exchange may take before a test fails and names it.
+/// Timeout of one HTTP exchange in a test.
 pub const LIMIT: Duration = Duration::from_secs(20);
 
-/// An API on a port given by the system; it stops when this is dropped.
+/// An HTTP API on an ephemeral port. Dropping the value stops the server.
 pub struct Served {
-    /// Where it listens.
+    /// Listen address of the server.
     pub addr: SocketAddr,
-    /// The cluster behind it.
+    /// The fake cluster that backs the API.
     pub fake: FakeCluster,
     _serving: JoinSet<()>,
 }
 
 impl Served {
-    /// The REST API.
+    /// Starts the REST API.
     pub async fn rest(config: &HttpApi) -> Self {
         Self::start(|api, listeners, stop| {
             Rest::new(config, Path::new("."), api).unwrap().serve(listeners, stop)
@@ -41,7 +41,7 @@ impl Served {
         .await
     }
 
-    /// The pinning service.
+    /// Starts the Pinning Service API.
     pub async fn pinsvc(config: &HttpApi) -> Self {
         Self::start(|api, listeners, stop| {
             PinSvc::new(config, Path::new("."), api).unwrap().serve(listeners, stop)
@@ -49,7 +49,7 @@ impl Served {
         .await
     }
 
-    /// The IPFS proxy.
+    /// Starts the IPFS proxy.
     pub async fn proxy(config: &config::Proxy) -> Self {
         Self::start(|api, listeners, stop| {
             Proxy::new(config, Path::new("."), api).unwrap().serve(listeners, stop)
@@ -67,7 +67,7 @@ impl Served {
         Self { addr, fake, _serving: serving }
     }
 
-    /// Sends a request and reads its answer.
+    /// Sends the request of a step and returns the response. Panics on an I/O error or a timeout.
     pub async fn exchange(&self, step: &Step) -> Answer {
         let what = format!("{} {}", step.method, step.target);
         match tokio::time::timeout(LIMIT, golden::exchange(self.addr, step)).await {
@@ -77,14 +77,14 @@ impl Served {
         }
     }
 
-    /// A client of the REST API.
+    /// Creates a REST client that is connected to this server.
     pub async fn client(&self) -> RestClient {
         let host = parse_multiaddr(&format!("/ip4/127.0.0.1/tcp/{}", self.addr.port())).unwrap();
         RestClient::new(Options { hosts: vec![host], ..Options::default() }).await.unwrap()
     }
 }
 
-/// A listener on a port given by the system.
+/// Binds a listener to an ephemeral loopback port.
 pub async fn listen() -> (Listener, SocketAddr) {
     let listener = Listener::bind(&parse_multiaddr("/ip4/127.0.0.1/tcp/0").unwrap()).await.unwrap();
     let port = listener.local_addr().to_string().rsplit('/').next().unwrap().parse().unwrap();

@@ -1,8 +1,8 @@
-//! Tests that cannot run, because a program, a variable or a right is missing.
+//! Reporting of tests that are skipped because a program, an environment variable or a permission is missing.
 //!
-//! Cargo runs each test target as a process of its own. Each notes what it skips in a file below the target folder that is
-//! named by the id of its parent, which is the same for all targets of one run; the last target, `what_was_skipped`, lists
-//! the notes.
+//! Cargo runs each test target as a separate process. Each process appends its skipped tests to a file in the target
+//! directory. The file is named after the parent process id, which all targets of one run share. The last target,
+//! `what_was_skipped`, prints the list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -11,7 +11,8 @@ use std::io::{self, Write as _};
 use std::os::unix::process::parent_id;
 use std::path::{Path, PathBuf};
 
-/// Writes to standard error that the present test is skipped, and why, and notes it for the end of the run.
+/// Prints to standard error why the current test is skipped, and records the test for the summary at the end of the
+/// run.
 pub fn skip(why: impl std::fmt::Display) {
     eprintln!("skipped: {why}");
     if let Err(cause) = note(&why.to_string()) {
@@ -19,7 +20,8 @@ pub fn skip(why: impl std::fmt::Display) {
     }
 }
 
-/// The program that a variable names. Without the variable the test is to be skipped, and is noted as such.
+/// Returns the program path in an environment variable. If the variable is not set, records the current test as skipped
+/// and returns `None`.
 pub fn program_of(variable: &str) -> Option<OsString> {
     let program = std::env::var_os(variable);
     if program.is_none() {
@@ -37,16 +39,16 @@ fn note(why: &str) -> io::Result<()> {
     let folder = folder(&program);
     fs::create_dir_all(&folder)?;
     let path = folder.join(parent_id().to_string());
-    // one write for each line, so that those of several threads do not mix
+    // Each line is appended with a single write, so that lines from different threads do not interleave.
     OpenOptions::new().create(true).append(true).open(path)?.write_all(line.as_bytes())
 }
 
-/// Beside the folder of the programs that Cargo builds for tests.
+/// Returns the directory of the skip records, which is a sibling of the directory that holds the test executables.
 fn folder(program: &Path) -> PathBuf {
     program.parent().unwrap_or(program).with_file_name("skipped")
 }
 
-/// The tests that this run has skipped, by the reason. Notes of runs that are over are removed.
+/// Returns the tests that this run skipped, grouped by reason. Deletes the records of this run and of finished runs.
 pub fn take_skipped() -> io::Result<BTreeMap<String, BTreeSet<String>>> {
     let mut skipped: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let entries = match fs::read_dir(folder(&std::env::current_exe()?)) {

@@ -1,26 +1,26 @@
-//! Waiting for what does not announce itself.
+//! Timeouts and polling for tests that wait for asynchronous effects.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long anything may take on a busy machine before a test fails and names what was missing.
+/// Default timeout of a wait, chosen to be long enough for a heavily loaded machine.
 pub const LIMIT: Duration = Duration::from_secs(120);
 
-/// Pause between two looks.
+/// Interval between two checks of a polled condition.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// What `future` gives, or a panic that names what was missing.
+/// Awaits `future`. If it takes longer than [`LIMIT`], panics with a message that includes `what`.
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(LIMIT, future).await.unwrap_or_else(|_| panic!("not within {LIMIT:?}: {what}"))
 }
 
-/// Looks until something holds; the error names what never did.
+/// Polls a condition until it is true. After [`LIMIT`], returns an error that includes `what`.
 pub async fn eventually(what: &str, holds: impl AsyncFnMut() -> bool) -> Result<(), String> {
     eventually_within(LIMIT, what, holds).await
 }
 
-/// As [`eventually`], with a limit of its own.
+/// Like [`eventually`], but with a custom timeout.
 pub async fn eventually_within(
     limit: Duration,
     what: &str,

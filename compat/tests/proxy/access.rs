@@ -1,4 +1,4 @@
-//! The proxy's own credentials, and the daemon's verdict about intercepted requests.
+//! Tests of proxy authorization: the proxy's own credentials, and the daemon's access check for intercepted requests.
 
 use cluster_compat::config::{self, Config, Consensus, Engine, Env};
 use cluster_compat::testing::kubo::{FakeKubo, Rule};
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::harness::*;
 
-/// A proxy with these keys in its section.
+/// Starts a proxy whose `ipfsproxy` configuration section consists of `keys`.
 async fn configured(kubo: &FakeKubo, keys: Value) -> Served {
     let folder = std::path::Path::new("/");
     let mut document: Value =

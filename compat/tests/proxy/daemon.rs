@@ -1,4 +1,7 @@
-//! The connections to the daemon: used again, given up with their client, and what a daemon may do to them.
+//! Tests of the proxy's connections to the daemon: reuse, cancellation, backpressure and early or interim responses.
+//!
+//! These tests need control over the TCP stream, for example to leave a request body unread. They use a raw TCP server,
+//! because `FakeKubo` always reads the complete request before it responds.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -19,7 +22,7 @@ use tokio::task::JoinSet;
 use crate::harness::*;
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Type: a/b\r\nContent-Length: 2\r\n\r\nok";
-/// More than all buffers between two programs of one machine hold.
+/// A body size that exceeds the combined socket buffers of a loopback connection.
 const PLENTY: usize = 64 << 20;
 
 async fn listener() -> (TcpListener, Multiaddr) {
@@ -28,7 +31,7 @@ async fn listener() -> (TcpListener, Multiaddr) {
     (listener, parse_multiaddr(&addr).unwrap())
 }
 
-/// A daemon of bytes: `each` gets every connection.
+/// Starts a raw TCP server in place of the daemon, and calls `each` for every accepted connection.
 async fn bytes_daemon<F>(each: impl Fn(TcpStream) -> F + Send + 'static) -> (Multiaddr, JoinSet<()>)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -44,7 +47,7 @@ where
     (addr, tasks)
 }
 
-/// Reads a head; what came behind it is returned too.
+/// Reads HTTP headers up to the empty line. Returns the headers and any bytes that were read after them.
 async fn read_head(stream: &mut TcpStream) -> Option<(String, Vec<u8>)> {
     let mut seen = Vec::new();
     loop {
@@ -74,7 +77,7 @@ async fn a_daemon_that_refuses_an_upload_unread_has_its_answer_passed_on() {
         if head.contains("later") {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
-        // what was not read makes the end a hard one
+        // Closing the socket with unread data resets the connection.
     })
     .await;
     let server = serve(addr).await;
@@ -94,7 +97,7 @@ async fn a_daemon_that_refuses_an_upload_unread_has_its_answer_passed_on() {
             Ok::<_, std::io::Error>(())
         });
         let mut answer = Vec::new();
-        // a hard end behind the answer is none of its business
+        // A connection reset after the response is acceptable, so the read error is ignored.
         let _ = within("the answer", answers.read_to_end(&mut answer)).await;
         let answer = String::from_utf8(answer).unwrap();
         assert!(answer.starts_with("HTTP/1.1 500 ") && answer.ends_with(REFUSAL), "{n}, {when}: {answer:?}");
@@ -182,7 +185,8 @@ async fn a_daemon_that_answers_before_it_has_read_all_has_its_answer_passed_on()
         read_head(&mut stream).await;
         let refusal = "HTTP/1.1 413 Too Large\r\nConnection: close\r\nContent-Length: 5\r\nContent-Type: a/b\r\n\r\nlarge";
         stream.write_all(refusal.as_bytes()).await.unwrap();
-        // it reads no more, but waits for its caller to see the answer
+        // The daemon drains a limited part of the body, which keeps the connection open while the client reads the
+        // response.
         let mut sink = tokio::io::sink();
         let mut rest = stream.take(1 << 20);
         let _ = tokio::io::copy(&mut rest, &mut sink).await;
@@ -216,7 +220,7 @@ async fn a_client_that_leaves_before_the_answer_ends_the_daemons_request() {
     let mut client = TcpStream::connect(server.addr).await.unwrap();
     client.write_all(b"POST /api/v0/pubsub/sub HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     within("a request", arrived.recv()).await.unwrap();
-    // an abort, as of a killed process; one that only ends its side is waited for a little longer
+    // The client resets the connection like a killed process. After a half-close, the proxy would wait longer.
     client.set_zero_linger().unwrap();
     drop(client);
     within("an end", gone.recv()).await.unwrap();
@@ -224,7 +228,7 @@ async fn a_client_that_leaves_before_the_answer_ends_the_daemons_request() {
 
 #[tokio::test]
 async fn what_one_side_does_not_take_the_other_cannot_send() {
-    // the daemon takes nothing
+    // First case: the daemon does not read the upload.
     let (addr, _daemon) = bytes_daemon(|mut stream| async move {
         read_head(&mut stream).await.unwrap();
         std::future::pending::<()>().await;
@@ -237,7 +241,7 @@ async fn what_one_side_does_not_take_the_other_cannot_send() {
     client.write_all(head.as_bytes()).await.unwrap();
     assert!(pushed(&mut client).await < PLENTY, "an upload does not gather in the proxy");
 
-    // the client takes nothing
+    // Second case: the client does not read the download.
     let (sent_tx, mut sent) = mpsc::channel(1);
     let (addr, _daemon) = bytes_daemon(move |mut stream| {
         let sent = sent_tx.clone();
@@ -257,7 +261,7 @@ async fn what_one_side_does_not_take_the_other_cannot_send() {
     assert!(n_sent < PLENTY, "a download does not gather in the proxy: {n_sent}");
 }
 
-/// How much goes into a connection before it takes nothing for a while.
+/// Writes to a connection until a write blocks for 500 ms, and returns the number of bytes written.
 async fn pushed(stream: &mut TcpStream) -> usize {
     let piece = vec![0; 1 << 20];
     let mut n = 0;

@@ -1,4 +1,4 @@
-//! A proxy, what it stands between, and requests to it.
+//! Helpers that start a proxy with a fake cluster and a fake daemon, and send requests to the proxy.
 
 use cluster_compat::config;
 use cluster_compat::http::conn::{self, ConnOptions, Handler};
@@ -20,7 +20,7 @@ pub(crate) async fn serve(daemon: Multiaddr) -> Served {
     Served::proxy(&config::Proxy { node_multiaddress: daemon, ..config::Proxy::default() }).await
 }
 
-/// A fake daemon that answers preflights and `version` with Kubo's headers.
+/// Starts a fake daemon that responds to CORS preflights and `version` with Kubo's headers.
 pub(crate) async fn kubo() -> FakeKubo {
     let kubo = FakeKubo::start().await.unwrap();
     kubo.set_rules(header_rules());
@@ -33,7 +33,7 @@ pub(crate) async fn with_kubo() -> (Served, FakeKubo) {
     (server, kubo)
 }
 
-/// A daemon of a test's own.
+/// Starts an HTTP server with a custom handler in place of the daemon.
 pub(crate) async fn daemon(handler: Handler) -> (Multiaddr, JoinSet<()>) {
     let listener = Listener::bind(&parse_multiaddr("/ip4/127.0.0.1/tcp/0").unwrap()).await.unwrap();
     let addr = listener.local_addr();
@@ -42,7 +42,7 @@ pub(crate) async fn daemon(handler: Handler) -> (Multiaddr, JoinSet<()>) {
     (addr, serving)
 }
 
-/// One request, written as it stands; `Connection: close` is added.
+/// Sends one request with verbatim headers, adding `Host`, `Connection: close` and the body length.
 pub(crate) async fn ask(server: &Served, method: &str, target: &str, headers: &str, body: &[u8]) -> Answer {
     let length = if body.is_empty() { String::new() } else { format!("Content-Length: {}\r\n", body.len()) };
     let head = format!("{method} {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}{length}\r\n");

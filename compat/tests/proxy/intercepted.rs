@@ -1,4 +1,4 @@
-//! What the cluster answers instead of the daemon.
+//! Tests of the RPC commands that the proxy intercepts and executes on the cluster instead of the daemon.
 
 use cluster_compat::api::{self, ClusterApi};
 use cluster_compat::config;
@@ -314,7 +314,7 @@ async fn an_update_takes_the_old_pin_away_once_the_new_one_is_there() {
 async fn options_are_read_as_the_daemon_reads_them() {
     let (server, kubo) = with_kubo().await;
     let both = [ALPHA, BRAVO];
-    // every spelling of `false` keeps the old pin; what cannot be read changes nothing
+    // Every spelling of `false` keeps the old pin, and an invalid value leaves the pinset unchanged.
     for (unpin, status, kept) in [
         ("&unpin=False", 200, 2),
         ("&unpin=FALSE", 200, 2),
@@ -326,7 +326,7 @@ async fn options_are_read_as_the_daemon_reads_them() {
         ("&unpin=True", 200, 1),
     ] {
         for cid in both {
-            // it may not be there
+            // The error is ignored, because the CID may not be pinned.
             let _ = server.fake.unpin(cid.parse().unwrap()).await;
         }
         server.fake.insert_pin(pin(ALPHA, PinMode::Recursive, ""));
@@ -352,7 +352,7 @@ async fn options_are_read_as_the_daemon_reads_them() {
     let answer =
         ask(&server, "POST", "/api/v0/add?pin=False&wrap-with-directory=", FORM, body.as_bytes()).await;
     assert_eq!((answer.status, server.fake.pins().len()), (200, n_pins), "{answer:?}");
-    // the cluster has a pin for each that the daemon makes
+    // When the daemon pins a block, the cluster must pin the block too.
     let mut rules = header_rules();
     let object = format!("{{\"Key\":\"{ABSENT}\",\"Size\":3}}\n");
     rules.insert(0, Rule::stream("POST /api/v0/block/put", &[&object], None));

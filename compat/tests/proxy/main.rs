@@ -1,6 +1,4 @@
-//! The IPFS proxy between a fake cluster and a fake daemon. Recordings are replayed by the test `replay`.
-//!
-//! `harness::ask` is the only place that talks to the proxy for single requests.
+//! Tests of the IPFS proxy with a fake cluster and a fake daemon. The `replay` test target covers the recordings.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 

@@ -1,4 +1,4 @@
-//! What passes through to the daemon and back.
+//! Tests of the requests that the proxy forwards to the daemon, and of the responses that it relays.
 
 use std::sync::Arc;
 
@@ -119,7 +119,8 @@ async fn pieces_pass_as_they_come_and_the_daemon_notices_a_client_that_leaves() 
         seen.extend_from_slice(&piece[..n]);
     }
     drop(client);
-    // only the handlers of connections hold the other end beside the daemon itself
+    // The handler owns one sender and each open response owns another, so a count of one means the response was
+    // dropped.
     let gone = async {
         while left.sender_strong_count() > 1 {
             tokio::task::yield_now().await;

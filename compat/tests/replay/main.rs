@@ -1,7 +1,7 @@
-//! Recordings of ipfs-cluster 1.1.6, replayed against the APIs over a fake cluster and a fake daemon.
+//! Replays recordings of ipfs-cluster 1.1.6 against the HTTP APIs, backed by a fake cluster and a fake daemon.
 //!
-//! A test names its recording, sets up what the cluster held then, and leaves the rest to `testing::golden`. Steps that
-//! need a whole peer are marked in the file (`whole`) and left out.
+//! Each test names a recording and seeds the cluster state that the recording assumes; `testing::golden` does the
+//! replay. Steps that need a real peer have a `whole` field in the file and are skipped.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed test may panic")]
 
 mod proxy;
@@ -28,7 +28,7 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// A recording about to be replayed, and what stands behind the APIs.
+/// The servers and fakes against which one recording is replayed.
 struct Stage {
     path: PathBuf,
     apis: Apis,
@@ -37,7 +37,7 @@ struct Stage {
     _serving: JoinSet<()>,
 }
 
-/// Serves the APIs as the recording configures them.
+/// Starts all three APIs with the configuration of the named recording.
 async fn stage(name: &str) -> Stage {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures").join(format!("{name}.json"));
     let recording = Recording::load(&path).unwrap();
@@ -81,12 +81,12 @@ impl Stage {
     }
 }
 
-/// Replays a recording that needs nothing in the cluster.
+/// Replays a recording that needs no initial cluster state.
 async fn replay(name: &str) {
     stage(name).await.replay().await;
 }
 
-/// The defaults, the keys of the recording over them, and the daemon.
+/// Builds the default configuration with the recording's overrides and the fake daemon's address.
 fn configuration(recording: &Recording, daemon: &str) -> Config {
     let folder = Path::new("/");
     let defaults = Config::defaults(Consensus::Crdt, Engine::Lmdb, folder).to_json();
@@ -99,7 +99,7 @@ fn configuration(recording: &Recording, daemon: &str) -> Config {
     Config::parse(&document.to_string(), folder, &Env::default()).unwrap()
 }
 
-/// What the peer had measured, by the answers of the recording: one of each name.
+/// Extracts one metric of each name from the recorded responses, for seeding the fake cluster.
 fn metrics(recording: &Recording) -> Vec<Metric> {
     let steps = recording.steps.iter().filter(|step| step.target.starts_with("/monitor/metrics/"));
     let listed = steps.filter_map(|step| serde_json::from_str::<Vec<Metric>>(step.answer.body.text()).ok());

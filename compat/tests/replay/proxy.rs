@@ -1,4 +1,4 @@
-//! The IPFS proxy.
+//! Replays the recordings of the IPFS proxy.
 
 use cluster_compat::types::{Pin, parse_cid};
 

@@ -1,4 +1,4 @@
-//! The recorder: what it takes from a server can be replayed against it, and shows where another differs.
+//! Tests of the recorder: a new recording replays against the same server and detects a server that differs.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The REST API.
+//! Replays the recordings of the REST API.
 
 use cluster_compat::testing::golden::{Api, Recording};
 use cluster_compat::types::GlobalPinInfo;

@@ -1,4 +1,4 @@
-//! Credentials, tokens and cross-origin headers of both APIs, as recorded; and many who shake no hands.
+//! Replays the recordings of basic authentication, tokens and CORS, and tests stalled TLS handshakes.
 
 use std::io;
 use std::path::Path;
@@ -10,9 +10,9 @@ use tokio::net::TcpStream;
 
 use super::*;
 
-/// Clients that connect and send nothing.
+/// Number of clients that connect but never complete the TLS handshake.
 const N_SILENT: usize = 1000;
-/// How long one exchange may take beside them.
+/// Timeout of one HTTP exchange while the stalled clients are connected.
 const LIMIT: Duration = Duration::from_secs(20);
 
 #[tokio::test]
@@ -35,7 +35,7 @@ async fn origins_are_answered_as_recorded_when_configured() {
     replay("security/cors-configured").await;
 }
 
-/// `GET /version` with TLS and a password.
+/// Requests `GET /version` over TLS with basic authentication.
 async fn version(addr: std::net::SocketAddr) -> io::Result<String> {
     let client = tls::Client::unchecking().map_err(io::Error::other)?;
     let mut stream = client.connect("localhost", TcpStream::connect(addr).await?).await?;
@@ -62,7 +62,8 @@ async fn a_thousand_handshakes_that_hang_block_no_client_and_end() {
     let mut silent = Vec::new();
     for n in 0..N_SILENT {
         let mut stream = TcpStream::connect(addr).await.unwrap();
-        // a third each: nothing, half a header, a header without its record
+        // Each client sends one of three things: nothing, part of a TLS record header, or a header with one byte of its
+        // record.
         stream.write_all(&b"\x16\x03\x01\x01\x00\x01"[..n % 3 * 3]).await.unwrap();
         silent.push(stream);
     }

@@ -1,4 +1,4 @@
-//! What tests put into the cluster, and what they ask it afterwards.
+//! Methods with which tests seed a fake cluster, inject failures and inspect the result.
 
 use crate::api::Error;
 use crate::types::{
@@ -8,79 +8,80 @@ use crate::types::{
 use super::FakeCluster;
 
 impl FakeCluster {
-    /// Puts a pin into the pinset as it stands.
+    /// Inserts a pin into the pinset without validating or normalising it.
     pub fn insert_pin(&self, pin: Pin) {
         self.lock().pins.insert(pin.cid, pin);
     }
 
-    /// Lets a daemon pin what the pinset does not have.
+    /// Adds an orphan, which is a CID that is pinned on an IPFS daemon but absent from the pinset.
     pub fn insert_orphan(&self, orphan: Orphan) {
         self.lock().orphans.push(orphan);
     }
 
-    /// Answers all status calls about a CID with this from now on.
+    /// Makes all later status calls for the CID of `info` return `info`.
     pub fn insert_info(&self, info: GlobalPinInfo) {
         if let Some(cid) = info.cid {
             self.lock().infos.insert(cid, info);
         }
     }
 
-    /// Adds a member that the peer lists after itself.
+    /// Adds a cluster member, which is listed after the local peer.
     pub fn insert_member(&self, member: Id) {
         self.lock().members.push(member);
     }
 
-    /// Answers [`ClusterApi::why`] with this.
+    /// Sets the result of [`ClusterApi::why`](crate::api::ClusterApi::why) for the CID of `why`.
     pub fn insert_why(&self, why: Why) {
         self.lock().reasons.insert(why.cid, why);
     }
 
-    /// The answer of [`ClusterApi::summary`]; without it the call is refused, as by a peer that has none.
+    /// Sets the result of [`ClusterApi::summary`](crate::api::ClusterApi::summary). Until a summary is set, that call
+    /// fails as it does on a peer that does not support it.
     pub fn set_summary(&self, summary: Summary) {
         self.lock().summary = Some(summary);
     }
 
-    /// What [`ClusterApi::rebalance`] moves.
+    /// Sets the pin moves that [`ClusterApi::rebalance`](crate::api::ClusterApi::rebalance) returns.
     pub fn set_moves(&self, moves: Vec<PinMove>) {
         self.lock().moves = moves;
     }
 
-    /// Lets a path lead to a CID.
+    /// Makes an IPFS path resolve to a CID.
     pub fn insert_path(&self, path: &str, cid: Cid) {
         self.lock().paths.insert(path.to_string(), cid);
     }
 
-    /// Adds a metric.
+    /// Adds a metric to those that the cluster reports.
     pub fn insert_metric(&self, metric: Metric) {
         self.lock().metrics.push(metric);
     }
 
-    /// Adds an alert.
+    /// Adds an alert to those that the cluster reports.
     pub fn insert_alert(&self, alert: Alert) {
         self.lock().alerts.push(alert);
     }
 
-    /// The answer of [`ClusterApi::repo_stat`].
+    /// Sets the result of [`ClusterApi::repo_stat`](crate::api::ClusterApi::repo_stat).
     pub fn set_repo_stat(&self, stat: IpfsRepoStat) {
         self.lock().repo_stat = stat;
     }
 
-    /// The answer of [`ClusterApi::bandwidth`].
+    /// Sets the result of [`ClusterApi::bandwidth`](crate::api::ClusterApi::bandwidth).
     pub fn set_bandwidth(&self, bandwidth: Bandwidths) {
         self.lock().bandwidth = bandwidth;
     }
 
-    /// Lets every call of a method fail, streams before their first item.
+    /// Makes every call of `method` fail. A streaming method fails before its first item.
     pub fn fail(&self, method: &str, error: Error) {
         self.lock().failures.insert(method.to_string(), error);
     }
 
-    /// Lets the streams of a method fail after their last item.
+    /// Makes the streams that `method` returns fail after their last item.
     pub fn fail_late(&self, method: &str, error: Error) {
         self.lock().late_failures.insert(method.to_string(), error);
     }
 
-    /// Refuses all writes, as a follower does.
+    /// Makes all write operations fail, as on a peer in follower mode.
     pub fn set_follower(&self) {
         let refusal = "this peer is configured to be in follower mode. Write operations are disabled";
         for method in ["add", "peer_add", "pin", "pin_path", "unpin", "unpin_path"] {
@@ -88,12 +89,12 @@ impl FakeCluster {
         }
     }
 
-    /// The names of the methods called so far.
+    /// Returns the names of the API methods called so far, in order.
     pub fn calls(&self) -> Vec<String> {
         self.lock().calls.clone()
     }
 
-    /// The pinset.
+    /// Returns all pins in the pinset.
     pub fn pins(&self) -> Vec<Pin> {
         self.lock().pins.values().cloned().collect()
     }

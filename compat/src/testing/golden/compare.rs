@@ -1,13 +1,13 @@
-//! When two answers are the same: times and a few counters are masked, header lines may come in any order.
+//! Comparison of HTTP responses. Timestamps and volatile counters are masked, and header order is ignored.
 
 use serde_json::Value;
 
 use super::{Answer, Data, Step};
 
-/// Header lines that are not compared: the length is compared with the body instead.
+/// Headers that are not compared. The length is covered by the comparison of the body.
 const UNCOMPARED: [&str; 2] = ["date", "content-length"];
 
-/// Names whose number differs from run to run.
+/// JSON keys whose numeric values vary between runs.
 const COUNTERS: [&str; 9] = [
     "expire",
     "received_at",
@@ -24,16 +24,16 @@ pub(super) fn is_uncompared(name: &str) -> bool {
     UNCOMPARED.contains(&name.to_ascii_lowercase().as_str())
 }
 
-/// A step that was answered otherwise than expected.
+/// A mismatch between the expected and the actual response of a step.
 #[derive(Debug, Clone)]
 pub struct Difference {
-    /// The number of the step.
+    /// Number of the step in its recording.
     pub no: usize,
-    /// Which it was.
+    /// Label of the step, for failure messages.
     pub title: String,
-    /// What should have come, as lines.
+    /// The expected response, as normalised lines.
     pub expected: Vec<String>,
-    /// What came.
+    /// The actual response, as normalised lines.
     pub actual: Vec<String>,
 }
 
@@ -54,7 +54,7 @@ impl std::fmt::Display for Difference {
     }
 }
 
-/// How an answer differs from the expected one, if it does.
+/// Compares two responses using the options of `step`, and returns `None` if they match.
 pub fn difference(step: &Step, expected: &Answer, actual: &Answer) -> Option<Difference> {
     let mut actual = actual.clone();
     shape(expected, &mut actual, step.any_chunks);
@@ -72,7 +72,8 @@ pub fn difference(step: &Step, expected: &Answer, actual: &Answer) -> Option<Dif
     (left != right).then_some(Difference { no: step.no, title, expected: left, actual: right })
 }
 
-/// Leaves of an answer what the expected one has kept: a digest of a long body, no chunks where they do not count.
+/// Reduces the actual response to the detail that the expected one has: hashes data that is stored as a digest, and
+/// drops chunks that are not compared.
 fn shape(expected: &Answer, actual: &mut Answer, any_chunks: bool) {
     if let Data::Digest { .. } = expected.body {
         actual.body = actual.body.digest();
@@ -91,7 +92,8 @@ fn shape(expected: &Answer, actual: &mut Answer, any_chunks: bool) {
     }
 }
 
-/// An answer as lines, masked, and sorted where the order is free; two equal lists are equal answers.
+/// Normalises a response to lines with volatile values masked, so that equivalent responses compare equal. If
+/// `any_order` is set, body lines and chunks are sorted.
 pub fn comparable(answer: &Answer, any_order: bool) -> Vec<String> {
     lines(answer, &Step { any_order, ..Step::default() })
 }
@@ -143,9 +145,9 @@ fn text(data: &Data, step: &Step) -> String {
     }
 }
 
-/// Raw answers: header lines of each head sorted, dates hidden.
+/// Splits raw HTTP responses into lines, sorting the headers of each response and masking `Date`.
 fn raw_lines(text: &str) -> Vec<String> {
-    // a second answer on the connection begins a line, whatever ended the first
+    // Each status line must start a new line, even if the previous response's body does not end with a newline.
     let text = text.replace("HTTP/1.", "\nHTTP/1.");
     let mut lines: Vec<String> = Vec::new();
     let mut head: Option<usize> = None;
@@ -163,7 +165,7 @@ fn raw_lines(text: &str) -> Vec<String> {
     lines
 }
 
-/// A JSON document, or one a line, with every innermost list sorted.
+/// Sorts all arrays in newline-delimited JSON. Lines that are not JSON are left unchanged.
 fn sorted_lists(data: &Data) -> Data {
     fn sort(value: &mut Value) {
         match value {
@@ -188,7 +190,7 @@ fn sorted_lists(data: &Data) -> Data {
     }
 }
 
-/// Hides the values of names in JSON text.
+/// Replaces the values of the given JSON keys with `<masked>`.
 fn mask_names(text: &str, names: &[String]) -> String {
     let mut text = text.to_owned();
     for name in names {
@@ -208,7 +210,7 @@ fn mask_names(text: &str, names: &[String]) -> String {
     text
 }
 
-/// How long the JSON value is that a text begins with.
+/// Returns the length in bytes of the JSON value at the start of `text`.
 fn value_len(text: &str) -> usize {
     let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
     for (at, c) in text.char_indices() {
@@ -243,7 +245,7 @@ fn value_len(text: &str) -> usize {
     text.len()
 }
 
-/// Hides times and the numbers behind [`COUNTERS`].
+/// Masks timestamps and the values of the JSON keys in [`COUNTERS`].
 fn mask(text: &str) -> String {
     let text = mask_times(text);
     let mut out = String::with_capacity(text.len());
@@ -270,7 +272,7 @@ fn mask(text: &str) -> String {
     out
 }
 
-/// Hides times, but not their offsets nor Go's zero time.
+/// Replaces RFC 3339 timestamps with `<time>`. Time zone offsets and Go's zero time are kept.
 pub(super) fn mask_times(text: &str) -> String {
     const SHAPE: &[u8] = b"0000-00-00T00:00:00";
     let bytes = text.as_bytes();

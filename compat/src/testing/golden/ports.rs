@@ -1,14 +1,14 @@
-//! Names for the ports in recordings, whose numbers differ from run to run.
+//! Placeholders for port numbers in recordings, because the numbers vary between runs.
 
 use std::collections::BTreeMap;
 
 use super::compare::mask_times;
 use super::{Answer, Data, Step};
 
-/// Numbers of ports and what stands for them in a file: 9096 and `cluster` for `{cluster}`.
+/// Maps port numbers to placeholder names. For example, `9096 => "cluster"` makes `{cluster}` stand for port 9096.
 pub type Ports = BTreeMap<u16, String>;
 
-/// A request with the numbers of ports in it.
+/// Returns a copy of a step whose request has port numbers in place of the placeholders.
 pub(super) fn filled(step: &Step, ports: &Ports) -> Step {
     let fill = |text: &str| {
         ports.iter().fold(text.to_owned(), |text, (port, name)| {
@@ -27,7 +27,7 @@ pub(super) fn filled(step: &Step, ports: &Ports) -> Step {
     step
 }
 
-/// An answer with names for the ports in it.
+/// Replaces the port numbers in a response with placeholders, and optionally masks timestamps.
 pub(super) fn named(mut answer: Answer, ports: &Ports, without_times: bool) -> Answer {
     let name = |text: &str| {
         let text = ports.iter().fold(text.to_owned(), |text, (port, name)| replace_port(&text, *port, name));
@@ -45,7 +45,7 @@ pub(super) fn named(mut answer: Answer, ports: &Ports, without_times: bool) -> A
     answer
 }
 
-/// Writes `{name}` for a number that stands by itself.
+/// Replaces a port number with `{name}`, unless its digits are part of a longer number.
 fn replace_port(text: &str, port: u16, name: &str) -> String {
     let number = port.to_string();
     let mut out = String::with_capacity(text.len());

@@ -1,4 +1,4 @@
-//! New recordings from a running server, whatever program it is.
+//! Creates recordings from a running Go or Rust peer.
 
 use std::io;
 
@@ -10,8 +10,8 @@ use super::replay::{Apis, exchange};
 use super::{Api, Recording, Step};
 use crate::go::time::Time;
 
-/// Sends the steps of a list of requests and keeps the answers: numbered, with times and ports that differ from run
-/// to run replaced, long bodies as digests. `command` is the command line that made it.
+/// Sends each step of `requests` and stores its response. Steps are numbered, timestamps are masked, and port numbers
+/// become placeholders. `command` is the command line that is noted as the recording's provenance.
 pub async fn record(
     mut requests: Recording,
     apis: &Apis,
@@ -34,7 +34,7 @@ pub async fn record(
     Ok(requests)
 }
 
-/// The versions that the servers report.
+/// Queries the versions of the cluster peer and of the IPFS daemon behind its proxy.
 async fn version(apis: &Apis) -> String {
     let questions = [
         (Api::Rest, "GET", "/version", "version", "ipfs-cluster"),

@@ -14,20 +14,20 @@ use super::wire::{parse, request, send, send_raw};
 use super::{Answer, Api, Data, Recording, Step};
 use crate::testing::kubo::{FakeKubo, Part, Rule, Seen};
 
-/// How long one exchange, or the wait for a state, may take before the replay fails and names it.
+/// Timeout of one HTTP exchange, and of the retries of a step that has `until` set.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Pause between two looks at what takes its time.
+/// Interval between the retries of a step that has `until` set.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Where the APIs of a server listen.
+/// Listen address of each HTTP API of the server under test.
 pub type Apis = BTreeMap<Api, SocketAddr>;
 
 /// The former name of [`Apis`].
 #[doc(hidden)]
 pub type Faces = Apis;
 
-/// A recording about to be replayed.
+/// A recording together with the server that it will be replayed against.
 #[derive(Debug)]
 pub struct Replay {
     path: PathBuf,
@@ -37,16 +37,16 @@ pub struct Replay {
     is_whole: bool,
 }
 
-/// What came of it.
+/// The result of replaying a recording.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// Steps that were compared.
+    /// Number of steps that were replayed.
     pub n_compared: usize,
-    /// Steps that were not answered as expected.
+    /// Mismatches between expected and actual behaviour.
     pub differences: Vec<Difference>,
 }
 
-/// Sends a request of a recording and reads its answer.
+/// Sends the request of a step and reads the response.
 pub async fn exchange(server: SocketAddr, step: &Step) -> io::Result<Answer> {
     if let Some(raw) = &step.raw {
         let (bytes, closed) = send_raw(server, &raw.bytes()).await?;
@@ -66,31 +66,31 @@ pub async fn exchange(server: SocketAddr, step: &Step) -> io::Result<Answer> {
 }
 
 impl Replay {
-    /// Reads a file of `fixtures/`.
+    /// Loads a recording for replay against the given APIs.
     pub fn load(path: &Path, apis: Apis) -> io::Result<Self> {
         let (recording, ports) = (Recording::load(path)?, Ports::new());
         Ok(Self { path: path.to_owned(), recording, apis, ports, is_whole: false })
     }
 
-    /// The same against a whole peer: no step is left out.
+    /// Declares that the server is a real peer, so that steps which need one are not skipped.
     pub fn whole(mut self) -> Self {
         self.is_whole = true;
         self
     }
 
-    /// The same with names in the file for these ports of the server.
+    /// Sets the server's port numbers for the placeholders in the recording.
     pub fn with_ports(mut self, ports: Ports) -> Self {
         self.ports = ports;
         self
     }
 
-    /// The recording.
+    /// Returns the loaded recording.
     pub fn recording(&self) -> &Recording {
         &self.recording
     }
 
-    /// Replays all steps that the server can answer. With `BLESS=1`, the answers to steps with a `ruling` are written
-    /// down instead of compared.
+    /// Replays every step that the server supports. With `BLESS=1`, the responses to steps that have a `ruling` are
+    /// saved in the recording instead of being compared.
     pub async fn run(mut self, daemon: Option<&FakeKubo>) -> Outcome {
         let blesses = std::env::var_os("BLESS").is_some_and(|value| value == "1");
         let mut outcome = Outcome::default();
@@ -123,10 +123,10 @@ impl Replay {
         outcome
     }
 
-    /// Replays and panics with all differences.
+    /// Replays the recording and asserts that there are no differences.
     ///
     /// # Panics
-    /// If a step differs, or none was compared.
+    /// Panics if any step differs, or if no step was compared.
     pub async fn check(self, daemon: Option<&FakeKubo>) {
         let name = self.path.display().to_string();
         let outcome = self.run(daemon).await;
@@ -137,7 +137,8 @@ impl Replay {
     }
 }
 
-/// Asks once, or of a whole peer until the answer is the expected one where the step waits.
+/// Sends a step's request and compares the response. Against a real peer, a step that has `until` set is retried until
+/// the response matches or the timeout expires.
 async fn settle(
     addr: SocketAddr,
     step: &Step,
@@ -165,21 +166,21 @@ fn none(reason: &str) -> Answer {
     Answer { no_reply: Some(reason.to_owned()), ..Answer::default() }
 }
 
-/// The daemon's answers in a step.
+/// Converts the daemon responses recorded in a step into rules for the fake daemon.
 fn rules(step: &Step) -> Vec<Rule> {
     step.daemon
         .iter()
         .map(|exchange| {
             let method_and_path = exchange.request.split('?').next().unwrap_or_default();
             let rule = Rule::new(method_and_path, vec![Part::Bytes(exchange.reply())]);
-            // it is queried for headers as often as we like
+            // The proxy may query the daemon's headers any number of times.
             if is_for_headers(&exchange.request, step) { rule } else { rule.times(1) }
         })
         .collect()
 }
 
-/// How our requests to the daemon differ from the original's. Requests for headers to copy are our own
-/// business.
+/// Compares the requests that the daemon received with those that the Go implementation sent. Requests that only fetch
+/// headers for the proxy to copy are ignored.
 fn asked_otherwise(step: &Step, seen: &[Seen]) -> Option<Difference> {
     if !step.ruling.is_empty() {
         return None;
@@ -211,13 +212,14 @@ fn asked_otherwise(step: &Step, seen: &[Seen]) -> Option<Difference> {
     (expected != actual).then_some(Difference { no: step.no, title, expected, actual })
 }
 
-/// Whether a request to the daemon is one for headers to copy, in a step that asks for something else.
+/// Returns whether the proxy sent a daemon request only to copy the response headers, rather than to forward the step's
+/// request.
 fn is_for_headers(line: &str, step: &Step) -> bool {
     let own = format!("{} {}", step.method, step.target);
     (line.starts_with("OPTIONS ") || line == "POST /api/v0/version") && !own.starts_with(line)
 }
 
-/// A header line with its name in lower case.
+/// Normalises a header line by lowercasing the name and trimming the value.
 fn canonical(line: &str) -> String {
     let (name, value) = line.split_once(':').unwrap_or((line, ""));
     format!("{}: {}", name.to_ascii_lowercase(), value.trim())

@@ -1,4 +1,4 @@
-//! Bytes to a server and its answer taken apart.
+//! A minimal HTTP/1.1 client that sends exact bytes and preserves the framing of responses.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use super::{Answer, Data, Step};
 
-/// The bytes of a request.
+/// Encodes the request of a step as raw HTTP.
 pub fn request(step: &Step) -> Vec<u8> {
     let body = step.body.as_ref().map(Data::bytes).unwrap_or_default();
     let host = step.host.as_deref().unwrap_or("127.0.0.1");
@@ -28,7 +28,7 @@ pub fn request(step: &Step) -> Vec<u8> {
         head.push_str("Connection: close\r\n");
     }
     head.push_str("\r\n");
-    // recordings hold each byte of a head as one character
+    // Recordings store header bytes as Latin-1, one character per byte.
     let mut request: Vec<u8> = head.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect();
     match &step.chunked_body {
         None => request.extend(body),
@@ -44,27 +44,28 @@ pub fn request(step: &Step) -> Vec<u8> {
     request
 }
 
-/// Sends bytes on a connection of their own and reads until the server closes it.
+/// Sends bytes on a new connection and reads until the server closes the connection.
 pub async fn send(server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server).await?;
-    // a server may refuse before it has read everything
+    // Write errors are ignored, because a server may reject a request before reading all of it.
     let _ = stream.write_all(request).await;
     let mut reply = Vec::new();
     match stream.read_to_end(&mut reply).await {
-        // what it answered before it cut the connection counts
+        // Data that arrived before a connection reset still counts as the response.
         Err(_) if !reply.is_empty() => {}
         other => drop(other?),
     }
     Ok(reply)
 }
 
-/// Longest silence after which the answer to a raw request is taken for whole.
+/// Idle time after which the response to a raw request is considered complete.
 const RAW_SILENCE: Duration = Duration::from_secs(3);
 
-/// Sends bytes as they stand and reads until the server closes the connection or is silent; returns which it was.
+/// Sends raw bytes and reads until the server closes the connection or goes idle. Returns the bytes received and
+/// whether the connection was closed.
 pub async fn send_raw(server: SocketAddr, request: &[u8]) -> io::Result<(Vec<u8>, bool)> {
     let mut stream = TcpStream::connect(server).await?;
-    // a server may refuse before it has read everything
+    // Write errors are ignored, because a server may reject a request before reading all of it.
     let _ = stream.write_all(request).await;
     let mut reply = Vec::new();
     loop {
@@ -76,7 +77,8 @@ pub async fn send_raw(server: SocketAddr, request: &[u8]) -> io::Result<(Vec<u8>
     }
 }
 
-/// Takes an answer apart.
+/// Parses an HTTP response, skipping interim 1xx responses other than 101. Returns `None` for malformed or truncated
+/// input.
 pub fn parse(reply: &[u8], method: &str) -> Option<Answer> {
     let mut reader = Reader { rest: reply };
     let (version, status, reason, headers) = loop {
